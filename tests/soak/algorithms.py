@@ -17,10 +17,12 @@ from pyredis.lab.exercises.marks import load_locally
 from tests.lab.exercises.algorithms.mistakes import MISTAKES, SOLUTIONS
 
 
-def first_failure(name: str, source: str, number: int, seeds: Sequence[int] | str) -> str:
+def first_failure(
+    name: str, source: str, number: int, seeds: Sequence[int] | str, explains: bool = False
+) -> str:
     """Return the problem of the first run of a level that fails, or "".
 
-    ``seeds`` can be a course's secret.
+    ``seeds`` can be a course's secret. With ``explains``, the problem is that of the shrunk run.
     """
     exercise = find_exercise(name)
     assert isinstance(exercise, Algorithm)
@@ -30,7 +32,11 @@ def first_failure(name: str, source: str, number: int, seeds: Sequence[int] | st
             exercise.seeds(level, seeds) if isinstance(seeds, str) else seeds
         ):
             if problem := exercise.run(level, seed, modules).problem:
-                return f"run {run + 1}, seed {seed}: {problem}"
+                if not explains:
+                    return f"run {run + 1}, seed {seed}: {problem}"
+                result, (story, *_) = exercise.explain(level, seed, modules)
+                steps = sum(each["type"] == "fault" for each in story["events"])
+                return result.problem and f"run {run + 1}, {steps} steps: {result.problem}"
     return ""
 
 
@@ -52,7 +58,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         for title, mistake in MISTAKES[name].items() if options.what == "mistakes" else ():
             for secret in range(options.secrets) if options.only in f"{name} {title}" else ():
                 text = mistake.applied_to(source)
-                problem = first_failure(name, text, mistake.level, "x" * secret)
+                problem = first_failure(name, text, mistake.level, "x" * secret, explains=True)
                 wrong += not problem
                 print(f"{mistake.level} {title}: {problem or 'PASSED'}", flush=True)
     return int(wrong > 0)
