@@ -156,7 +156,7 @@ class Properties:
             seen.heard_us, seen.heard_ms = now_us, machine.pre_voting.leader_heard_ms
         if raft.role is Role.CANDIDATE and raft.current_term > seen.term:
             content = self._content(now_us, 1000 * timeout_ms)
-            is_asked = any(each.service.machine.transfer.is_active for each in self._nodes)
+            is_asked = machine.transfer.invited_term == raft.current_term
             if len(content) >= raft.majority and not is_asked and node.name not in content:
                 text = f"although {', '.join(content)} have a leader and hear it"
                 yield "needless-election", f"{node.name} starts term {raft.current_term}, {text}"

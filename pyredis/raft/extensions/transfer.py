@@ -20,6 +20,7 @@ class Transfer:
         self._quorum = quorum
         self.deadline_ms = NEVER
         self._candidates: list[str] = []
+        self.invited_term = 0  # the last in which this member has stood at a leader's request
         self._has_asked = False  # since the last heartbeat
 
     @property
@@ -54,6 +55,7 @@ class Transfer:
         raft = self._raft
         if request.term == raft.current_term:
             raft.on_election_timeout()
+            self.invited_term = raft.current_term
         return TimeoutNowReply(raft.current_term)
 
     def end(self) -> None:
