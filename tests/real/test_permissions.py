@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -13,6 +14,7 @@ from pyredis.lab.course.experiments import scenario_text
 from pyredis.lab.course.library import installed
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.real import run
 from pyredis.real.permissions import check_harmless
 from pyredis.tools import lab as cli
 
@@ -118,18 +120,43 @@ def test_ordinary_lines_are_allowed() -> None:
     check_harmless(parse_scenario(GROUP + HARMLESS))
 
 
+def asking_for_trust(texts: dict[str, str]) -> set[str]:
+    """Return the names of the scenarios that could run on real processes, but only with trust."""
+    found = set()
+    for name, text in texts.items():
+        scenario = parse_scenario(text, name)
+        try:
+            with mock.patch.object(run, "IS_LINUX", True):
+                run.check_possible(scenario)
+            check_harmless(scenario)
+        except run.SimulationOnlyError:
+            continue
+        except ScenarioError:
+            found.add(name)
+    return found
+
+
 def test_the_scenarios_of_the_package_need_no_trust() -> None:
-    for path in (Path(cli.__file__).parents[1] / "scenarios").rglob("*.txt"):
-        if path.name != "diverged-copy.txt":  # only a script can make a replica diverge
-            check_harmless(parse_scenario(path.read_text("utf-8"), path.name))
+    texts = {path.stem: path.read_text("utf-8") for path in cli.SHIPPED.rglob("*.txt")}
+    assert asking_for_trust(texts) == {"diverged-copy"}  # only a script can make a replica diverge
 
 
 def test_the_scenarios_of_the_course_need_no_trust() -> None:
-    for document in installed("lesson") + installed("pitfall"):
-        for name in document["experiments"]:
-            text = scenario_text(document, name)
-            if document["name"] != "wrong-address":  # it announces a foreign one
-                check_harmless(parse_scenario(text, name))
+    texts = {
+        f"{document['name']}/{name}": scenario_text(document, name)
+        for document in installed("lesson") + installed("pitfall")
+        for name in document["experiments"]
+    }
+    documents = {name.partition("/")[0] for name in asking_for_trust(texts)}
+    assert documents == {"wrong-address"}  # it announces a foreign one
+
+
+def test_a_scenario_that_cannot_run_does_not_ask_for_trust(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert cli.main(["run", str(cli.SHIPPED / "raft/own-term.txt"), "--real"]) == 2
+    error = capsys.readouterr().err
+    assert "real processes" in error and "--trust" not in error
 
 
 def test_no_allowed_directive_names_a_file_or_an_address() -> None:

@@ -219,16 +219,17 @@ def _run_real(
     """
     from pyredis.local import StartError
     from pyredis.real.permissions import check_harmless
-    from pyredis.real.run import Setup, SimulationOnlyError, run_real
+    from pyredis.real.run import Setup, SimulationOnlyError, check_possible, run_real
     from pyredis.real.story import record_real
 
-    if not options.trust:
-        check_harmless(scenario)
     for name in scenario.servers if options.keep else ():
         if (options.keep / name).exists():
             raise LabError(f"--keep {options.keep}: {name} already exists")
     patience_s = _PATIENCE_S if options.patience is None else options.patience
     try:
+        check_possible(scenario)  # first, so that nobody is asked for trust in vain
+        if not options.trust:
+            check_harmless(scenario)
         with nullcontext() if options.quiet or options.verbose else status_line() as on_progress:
             setup = Setup(
                 programs, options.keep, patience_s, on_progress, options.beside is not None
