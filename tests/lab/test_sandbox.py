@@ -70,6 +70,15 @@ def test_a_failover_by_clicking_stepping_and_going_back(sandbox: Open) -> None:
     assert not page.get_by_role("checkbox", name="majority").is_checked()
 
 
+def test_no_definition_covers_the_menu(sandbox: Open) -> None:
+    page = sandbox()
+    term = page.locator('.card[data-node="n2"] .term').first
+    term.hover()
+    assert page.locator(".definitions").is_visible()
+    term.click()
+    assert page.get_by_role("menu").is_visible() and not page.locator(".definitions").is_visible()
+
+
 def test_clicks_become_a_file_that_runs_on_real_processes(sandbox: Open, tmp_path: Path) -> None:
     page = sandbox(PAIR.replace("9s", "4.5s"))
     page.keyboard.press("Home")
