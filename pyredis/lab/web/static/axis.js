@@ -7,6 +7,8 @@ import { lastAtMost } from "./run.js";
 // The gap between two major events is as wide as its duration to this power, so a gap that is
 // 1,000 times as long is about 3 times as wide.
 const ELASTICITY = 0.16;
+// The distances between ticks, in microseconds, from the largest to the smallest.
+const STEPS = [9, 8, 7, 6, 5, 4, 3, 2].flatMap((power) => [5, 2, 1].map((n) => n * 10 ** power));
 
 function interpolate(from, to, value) {
   const index = clamp(lastAtMost(from, value), 0, from.length - 2);
@@ -23,6 +25,7 @@ function startupEnd(run) {
 export class Axis {
   /** `interval`, if given, is the first and the last time to show. */
   constructor(runs, elastic, interval) {
+    this.elastic = elastic;
     this.end = Math.max(1, ...runs.map((run) => run.story.end));
     this.until = Math.min(interval?.[1] ?? this.end, this.end);
     this.from = Math.min(interval?.[0] ?? 0, this.until - 1);
@@ -57,13 +60,13 @@ export class Axis {
   ticks(spacing) {
     const ticks = [];
     const samples = Array.from({ length: 201 }, (_, index) => this.time(index / 200));
-    for (let power = 9; power >= 2; power--) {
-      for (const step of [5 * 10 ** power, 10 ** power]) {
-        for (const time of new Set(samples.map((near) => Math.round(near / step) * step))) {
-          const position = this.position(time);
-          const isFree = ticks.every((tick) => Math.abs(tick.position - position) >= spacing);
-          if (isFree && this.has(time)) ticks.push({ time, position });
-        }
+    // Uneven ticks would make a linear axis look elastic, so it gets the finest step that fits.
+    const even = STEPS.findLast((step) => step >= spacing * (this.until - this.from));
+    for (const step of this.elastic || !even ? STEPS : [even]) {
+      for (const time of new Set(samples.map((near) => Math.round(near / step) * step))) {
+        const position = this.position(time);
+        const isFree = ticks.every((tick) => Math.abs(tick.position - position) >= spacing);
+        if (isFree && this.has(time)) ticks.push({ time, position });
       }
     }
     return ticks;
