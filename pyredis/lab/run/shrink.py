@@ -170,7 +170,7 @@ class Shrinker:
             steps = sorted((s for unit in units for s in unit), key=lambda step: step.time_us)
             return replace(self.scenario, steps=tuple(steps))
 
-        self._minimize(list(_units(self.scenario.steps)), keep)
+        self._minimize(list(removable_units(self.scenario.steps)), keep)
         self._minimize([(step,) for step in self.scenario.steps], keep)
 
     def _drop_clients(self) -> None:
@@ -252,7 +252,7 @@ class Shrinker:
                 pieces = min(len(parts), 2 * pieces)
 
 
-def _units(steps: Iterable[Step]) -> Iterator[tuple[Step, ...]]:
+def removable_units(steps: Iterable[Step]) -> Iterator[tuple[Step, ...]]:
     """Yield the steps to remove together: a fault with its repair, or a single step."""
     left = list(steps)
     while left:

@@ -19,6 +19,7 @@ from pyredis.lab.exercises.model import checked_scenario, require
 from pyredis.lab.nodes.server import PORT
 from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.run.narrator import Clock, Content, Names, Narrator, State
+from pyredis.lab.run.shrink import removable_units, signature
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.sentinel.client import SimSentinelClient
@@ -29,6 +30,7 @@ from pyredis.protocol.client.replies import Reply, text
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.outcome import Outcome, Violation
+    from pyredis.lab.scenario.model import Scenario
     from pyredis.lab.story.format import Story
 
 
@@ -156,7 +158,7 @@ class OwnMonitor(Algorithm):
         text = self._text(level, seed, modules)
         scenario = parse_scenario(text, self.name)
         own = _Run(scenario, seed, kind=_MonitorKind(modules))
-        result = _verdict(own.run(), text, level)
+        result = _verdict(own.run(), text, scenario.title, level)
         if not result.problem and seed % level.runs < len(level.faults):
             sentinel = _Run(replace(scenario, expectations=()), seed, kind=SENTINELS)
             sentinel.run()
@@ -171,20 +173,35 @@ class OwnMonitor(Algorithm):
         return "outage {:.1f} s, lost {}; Sentinel: outage {:.1f} s, lost {}".format(*worst)
 
     def explain(self, level: Level, seed: int, modules: Modules) -> tuple[Result, list[Story]]:
-        """Repeat a run up to its failure, beside that of Sentinel on the same faults.
-
-        No step is left out, since the expectations were written for all of them together.
-        """
+        """Shrink a run, and repeat it up to its failure, beside Sentinel on the same faults."""
         text = self._text(level, seed, modules)
-        scenario = parse_scenario(text, self.name)
+        scenario = _shrunk(parse_scenario(text, self.name), seed, modules)
         run = _Run(replace(scenario, title="Your monitor"), seed, kind=_MonitorKind(modules))
         outcome, story = record_run(run)
         other = replace(scenario, title="Sentinel", expectations=(), end_us=max(1, story["end"]))
         stories = [story, record_run(_Run(other, seed, kind=SENTINELS)).story]
-        return _verdict(outcome, text, level), stories
+        return _verdict(outcome, text, scenario.title, level), stories
 
 
-def _verdict(outcome: Outcome, text: str, level: Level) -> Result:
+def _shrunk(scenario: Scenario, seed: int, modules: Modules) -> Scenario:
+    """Leave out each fault, with its repair, without which the monitor fails in the same way."""
+
+    def failure(each: Scenario) -> list[tuple[str, ...]]:
+        violations = _Run(each, seed, kind=_MonitorKind(modules)).run().violations
+        return [signature(violation, each) for violation in violations[:1]]
+
+    wanted = failure(scenario)
+    title = f'Some of the faults of "{scenario.title}"'
+    for unit in [*removable_units(scenario.steps)][::-1] if wanted else ():
+        steps = tuple(step for step in scenario.steps if step not in unit)
+        fewer = replace(scenario, steps=steps, title=title)
+        # The expectations were written for all the steps. Sentinel shows that they can be met.
+        if failure(fewer) == wanted and _Run(fewer, seed, kind=SENTINELS).run().succeeded:
+            scenario = fewer
+    return scenario
+
+
+def _verdict(outcome: Outcome, text: str, title: str, level: Level) -> Result:
     if not outcome.violations:
         return Result()
     first = outcome.violations[0]
@@ -194,7 +211,7 @@ def _verdict(outcome: Outcome, text: str, level: Level) -> Result:
     # The comment of an expectation has the task's words for it.
     demand = text.split("\n")[first.line - 1].partition(" # ")[2]
     found = first.text.partition(": ")[2].replace("'", "")
-    problem = f"{parse_scenario(text).title}. {when} this did not hold: {demand} ({found})."
+    problem = f"{title}. {when} this did not hold: {demand} ({found})."
     return Result(problem, level.hint)
 
 

@@ -69,6 +69,14 @@ def test_a_failure_is_shrunk_and_drawn_with_what_was_printed_and_without_the_sol
     assert (story["sources"], story["conditions"]) == ({}, [])
 
 
+@pytest.mark.slow
+def test_the_run_of_a_wrong_monitor_is_shrunk() -> None:
+    mistake = MISTAKES["own-failover"]["it leaves a primary that returns alone"]
+    source = mistake.applied_to(SOLUTIONS["own-failover"])
+    problem = first_failure("own-failover", source, 1, [3], explains=True)
+    assert problem.startswith('run 1, 2 steps: Some of the faults of "Two primaries crash in turn"')
+
+
 @pytest.mark.parametrize(
     ("old", "new", "expected"),
     [
