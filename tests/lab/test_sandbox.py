@@ -76,7 +76,8 @@ def test_no_definition_covers_the_menu(sandbox: Open) -> None:
     term.hover()
     assert page.locator(".definitions").is_visible()
     term.click()
-    assert page.get_by_role("menu").is_visible() and not page.locator(".definitions").is_visible()
+    assert page.get_by_role("menu").is_visible()
+    assert not page.locator(".definitions").is_visible()
 
 
 def test_clicks_become_a_file_that_runs_on_real_processes(sandbox: Open, tmp_path: Path) -> None:

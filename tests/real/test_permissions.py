@@ -156,7 +156,8 @@ def test_a_scenario_that_cannot_run_does_not_ask_for_trust(
 ) -> None:
     assert cli.main(["run", str(cli.SHIPPED / "raft/own-term.txt"), "--real"]) == 2
     error = capsys.readouterr().err
-    assert "real processes" in error and "--trust" not in error
+    assert "real processes" in error
+    assert "--trust" not in error
 
 
 def test_no_allowed_directive_names_a_file_or_an_address() -> None:
