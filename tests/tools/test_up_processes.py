@@ -270,7 +270,9 @@ def test_page_follows_the_group(capsys: pytest.CaptureFixture[str]) -> None:
         page.wait_for_selector(".card:has-text('writes to node-2')")
         page.wait_for_selector(".outage:has-text('without service for client')")
         page.click("button.event:has-text('promotion of node-2')")
-        page.wait_for_selector(".causes :text('kill node-1')")
+        page.wait_for_selector(".causes .event:has-text('marked node-1 as down')")
+        # A real run cannot be repeated without the kill, so the page must not call that a cause.
+        assert "No experiment has shown a cause" in page.inner_text(".inspector")
         page.wait_for_selector("button.rule:has-text('failover.py')")
         assert not problems
         assert pyredis_up("stop") == 0
