@@ -14,6 +14,11 @@ KNOWN: dict[str, str] = {
     "one after the other, and both elections succeed",
     "lesson/replica-choice/nobody": "no primary is left, so real processes cannot count the lost "
     "writes; the simulator knows that 20 are on no server",
+    "pitfall/shared-host/harm": "the shard has no primary left, so real processes cannot count the "
+    "lost writes; the simulator knows that the power cut has taken 9",
+    "histories/deposed-primary": "the partition begins when a PING is due, and the client asks "
+    "at 9.5 s, just when a promotion after the later PING is confirmed. Redis' outages range from "
+    "5 s to 8 s; the simulator's is 5 s, or 8 s if the partition begins 100 ms later",
     "resharding": "the source is killed 20 ms after the migration begins; by then the simulator "
     "has moved the client's slot, which is down only from FAIL to the election, and real processes "
     "have not, so that it is down from the kill",
