@@ -72,6 +72,7 @@ class _Request:
     generation: bytes = b""  # what it may store, once it has the lease
     tags: str = ""  # their versions before its load
     outcome: Outcome | None = None  # of the load that it waits for, if that is in this process
+    own_outcome: Outcome | None = None  # of its own load, if its latest read gets the lease
     fallback: bytes | None = None  # the value for stale-if-error
     is_counted: bool = False
 
@@ -148,7 +149,7 @@ class Logic(Generic[D]):
         self._queue = WriteQueue(backend, self._renewals, own_keys + self._prefix + b"writes}")
         self._stats = Stats(self._namespace, self._metrics)
         self._misses = TokenBucket(self._max_misses) if self._max_misses else None
-        self._leased_loads: dict[bytes, Outcome] = {}  # by the owner of the lease
+        self._leased_loads = weakref.WeakValueDictionary[bytes, Outcome]()  # by the lease's owner
         self._local_loads: dict[bytes, Outcome] = {}  # those without a lease, by key
         # Weak, since a task that is cancelled before it has begun cannot remove itself.
         self._refreshes = weakref.WeakSet[Steps[None]]()
@@ -218,6 +219,8 @@ class Logic(Generic[D]):
         arguments = request.token, request.awaited, milliseconds(policy.lease), policy.head_start()
         stale_times = milliseconds(policy.stale_while_revalidate), if_error
         verdict, slot = b"", self._tier.reserve(key)
+        # Another caller can learn of this read's lease before the reply has arrived here.
+        request.own_outcome = self._leased_loads[request.token.encode()] = Outcome()
         try:
             yield from self._changes.before_read(key)
             while True:
@@ -286,7 +289,7 @@ class Logic(Generic[D]):
     @contextmanager
     def _leased(self, request: _Request) -> Iterator[Outcome]:
         """Renew a request's lease while the block runs, and release it if that is interrupted."""
-        outcome = self._leased_loads[request.token.encode()] = Outcome()
+        outcome = self._leased_loads[request.token.encode()] = request.own_outcome or Outcome()
         end = self._renewals.every(request.policy.lease / 3, partial(self._renew, request))
         _callers.set(_callers.get() | {outcome})
         try:

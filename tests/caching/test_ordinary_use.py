@@ -15,6 +15,7 @@ import redis
 from prometheus_client import REGISTRY
 
 from pyredis.caching import AsyncCache, Cache, cached
+from pyredis.caching.logic import Logic
 from pyredis.caching.steps import Scheduler, TaskDriver
 from tests.caching.helpers import broken, counter, eventually
 
@@ -105,6 +106,27 @@ def test_callers_that_waited_share_the_outcome(server, new_cache, fails):
         calls = [pool.submit(cache.get, "k", load) for _ in range(4)]
     outcomes = {call.exception() or call.result() for call in calls}
     assert (len(outcomes), cache.stats["loads"], cache.get("k")) == (1, 1, None)
+
+
+def test_a_caller_shares_a_load_whose_lease_it_sees_before_the_loader_does(server, monkeypatch):
+    leased, pause, has_ended = Logic._leased, Logic._pause, threading.Event()
+
+    def late_leased(self, request):
+        eventually(lambda: self.stats["misses"] == 2)
+        return leased(self, request)
+
+    def long_pause(self, request):
+        assert has_ended.wait(30)
+        return pause(self, request)
+
+    monkeypatch.setattr(Logic, "_leased", late_leased)
+    monkeypatch.setattr(Logic, "_pause", long_pause)
+    with Cache(server.client(), timeout=60) as cache, ThreadPoolExecutor(2) as pool:
+        calls = [pool.submit(cache.get, "k", broken) for _ in range(2)]
+        for call in calls:
+            call.add_done_callback(lambda _: has_ended.set())
+        assert calls[0].exception() is calls[1].exception()
+        assert cache.stats["loads"] == 1
 
 
 def test_full_pool_sends_no_read_to_the_source(server):
