@@ -76,6 +76,7 @@ class ClusterChecks:
         self._claims: dict[str, tuple[SimClusterNode, int, int]] = {}  # who, in which epoch, slots
         self._failed_us: dict[str, int] = {}  # when any node last flagged it FAIL
         self._unelected: set[str] = set()  # nodes promoted by TAKEOVER
+        self._barred_us: dict[str, int] = {}  # when a replica's data was last too old to be elected
         self._collided_us: dict[tuple[str, str], int] = {}  # since when a pair has collided
         self.liveness = ClusterLiveness(run, self._faults)
         for node in self._nodes.values():
@@ -145,6 +146,11 @@ class ClusterChecks:
 
     def _on_decision(self, node: SimClusterNode, decision: Decision) -> None:
         """Check one decision of a node, such as a vote or a promotion, against the invariants."""
+        if isinstance(decision, events.MarkedFail | events.FailReceived | events.ElectionScheduled):
+            # The data must stay fresh during Redis' delay, which is up to a second for each rank.
+            rank = node.cluster.election.rank if node.cluster.election else 0
+            if not is_fresh(node, after_ms=1000 * (1 + rank)):
+                self._barred_us[node.name] = self._world.now_us
         match decision:
             case events.MarkedFail(node_id=failed_id):
                 self._on_failure(node, failed_id)
@@ -313,8 +319,9 @@ class ClusterChecks:
             for each in others
         ):
             return
-        if self._faults.since_us(new, [old]) > since_us:
-            return  # The replica may have been barred for the age of its data.
+        was_cut_off = self._faults.since_us(new, [old]) > since_us
+        if was_cut_off and self._barred_us.get(new.name, -1) >= old.ended_us:
+            return  # Redis too makes such a replica wait until the primary's data reaches it again.
         self._checks_made["failover-time"] += 1
         spent_us = self._world.now_us - old.ended_us
         # A host without power is noticed only at the next PING, up to half a node timeout later.

@@ -336,13 +336,13 @@ def _role(node: KnownNode) -> str:
     return node.primary.id if node.primary is not None else "?" * node.is_replica
 
 
-def is_fresh(node: SimClusterNode) -> bool:
+def is_fresh(node: SimClusterNode, after_ms: int = 0) -> bool:
     """Return whether ``cluster-replica-validity-factor`` allows the age of a replica's data."""
     config = node.engine.config
     factor, period_ms = config.cluster_replica_validity_factor, config.repl_ping_replica_period
     oldest_ms = (1 + factor) * config.cluster_node_timeout + 1000 * period_ms
     age_ms = node.cluster.server.silence_ms()
-    return not factor or (age_ms is not None and age_ms <= oldest_ms)
+    return not factor or (age_ms is not None and age_ms + after_ms <= oldest_ms)
 
 
 def data_wait_ms(node: SimClusterNode) -> int:

@@ -215,11 +215,28 @@ CALM = 85_400 * MS  # two node timeouts and 0.6 s before the failure
     ({"b>c.fault_free_us": CALM, "b.last_command_us": CALM}, PASSED),
     ({"b>c.fault_free_us": CALM + 1}, SKIPPED),
     ({"b.last_command_us": CALM + 1}, SKIPPED),
+    ({"d>a.fault_free_us": CALM + 1}, PASSED),  # a cut link alone is no excuse
 )
 def test_failover_time(changes: Changes, expected: str) -> None:
     run = Cluster()
     run.a.state, run.a.ended_us, run.liveness.last_healthy_since_us = DOWN, 90 * S, 0
     run.world.now_us = 90 * S + run.apply(changes, spent_us=2600 * MS).spent_us
+    play(run, "d wins 6")
+    assert run.result("failover-time") == expected
+
+
+@table(
+    ({"d>a.fault_free_us": CALM + 1, "spare_ms": 1000}, PASSED),
+    ({"d>a.fault_free_us": CALM + 1, "spare_ms": 999}, SKIPPED),
+    ({"spare_ms": 999}, PASSED),
+)
+def test_only_a_barred_replica_may_be_late(changes: Changes, expected: str) -> None:
+    run = Cluster()
+    run.a.state, run.a.ended_us, run.liveness.last_healthy_since_us = DOWN, 90 * S, 0
+    run.world.now_us, config = 92 * S, run.d.engine.config
+    oldest_ms = 11 * config.cluster_node_timeout + 1000 * config.repl_ping_replica_period
+    run.d.cluster.data_age_ms = oldest_ms - run.apply(changes, spare_ms=0).spare_ms
+    run.decide(run.d, events.ElectionScheduled)
     play(run, "d wins 6")
     assert run.result("failover-time") == expected
 
