@@ -178,6 +178,7 @@ def _scan(handler: Handler) -> Handler:
 
     def scan(ctx: RaftContext, *arguments: bytes) -> Any:
         service, at = ctx.node.service, int(ctx.argv[0].upper() != b"SCAN")
+        # A group has fewer than 8 members. The time of the last rebuild identifies the copy.
         mark = service.dataset.rebuilt_ms % 1021 * 8 + ctx.config.raft_nodes.index(service.raft.me)
         its_mark, position = divmod(parse_cursor(arguments[at]), _POSITIONS)
         cursor = b"%d" % (position if its_mark == mark else 0)
