@@ -21,12 +21,19 @@ def test_redis_py_follows_the_leader_and_loses_nothing() -> None:
     directives = ["raft-log-max-size 10kb", "enable-debug-command yes"]
     with local.RealRaftGroup(election_timeout_ms=TIMEOUT_MS, directives=directives) as group:
         sentinels = redis.Sentinel([each.address for each in group.servers])
-        retry = redis.retry.Retry(redis.backoff.ConstantBackoff(0.05), 400)
-        client, old = sentinels.master_for("mymaster", retry=retry), group.primary()
+        # A retry of redis-py can stay with the dead address, so the test repeats the call itself.
+        client, old = sentinels.master_for("mymaster", retry=None), group.primary()
+
+        def is_written() -> bool:
+            try:
+                return client.set("after", 1)
+            except (redis.ConnectionError, redis.ReadOnlyError):
+                return False
+
         for number in range(100):
             client.set(number, "x" * 200)
         old.kill()
-        assert client.set("after", 1)
+        local.wait_until(is_written, 60, "a new leader serves the client")
         assert client.dbsize() == 101
         old.start()
         group.wait_until_stable()
