@@ -101,7 +101,7 @@ def measure(case: str, port: int) -> list[str]:
 
 def main() -> None:
     argparse.ArgumentParser(description=__doc__).parse_args()
-    with local.RealServer("--save", "") as server:
+    with local.LocalServer("--save", "") as server:
         rows = [measure(case, server.port) for case in CASES]
     print(f"The loader takes {LOAD_SECONDS * 1000:g} ms.\n")
     print(align([["case", "loader calls", "callers served", "p99 ms"], *rows]))

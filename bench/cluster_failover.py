@@ -25,7 +25,7 @@ from typing import Final
 
 from bench.failover import line, run
 from bench.report import Line
-from pyredis.local import PYREDIS, REDIS, Program, RealCluster, Shard
+from pyredis.local import PYREDIS, REDIS, LocalCluster, Program, Shard
 
 CONCURRENT_CLUSTERS: Final = 2  # concurrent clusters of each kind
 KEYS: Final = 10_000  # in each shard
@@ -47,7 +47,7 @@ CASES: Final = [
 def trials_of(shards: Sequence[Sequence[Program]], timeout_ms: int, trials: int) -> list[float]:
     """Run trials on one cluster and return the failover time of each, in ms."""
     times_ms = []
-    with RealCluster(shards, node_timeout_ms=timeout_ms) as cluster:
+    with LocalCluster(shards, node_timeout_ms=timeout_ms) as cluster:
         tried = cluster.shards[: len(MIXED)]
         for shard in tried:
             fill(shard)

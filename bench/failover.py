@@ -27,7 +27,7 @@ from statistics import median, quantiles
 from bench import report
 from bench.report import Line, Table
 from pyredis import local
-from pyredis.local import GROUP_NAME, Member, Program, RealSentinelGroup, State
+from pyredis.local import GROUP_NAME, LocalSentinelGroup, Member, Program, State
 from pyredis.protocol.client.blocking import Client, ClientError, Target
 
 POLL_S = 0.002
@@ -67,7 +67,7 @@ CASES = (
 )
 
 
-def trial(group: RealSentinelGroup, old: Member, fault: Callable[[Member], None]) -> float:
+def trial(group: LocalSentinelGroup, old: Member, fault: Callable[[Member], None]) -> float:
     """Return the ms from a primary's failure to the first write that a new primary acknowledges."""
     sentinels = [each.connect() for each in group.sentinels]
     try:
@@ -93,7 +93,7 @@ def is_written(address: tuple[str, int]) -> bool:
     return False
 
 
-def rejoin(group: RealSentinelGroup, old: Member) -> None:
+def rejoin(group: LocalSentinelGroup, old: Member) -> None:
     """Restart or resume the old primary and make it a replica, without waiting for the sync.
 
     REPLICAOF is sent directly, because Redis Sentinel takes ten seconds to send it.
@@ -114,9 +114,9 @@ def measure(case: Case, known: dict[object, list[float]], trials: int) -> Line:
     kinds = (
         {}
         if condition in known
-        else {REDIS: partial(RealSentinelGroup, [local.REDIS] * 3, [REDIS] * 3)}
+        else {REDIS: partial(LocalSentinelGroup, [local.REDIS] * 3, [REDIS] * 3)}
     )
-    kinds[OURS] = partial(RealSentinelGroup, [local.PYREDIS] * 3, case.sentinels)
+    kinds[OURS] = partial(LocalSentinelGroup, [local.PYREDIS] * 3, case.sentinels)
     times_ms: dict[Program, list[float]] = {kind: [] for kind in kinds}
     with contextlib.ExitStack() as stack:
         groups = {

@@ -55,9 +55,9 @@ def rate(address: tuple[str, int], clients: int, request: bytes, reply_lines: in
 def throughput() -> Table:
     """Measure writes and reads a second, and the CPU time of all three processes for each."""
     groups = {
-        "Raft": local.RealRaftGroup(),
-        "WAIT": local.RealReplicationGroup([local.PYREDIS] * 3, _DURABLE),
-        "Redis WAIT": local.RealReplicationGroup([local.REDIS] * 3, _DURABLE),
+        "Raft": local.LocalRaftGroup(),
+        "WAIT": local.LocalReplicationGroup([local.PYREDIS] * 3, _DURABLE),
+        "Redis WAIT": local.LocalReplicationGroup([local.REDIS] * 3, _DURABLE),
     }
     get = encode_command([b"STRLEN", b"key"])
     lines = []
@@ -87,7 +87,7 @@ def throughput() -> Table:
 
 def outages_ms(trials: int) -> Iterator[float]:
     """Yield the time from each kill of the leader to the next acknowledged write."""
-    with local.RealRaftGroup(election_timeout_ms=TIMEOUT_MS) as group:
+    with local.LocalRaftGroup(election_timeout_ms=TIMEOUT_MS) as group:
         for _ in range(trials):
             old = group.primary()
             old.call("SET", "key", "value")
@@ -112,7 +112,7 @@ def growth(writes: int) -> Table:
     """Measure the largest memory and folder of any member, during each quarter of the writes."""
     batch = [("SET", f"key:{number}", "x" * 100) for number in range(1000)]
     lines = []
-    with local.RealRaftGroup() as group, group.primary().connect() as client:
+    with local.LocalRaftGroup() as group, group.primary().connect() as client:
         for quarter in range(1, 5):
             memory_kb = disk_bytes = 0
             for _ in range(writes // 4 // len(batch)):

@@ -42,9 +42,9 @@ def reference_command() -> tuple[str, ...]:
     return (path,)
 
 
-def new_server(program: local.Program, *options: str) -> local.RealServer:
+def new_server(program: local.Program, *options: str) -> local.LocalServer:
     """Return a server without snapshots, in the UTC time zone; it is not started yet."""
-    return local.RealServer("--save", "", *options, program=program, env={"TZ": "UTC"})
+    return local.LocalServer("--save", "", *options, program=program, env={"TZ": "UTC"})
 
 
 def _cache_path() -> Path:

@@ -79,7 +79,7 @@ def state(client: Client) -> list[Any]:
     return found
 
 
-def _by_files(source: local.RealServer, program: local.Program, *options: str) -> list[Any]:
+def _by_files(source: local.LocalServer, program: local.Program, *options: str) -> list[Any]:
     target = new_server(program, *_OPTIONS, *options)
     for path in (source.folder / "dump.rdb", source.folder / "appendonlydir"):
         (shutil.copytree if path.is_dir() else shutil.copy)(path, target.folder / path.name)

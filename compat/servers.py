@@ -381,7 +381,7 @@ class RaftLeader(Follower):
 
     def _start(self, program: local.Program) -> None:
         lines = [f"{name} {value}" for name, value in OPTIONS.items()] + ["raft-log-max-size 4mb"]
-        self._group = self._resources.enter_context(local.RealRaftGroup(directives=lines))
+        self._group = self._resources.enter_context(local.LocalRaftGroup(directives=lines))
         self._use(self._group.primary())
 
     def read_propagated(self, mark: Argv) -> None:

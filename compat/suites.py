@@ -159,7 +159,7 @@ def serving(suite: Suite, kind: str, program: local.Program) -> Iterator[str]:
     """Start new servers of ``program`` for a kind of tests, and yield the URL of the first."""
     if kind == "cluster":
         shards = [(program, program)] * 3
-        with local.RealCluster(shards, node_timeout_ms=15_000, directives=_COMMON) as cluster:
+        with local.LocalCluster(shards, node_timeout_ms=15_000, directives=_COMMON) as cluster:
             yield f"redis://localhost:{cluster.servers[0].port}/0"
         return
     tls = (
@@ -173,15 +173,17 @@ def serving(suite: Suite, kind: str, program: local.Program) -> Iterator[str]:
     follows = f"replicaof {local.HOST} {_PRIMARY}"
     monitors = (f"sentinel monitor {_GROUP} {local.HOST} {_PRIMARY} 2",)
     nodes = [
-        local.Node(program, _PRIMARY, directives=(*_COMMON, *tls, "repl-diskless-sync-delay 0")),
-        local.Node(program, _REPLICA, directives=(*_COMMON, follows)),
-        local.Node(program, _OF_MODULES, directives=_COMMON),
+        local.NodeSpec(
+            program, _PRIMARY, directives=(*_COMMON, *tls, "repl-diskless-sync-delay 0")
+        ),
+        local.NodeSpec(program, _REPLICA, directives=(*_COMMON, follows)),
+        local.NodeSpec(program, _OF_MODULES, directives=_COMMON),
     ]
     with contextlib.ExitStack() as cleanup:
         members = [cleanup.enter_context(local.Member(node)) for node in nodes]
         local.wait_until(lambda: members[1].info("replication")["master_link_status"] == "up")
         for port in _SENTINELS:
-            sentinel = local.Member(local.Node(program, port, directives=monitors))
+            sentinel = local.Member(local.NodeSpec(program, port, directives=monitors))
             if program == local.PYREDIS:
                 sentinel.use(local.PYREDIS_SENTINEL)
             else:

@@ -19,7 +19,7 @@ from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import AbortReason, Ineligibility
 from pyredis.sentinel.model.failover import Mode, Selection, State, Transition
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node, Peer
+from pyredis.sentinel.model.instances import MonitoredNode, Peer
 from pyredis.sentinel.rules import failover, hello, monitoring, node_commands
 
 HANDOVER_MS: Final = 5000  # timeout of the FAILOVER command, during which writes are paused
@@ -39,7 +39,7 @@ class PlannedSwitch(Extension):
     def advance(self, now_ms: int) -> None:
         """Do this kind's work in the current state, before the promotion."""
 
-    def release(self, now_ms: int, old: Node) -> None:
+    def release(self, now_ms: int, old: MonitoredNode) -> None:
         """Send the clients of the replaced primary away, while it is still paused."""
 
     @property
@@ -144,7 +144,7 @@ class CoordinatedFailover(PlannedSwitch):
                 if not node.report.is_synced:
                     selection.exclude(node, Ineligibility.NOT_SYNCED)
 
-    def release(self, now_ms: int, old: Node) -> None:
+    def release(self, now_ms: int, old: MonitoredNode) -> None:
         old.transact(now_ms, *node_commands.KILL_CLIENTS)  # its own command has made it a replica
 
     def resume(self, now_ms: int) -> None:

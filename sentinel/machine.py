@@ -20,7 +20,7 @@ from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.actions import Action, Resolved, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.events import MonitoringStarted
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.model.names import RETRY_MS
 from pyredis.sentinel.model.settings import GroupSettings, Settings
@@ -204,7 +204,9 @@ class Sentinel:
 
     # Messages from other Sentinels
 
-    def on_channel_message(self, now_ms: int, group: Group, node: Node, payload: bytes) -> None:
+    def on_channel_message(
+        self, now_ms: int, group: Group, node: MonitoredNode, payload: bytes
+    ) -> None:
         """Process a message from the hello channel of ``node``, unless that server is unrelated."""
         if group.extensions.admits(node):
             self.on_hello(now_ms, payload)

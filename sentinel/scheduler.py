@@ -12,7 +12,7 @@ from typing import Final
 from pyredis.base.timers import NEVER
 from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.model.messages import Hello
 from pyredis.sentinel.model.shared import Shared
 from pyredis.sentinel.rules import detection, epochs, hello, monitoring, timer
@@ -99,7 +99,7 @@ def _next_work_ms(group: Group, now_ms: int) -> int:
             times.append(detection.down_at(group, member)[0])
         if member.link.is_open and not member.link.is_overloaded:
             times += monitoring.ping_due_ms(group, member), member.hello_due_ms
-            if isinstance(member, Node):
+            if isinstance(member, MonitoredNode):
                 times.append(monitoring.info_due_ms(group, member))
     return min(times)
 

@@ -7,7 +7,7 @@ from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.sentinel.model.attachment import Delay
 from pyredis.sentinel.model.events import SwitchReason
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node, Peer
+from pyredis.sentinel.model.instances import MonitoredNode, Peer
 from pyredis.sentinel.rules import election, hello, monitoring
 
 INFO_WAIT_MS: Final = 200  # longest wait for a fresh INFO; after that, the previous one is used
@@ -17,7 +17,7 @@ TURN_MS: Final = 50  # between two Sentinels' turns: enough to save a vote and s
 # INFO
 
 
-def refresh(group: Group, now_ms: int, node: Node, since_ms: int = 0) -> None:
+def refresh(group: Group, now_ms: int, node: MonitoredNode, since_ms: int = 0) -> None:
     """Request INFO, unless that has been done since ``since_ms`` and on this connection."""
     link = node.link
     is_old = node.info_requested_ms < max(since_ms, link.commands.since_ms)
@@ -25,7 +25,9 @@ def refresh(group: Group, now_ms: int, node: Node, since_ms: int = 0) -> None:
         monitoring.request_info(group, now_ms, node)
 
 
-def poll(group: Group, now_ms: int, node: Node, since_ms: int, longest_ms: int = 1000) -> int:
+def poll(
+    group: Group, now_ms: int, node: MonitoredNode, since_ms: int, longest_ms: int = 1000
+) -> int:
     """Request INFO with backoff from ``since_ms``, when a change began. Return the next time."""
     if not node.link.is_open or node.link.is_overloaded:
         return NEVER

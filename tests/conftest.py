@@ -40,7 +40,7 @@ from hypothesis import settings
 from compat import environments
 from pyredis.base.system.usage import raise_descriptor_limit
 from pyredis.lab.simulator import reduced_gc
-from tests.support import ROOT, EngineClient, Node, RealRedis, Twin, new_client
+from tests.support import ROOT, EngineClient, PyredisProcess, RedisProcess, Twin, new_client
 
 GATE_ONE_IN = 5
 
@@ -172,9 +172,9 @@ def redis_server() -> str:
 
 
 @pytest.fixture(scope="session")
-def system_redis(redis_server: str) -> Iterator[RealRedis]:
+def system_redis(redis_server: str) -> Iterator[RedisProcess]:
     """A process of the system's redis-server, shared by the whole run."""
-    server = RealRedis()
+    server = RedisProcess()
     yield server
     server.close()
 
@@ -187,15 +187,15 @@ def reference_server() -> str:
 
 
 @pytest.fixture(scope="module")
-def real_redis(reference_server: str) -> Iterator[RealRedis]:
+def real_redis(reference_server: str) -> Iterator[RedisProcess]:
     """A process of the reference. Each module has its own, so that no setting outlasts it."""
-    server = RealRedis(program=reference_server)
+    server = RedisProcess(program=reference_server)
     yield server
     server.close()
 
 
 @pytest.fixture
-def twin(real_redis: RealRedis) -> Iterator[Twin]:
+def twin(real_redis: RedisProcess) -> Iterator[Twin]:
     """Connections to redis-server and to a fresh engine, both with empty databases."""
     real = real_redis.client()
     # The server may not have noticed yet that the previous test's clients have disconnected.
@@ -208,8 +208,8 @@ def twin(real_redis: RealRedis) -> Iterator[Twin]:
 
 
 @pytest.fixture
-def node() -> Iterator[Node]:
+def node() -> Iterator[PyredisProcess]:
     """A pyredis-server process with default settings."""
-    server = Node("--save", "")
+    server = PyredisProcess("--save", "")
     yield server
     server.close()

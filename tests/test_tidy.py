@@ -52,7 +52,7 @@ SHELL = {
 }
 SHELL_FOLDERS = tuple(
     f"pyredis/{folder}/"
-    for folder in """base/system server/net server/process real
+    for folder in """base/system server/net server/process testbed
         local testing caching tools""".split()
 )
 FORBIDDEN_IMPORTS = {"socket", "asyncio", "select", "selectors", "subprocess", "threading", "ssl"}
@@ -77,7 +77,7 @@ PLATFORM_NAMES = re.compile(
 PLATFORM_SPECIFIC = (
     "pyredis/base/system/",
     "pyredis/server/process/children.py",  # used only if ``system.CAN_FORK``
-    "pyredis/real/processes.py",  # used only if ``system.IS_LINUX``
+    "pyredis/testbed/processes.py",  # used only if ``system.IS_LINUX``
 )
 
 # A path in backticks. A name without a folder counts only if it is that of a source file, since
@@ -90,7 +90,7 @@ FOREIGN_PATHS = {
     "compat/release/dist.py": {"dist/"},
     "docs/evidence.md": {"nemesis.py"},
     "docs/lecturers.md": {"lessons/", "pitfalls/", "exercises/"},
-    "docs/lessons.md": {"readonly.md"},
+    "docs/own-lessons.md": {"readonly.md"},
     "docs/site/hooks.py": {"repository/"},
     "docs/testing.md": {"conftest.py"},
     "pyredis/lab/exercises/gradescope.py": {"source/", "submission/", "results/results.json"},

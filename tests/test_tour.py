@@ -82,7 +82,7 @@ def test_a_set_on_real_processes_takes_the_tour(tmp_path: Path) -> None:
     tour, count = stops(text), len(stops(text.partition("**on the replica**")[0])) - 1
     parts = {tmp_path / "primary": tour[:count], tmp_path / "replica": tour[count:]}
     primary, replica = (
-        local.RealServer(
+        local.LocalServer(
             *("--save", "", "--repl-diskless-sync-delay", "0"),
             program=(sys.executable, calls.__file__, str(output), ",".join(part)),
         )

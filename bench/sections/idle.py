@@ -30,13 +30,13 @@ def measure(
     server: local.Program, sentinel: local.Program, duration_s: float
 ) -> Iterator[tuple[str, float]]:
     """Yield each kind of process with its CPU use in percent."""
-    with local.RealReplicationGroup([server]) as alone:
+    with local.LocalReplicationGroup([server]) as alone:
         yield "a single node", cpu_percent(alone.members, duration_s)[0]
-    with local.RealSentinelGroup([server] * 3, [sentinel] * 3, down_after_ms=30_000) as group:
+    with local.LocalSentinelGroup([server] * 3, [sentinel] * 3, down_after_ms=30_000) as group:
         shares = cpu_percent([*group.servers, *group.sentinels], duration_s)
         yield "one of 3 monitored nodes", mean(shares[:3])
         yield "one of 3 Sentinels", mean(shares[3:])
-    with local.RealCluster([[server] * 2] * 3, node_timeout_ms=15_000) as cluster:
+    with local.LocalCluster([[server] * 2] * 3, node_timeout_ms=15_000) as cluster:
         yield "one of 6 cluster nodes", mean(cpu_percent(cluster.members, duration_s))
 
 

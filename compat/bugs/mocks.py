@@ -27,7 +27,7 @@ import redis
 
 from pyredis import testing  # as under pytest, this alone precedes the patches
 from pyredis.base.starting import load
-from pyredis.testing.real import uses_gevent
+from pyredis.testing.originals import uses_gevent
 
 NAMES: Final = """
     builtins.open builtins.print builtins.__import__ importlib.import_module io.open

@@ -117,7 +117,7 @@ class RedisSentinels(Site):
 
     def __init__(self, cleanup: contextlib.ExitStack) -> None:
         path = redis_server()
-        group = local.RealSentinelGroup([(path,)] * 3, [(path,)] * 3, down_after_ms=2000)
+        group = local.LocalSentinelGroup([(path,)] * 3, [(path,)] * 3, down_after_ms=2000)
         for each in group.sentinels:
             each.command = [*each.command, "--sentinel"]
         self._group = cleanup.enter_context(group)
@@ -160,7 +160,7 @@ class RedisCluster(Site):
     """Three primaries of Redis."""
 
     def __init__(self, cleanup: contextlib.ExitStack) -> None:
-        self._cluster = cleanup.enter_context(local.RealCluster([[(redis_server(),)]] * 3))
+        self._cluster = cleanup.enter_context(local.LocalCluster([[(redis_server(),)]] * 3))
         super().__init__(f"cluster://{self._cluster.members[0].node.endpoint}")
 
     @contextlib.contextmanager

@@ -18,7 +18,7 @@ def site(request: pytest.FixtureRequest, program: Program) -> Site:
     return Site(url_of(request.getfixturevalue(f"pyredis_{program.home}")))
 
 
-@pytest.mark.pyredis_search
+@pytest.mark.pyredis_fault_search
 @pytest.mark.parametrize("fixed", [False, True], ids=["bug", "twin"])
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda each: each.name)
 def test_program(site: Site, program: Program, fixed: bool) -> None:
@@ -29,7 +29,7 @@ def test_program(site: Site, program: Program, fixed: bool) -> None:
 @pytest.mark.parametrize(
     "delay",
     [
-        pytest.param(each, marks=pytest.mark.pyredis_search(faults="late-reply", delay=each))
+        pytest.param(each, marks=pytest.mark.pyredis_fault_search(faults="late-reply", delay=each))
         for each in (0.15, 1.1)  # just over the programs' timeout, and over what they tolerate
     ],
 )
@@ -42,7 +42,10 @@ def test_late_reply(site: Site, program: Program, fixed: bool, delay: float) -> 
 
 @pytest.mark.parametrize(
     "fault",
-    [pytest.param(each, marks=pytest.mark.pyredis_search(faults=each)) for each in _OF_ONE_SERVER],
+    [
+        pytest.param(each, marks=pytest.mark.pyredis_fault_search(faults=each))
+        for each in _OF_ONE_SERVER
+    ],
 )
 @pytest.mark.parametrize("program", LIBRARIES, ids=lambda each: each.name)
 def test_library(site: Site, program: Program, fault: str) -> None:

@@ -141,7 +141,7 @@ def request(port: int, method: str, item: int) -> dict[str, int]:
 
 
 @contextmanager
-def application(name: str, python: Path, group: local.Group, deployment: str) -> Iterator[int]:
+def application(name: str, python: Path, group: local.LocalGroup, deployment: str) -> Iterator[int]:
     """Run an application with a new database, and yield its port."""
 
     def answers() -> bool:
@@ -171,19 +171,19 @@ def application(name: str, python: Path, group: local.Group, deployment: str) ->
             process.wait()
 
 
-def new_group(deployment: str, on_redis: bool) -> local.Group:
+def new_group(deployment: str, on_redis: bool) -> local.LocalGroup:
     server = (redis_server(),) if on_redis else local.PYREDIS
     if deployment == "server":
-        return local.RealReplicationGroup([server], ["appendonly yes"])
+        return local.LocalReplicationGroup([server], ["appendonly yes"])
     if deployment == "cluster":
-        return local.RealCluster([(server, server)] * 3)
+        return local.LocalCluster([(server, server)] * 3)
     sentinel = local.PYREDIS_SENTINEL
     if on_redis:
         sentinel = (str(Path(redis_server()).with_name("redis-sentinel")),)
-    return local.RealSentinelGroup([server] * 3, [sentinel] * 3, down_after_ms=1500)
+    return local.LocalSentinelGroup([server] * 3, [sentinel] * 3, down_after_ms=1500)
 
 
-def begin(fault: str, group: local.Group) -> Callable[[], None]:
+def begin(fault: str, group: local.LocalGroup) -> Callable[[], None]:
     """Begin a fault of a primary, and return the function that repairs it."""
     by_role = {each.call("ROLE")[0]: each for each in group.servers}
     if fault == "kill":

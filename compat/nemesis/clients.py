@@ -35,10 +35,10 @@ def run_suite() -> bool:
     suite, tests = suites.Suite.fetch(), ["-m", "not onlycluster", "tests/test_commands.py"]
     directives = "enable-debug-command yes", "enable-module-command yes", 'save ""'
     with local.Member(
-        local.Node((redis_server(),), local.free_port(), directives=directives)
+        local.NodeSpec((redis_server(),), local.free_port(), directives=directives)
     ) as one:
         reference = suite.outcomes(f"redis://localhost:{one.port}/0", "2", tests)
-    with local.RealRaftGroup(election_timeout_ms=3000, directives=directives) as group:
+    with local.LocalRaftGroup(election_timeout_ms=3000, directives=directives) as group:
         ours = suite.outcomes(f"redis://localhost:{group.primary().port}/0", "2", tests)
     wanted = [test for test, (outcome, _) in reference.items() if outcome == "passed"]
     results = {test: ours.get(test, ("failed", "did not run")) for test in wanted}
@@ -53,7 +53,7 @@ def run_suite() -> bool:
 def run_job(name: str) -> bool:
     """Run a job on a new group, and print its last line, or its output if it fails."""
     programs.command_of(JOBS[name])  # Installing may take longer than a job may.
-    with local.RealRaftGroup() as group:
+    with local.LocalRaftGroup() as group:
         leader = group.primary()
         # The worst case: the first member that a client asks is the dead one.
         members = sorted(group.servers, key=lambda each: each is not leader)

@@ -33,7 +33,7 @@ class ClusterDeployment(Deployment):
     def create(self, folder: Path, timeout_ms: int, seed: int) -> None:
         """Write the files. In a mixed cluster, each shard has both programs."""
         nodes = self._nodes(2 * _SHARDS)
-        self.group = self._hosted(local.RealCluster)(
+        self.group = self._hosted(local.LocalCluster)(
             [nodes[shard::_SHARDS] for shard in range(_SHARDS)],
             node_timeout_ms=timeout_ms,
             directives=["cluster-allow-replica-migration no"],

@@ -38,7 +38,7 @@ _ALARM = re.compile("Traceback|BUG REPORT|== CRITICAL ==|ASSERTION FAILED")
 class Server(local.Member):
     """A server or a Sentinel on a host of its own."""
 
-    def __init__(self, network: Network, node: local.Node, folder: Path) -> None:
+    def __init__(self, network: Network, node: local.NodeSpec, folder: Path) -> None:
         super().__init__(node, folder, start_new_session=True)
         self.command += ["--sentinel"] if node.is_sentinel else []
         self.is_pyredis = node.program[0] == local.PYREDIS[0]
@@ -95,7 +95,7 @@ class Deployment(ABC):
 
     replicas: int
     """How many replicas each primary has."""
-    group: local.Group
+    group: local.LocalGroup
     data_directives: tuple[str, ...] = ("appendonly yes",)
     is_linearizable = False
     """Whether the deployment promises to lose no write, and to serve no stale or dirty read."""
@@ -118,21 +118,21 @@ class Deployment(ABC):
         """The data nodes and the Sentinels."""
         return self.group.members
 
-    def _nodes(self, count: int, first: int = 0, is_sentinel: bool = False) -> list[local.Node]:
+    def _nodes(self, count: int, first: int = 0, is_sentinel: bool = False) -> list[local.NodeSpec]:
         nodes = []
         for index in range(first, first + count):
             program = self._programs[index % len(self._programs)]
             lines = ("protected-mode no", *(() if is_sentinel else (*self.data_directives, _DEBUG)))
             lines += tuple(self._directives) if program == local.PYREDIS else ()
-            nodes.append(local.Node(program, PORT, self.network.add_host(), lines))
+            nodes.append(local.NodeSpec(program, PORT, self.network.add_host(), lines))
         return nodes
 
-    def _hosted(self, group_type: type[local.Group]) -> Callable[..., local.Group]:
+    def _hosted(self, group_type: type[local.LocalGroup]) -> Callable[..., local.LocalGroup]:
         """Return a subclass whose members run on their hosts."""
         network = self.network
 
         class Hosted(group_type):
-            def member_type(self, node: local.Node, folder: Path) -> Server:
+            def member_type(self, node: local.NodeSpec, folder: Path) -> Server:
                 return Server(network, node, folder)
 
         return Hosted

@@ -18,7 +18,7 @@ class RaftDeployment(SentinelDeployment):
 
     def create(self, folder: Path, timeout_ms: int, seed: int) -> None:
         """Write the files. A follower waits for up to twice the election timeout."""
-        self.group = self._hosted(local.RealRaftGroup)(
+        self.group = self._hosted(local.LocalRaftGroup)(
             self._nodes(1 + self.replicas), election_timeout_ms=timeout_ms // 2, folder=folder
         )
 

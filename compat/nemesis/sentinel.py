@@ -22,7 +22,7 @@ class SentinelDeployment(Deployment):
 
     def create(self, folder: Path, timeout_ms: int, seed: int) -> None:
         """Write the files. In a mixed group, the seed decides which program has two Sentinels."""
-        self.group = self._hosted(local.RealSentinelGroup)(
+        self.group = self._hosted(local.LocalSentinelGroup)(
             self._nodes(1 + self.replicas),
             self._nodes(3, first=seed, is_sentinel=True),
             down_after_ms=timeout_ms,

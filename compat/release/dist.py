@@ -103,7 +103,7 @@ def check_installation(wheel: Path, folder: Path) -> None:
     for name in PROJECT["scripts"]:
         require(VERSION in output(programs / name, "--version"), f"{name} has another version")
     server_program = [str(programs / "pyredis-server")]
-    with local.RealServer("--save", "", program=server_program, cwd=work, env=variables) as server:
+    with local.LocalServer("--save", "", program=server_program, cwd=work, env=variables) as server:
         cli = (programs / "pyredis", "cli", "-p", server.port)
         require(output(*cli, "PING") == "PONG\n", "the server does not answer PING")
         require(output(*cli, "EVAL", "return 6 * 7", 0) == "42\n", "the server runs no script")

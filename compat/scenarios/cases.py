@@ -12,7 +12,7 @@ from pyredis.lab.course.library import installed
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
-from pyredis.real.run import SimulationOnlyError, check_possible
+from pyredis.testbed.run import SimulationOnlyError, check_possible
 from pyredis.tools.lab.files import SHIPPED
 
 _WITHOUT_EFFECT = ("ha-extensions ", "ha-data-wait ", "startup-guard no")

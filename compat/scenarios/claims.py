@@ -30,7 +30,7 @@ from pyredis.lab.course.experiments import Result, run_experiment, scenario_text
 from pyredis.lab.scenario.model import Expectation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.trace import Trace
-from pyredis.real.run import RealRun, Setup
+from pyredis.testbed.run import RealRun, Setup
 
 ANSWERS = Path(__file__).parents[2] / "docs/answers"
 _ABOUT_PYREDIS = "it is about an extension or a disabled safeguard, not about Redis"

@@ -15,7 +15,7 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_S
-from pyredis.real.run import RealRun, Setup
+from pyredis.testbed.run import RealRun, Setup
 
 RUNS_MIN, RUNS_MAX = 3, 7
 _PROMOTION = re.compile("MASTER MODE enabled|Failover election won|Taking over the master")

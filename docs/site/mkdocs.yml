@@ -62,24 +62,24 @@ nav:
       - migrate.md
   - How to test a program:
       - testing.md
-      - search.md
+      - fault-search.md
       - frameworks.md
       - fakeredis.md
   - How to study:
       - course.md
       - exercises.md
-      - clients.md
-      - algorithms.md
+      - client-exercises.md
+      - algorithm-projects.md
       - lab.md
       - browser.md
       - histories.md
   - How to teach:
-      - term.md
+      - syllabus.md
       - lecturers.md
-      - lessons.md
+      - own-lessons.md
       - own-exercises.md
   - Explanations:
-      - redis.md
+      - when-to-use-redis.md
       - failover.md
       - tour.md
       - Architecture: repository/ARCHITECTURE.md

@@ -24,7 +24,7 @@ from pyredis.tools.redis_cli.prompt import all_specs
 # The bases of these classes have the main methods.
 _INHERITING = (
     "caching.cache.Cache",
-    "local.process.RealServer",
+    "local.process.LocalServer",
     "server.Server",
     "sentinel.SentinelGroup",
     "cluster.Cluster",

@@ -339,8 +339,8 @@ class Engine(Hooks):
         """Measure the values that have changed, and enforce the limits if no headroom is left."""
         ks = self.ks
         while ks.unmeasured:
-            ledger = ks.unmeasured.pop()
-            ledger.measure_changed()
+            account = ks.unmeasured.pop()
+            account.measure_changed()
         if ks.headroom_bytes < 0:
             # Negative headroom is only a request for this check, so clear it. If maxmemory is set,
             # the evictor then stores the real headroom.

@@ -2,15 +2,15 @@
 
     from pyredis import local
 
-    with local.RealServer("--maxmemory", "100mb") as server:
+    with local.LocalServer("--maxmemory", "100mb") as server:
         server.call("SET", "greeting", "hello")
 
-    with local.RealSentinelGroup() as group:  # a primary, two replicas and three Sentinels
+    with local.LocalSentinelGroup() as group:  # a primary, two replicas and three Sentinels
         old = group.primary()
         old.kill()
         new = group.wait_for_failover(old)
 
-    with local.RealCluster([(local.PYREDIS, local.REDIS)] * 3) as cluster:  # replicas run Redis
+    with local.LocalCluster([(local.PYREDIS, local.REDIS)] * 3) as cluster:  # replicas run Redis
         cluster.shards[0].fail_over()
 
 Every server gets a free port and its own directory. Leaving the ``with`` block kills the processes
@@ -24,19 +24,24 @@ and removes their files. Any server can be pyredis, Redis or another compatible 
     cluster.py    running clusters
 """
 
-from pyredis.local.cluster import RealCluster, Shard
-from pyredis.local.groups import Group, RealRaftGroup, RealReplicationGroup, RealSentinelGroup
+from pyredis.local.cluster import LocalCluster, Shard
+from pyredis.local.groups import (
+    LocalGroup,
+    LocalRaftGroup,
+    LocalReplicationGroup,
+    LocalSentinelGroup,
+)
 from pyredis.local.layout import (
     GROUP_NAME,
     PYREDIS,
     PYREDIS_SENTINEL,
     REDIS,
     REDIS_SENTINEL,
-    Node,
+    NodeSpec,
     Program,
 )
 from pyredis.local.ports import HOST, free_cluster_port, free_port
-from pyredis.local.process import Member, Process, RealServer, StartError, State
+from pyredis.local.process import LocalServer, Member, Process, StartError, State
 from pyredis.local.waiting import WaitTimeoutError, wait_until
 
 __all__ = [
@@ -46,16 +51,16 @@ __all__ = [
     "PYREDIS_SENTINEL",
     "REDIS",
     "REDIS_SENTINEL",
-    "Group",
+    "LocalCluster",
+    "LocalGroup",
+    "LocalRaftGroup",
+    "LocalReplicationGroup",
+    "LocalSentinelGroup",
+    "LocalServer",
     "Member",
-    "Node",
+    "NodeSpec",
     "Process",
     "Program",
-    "RealCluster",
-    "RealRaftGroup",
-    "RealReplicationGroup",
-    "RealSentinelGroup",
-    "RealServer",
     "Shard",
     "StartError",
     "State",

@@ -10,8 +10,8 @@ from typing import Final
 
 from pyredis.cluster.model.slots import tag_of
 from pyredis.local import layout
-from pyredis.local.groups import STABLE_S, Group, follows
-from pyredis.local.layout import PYREDIS, Node, Program
+from pyredis.local.groups import STABLE_S, LocalGroup, follows
+from pyredis.local.layout import PYREDIS, NodeSpec, Program
 from pyredis.local.ports import free_cluster_port
 from pyredis.local.process import Member, Process
 from pyredis.local.waiting import wait_until
@@ -71,12 +71,12 @@ class Shard:
         )
 
 
-class RealCluster(Group):
+class LocalCluster(LocalGroup):
     """A cluster whose slots are divided evenly among its shards."""
 
     def __init__(
         self,
-        shards: Sequence[Sequence[Program | Node]] = ((PYREDIS, PYREDIS),) * 3,
+        shards: Sequence[Sequence[Program | NodeSpec]] = ((PYREDIS, PYREDIS),) * 3,
         *,
         node_timeout_ms: int = 1500,
         directives: Iterable[str] = (),
@@ -87,7 +87,10 @@ class RealCluster(Group):
         ``directives`` are lines of redis.conf for all nodes.
         """
         placed = [
-            [each if isinstance(each, Node) else Node(each, free_cluster_port()) for each in shard]
+            [
+                each if isinstance(each, NodeSpec) else NodeSpec(each, free_cluster_port())
+                for each in shard
+            ]
             for shard in shards
         ]
         super().__init__(layout.clustered(placed, node_timeout_ms, directives), folder)

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from pyredis.local import layout
-from pyredis.local.layout import GROUP_NAME, PYREDIS, PYREDIS_SENTINEL, Node, Program
+from pyredis.local.layout import GROUP_NAME, PYREDIS, PYREDIS_SENTINEL, NodeSpec, Program
 from pyredis.local.ports import free_port
 from pyredis.local.process import Member
 from pyredis.local.waiting import wait_until
@@ -24,13 +24,13 @@ from pyredis.protocol.client.info import parse_pairs
 STABLE_S: Final = 60.0
 
 
-class Group:
+class LocalGroup:
     """The processes of a deployment. Subclasses define its nodes, and when it is stable."""
 
     member_type: type[Member] = Member
     """The class of the processes; a subclass of Group may choose a subclass of Member."""
 
-    def __init__(self, nodes: Iterable[Node], folder: Path | None = None) -> None:
+    def __init__(self, nodes: Iterable[NodeSpec], folder: Path | None = None) -> None:
         """Write each node's files into a subdirectory of ``folder``, or of a temporary one."""
         self.folder = folder or Path(tempfile.mkdtemp(prefix="pyredis-group-"))
         self._owns_folder = folder is None
@@ -80,18 +80,18 @@ class Group:
             shutil.rmtree(self.folder, ignore_errors=True)
 
 
-class RealReplicationGroup(Group):
+class LocalReplicationGroup(LocalGroup):
     """A primary and its replicas, without automatic failover."""
 
     def __init__(
         self,
-        servers: Sequence[Program | Node] = (PYREDIS,) * 2,
+        servers: Sequence[Program | NodeSpec] = (PYREDIS,) * 2,
         directives: Iterable[str] = (),
         folder: Path | None = None,
     ) -> None:
         """Prepare one server per program; the first is the primary.
 
-        ``directives`` are lines of redis.conf for all of them. A ``Node`` in place of a program
+        ``directives`` are lines of redis.conf for all of them. A ``NodeSpec`` in place of a program
         also sets the address, and directives for that server alone.
         """
         super().__init__(layout.replicated(_placed(servers), directives), folder)
@@ -102,13 +102,13 @@ class RealReplicationGroup(Group):
         return any(_is_followed(each, servers) for each in servers)
 
 
-class RealSentinelGroup(Group):
+class LocalSentinelGroup(LocalGroup):
     """A primary, its replicas, and the Sentinels that monitor them as ``mymaster``."""
 
     def __init__(
         self,
-        servers: Sequence[Program | Node] = (PYREDIS,) * 3,
-        sentinels: Sequence[Program | Node] = (PYREDIS_SENTINEL,) * 3,
+        servers: Sequence[Program | NodeSpec] = (PYREDIS,) * 3,
+        sentinels: Sequence[Program | NodeSpec] = (PYREDIS_SENTINEL,) * 3,
         *,
         quorum: int | None = None,
         down_after_ms: int = 500,
@@ -120,7 +120,7 @@ class RealSentinelGroup(Group):
     ) -> None:
         """Prepare one process per program. The default quorum is a majority of the Sentinels.
 
-        ``directives`` are for the servers, as in ``RealReplicationGroup``. For ``options`` and
+        ``directives`` are for the servers, as in ``LocalReplicationGroup``. For ``options`` and
         ``hostname`` see ``layout.monitoring``.
         """
         data = layout.replicated(_placed(servers), directives)
@@ -185,18 +185,18 @@ class RealSentinelGroup(Group):
         )
 
 
-class RealRaftGroup(Group):
+class LocalRaftGroup(LocalGroup):
     """The members of a Raft group."""
 
     def __init__(
         self,
-        members: Sequence[Program | Node] = (PYREDIS,) * 3,
+        members: Sequence[Program | NodeSpec] = (PYREDIS,) * 3,
         *,
         election_timeout_ms: int = 1000,
         directives: Iterable[str] = (),
         folder: Path | None = None,
     ) -> None:
-        """Prepare one server per program. ``directives`` are as in ``RealReplicationGroup``."""
+        """Prepare one server per program. ``directives`` are as in ``LocalReplicationGroup``."""
         nodes = layout.raft_group(_placed(members), election_timeout_ms, directives)
         super().__init__(nodes, folder)
 
@@ -232,5 +232,7 @@ def _is_followed(primary: Member, servers: Iterable[Member]) -> bool:
     return _is_primary(primary) and all(e is primary or follows(e, primary) for e in servers)
 
 
-def _placed(programs: Iterable[Program | Node]) -> list[Node]:
-    return [each if isinstance(each, Node) else Node(each, free_port()) for each in programs]
+def _placed(programs: Iterable[Program | NodeSpec]) -> list[NodeSpec]:
+    return [
+        each if isinstance(each, NodeSpec) else NodeSpec(each, free_port()) for each in programs
+    ]

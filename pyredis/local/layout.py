@@ -31,7 +31,7 @@ _DATA_DIRECTIVES: Final = ('save ""', "repl-diskless-sync-delay 0")
 _ANONYMOUS: Final = Target()
 
 
-class Node(NamedTuple):
+class NodeSpec(NamedTuple):
     """The description of one process of a deployment: a data server or a Sentinel."""
 
     program: Program
@@ -56,7 +56,7 @@ class Node(NamedTuple):
         return self.login._replace(host=self.host, port=self.port)
 
 
-def replicated(servers: Sequence[Node], directives: Iterable[str] = ()) -> list[Node]:
+def replicated(servers: Sequence[NodeSpec], directives: Iterable[str] = ()) -> list[NodeSpec]:
     """Return the layout of a primary, which is the first server, and its replicas."""
     common, primary = (*_DATA_DIRECTIVES, *directives), servers[0]
     nodes = []
@@ -71,14 +71,14 @@ def replicated(servers: Sequence[Node], directives: Iterable[str] = ()) -> list[
 
 
 def monitoring(
-    sentinels: Sequence[Node],
-    servers: Sequence[Node],
+    sentinels: Sequence[NodeSpec],
+    servers: Sequence[NodeSpec],
     quorum: int,
     down_after_ms: int,
     failover_timeout_ms: int,
     options: Iterable[str] = (),
     hostname: str = "",
-) -> list[Node]:
+) -> list[NodeSpec]:
     """Return the layout of Sentinels that monitor ``servers``, of which the first is the primary.
 
     ``options`` are Sentinel directives without the leading word ``sentinel``. With ``hostname``,
@@ -113,8 +113,8 @@ def monitoring(
 
 
 def clustered(
-    shards: Sequence[Sequence[Node]], node_timeout_ms: int, directives: Iterable[str] = ()
-) -> list[Node]:
+    shards: Sequence[Sequence[NodeSpec]], node_timeout_ms: int, directives: Iterable[str] = ()
+) -> list[NodeSpec]:
     """Return the layout of a cluster with evenly divided slots: the primaries, then the replicas.
 
     The first node of each shard is its primary.
@@ -142,8 +142,8 @@ def clustered(
 
 
 def raft_group(
-    members: Sequence[Node], election_timeout_ms: int, directives: Iterable[str] = ()
-) -> list[Node]:
+    members: Sequence[NodeSpec], election_timeout_ms: int, directives: Iterable[str] = ()
+) -> list[NodeSpec]:
     """Return the layout of a Raft group."""
     common = (
         'save ""',
@@ -157,6 +157,6 @@ def raft_group(
     ]
 
 
-def _run_id(node: Node) -> str:
+def _run_id(node: NodeSpec) -> str:
     """Derive an ID from the address, so that the files of an earlier run stay valid."""
     return hashlib.sha1(node.endpoint.encode()).hexdigest()

@@ -1,6 +1,6 @@
 """One server process, across restarts: start it, send it commands, pause it, kill it.
 
-``Process`` runs any command line. ``RealServer`` builds the command line from options, and
+``Process`` runs any command line. ``LocalServer`` builds the command line from options, and
 ``Member`` writes a configuration file, which the server may rewrite and reads at each restart.
 """
 
@@ -19,7 +19,7 @@ from typing import Any, Final, Self
 import pyredis
 from pyredis.base.system import processes
 from pyredis.config.kinds import encode, quoted
-from pyredis.local.layout import PYREDIS, Node, Program
+from pyredis.local.layout import PYREDIS, NodeSpec, Program
 from pyredis.local.ports import HOST, free_port
 from pyredis.local.waiting import wait_until
 from pyredis.protocol.client.blocking import CONNECTION_LOST, Client, Target, TransportError
@@ -309,7 +309,7 @@ class Process:
             self._client = None
 
 
-class RealServer(Process):
+class LocalServer(Process):
     """A single server on a free port of 127.0.0.1, configured on its command line."""
 
     def __init__(
@@ -333,7 +333,7 @@ class RealServer(Process):
 class Member(Process):
     """The process of one node of a deployment, with a configuration file."""
 
-    def __init__(self, node: Node, folder: Path | None = None, **popen_options: Any) -> None:
+    def __init__(self, node: NodeSpec, folder: Path | None = None, **popen_options: Any) -> None:
         """Write the node's files, unless ``folder`` has them from an earlier run."""
         super().__init__((), node.target, folder, node.name, **popen_options)
         self.node = node

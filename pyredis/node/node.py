@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, ClassVar
 
 from pyredis.engine.acl.enforcer import AclEnforcer
 from pyredis.engine.acl.users import Acl
+from pyredis.engine.memory.accounting import MemoryAccounting
 from pyredis.engine.memory.eviction import Evictor
-from pyredis.engine.memory.ledger import MemoryAccounting
 from pyredis.engine.memory.meter import MemoryMeter
 from pyredis.node.cluster_compatibility import CompatibilitySampler
 from pyredis.node.context import DataContext, NodeContext

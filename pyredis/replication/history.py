@@ -43,7 +43,7 @@ def new_replid(rng: Rng) -> str:
     return f"{rng.getrandbits(160):040x}"
 
 
-class History:
+class ReplicationHistory:
     """The replication IDs and the replication offset of a server."""
 
     def __init__(self, rng: Rng) -> None:

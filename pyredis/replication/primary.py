@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
     from pyredis.persistence.saver import RdbFile, Saver
-    from pyredis.replication.history import History
+    from pyredis.replication.history import ReplicationHistory
 
 PERIOD_MS: Final = 1000  # between two runs of the periodic tasks
 PING: Final = encode_command((b"PING",))
@@ -47,7 +47,7 @@ class Primary:
 
     kind = "replicas"  # as a ``Feed``, which gets every write through ``take``
 
-    def __init__(self, engine: Engine, saver: Saver, history: History) -> None:
+    def __init__(self, engine: Engine, saver: Saver, history: ReplicationHistory) -> None:
         self.engine = engine
         self._saver = saver
         self._child = saver.child

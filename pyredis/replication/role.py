@@ -38,7 +38,7 @@ from pyredis.replication.divergence import Divergence
 from pyredis.replication.failover import Failover
 from pyredis.replication.guard import WRITE_DELAY_MS, WRITE_REFUSAL, StartupGuard
 from pyredis.replication.handshake_context import ServerHandshakeContext
-from pyredis.replication.history import NO_OFFSET, NO_REPLID, History
+from pyredis.replication.history import NO_OFFSET, NO_REPLID, ReplicationHistory
 from pyredis.replication.incoming_snapshot import IncomingSnapshot, IncomingSnapshotError
 from pyredis.replication.incoming_stream import BrokenStreamError, IncomingStream
 from pyredis.replication.local_expiry import LocalExpiry
@@ -79,7 +79,7 @@ class Replication(StateMachineComponent):
         super().__init__(engine)
         self.handlers |= self._action_handlers()
         self.saver = saver
-        self.history = History(engine.rng)
+        self.history = ReplicationHistory(engine.rng)
         self.primary = Primary(engine, saver, self.history)
         self.replica = Replica(ServerHandshakeContext(self))
         self.failover = Failover(self)

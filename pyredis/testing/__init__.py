@@ -23,7 +23,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from pyredis.base.starting import importing, load
-from pyredis.testing import real as real  # it must see the standard library before any patch
+from pyredis.testing import originals as originals  # it must be imported before any patch
 from pyredis.testing.errors import require
 
 if TYPE_CHECKING:
@@ -45,6 +45,8 @@ if TYPE_CHECKING:
     from pyredis.testing.fakes.valkey_clients import FakeAsyncValkey as FakeAsyncValkey
     from pyredis.testing.fakes.valkey_clients import FakeStrictValkey as FakeStrictValkey
     from pyredis.testing.fakes.valkey_clients import FakeValkey as FakeValkey
+    from pyredis.testing.fault_search.marks import no_faults as no_faults
+    from pyredis.testing.fault_search.marks import retried as retried
     from pyredis.testing.faults import Aim as Aim
     from pyredis.testing.faults import Fault as Fault
     from pyredis.testing.faults import Faults as Faults
@@ -53,10 +55,8 @@ if TYPE_CHECKING:
     from pyredis.testing.groups.group import GroupNode as GroupNode
     from pyredis.testing.groups.raft import RaftGroup as RaftGroup
     from pyredis.testing.groups.sentinel import SentinelGroup as SentinelGroup
-    from pyredis.testing.history import Call as Call
-    from pyredis.testing.history import Command as Command
-    from pyredis.testing.search.marks import no_faults as no_faults
-    from pyredis.testing.search.marks import retried as retried
+    from pyredis.testing.recorder import Call as Call
+    from pyredis.testing.recorder import Command as Command
     from pyredis.testing.server import Server as Server
 
 __version__ = "2.42.0"
@@ -68,13 +68,13 @@ _NAMES_BY_MODULE = {
     "fakes.server": "FakeServer TcpFakeServer",
     "faults": "Aim Fault Faults",
     "groups.group": "GroupNode",
-    "history": "Call Command",
+    "recorder": "Call Command",
     "fakes.redis_clients": "FakeRedis FakeStrictRedis FakeAsyncRedis FakeConnection "
     "FakeRedisConnection FakeAsyncConnection FakeAsyncRedisConnection",
     "clock": "Time",
     "groups.raft": "RaftGroup",
     "groups.sentinel": "SentinelGroup",
-    "search.marks": "no_faults retried",
+    "fault_search.marks": "no_faults retried",
     "server": "Server",
     "fakes.valkey_clients": "FakeValkey FakeStrictValkey FakeAsyncValkey",
 }

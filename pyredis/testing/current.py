@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakValueDictionary
 
 if TYPE_CHECKING:
-    from pyredis.testing.real import Thread
+    from pyredis.testing.originals import Thread
 
 seed: int | None = None
 """The seed of the running test, or None if there is none."""

@@ -19,11 +19,11 @@ from pyredis.testing import current
 from pyredis.testing.clock import milliseconds
 from pyredis.testing.directives import as_text
 from pyredis.testing.errors import UNCHECKED, MissedFault, UsageError, check_faults, judge
-from pyredis.testing.real import Thread, as_greenlet, get_ident, uses_gevent
+from pyredis.testing.originals import Thread, as_greenlet, get_ident, uses_gevent
 
 if TYPE_CHECKING:
-    from pyredis.testing.history import Call
     from pyredis.testing.node import InProcessNode
+    from pyredis.testing.recorder import Call
     from pyredis.testing.runtime import Runtime
 
 _LISTED_COMMANDS: Final = 12

@@ -39,7 +39,7 @@ from pyredis.testing import current
 from pyredis.testing.channel import Channel, joined
 from pyredis.testing.errors import UsageError
 from pyredis.testing.node import HOST, InProcessHost
-from pyredis.testing.real import Thread, get_ident
+from pyredis.testing.originals import Thread, get_ident
 
 if TYPE_CHECKING:
     import ssl

@@ -42,8 +42,8 @@ from pyredis.testing import current
 from pyredis.testing.channel import Channel
 from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Faults, Kind, NodeFault
-from pyredis.testing.history import Command, History
 from pyredis.testing.proxy import Proxy
+from pyredis.testing.recorder import Command, CommandRecorder
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -104,7 +104,7 @@ class InProcessNode:
         self.make_kind = make_kind
         self.initial_files: dict[str, bytes] = {}  # more files to install, by path
         self.host = host or InProcessHost()
-        self.history = History() if records else None
+        self.recorder = CommandRecorder() if records else None
         self.faults = Faults(runtime, [self])
         self.armed: list[NodeFault] = []  # the faults in effect, oldest first
         self.blocked: list[Proxy] = []  # those that wait for the reply of a blocking command
@@ -256,8 +256,8 @@ class InProcessNode:
         self.log.clear()
         if self.runtime.order is not None:
             self.runtime.order.rewind()
-        if self.history is not None:
-            self.history.clear()
+        if self.recorder is not None:
+            self.recorder.clear()
 
     def operate(self, *requests: str) -> bool:
         """Execute inline requests with all permissions. Return whether each has replied OK."""
@@ -309,7 +309,7 @@ class InProcessNode:
     @property
     def commands(self) -> list[Command]:
         """The last commands from clients, oldest first."""
-        return [] if self.history is None else self.history.commands(self.engine.table)
+        return [] if self.recorder is None else self.recorder.commands(self.engine.table)
 
     # Connections
 

@@ -76,7 +76,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     group.addoption(
         "--pyredis-fault",
         metavar="FAULT:COMMAND:N",
-        help="repeat one run of a test marked pyredis_search, as its failure has named it",
+        help="repeat one run of a test marked pyredis_fault_search, as its failure has named it",
     )
 
 
@@ -120,24 +120,24 @@ def pytest_configure(config: pytest.Config) -> None:
     )
     config.addinivalue_line(
         "markers",
-        "pyredis_search(accept=(), faults=None, max_runs=200, timeout=None, delay=0.5): repeat the "
-        "test with each fault at each of its Redis commands",
+        "pyredis_fault_search(accept=(), faults=None, max_runs=200, timeout=None, delay=0.5): "
+        "repeat the test with each fault at each of its Redis commands",
     )
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Load the search if a test needs it."""
-    searched = [item for item in items if item.get_closest_marker("pyredis_search")]
+    searched = [item for item in items if item.get_closest_marker("pyredis_fault_search")]
     if config.getoption("pyredis_url") is not None:
         for item in searched:
             item.add_marker(
                 pytest.mark.skip("the search cannot run on the server of --pyredis-url")
             )
     elif searched:
-        config.pluginmanager.register(load("pyredis.testing.search.plugin").Search())
+        config.pluginmanager.register(load("pyredis.testing.fault_search.plugin").Search())
     elif config.getoption("pyredis_fault") is not None:
-        raise pytest.UsageError("--pyredis-fault needs a test that is marked pyredis_search.")
+        raise pytest.UsageError("--pyredis-fault needs a test that is marked pyredis_fault_search.")
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -155,7 +155,7 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
         for outcome in ("passed", "failed", "inconclusive", "xfailed", "xpassed")
         for report in terminalreporter.stats.get(outcome, ())
         for name, value in getattr(report, "user_properties", ())
-        if name == "pyredis_search"
+        if name == "pyredis_fault_search"
     ]
     lines = list(dict.fromkeys(lines))  # each subtest has a report
     if lines:

@@ -19,8 +19,8 @@ from pyredis.protocol.specs.secrets import redacted
 from pyredis.testing import current
 from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Kind, NodeFault
-from pyredis.testing.history import Call, History
-from pyredis.testing.real import Thread
+from pyredis.testing.originals import Thread
+from pyredis.testing.recorder import Call, CommandRecorder
 
 if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Session
@@ -64,10 +64,10 @@ class Proxy:
                 self._steps = self._serve()
                 self.proceed()
             return
-        if node.history is None:
+        if node.recorder is None:
             self._reader = None
         else:
-            self._record(node.history, data)
+            self._record(node.recorder, data)
         node.execute(self._session, data)
 
     def proceed(self) -> None:
@@ -89,11 +89,11 @@ class Proxy:
             self._steps = self._serve(self._describe(blocked.argv))
             self.proceed()
 
-    def _record(self, history: History, data: bytes) -> None:
+    def _record(self, recorder: CommandRecorder, data: bytes) -> None:
         if self._reader is None or not self._reader.unfinished_bytes:
             requests, rest = parse(data)  # several times faster than the reader
             for argv in requests:
-                history.record(self._session.id, argv)
+                recorder.record(self._session.id, argv)
             data = rest
         if data:
             self._split(data)
@@ -101,7 +101,7 @@ class Proxy:
     def _split(self, data: bytes) -> list[tuple[bytes, list[bytes] | None]]:
         """Cut input at the ends of requests, and add those to the history."""
         reader = self._reader = self._reader or RequestReader()
-        history, start = self._node.history, 0
+        recorder, start = self._node.recorder, 0
         pieces: list[tuple[bytes, list[bytes] | None]] = []
         reader.receive(data)
         try:
@@ -109,8 +109,8 @@ class Proxy:
                 end = len(data) - reader.unfinished_bytes
                 pieces.append((data[start:end], argv))
                 start = end
-                if history is not None:
-                    history.record(self._session.id, argv)
+                if recorder is not None:
+                    recorder.record(self._session.id, argv)
         except ProtocolError:
             self._reader = None  # the engine finds the same error and closes the connection
         if start < len(data):

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, ClassVar, Final
 from pyredis.testing import current
 from pyredis.testing.clock import MovableClock, Time, real_ns
 from pyredis.testing.errors import UsageError
-from pyredis.testing.real import get_ident
+from pyredis.testing.originals import get_ident
 
 if TYPE_CHECKING:
     from pyredis.testing.listener import Listener

@@ -17,10 +17,10 @@ from pyredis.testing.connections import Closing, Endpoint
 from pyredis.testing.directives import check_seed, config_text, settings_of
 from pyredis.testing.errors import UsageError, require
 from pyredis.testing.faults import Fault, Faults, Kind
-from pyredis.testing.history import Command
 from pyredis.testing.listener import Port, Socket, SocketLinks, bind, bind_unix
 from pyredis.testing.node import HOST, InProcessNode, read_file
 from pyredis.testing.order import Order
+from pyredis.testing.recorder import Command
 from pyredis.testing.runtime import Runtime
 
 

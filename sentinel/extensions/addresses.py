@@ -23,7 +23,7 @@ from pyredis.sentinel.model.failover import Selection
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.histories import follows_external, shares_history
 from pyredis.sentinel.model.info import Report
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.model.messages import Hello
 from pyredis.sentinel.rules.hello import switch_primary
 
@@ -38,7 +38,7 @@ class Addresses(Extension):
             toolkit.refresh(self.group, now_ms, node)
         return NEVER
 
-    def admits(self, node: Node) -> bool:
+    def admits(self, node: MonitoredNode) -> bool:
         # An unrelated server's Sentinels may use our group's name. If hello messages were exchanged
         # with them, both groups would adopt one primary, and the other's data would be erased.
         is_suspect = self.group.shared.names.has_failed(node.host) and not node.has_reported(0)
@@ -67,7 +67,7 @@ class Addresses(Extension):
             switch_primary(group, now_ms, new, group.config_epoch, SwitchReason.PRIMARY_MOVED)
 
 
-def is_unrelated(group: Group, node: Node) -> bool:
+def is_unrelated(group: Group, node: MonitoredNode) -> bool:
     """Return whether an unrelated server seems to have taken over a replica's address.
 
     Nothing links such a server to this group, and either the host name that led to its address

@@ -25,7 +25,7 @@ from pyredis.sentinel.model.events import AbortReason, SdownReason
 from pyredis.sentinel.model.failover import Mode, Selection, State
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.histories import follows_external, has_latest_history, shares_history
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import selection
 
 
@@ -35,7 +35,9 @@ class BestCopy(Extension):
     name = "best-copy"
 
     _back_ms = NEVER  # the first return from a full stop, during the present failure
-    _failure: tuple[Node, int | None] | None = None  # the primary, and since when it is down
+    _failure: tuple[MonitoredNode, int | None] | None = (
+        None  # the primary, and since when it is down
+    )
 
     def primary_down_at(self) -> Iterator[tuple[int, SdownReason]]:
         if has_lost_data(self.group):
@@ -112,12 +114,12 @@ def _failed_ms(group: Group) -> int:
     return min(group.primary.down_since_ms or NEVER, silent_ms + group.settings.down_after_ms)
 
 
-def _started_ms(node: Node) -> int:
+def _started_ms(node: MonitoredNode) -> int:
     """Return the earliest time at which a server can have started; INFO gives whole seconds."""
     return (node.info_ms or 0) - node.report.uptime_ms - 1000
 
 
-def _may_bring_data(group: Group, now_ms: int, node: Node) -> bool:
+def _may_bring_data(group: Group, now_ms: int, node: MonitoredNode) -> bool:
     """Return whether a server is away or loading, and had the data when it was last seen."""
     is_away = not group.is_responsive(now_ms, node) or node.is_rebooting
     # That the primary's last INFO showed no keys proves nothing: it has accepted writes since.
@@ -135,7 +137,7 @@ def has_lost_data(group: Group) -> bool:
 # What a server holds
 
 
-def copy_of(group: Group, node: Node) -> Copy:
+def copy_of(group: Group, node: MonitoredNode) -> Copy:
     """Describe a server's data for the rule of the best copy."""
     report, held = node.report, holding(group, node)
     if node is group.primary or has_taken_over(group, node):
@@ -156,7 +158,7 @@ def copy_of(group: Group, node: Node) -> Copy:
     return Copy(node.name, held, offset, was_in_sync=was_in_sync, has_restarted=has_restarted)
 
 
-def holding(group: Group, node: Node) -> Holding:
+def holding(group: Group, node: MonitoredNode) -> Holding:
     """Classify a server by the replication IDs, the link and the keys in its last INFO."""
     # The snapshot of a first full sync has the group's replication ID, and often no keys.
     if _is_unconnected(node) and node.report.is_empty and node is not group.followed_primary:
@@ -173,16 +175,16 @@ def holding(group: Group, node: Node) -> Holding:
     return Holding.OLD_DATA if has_better else Holding.HISTORY
 
 
-def _is_unconnected(node: Node) -> bool:
+def _is_unconnected(node: MonitoredNode) -> bool:
     return node.report.is_primary or node.report.has_never_synced
 
 
-def _linked_replicas(group: Group) -> list[Node]:
+def _linked_replicas(group: Group) -> list[MonitoredNode]:
     """Return the replicas that are up, and have been connected to a primary."""
     return [n for n in group.replicas.values() if not n.is_down and not _is_unconnected(n)]
 
 
-def _differs_from_group(group: Group, node: Node) -> bool:
+def _differs_from_group(group: Group, node: MonitoredNode) -> bool:
     """Return whether we know the group's history, and this server has another.
 
     The address that it follows proves nothing: that may lead to the primary, through NAT.
@@ -192,7 +194,7 @@ def _differs_from_group(group: Group, node: Node) -> bool:
     return bool(known) and known.isdisjoint(node.report.replids)
 
 
-def _is_superseded(group: Group, node: Node) -> bool:
+def _is_superseded(group: Group, node: MonitoredNode) -> bool:
     """Return whether another replica has the primary's last history, and this one does not.
 
     A primary that restarts from an AOF starts a new history at offset 0, so a replica that missed
@@ -207,7 +209,7 @@ def _is_superseded(group: Group, node: Node) -> bool:
     )
 
 
-def useful_offset(group: Group, node: Node) -> int:
+def useful_offset(group: Group, node: MonitoredNode) -> int:
     """Return a server's offset, without writes that the primary never received."""
     report, (replid, fork) = node.report, group.primary.report.replica_position
     if report.is_primary:  # what it has accepted by itself is not the group's
@@ -216,7 +218,7 @@ def useful_offset(group: Group, node: Node) -> int:
     return min(report.offset, fork) if is_before_fork else report.offset
 
 
-def has_taken_over(group: Group, node: Node) -> bool:
+def has_taken_over(group: Group, node: MonitoredNode) -> bool:
     """Return whether a replica was promoted by an operator, or by a leader that has died since."""
     if not node.report.is_primary or node is group.primary:
         return False

@@ -20,7 +20,7 @@ from pyredis.sentinel.model.attachment import Extension
 from pyredis.sentinel.model.events import ReconfigurationReason
 from pyredis.sentinel.model.failover import Transition
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import node_commands, reconfigure
 
 
@@ -44,7 +44,7 @@ class EarlyDemotion(Extension):
         nodes = [node for node in group.replicas.values() if node.link.is_open]
         return min([self._correct(now_ms, node) for node in nodes], default=NEVER)
 
-    def _correct(self, now_ms: int, node: Node) -> int:
+    def _correct(self, now_ms: int, node: MonitoredNode) -> int:
         """Send SLAVEOF to a server if a fresh INFO shows it outdated. Return the next deadline."""
         group, link = self.group, node.link
         is_blocked = node.report.is_failing_over and link.ping_pending_since_ms is not None
@@ -76,7 +76,7 @@ class EarlyDemotion(Extension):
         return NEVER
 
 
-def is_outdated(group: Group, node: Node) -> bool:
+def is_outdated(group: Group, node: MonitoredNode) -> bool:
     """Return whether a server's role, or the primary that it follows, predates the last failover.
 
     A replica qualifies only if it has come back since the switch. The others are left to the

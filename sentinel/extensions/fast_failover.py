@@ -26,7 +26,7 @@ from pyredis.sentinel import toolkit
 from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import ElectionScheduled
 from pyredis.sentinel.model.failover import State, Transition
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import detection, election, monitoring
 
 HELLO_DELAY_MS: Final = 200
@@ -59,7 +59,7 @@ class FastFailover(Extension):
             times.append(member.link.maintain(now_ms, group.settings.down_after_ms, is_eager=True))
             if not member.is_down:
                 times.append(detection.down_at(group, member)[0])
-            if isinstance(member, Node):
+            if isinstance(member, MonitoredNode):
                 times.append(self._poll(now_ms, member))
         return min(times)
 
@@ -132,7 +132,7 @@ class FastFailover(Extension):
                 times.append(next_retry_ms(since_ms, peer.asked_ms, longest_ms))
         return min(times)
 
-    def _poll(self, now_ms: int, node: Node) -> int:
+    def _poll(self, now_ms: int, node: MonitoredNode) -> int:
         """Request INFO after each change that concerns a server, until it has settled."""
         group, report, info_ms = self.group, node.report, self.group.shared.periods.info_ms
         since_ms = max(node.up_since_ms, node.commanded_ms, group.switched_ms)

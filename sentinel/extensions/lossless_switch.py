@@ -20,7 +20,7 @@ from pyredis.sentinel.model.events import AbortReason, ReconfigurationReason
 from pyredis.sentinel.model.failover import Mode, State, Transition
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.info import read
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import election, epochs, node_commands, selection
 
 VOTE_WAIT_MS: Final = 200  # how long a forced failover waits for votes before it proceeds without
@@ -73,7 +73,7 @@ class LosslessSwitch(PlannedSwitch):
             primary.link.request("CLIENT", "PAUSE", str(PAUSE_MS), "WRITE")
             primary.link.request("INFO", "replication", on_reply=self._on_final_offset)
 
-    def release(self, now_ms: int, old: Node) -> None:
+    def release(self, now_ms: int, old: MonitoredNode) -> None:
         reason = ReconfigurationReason.WRONG_ROLE
         node_commands.point_at(self.group, now_ms, old, self.group.primary, reason)
 

@@ -25,7 +25,7 @@ from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import AbortReason, ElectionLost, Ineligibility
 from pyredis.sentinel.model.failover import Mode, Selection, State, Transition
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import DUE_NOW, Node
+from pyredis.sentinel.model.instances import DUE_NOW, MonitoredNode
 from pyredis.sentinel.rules import election, epochs, selection
 
 SPLITS_MAX: Final = 5  # doublings of the random delay after split votes
@@ -46,7 +46,7 @@ class QuickRetry(Extension):
         self.retry_ms = 0  # the end of the backoff
         self.lacks_replica = False  # the last attempt found none to promote
         self.leader = ""  # the ID of the Sentinel that we wait for
-        self.failed: dict[Node, str] = {}  # the targets of this attempt, with the cause
+        self.failed: dict[MonitoredNode, str] = {}  # the targets of this attempt, with the cause
         self._vote = group.vote  # our last vote that we have reacted to
         self._waiting_since_ms = self._probed_ms = 0
         self._run_id = ""  # of the target, when it was selected
@@ -164,7 +164,7 @@ class QuickRetry(Extension):
         if group.target is group.primary and group.odown_since_ms is not None:
             group.abandon(now_ms)
 
-    def _eligible(self, now_ms: int) -> list[Node]:
+    def _eligible(self, now_ms: int) -> list[MonitoredNode]:
         attempt = self.group.failover
         mode = attempt.mode if attempt.is_active else Mode.AUTOMATIC
         return selection.select(self.group, now_ms, mode).eligible

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.events import SdownReason
     from pyredis.sentinel.model.failover import Selection, Transition
     from pyredis.sentinel.model.group import Group
-    from pyredis.sentinel.model.instances import Node
+    from pyredis.sentinel.model.instances import MonitoredNode
     from pyredis.sentinel.model.messages import Hello
 
 
@@ -56,7 +56,7 @@ class Extension:
     def revise(self, now_ms: int, selection: Selection) -> None:
         """Change the result of the replica selection."""
 
-    def admits(self, node: Node) -> bool:
+    def admits(self, node: MonitoredNode) -> bool:
         """Return whether a server may get SLAVEOF and carry hello messages."""
         return True
 
@@ -107,6 +107,6 @@ class Extensions:
         for each in self.active:
             each.revise(now_ms, selection)
 
-    def admits(self, node: Node) -> bool:
+    def admits(self, node: MonitoredNode) -> bool:
         """Return whether all extensions admit a server."""
         return all(each.admits(node) for each in self.active)

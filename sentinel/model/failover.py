@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from pyredis.sentinel.model.events import Ineligibility
-    from pyredis.sentinel.model.instances import Node
+    from pyredis.sentinel.model.instances import MonitoredNode
 
 
 class Mode(Enum):
@@ -79,11 +79,11 @@ class Selection:
     """The result of the replica selection."""
 
     mode: Mode
-    eligible: list[Node]  # the best first
-    excluded: dict[Node, Ineligibility] = field(default_factory=dict)
-    remarks: dict[Node, str] = field(default_factory=dict)  # clauses for SENTINEL WHY
+    eligible: list[MonitoredNode]  # the best first
+    excluded: dict[MonitoredNode, Ineligibility] = field(default_factory=dict)
+    remarks: dict[MonitoredNode, str] = field(default_factory=dict)  # clauses for SENTINEL WHY
 
-    def exclude(self, node: Node, reason: Ineligibility) -> None:
+    def exclude(self, node: MonitoredNode, reason: Ineligibility) -> None:
         """Make a server ineligible, unless it already is."""
         if node in self.eligible:
             self.eligible.remove(node)
@@ -109,8 +109,8 @@ class Failover:
     mode: Mode = Mode.AUTOMATIC
     epoch: int = 0  # of the election
     started_ms: int = 0
-    target: Node | None = None  # the replica selected for promotion
-    old_primary: Node | None = None  # the primary when the attempt began
+    target: MonitoredNode | None = None  # the replica selected for promotion
+    old_primary: MonitoredNode | None = None  # the primary when the attempt began
     # For SENTINEL WHY
     ranking: list[str] = field(default_factory=list)  # of the replicas at our last selection
     outcome: str = ""  # how our last attempt ended

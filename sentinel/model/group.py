@@ -20,7 +20,14 @@ from pyredis.sentinel.model.failover import (
     Transition,
 )
 from pyredis.sentinel.model.info import read
-from pyredis.sentinel.model.instances import DUE_NOW, Instance, Node, Peer, Reconf, node_name
+from pyredis.sentinel.model.instances import (
+    DUE_NOW,
+    Instance,
+    MonitoredNode,
+    Peer,
+    Reconf,
+    node_name,
+)
 from pyredis.sentinel.model.links import Link
 from pyredis.sentinel.model.notifications import describe, notification
 from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Vote, VoteRecord
@@ -56,7 +63,7 @@ class Group:
 
         self.primary = self.new_node(now_ms, host, port)
         self.primary.report = self.primary.report._replace(is_primary=True)
-        self.replicas: dict[str, Node] = {}  # by ``node_name``
+        self.replicas: dict[str, MonitoredNode] = {}  # by ``node_name``
         self.peers: dict[str, Peer] = {}  # by ID
 
         # The safety state, which is saved in the configuration file; only epochs.py changes it
@@ -95,17 +102,17 @@ class Group:
         return self.shared.settings.my_id
 
     @property
-    def target(self) -> Node:
+    def target(self) -> MonitoredNode:
         """The replica selected for promotion. Every state after ``select_slave`` has one."""
         assert self.failover.target is not None
         return self.failover.target
 
     @property
-    def announced_primary(self) -> Node:
+    def announced_primary(self) -> MonitoredNode:
         """The primary that clients, peers and the file are given: the target, once promoted."""
         return self.target if self.failover.state is State.RECONF_SLAVES else self.primary
 
-    def nodes(self) -> list[Node]:
+    def nodes(self) -> list[MonitoredNode]:
         """Return all data nodes, the primary first."""
         return [self.primary, *self.replicas.values()]
 
@@ -113,19 +120,19 @@ class Group:
         """Return all data nodes and all other Sentinels."""
         return [self.primary, *self.replicas.values(), *self.peers.values()]
 
-    def find(self, host: str, port: int) -> Node | None:
+    def find(self, host: str, port: int) -> MonitoredNode | None:
         """Return the replica at that address, or None."""
         found = (node for node in self.replicas.values() if node.is_at(host, port))
         return self.replicas.get(node_name(host, port)) or next(found, None)
 
     @property
-    def followed_primary(self) -> Node | None:
+    def followed_primary(self) -> MonitoredNode | None:
         """The replica that our primary now follows, if it reports the primary role; else None."""
         report = self.primary.report
         found = None if report.is_primary else self.find(*report.primary)
         return found if found is not None and found.report.is_primary else None
 
-    def add_replica(self, now_ms: int, host: str, port: int) -> Node | None:
+    def add_replica(self, now_ms: int, host: str, port: int) -> MonitoredNode | None:
         """Start monitoring a replica and return it, or return None if the address is already known.
 
         The caller must have the configuration saved.
@@ -136,7 +143,7 @@ class Group:
         self.replicas[node.name] = node
         return node
 
-    def node_at(self, now_ms: int, host: str, port: int) -> Node:
+    def node_at(self, now_ms: int, host: str, port: int) -> MonitoredNode:
         """Return the replica at that address, or a new entry that is not a member yet."""
         return self.find(host, port) or self.new_node(now_ms, host, port)
 
@@ -145,11 +152,11 @@ class Group:
         link = member.link
         return link.is_open and link.silence_ms(now_ms) <= self.settings.down_after_ms // 2
 
-    def may_reconfigure(self, node: Node) -> bool:
+    def may_reconfigure(self, node: MonitoredNode) -> bool:
         """Return whether a server may be made a replica: it is ours, and not the primary itself."""
         return not node.is_same(self.announced_primary) and self.extensions.admits(node)
 
-    def follows_another(self, node: Node) -> bool:
+    def follows_another(self, node: MonitoredNode) -> bool:
         """Return whether a replica follows a server that is known not to be the primary."""
         (host, port), names = node.report.primary, self.shared.names
         awaits_lookup = names.is_pending(host) and not names.addresses(host)
@@ -160,7 +167,7 @@ class Group:
 
         PUBLISH counts as a write. During a planned switch it would wait, and our PINGs behind it.
         """
-        if not isinstance(member, Node):
+        if not isinstance(member, MonitoredNode):
             return True
         if member is self.primary:
             has_leader = self.vote.leader != self.my_id and self.vote.epoch > self.config_epoch
@@ -169,7 +176,7 @@ class Group:
             may_be_paused = member.report.is_failing_over
         return not (may_be_paused or member.writes_paused) and self.extensions.admits(member)
 
-    def exchange_primary(self, now_ms: int, new: Node) -> None:
+    def exchange_primary(self, now_ms: int, new: MonitoredNode) -> None:
         """Make ``new`` the primary and the old one a replica. Both keep their connections."""
         old = self.primary
         self.replicas.pop(new.name, None)
@@ -185,14 +192,16 @@ class Group:
             node.info_requested_ms = DUE_NOW
         self.schedule_rules()
 
-    def new_node(self, now_ms: int, host: str, port: int) -> Node:
+    def new_node(self, now_ms: int, host: str, port: int) -> MonitoredNode:
         """Return an entry for the data node at that address, without making it a member."""
 
         def on_message(now_ms: int, payload: bytes) -> None:
             self.shared.owner.on_channel_message(now_ms, self, node, payload)
 
         link = self.new_link(now_ms, host, port, on_message)
-        node = Node(now_ms, node_name(link.host, port), link)  # ``on_message`` refers to it
+        node = MonitoredNode(
+            now_ms, node_name(link.host, port), link
+        )  # ``on_message`` refers to it
         return node
 
     def new_link(
@@ -272,7 +281,7 @@ class Group:
 
     # Facts about the members
 
-    def record_info(self, now_ms: int, node: Node, text: bytes) -> None:
+    def record_info(self, now_ms: int, node: MonitoredNode, text: bytes) -> None:
         """Record a reply to INFO, and the restart or change of role that it shows."""
         old, new, seen_ms = node.report, read(text, node.report), node.info_ms or 0
         node.report, node.info, node.info_ms = new, text, now_ms
@@ -405,7 +414,7 @@ class Group:
             took_ms, since = old.link.silence_ms(now_ms), "the primary stopped answering"
         attempt.set_outcome(f"promoted {self.target.name}, {took_ms} ms after {since}")
 
-    def run_reconfig_script(self, role: str, old: Node, new: Node) -> None:
+    def run_reconfig_script(self, role: str, old: MonitoredNode, new: MonitoredNode) -> None:
         """Run the ``client-reconfig-script``, as the "leader" or an "observer"."""
         if script := self.settings.client_reconfig_script:
             words = self.host_of(old), str(old.port), self.host_of(new), str(new.port)
@@ -439,7 +448,7 @@ class Group:
         """Publish a notification about a member, followed by ``tail``."""
         self.publish(level, channel, self.describe(instance) + (f" {tail}" if tail else ""))
 
-    def notify_reconf(self, level: str, channel: str, replica: Node | None = None) -> None:
+    def notify_reconf(self, level: str, channel: str, replica: MonitoredNode | None = None) -> None:
         """Publish a notification of the state ``reconf_slaves``, about a replica or the failover.
 
         As in Redis, it names the old primary.
@@ -466,6 +475,6 @@ class Group:
             self.shared.due_groups.append(self)
 
 
-def _rating(node: Node) -> events.Rating:
+def _rating(node: MonitoredNode) -> events.Rating:
     report = node.report
     return events.Rating(report.priority, report.replica_offset, node.run_id, report.is_primary)

@@ -8,12 +8,12 @@ role, link and keyspace decide alone.
 from typing import Final
 
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 
 REPLIDS_MAX: Final = 16
 
 
-def record(group: Group, node: Node) -> None:
+def record(group: Group, node: MonitoredNode) -> None:
     """Note the replication IDs in the INFO that a server has just sent."""
     report = node.report
     if node is group.primary and report.is_primary and not report.is_guarded:
@@ -22,18 +22,18 @@ def record(group: Group, node: Node) -> None:
     node.has_shared_history = node.has_shared_history or shares_history(group, node)
 
 
-def shares_history(group: Group, node: Node) -> bool:
+def shares_history(group: Group, node: MonitoredNode) -> bool:
     """Return whether a server has a replication ID of one of the group's primaries."""
     return any(each in group.replids for each in node.report.replids)
 
 
-def has_latest_history(group: Group, node: Node) -> bool:
+def has_latest_history(group: Group, node: MonitoredNode) -> bool:
     """Return whether a server shares a replication ID with the primary's last INFO."""
     report = group.primary.report
     return report.is_primary and any(each in report.replids for each in node.report.replids)
 
 
-def follows_external(group: Group, node: Node) -> bool:
+def follows_external(group: Group, node: MonitoredNode) -> bool:
     """Return whether a server replicates from an address outside the group."""
     host, port = node.report.primary
     return bool(host) and not group.primary.is_at(host, port) and group.find(host, port) is None

@@ -30,7 +30,7 @@ from pyredis.sentinel.model import histories
 from pyredis.sentinel.model.events import ReplicaAdded
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.info import Report, read
-from pyredis.sentinel.model.instances import Node, Peer, node_name
+from pyredis.sentinel.model.instances import MonitoredNode, Peer, node_name
 from pyredis.sentinel.model.links import Link
 from pyredis.sentinel.model.messages import Hello
 from pyredis.sentinel.model.names import is_ip
@@ -58,7 +58,7 @@ def is_usable(group: Group, now_ms: int, host: str) -> bool:
     return shared.settings.resolve_hostnames or bool(shared.names.addresses(host))
 
 
-def on_info(group: Group, now_ms: int, node: Node) -> None:
+def on_info(group: Group, now_ms: int, node: MonitoredNode) -> None:
     """Update the list of members by the INFO that a server has just sent."""
     histories.record(group, node)
     group.shared.names.request(now_ms, node.report.primary[0], (group,))
@@ -98,13 +98,13 @@ def merge(group: Group) -> None:
             return
 
 
-def _is_current(group: Group, node: Node) -> bool:
+def _is_current(group: Group, node: MonitoredNode) -> bool:
     """Return whether an entry's address and run ID hold; a name may lead elsewhere by now."""
     is_checked = not node.run_id or is_ip(node.host) or node.is_down or node.has_reported(0)
     return group.shared.names.is_confirmed(node.host) and is_checked
 
 
-def _may_be_stale(group: Group, kept: Node, duplicate: Node) -> bool:
+def _may_be_stale(group: Group, kept: MonitoredNode, duplicate: MonitoredNode) -> bool:
     """Return whether the address of a dead primary may have passed to one of its replicas.
 
     A DNS cache then leads both names to the replica. Its entry is needed for the failover, and the
@@ -116,7 +116,7 @@ def _may_be_stale(group: Group, kept: Node, duplicate: Node) -> bool:
     return duplicate.was_primary and is_name and duplicate.ip == kept.ip
 
 
-def _rank(group: Group, node: Node) -> tuple[bool, ...]:
+def _rank(group: Group, node: MonitoredNode) -> tuple[bool, ...]:
     """Return the sort key for two entries of one server: the smaller one is kept."""
     return (
         node is not group.primary,

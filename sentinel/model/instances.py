@@ -1,8 +1,9 @@
 """The state that Sentinel keeps for each monitored instance (Redis: ``sentinelRedisInstance``).
 
-A ``Node`` is a data node: the primary of a group, or one of its replicas. The group decides which
-role it should have (``group.primary is node``); the role that the server itself reports is in
-``report``. A failover can therefore exchange roles without losing connections or state.
+A ``MonitoredNode`` is a data node: the primary of a group, or one of its replicas. The group
+decides which role it should have (``group.primary is node``); the role that the server itself
+reports is in ``report``. A failover can therefore exchange roles without losing connections or
+state.
 
 A ``Peer`` is another Sentinel that monitors the same group.
 
@@ -91,7 +92,7 @@ class Instance:
         return self.is_at(other.host, other.port, other.run_id)
 
 
-class Node(Instance):
+class MonitoredNode(Instance):
     """A monitored data node: a primary or a replica."""
 
     def __init__(self, now_ms: int, name: str, link: Link) -> None:
@@ -115,7 +116,7 @@ class Node(Instance):
         self.command_error = ""  # its error reply to our last SLAVEOF or FAILOVER; empty if none
         self._report_at_reply: Report | None = None  # None until it has replied to ``transact``
 
-    def address_of(self, replica: Node) -> tuple[str, int]:
+    def address_of(self, replica: MonitoredNode) -> tuple[str, int]:
         """Return the address under which this primary lists a replica; FAILOVER TO needs it."""
         listed = (address for address in self.report.replicas if replica.is_at(*address))
         return next(listed, (replica.ip, replica.port))

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from pyredis.base.interfaces.system import Rng
     from pyredis.sentinel.model.group import Group
-    from pyredis.sentinel.model.instances import Node
+    from pyredis.sentinel.model.instances import MonitoredNode
 
 CRASH_STATUS = 99  # exit status for SENTINEL SIMULATE-FAILURE
 
@@ -33,7 +33,9 @@ class Owner(Protocol):
 
     groups: dict[str, Group]
 
-    def on_channel_message(self, now_ms: int, group: Group, node: Node, payload: bytes) -> None:
+    def on_channel_message(
+        self, now_ms: int, group: Group, node: MonitoredNode, payload: bytes
+    ) -> None:
         """Process a message from the hello channel of ``node``, a member of ``group``."""
 
 

@@ -10,7 +10,7 @@ from pyredis.base.timers import NEVER
 from pyredis.sentinel.model import events
 from pyredis.sentinel.model.events import SdownReason
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Instance, Node, Peer
+from pyredis.sentinel.model.instances import Instance, MonitoredNode, Peer
 
 
 def down_at(group: Group, member: Instance) -> tuple[int, SdownReason]:
@@ -46,11 +46,11 @@ def check_sdown(group: Group, now_ms: int) -> None:
             group.mark_down(now_ms, member, reason)
         elif now_ms < down_at_ms and member.is_down:
             group.mark_up(now_ms, member)
-        if isinstance(member, Node):
+        if isinstance(member, MonitoredNode):
             _kill_script_if_busy(member)
 
 
-def _kill_script_if_busy(node: Node) -> None:
+def _kill_script_if_busy(node: MonitoredNode) -> None:
     """Send SCRIPT KILL, once, to a server that is SDOWN because a Lua script keeps it busy."""
     if node.down_since_ms is None:
         node.is_killing_script = False

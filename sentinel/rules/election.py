@@ -16,7 +16,7 @@ from pyredis.base.quorum import majority
 from pyredis.sentinel.model import events
 from pyredis.sentinel.model.failover import Mode, Transition
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node, Peer
+from pyredis.sentinel.model.instances import MonitoredNode, Peer
 from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Tally, Vote, is_down_reply
 from pyredis.sentinel.rules import epochs
 
@@ -106,7 +106,9 @@ def ask(group: Group, now_ms: int, peer: Peer) -> None:
     peer.link.request("SENTINEL", "is-master-down-by-addr", *arguments, on_reply=on_reply)
 
 
-def _on_reply(group: Group, peer: Peer, primary: Node, epoch: int, now_ms: int, reply: Any) -> None:
+def _on_reply(
+    group: Group, peer: Peer, primary: MonitoredNode, epoch: int, now_ms: int, reply: Any
+) -> None:
     """Record a peer's answer to ``ask``, unless ``primary`` has been replaced in the meantime."""
     if primary is not group.primary or not is_down_reply(reply):
         return

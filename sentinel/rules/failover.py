@@ -15,7 +15,7 @@ from pyredis.sentinel.model import events
 from pyredis.sentinel.model.events import AbortReason, ReconfigurationReason, SwitchReason
 from pyredis.sentinel.model.failover import Mode, State, Transition
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node, Reconf
+from pyredis.sentinel.model.instances import MonitoredNode, Reconf
 from pyredis.sentinel.rules import election, epochs, hello, node_commands, selection
 
 
@@ -111,14 +111,14 @@ def reconf_slaves(group: Group, now_ms: int) -> None:
 
 
 def _point_at_target(
-    group: Group, now_ms: int, nodes: list[Node], reason: ReconfigurationReason
+    group: Group, now_ms: int, nodes: list[MonitoredNode], reason: ReconfigurationReason
 ) -> None:
     for node in nodes:
         node_commands.point_at(group, now_ms, node, group.target, reason)
         node.reconf = Reconf.SENT
 
 
-def remaining_replicas(group: Group) -> list[Node]:
+def remaining_replicas(group: Group) -> list[MonitoredNode]:
     """Return the replicas that the leader still waits for. One that is down is corrected later."""
     return [
         node
@@ -130,7 +130,7 @@ def remaining_replicas(group: Group) -> list[Node]:
     ]
 
 
-def _track_progress(group: Group, now_ms: int, node: Node) -> None:
+def _track_progress(group: Group, now_ms: int, node: MonitoredNode) -> None:
     """Advance a replica from SENT to IN_PROGRESS to DONE, as its INFO shows each step."""
     if node.reconf is Reconf.SENT and group.target.is_at(*node.report.primary):
         node.reconf = Reconf.IN_PROGRESS

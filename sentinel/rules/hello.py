@@ -10,7 +10,7 @@ in whatever order the messages arrive.
 from pyredis.sentinel.model import events, identity
 from pyredis.sentinel.model.events import SwitchReason
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Instance, Node
+from pyredis.sentinel.model.instances import Instance, MonitoredNode
 from pyredis.sentinel.model.links import HELLO_CHANNEL, OnReply
 from pyredis.sentinel.model.messages import Hello
 from pyredis.sentinel.rules import epochs
@@ -63,7 +63,9 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
     group.run_reconfig_script("observer", old, new)
 
 
-def switch_primary(group: Group, now_ms: int, new: Node, epoch: int, reason: SwitchReason) -> None:
+def switch_primary(
+    group: Group, now_ms: int, new: MonitoredNode, epoch: int, reason: SwitchReason
+) -> None:
     """Monitor ``new`` as the primary of config epoch ``epoch``, and the old primary as a replica.
 
     Redis: ``sentinelResetMasterAndChangeAddress``.

@@ -5,7 +5,7 @@ from functools import partial
 from pyredis.protocol.client.replies import Reply
 from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Instance, Node
+from pyredis.sentinel.model.instances import Instance, MonitoredNode
 from pyredis.sentinel.rules import hello, reconfigure
 
 
@@ -15,7 +15,7 @@ def send_periodic_commands(group: Group, now_ms: int) -> None:
         member.link.maintain(now_ms, group.settings.down_after_ms)  # reconnects if needed
         if not member.link.is_open or member.link.is_overloaded:
             continue
-        if isinstance(member, Node) and now_ms >= info_due_ms(group, member):
+        if isinstance(member, MonitoredNode) and now_ms >= info_due_ms(group, member):
             request_info(group, now_ms, member)
         if now_ms >= ping_due_ms(group, member):
             member.link.ping(now_ms)
@@ -29,7 +29,7 @@ def ping_due_ms(group: Group, member: Instance) -> int:
     return max(member.link.ping_reply_ms + period_ms, member.link.ping_sent_ms + period_ms // 2)
 
 
-def info_due_ms(group: Group, node: Node) -> int:
+def info_due_ms(group: Group, node: MonitoredNode) -> int:
     """Return when to send INFO: every ten seconds, or every second if a failover may need it."""
     has_lost_primary = node.report.link_down_ms > 0 or node.report.has_never_synced
     is_failing_over = group.odown_since_ms is not None or group.failover.is_active
@@ -37,13 +37,13 @@ def info_due_ms(group: Group, node: Node) -> int:
     return node.info_due_ms(period_ms=1000 if is_urgent else group.shared.periods.info_ms)
 
 
-def request_info(group: Group, now_ms: int, node: Node) -> None:
+def request_info(group: Group, now_ms: int, node: MonitoredNode) -> None:
     """Send INFO. All that a Sentinel knows of roles, offsets and priorities comes from it."""
     node.info_requested_ms = now_ms
     node.link.request("INFO", on_reply=partial(_on_info, group, node, now_ms))
 
 
-def _on_info(group: Group, node: Node, asked_ms: int, now_ms: int, reply: Reply) -> None:
+def _on_info(group: Group, node: MonitoredNode, asked_ms: int, now_ms: int, reply: Reply) -> None:
     """Record a server's INFO, and act on it. Redis: ``sentinelRefreshInstanceInfo``."""
     if not isinstance(reply, bytes):  # an error reply
         return

@@ -6,18 +6,22 @@ KILL so that clients ask a Sentinel for the primary again.
 
 from pyredis.sentinel.model.events import ReconfigurationReason, ReconfigurationSent
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 
 KILL_CLIENTS = [("CLIENT", "KILL", "TYPE", "normal"), ("CLIENT", "KILL", "TYPE", "pubsub")]
 
 
-def promote(group: Group, now_ms: int, node: Node) -> None:
+def promote(group: Group, now_ms: int, node: MonitoredNode) -> None:
     """Make a server a primary."""
     _send_slaveof(group, now_ms, node, "NO", "ONE")
 
 
 def point_at(
-    group: Group, now_ms: int, node: Node, primary: Node, reason: ReconfigurationReason
+    group: Group,
+    now_ms: int,
+    node: MonitoredNode,
+    primary: MonitoredNode,
+    reason: ReconfigurationReason,
 ) -> None:
     """Make a server a replica of ``primary``. It loses any writes that ``primary`` lacks."""
     if node.link.is_open and group.may_reconfigure(node):
@@ -26,7 +30,7 @@ def point_at(
         group.emit(ReconfigurationSent(group.name, server, followed, group.config_epoch, reason))
 
 
-def _send_slaveof(group: Group, now_ms: int, node: Node, *arguments: str) -> None:
+def _send_slaveof(group: Group, now_ms: int, node: MonitoredNode, *arguments: str) -> None:
     commands = [("SLAVEOF", *arguments), ("CONFIG", "REWRITE"), *KILL_CLIENTS]
     # A server rejects SLAVEOF while it runs a FAILOVER command, which may never end.
     if node.report.is_failing_over:

@@ -7,11 +7,11 @@ primary that returns thus accepts writes for about ten seconds, and loses them a
 
 from pyredis.sentinel.model.events import ReconfigurationReason
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import node_commands
 
 
-def fix_server(group: Group, now_ms: int, node: Node) -> None:
+def fix_server(group: Group, now_ms: int, node: MonitoredNode) -> None:
     """Correct a server that should be a replica of our primary, if its INFO says otherwise."""
     if node.report.is_primary:
         # If it has just been promoted, a hello message will tell us within four periods.

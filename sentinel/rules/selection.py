@@ -7,10 +7,10 @@ Nothing here looks at the data: a replica that has restarted empty is promoted l
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.failover import Mode, Selection
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 
 
-def why_ineligible(group: Group, now_ms: int, replica: Node) -> Ineligibility | None:
+def why_ineligible(group: Group, now_ms: int, replica: MonitoredNode) -> Ineligibility | None:
     """Return why a replica cannot be promoted, or None if it can."""
     periods = group.shared.periods
     if replica.is_down:
@@ -34,7 +34,7 @@ def why_ineligible(group: Group, now_ms: int, replica: Node) -> Ineligibility | 
     return None
 
 
-def sort_key(replica: Node) -> tuple[int | str, ...]:
+def sort_key(replica: MonitoredNode) -> tuple[int | str, ...]:
     """Return a replica's sort key; the smallest wins. Redis: ``compareSlavesForPromotion``."""
     return (
         replica.report.priority,  # first the operator's preference, even if it costs writes

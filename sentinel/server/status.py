@@ -10,7 +10,7 @@ from pyredis.config.config import encode
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Instance, Node, Peer, Reconf
+from pyredis.sentinel.model.instances import Instance, MonitoredNode, Peer, Reconf
 from pyredis.sentinel.rules.detection import confirms_sdown
 
 Fields = dict[bytes, bytes]
@@ -19,7 +19,7 @@ Fields = dict[bytes, bytes]
 def fields(group: Group, now_ms: int, instance: Instance) -> Fields:
     """Return the fields that SENTINEL MASTER, REPLICAS or SENTINELS shows for one member."""
     pairs = [*_common(group, now_ms, instance)]
-    if isinstance(instance, Node):
+    if isinstance(instance, MonitoredNode):
         pairs += _node(now_ms, instance)
         pairs += _primary(group) if instance is group.primary else _replica(instance)
     elif isinstance(instance, Peer):
@@ -42,7 +42,7 @@ def flags(group: Group, now_ms: int, instance: Instance) -> Iterator[str]:
         yield "master_down"
     if is_primary and failover.is_active:
         yield "failover_in_progress"
-    if isinstance(instance, Node):
+    if isinstance(instance, MonitoredNode):
         if instance is failover.target and not is_primary:
             yield "promoted"
         if instance.reconf is not Reconf.NONE and not is_primary:
@@ -51,7 +51,7 @@ def flags(group: Group, now_ms: int, instance: Instance) -> Iterator[str]:
         yield "force_failover"
     if is_primary and failover.is_active and failover.mode is Mode.COORDINATED:
         yield "coordinated_failover"
-    if isinstance(instance, Node):
+    if isinstance(instance, MonitoredNode):
         if instance.is_killing_script:
             yield "script_kill_sent"
         if instance.is_rebooting:
@@ -82,7 +82,7 @@ def _common(group: Group, now_ms: int, instance: Instance) -> Pairs:
     yield "down-after-milliseconds", group.settings.down_after_ms
 
 
-def _node(now_ms: int, node: Node) -> Pairs:
+def _node(now_ms: int, node: MonitoredNode) -> Pairs:
     yield "info-refresh", 0 if node.info_ms is None else now_ms - node.info_ms
     yield "role-reported", "master" if node.report.is_primary else "slave"
     yield "role-reported-time", now_ms - node.role_since_ms
@@ -102,7 +102,7 @@ def _primary(group: Group) -> Pairs:
         yield "client-reconfig-script", settings.client_reconfig_script
 
 
-def _replica(node: Node) -> Pairs:
+def _replica(node: MonitoredNode) -> Pairs:
     report = node.report
     yield "master-link-down-time", -1000 if report.has_never_synced else report.link_down_ms
     yield "master-link-status", "ok" if report.is_synced else "err"

@@ -9,7 +9,7 @@ import pytest
 import redis
 
 from pyredis.caching import AsyncCache, Cache, cached, logic
-from pyredis.local import RealServer
+from pyredis.local import LocalServer
 from tests.caching.helpers import broken, counter
 
 FOREIGN = {
@@ -49,7 +49,7 @@ def test_a_refused_login_is_named_although_the_client_retries(password, caplog):
         async with client, AsyncCache(client) as cache:
             assert await asyncio.gather(*(cache.get(key, lambda: 1) for key in "ab")) == [1, 1]
 
-    with RealServer("--requirepass", "secret") as server:
+    with LocalServer("--requirepass", "secret") as server:
         with Cache(redis.Redis(port=server.port, password=password)) as cache:
             assert cache.get("k", lambda: 1) == 1
         asyncio.run(with_asyncio(server.port))

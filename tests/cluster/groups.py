@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pyredis import local
-from pyredis.local import HOST, Node, Shard, free_cluster_port, wait_until
+from pyredis.local import HOST, NodeSpec, Shard, free_cluster_port, wait_until
 from pyredis.local.cluster import is_converged
 from tests.sentinel.groups import DATA, Process
 
@@ -31,11 +31,11 @@ LINES: Final = (
 )
 
 
-class _Group(local.Group):
+class _Group(local.LocalGroup):
     member_type = Process
 
 
-class _Cluster(local.RealCluster):
+class _Cluster(local.LocalCluster):
     member_type = Process
 
 
@@ -48,7 +48,7 @@ def nodes(
     for index, kind in enumerate(kinds):
         host = hosts[index % len(hosts)]
         own = (*LINES, *lines, *([f"cluster-announce-ip {host}"] if host != HOST else []))
-        layout.append(Node(DATA[kind], free_cluster_port(host), host, own))
+        layout.append(NodeSpec(DATA[kind], free_cluster_port(host), host, own))
     with _Group(layout, folder) as group:
         yield group.members
 

@@ -14,7 +14,7 @@ from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.protocol.client.info import parse_info
 from tests.cluster.commands import run
 from tests.cluster.world import World
-from tests.support import RealRedis, free_port
+from tests.support import RedisProcess, free_port
 
 ID = "a" * 40
 ALONE = [
@@ -42,8 +42,8 @@ ALONE = [
 
 
 @pytest.fixture(scope="module")
-def real(redis_server: str) -> Iterator[RealRedis]:
-    server = RealRedis("--cluster-enabled", "yes", "--cluster-port", str(free_port()))
+def real(redis_server: str) -> Iterator[RedisProcess]:
+    server = RedisProcess("--cluster-enabled", "yes", "--cluster-port", str(free_port()))
     yield server
     server.close()
 
@@ -59,7 +59,7 @@ def _neutral(reply: Any, port: int) -> Any:
     return "PORT" if reply == port else reply
 
 
-def test_a_lone_node_answers_as_redis_does(real: RealRedis) -> None:
+def test_a_lone_node_answers_as_redis_does(real: RedisProcess) -> None:
     member = World(primaries=1, replicas=0).members[0]
     client = real.client()
     for line in ALONE:

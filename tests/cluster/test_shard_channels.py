@@ -15,7 +15,7 @@ def test_a_failover_drops_the_subscribers_of_its_shard(
     program = (
         local.PYREDIS if server == "pyredis" else (request.getfixturevalue("reference_server"),)
     )
-    with local.RealCluster([[program] * 3, [program], [program]]) as cluster:
+    with local.LocalCluster([[program] * 3, [program], [program]]) as cluster:
         old, other, _, new, sibling = cluster.members
         subscribers = {each: each.connect(20) for each in (old, new, sibling, other)}
         for member, client in subscribers.items():

@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.base.version import REDIS_VERSION
 from pyredis.protocol.resp import encode_command
-from tests.support import EngineClient, RealRedis, ReplyError, Twin, WireClient, new_client
+from tests.support import EngineClient, RedisProcess, ReplyError, Twin, WireClient, new_client
 
 HELLO_KEYS = [b"server", b"version", b"proto", b"id", b"mode", b"role", b"modules"]
 WRONG = ReplyError(b"WRONGPASS invalid username-password pair or user is disabled.")
@@ -178,7 +178,7 @@ def test_ping_of_a_subscriber_matches_redis(twin: Twin) -> None:
     assert twin("PING", "x") == b"x"
 
 
-def test_password_handling_matches_redis(real_redis: RealRedis) -> None:
+def test_password_handling_matches_redis(real_redis: RedisProcess) -> None:
     ours = new_client()
     real = real_redis.client()
     real("CONFIG", "SET", "requirepass", "secret")

@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.commands.server.debug import table_slots
 from pyredis.engine.host import Host
-from tests.support import EngineClient, Node, NullArray, Twin, new_client
+from tests.support import EngineClient, NullArray, PyredisProcess, Twin, new_client
 from tests.support.group import Group
 
 
@@ -328,7 +328,7 @@ def test_debug_help_lists_the_subcommands(client: EngineClient) -> None:
 
 @pytest.mark.slow
 def test_real_process_restarts_and_crashes_on_request() -> None:
-    node = Node()
+    node = PyredisProcess()
     try:
         for words in ("RESTART", "CRASH-AND-RECOVER"):
             node.log = ""

@@ -12,7 +12,7 @@ from compat.replies import Incomplete, parse
 from pyredis.commands.table import command_table
 from pyredis.protocol.resp import encode_command
 from pyredis.protocol.specs.registry import Entry
-from tests.support import ROOT, EngineClient, RealRedis, new_client
+from tests.support import ROOT, EngineClient, RedisProcess, new_client
 
 ENTRIES = list(command_table().all())
 ELSEWHERE = {
@@ -44,9 +44,9 @@ OWN = frozenset(
 
 
 @pytest.fixture(scope="module")
-def reference(reference_server: str) -> Iterator[RealRedis]:
+def reference(reference_server: str) -> Iterator[RedisProcess]:
     """A separate redis-server, because some commands have lasting effects."""
-    server = RealRedis(program=reference_server)
+    server = RedisProcess(program=reference_server)
     yield server
     server.close()
 
@@ -74,7 +74,7 @@ def test_excluded_commands_are_tested_elsewhere() -> None:
     [entry for entry in ENTRIES if entry.spec.name not in ELSEWHERE],
     ids=lambda entry: entry.spec.name,
 )
-def test_reply_matches_redis(entry: Entry, reference: RealRedis) -> None:
+def test_reply_matches_redis(entry: Entry, reference: RedisProcess) -> None:
     name = entry.spec.name
     client = new_client()
     client.engine.config.enable_debug_command = "yes"

@@ -10,19 +10,19 @@ from collections.abc import Iterator
 import pytest
 
 from pyredis.server.process.host import ProcessHost
-from tests.support import EngineClient, Node, RealRedis, Twin, WireClient, free_port
+from tests.support import EngineClient, PyredisProcess, RedisProcess, Twin, WireClient, free_port
 from tests.support.observe import Observer
 
 
 @pytest.fixture(scope="module")
-def target_server(reference_server: str) -> Iterator[RealRedis]:
-    server = RealRedis("--requirepass", "secret", program=reference_server)
+def target_server(reference_server: str) -> Iterator[RedisProcess]:
+    server = RedisProcess("--requirepass", "secret", program=reference_server)
     yield server
     server.close()
 
 
 @pytest.fixture
-def target(target_server: RealRedis) -> WireClient:
+def target(target_server: RedisProcess) -> WireClient:
     client = target_server.client()
     client("AUTH", "secret")
     client("FLUSHALL")
@@ -128,8 +128,8 @@ def test_migrate_fails_without_a_process(client: EngineClient) -> None:
     assert client("MIGRATE", "127.0.0.1", 1, "a", 0, 100).startswith(b"ERR this server does")
 
 
-def test_migrate_works_between_two_pyredis_nodes(node: Node) -> None:
-    other = Node("--save", "")
+def test_migrate_works_between_two_pyredis_nodes(node: PyredisProcess) -> None:
+    other = PyredisProcess("--save", "")
     try:
         client, target = node.client(), other.client()
         client("HSET", "hash", "field", "value")

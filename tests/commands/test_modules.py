@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.support import RealRedis, Twin, new_client
+from tests.support import RedisProcess, Twin, new_client
 
 
 def test_disabled_module_command_matches_redis(twin: Twin) -> None:
@@ -14,7 +14,7 @@ def test_disabled_module_command_matches_redis(twin: Twin) -> None:
 
 
 def test_enabled_module_command_matches_redis(reference_server: str) -> None:
-    real = RealRedis("--enable-module-command", "yes", program=reference_server)
+    real = RedisProcess("--enable-module-command", "yes", program=reference_server)
     try:
         ours = new_client()
         ours.engine.config.enable_module_command = "yes"

@@ -10,7 +10,7 @@ import pytest
 
 from bench.cpu.commands import SETUP
 from bench.cpu.sweep import STANDALONE, Case, expand
-from tests.support import EngineClient, RealRedis, ReplyError, Twin, new_client
+from tests.support import EngineClient, RedisProcess, ReplyError, Twin, new_client
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_every_command_counts_as_many_accesses_as_in_redis(reference_server: str
         return None if has_failed or None in (before, after) else int(after - before)
 
     cases = [case for case in STANDALONE if "$k" in " ".join(case.timed)]
-    with closing(RealRedis(program=reference_server)) as server:
+    with closing(RedisProcess(program=reference_server)) as server:
         real, ours = server.client(), new_client()
         for call in (real, ours):
             call("CONFIG", "SET", "maxmemory-policy", "allkeys-lfu")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.base.version import REDIS_VERSION
-from tests.support import EngineClient, Node, Twin, new_client
+from tests.support import EngineClient, PyredisProcess, Twin, new_client
 
 
 def test_time_returns_seconds_and_microseconds(client: EngineClient) -> None:
@@ -71,7 +71,7 @@ def test_shutdown_fails_if_the_save_fails(client: EngineClient) -> None:
 
 @pytest.mark.slow
 def test_shutdown_ends_a_real_process() -> None:
-    node = Node()
+    node = PyredisProcess()
     try:
         with pytest.raises(ConnectionError):
             node.client()("SHUTDOWN", "NOSAVE")

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
 from pyredis.data.structures import stream_groups as module
-from pyredis.data.structures.stream_groups import Consumer, Group, Nack, Pending
+from pyredis.data.structures.stream_groups import Consumer, ConsumerGroup, Nack, Pending
 from pyredis.data.structures.stream_ids import format_id
-from pyredis.data.structures.streams import Node, Stream
+from pyredis.data.structures.streams import Stream, StreamNode
 from tests.support import EngineClient, Twin
 from tests.support.observe import Observer
 
@@ -115,7 +115,7 @@ def test_groups_are_freed_with_their_key(client: EngineClient) -> None:
     client("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")
 
     def left() -> list[str]:
-        kinds = (Stream, Node, Group, Consumer, Pending, Nack)
+        kinds = (Stream, StreamNode, ConsumerGroup, Consumer, Pending, Nack)
         return [type(thing).__name__ for thing in gc.get_objects() if isinstance(thing, kinds)]
 
     gc.collect()

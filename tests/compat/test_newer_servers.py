@@ -107,8 +107,8 @@ def test_polygons_contain_what_they_do_in_valkey(servers: dict[str, WireClient])
 
 def test_a_backup_of_valkey_has_the_ttls_of_fields(tmp_path: Path) -> None:
     valkey = omissions.references()[1]
-    with local.RealServer("--repl-diskless-sync-delay", "0", program=(valkey,)) as server:
+    with local.LocalServer("--repl-diskless-sync-delay", "0", program=(valkey,)) as server:
         server.call("HSETEX", "h", "EXAT", 4_000_000_000, "FIELDS", 1, "a", 1)
         backup.back_up(server.target, "", str(tmp_path / "backup"))
-    with local.RealServer(program=(valkey,), folder=tmp_path / "backup") as restored:
+    with local.LocalServer(program=(valkey,), folder=tmp_path / "backup") as restored:
         assert restored.call("HEXPIRETIME", "h", "FIELDS", 1, "a") == [4_000_000_000]

@@ -34,7 +34,7 @@ DIRECTIVES: Final = ("appendonly yes", "enable-debug-command yes", "repl-diskles
 class Deployment:
     """Three shards, of which ``source`` gives the slots ``MOVED`` to ``target``."""
 
-    def __init__(self, cluster: local.RealCluster) -> None:
+    def __init__(self, cluster: local.LocalCluster) -> None:
         self.shards = cluster.shards
         self.source, self.target, _ = cluster.shards
         self.acknowledged: Counter[bytes] = Counter()
@@ -134,7 +134,7 @@ class Deployment:
 @pytest.fixture
 def deployment(tmp_path: Path) -> Iterator[Deployment]:
     shard = (redis_server("8.8.0"),), local.PYREDIS
-    with local.RealCluster([shard] * 3, directives=DIRECTIVES, folder=tmp_path) as cluster:
+    with local.LocalCluster([shard] * 3, directives=DIRECTIVES, folder=tmp_path) as cluster:
         yield Deployment(cluster)
 
 

@@ -15,7 +15,7 @@ from pyredis.config.config import (
     Settings,
 )
 from pyredis.config.kinds import decode, encode
-from tests.support import RealRedis, WireClient
+from tests.support import RedisProcess, WireClient
 
 FAILED = "CONFIG SET failed (possibly related to argument '{}') - {}"
 
@@ -183,7 +183,7 @@ def as_in_redis(error: str) -> str:
 
 
 @pytest.mark.parametrize("name", VALUES)
-def test_value_parsing_matches_redis(name: str, real_redis: RealRedis) -> None:
+def test_value_parsing_matches_redis(name: str, real_redis: RedisProcess) -> None:
     """CONFIG SET accepts the same values as Redis, with the same errors and CONFIG GET results."""
     redis, config = real_redis.client(), Config()
     before = redis("CONFIG", "GET", name)[1]
@@ -212,7 +212,7 @@ def test_names_of_every_version_since_7_0_are_accepted() -> None:
         config.set([("loglevel", "loud")])
 
 
-def test_names_defaults_and_ranges_match_redis(real_redis: RealRedis) -> None:
+def test_names_defaults_and_ranges_match_redis(real_redis: RedisProcess) -> None:
     redis, config = real_redis.client(), Config(real_redis.folder)
     given = {"port", "bind", "save", "enable-debug-command"}
     reply = redis("CONFIG", "GET", "*")

@@ -12,7 +12,7 @@ from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from pyredis.node.node import DataNode
 from pyredis.protocol.resp import encode_command
-from tests.support import EngineClient, Node, to_argv
+from tests.support import EngineClient, PyredisProcess, to_argv
 from tests.support.clocks import TickingClock
 
 
@@ -126,7 +126,7 @@ def test_preempted_client_can_block_or_disconnect() -> None:
 
 
 @pytest.mark.slow
-def test_long_pipeline_yields_to_other_connections(node: Node) -> None:
+def test_long_pipeline_yields_to_other_connections(node: PyredisProcess) -> None:
     """Other clients are served between commands, never within one."""
     busy, other = node.client(), node.client()
     work = pipeline(*["DEBUG SLEEP 0.02"] * 40, "SET done yes")
@@ -139,7 +139,7 @@ def test_long_pipeline_yields_to_other_connections(node: Node) -> None:
     assert other("GET", "done") == b"yes"
 
 
-def test_half_closed_client_receives_all_replies(node: Node) -> None:
+def test_half_closed_client_receives_all_replies(node: PyredisProcess) -> None:
     """A client that half-closes gets all its replies, even if EOF arrives with its last
     requests.
     """

@@ -29,11 +29,11 @@ from typing import Any, Final
 import pytest
 
 from pyredis.data.datatypes.packed import PACKED_CLASSES
-from pyredis.engine.memory.ledger import EXPIRY_BYTES, KEY_BYTES, recount
+from pyredis.engine.memory.accounting import EXPIRY_BYTES, KEY_BYTES, recount
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.resp import encode_command
 from tests.commands.modules.examples import EXAMPLES
-from tests.support import EngineClient, Node, new_client, to_argv
+from tests.support import EngineClient, PyredisProcess, new_client, to_argv
 from tests.support.clocks import TickingClock
 from tests.support.group import Group
 
@@ -247,7 +247,7 @@ def test_a_woken_client_keeps_its_turn_while_eviction_is_behind(
 @pytest.mark.slow
 def test_a_client_that_waits_for_eviction_is_not_read() -> None:
     """Its pipeline would displace all keys, and the end of its input would discard the rest."""
-    node = Node("--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru")
+    node = PyredisProcess("--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru")
     try:
         with closing(node.client()) as client, closing(node.client()) as writer:
             client("DEBUG", "POPULATE", 50_000)
@@ -326,7 +326,7 @@ def test_values_are_packed_before_anything_is_lost(policy: str) -> None:
     ("words", "growth_mb"), [("SUNIONSTORE {k} s", 12), ("BF.RESERVE {k} 0.01 40000000", 60)]
 )
 def test_resident_memory_follows(policy: str, words: str, growth_mb: int) -> None:
-    node = Node("--maxmemory", "30mb", "--maxmemory-policy", policy)
+    node = PyredisProcess("--maxmemory", "30mb", "--maxmemory-policy", policy)
     clients = []
     try:
         first, *writers = clients = [node.client() for _ in range(9)]

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.replication.helpers import READONLY
-from tests.support import EngineClient, RealRedis, Twin, new_client
+from tests.support import EngineClient, RedisProcess, Twin, new_client
 from tests.support.group import Group
 
 
@@ -105,14 +105,14 @@ def test_readers_blocked_on_a_replica_are_served_by_the_stream() -> None:
 
 
 @pytest.fixture(scope="module")
-def disconnected_redis(reference_server: str) -> Iterator[RealRedis]:
-    server = RealRedis("--replicaof", "127.0.0.1 1", program=reference_server)
+def disconnected_redis(reference_server: str) -> Iterator[RedisProcess]:
+    server = RedisProcess("--replicaof", "127.0.0.1 1", program=reference_server)
     yield server
     server.close()
 
 
 @pytest.fixture
-def disconnected_replicas(disconnected_redis: RealRedis) -> Iterator[Twin]:
+def disconnected_replicas(disconnected_redis: RedisProcess) -> Iterator[Twin]:
     real, ours = disconnected_redis.client(), new_client()
     ours("REPLICAOF", "127.0.0.1", 1)
     yield Twin(real, ours)

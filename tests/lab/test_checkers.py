@@ -11,7 +11,7 @@ from pyredis.lab.checks.outcome import Violation
 from pyredis.lab.clients.client import missing_writes
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.world.world import US_PER_S
-from pyredis.replication.history import History, Refusal
+from pyredis.replication.history import Refusal, ReplicationHistory
 from tests.support.scenarios import parse_demanding
 
 BASE = """\
@@ -130,7 +130,7 @@ def test_unnecessary_full_sync_is_detected() -> None:
 class _Refusing:
     """A replication history that refuses every partial resynchronization."""
 
-    def __init__(self, history: History) -> None:
+    def __init__(self, history: ReplicationHistory) -> None:
         self.__dict__["_history"] = history
 
     def __getattr__(self, name: str) -> Any:

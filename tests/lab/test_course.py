@@ -27,7 +27,7 @@ from pyredis.tools.lab import main
 from tests.support import ROOT
 
 LESSONS, PITFALLS = installed("lesson"), installed("pitfall")
-GUIDE = (ROOT / "docs/lessons.md").read_text()
+GUIDE = (ROOT / "docs/own-lessons.md").read_text()
 EXAMPLE = GUIDE.split("````")[1].removeprefix("markdown\n")
 
 

@@ -19,7 +19,7 @@ from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.world.clock import SimClock
 from pyredis.persistence.aof.feed import AofFeed
 from pyredis.replication.attached_replica import Phase
-from pyredis.replication.history import History, Refusal
+from pyredis.replication.history import Refusal, ReplicationHistory
 from pyredis.replication.primary import Primary
 from pyredis.replication.role import Replication
 from pyredis.tools.lab import SHIPPED
@@ -37,17 +37,17 @@ at 7s b: REPLICAOF NO ONE
 """
 
 
-def refuse_every_psync(history: History, *asked: Any) -> Refusal:
+def refuse_every_psync(history: ReplicationHistory, *asked: Any) -> Refusal:
     return Refusal.NOT_IN_BACKLOG
 
 
 def accept_any_replication_id(
-    history: History, backlog: Any, replid: str, offset: int
+    history: ReplicationHistory, backlog: Any, replid: str, offset: int
 ) -> Refusal | None:
     return None if backlog is not None and backlog.holds(offset) else Refusal.NOT_IN_BACKLOG
 
 
-def extend_old_replication_id(history: History, replid: str) -> None:
+def extend_old_replication_id(history: ReplicationHistory, replid: str) -> None:
     history.replid2, history.second_offset = history.replid, history.offset + 500
     history.replid = replid
 
@@ -118,15 +118,20 @@ def failover() -> Iterator[tuple[int, Scenario]]:
 @pytest.mark.parametrize(
     ("place", "mutant", "runs", "kinds"),
     [
-        ((History, "why_no_partial_resync"), refuse_every_psync, campaign, {"full-sync"}),
         (
-            (History, "why_no_partial_resync"),
+            (ReplicationHistory, "why_no_partial_resync"),
+            refuse_every_psync,
+            campaign,
+            {"full-sync"},
+        ),
+        (
+            (ReplicationHistory, "why_no_partial_resync"),
             accept_any_replication_id,
             campaign,
             {"same-stream", "equal-data", "defect"},
         ),
         (
-            (History, "shift_replid"),
+            (ReplicationHistory, "shift_replid"),
             extend_old_replication_id,
             campaign,
             {"same-stream", "equal-data", "lost-write"},

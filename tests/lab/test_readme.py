@@ -54,7 +54,7 @@ def test_the_examples_print_what_the_readme_shows(
             (tmp_path / "chance.txt").write_text("\n".join([*kept, *block, ""]))
         for command, shown in commands("\n".join([*block, ""])):
             if "--real" in command:
-                continue  # too slow here; see tests/real/test_run.py
+                continue  # too slow here; see tests/testbed/test_run.py
             count += 1
             printed = run(command, tmp_path, capsys)
             assert matches_lab_output(shown, printed), f"{command}\n{printed}"

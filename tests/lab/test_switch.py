@@ -12,7 +12,7 @@ from pyredis.lab.scenario.actions import ACTIONS
 from pyredis.lab.scenario.model import OPERATIONS
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
-from pyredis.real.run import Setup, check_possible, run_real
+from pyredis.testbed.run import Setup, check_possible, run_real
 from pyredis.tools.up.command import HELP
 from pyredis.tools.up.options import NETWORK_ACTIONS, NODE_ACTIONS, SCENARIO_ONLY
 from tests.support.scenarios import parse_demanding

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pyredis import local
-from pyredis.local import Node, State, layout
+from pyredis.local import NodeSpec, State, layout
 from pyredis.protocol.client.blocking import ResponseError, TransportError, is_listening
 from pyredis.protocol.nodes import BUS_PORT_OFFSET, read_line
 
@@ -28,7 +28,7 @@ def test_a_timeout_names_its_condition() -> None:
 
 
 def test_a_cluster_layout_may_have_shards_of_different_sizes() -> None:
-    a, b, c = (Node(local.PYREDIS, port) for port in (7000, 7001, 7002))
+    a, b, c = (NodeSpec(local.PYREDIS, port) for port in (7000, 7001, 7002))
     nodes = layout.clustered([[a], [b, c]], 1000)
     assert [(node.port, node.stage) for node in nodes] == [(7000, 0), (7001, 0), (7002, 1)]
     lines = [read_line(line) for line in nodes[2].nodes_conf.splitlines()[:-1]]
@@ -37,14 +37,14 @@ def test_a_cluster_layout_may_have_shards_of_different_sizes() -> None:
 
 
 def test_a_missing_program_leaves_nothing_behind() -> None:
-    server = local.RealServer(program=("no-such-server",))
+    server = local.LocalServer(program=("no-such-server",))
     with pytest.raises(local.StartError, match="cannot run no-such-server"), server:
         pass
     assert not server.folder.exists()
 
 
 def test_a_failed_start_shows_the_log() -> None:
-    server = local.RealServer(program=(sys.executable, "-S", "-c", "exit_with_a_name_error"))
+    server = local.LocalServer(program=(sys.executable, "-S", "-c", "exit_with_a_name_error"))
     with pytest.raises(local.StartError, match="NameError"), server:
         pass
     assert server.state is State.EXITED
@@ -52,7 +52,7 @@ def test_a_failed_start_shows_the_log() -> None:
 
 @pytest.mark.slow
 def test_the_life_of_a_server(tmp_path: Path) -> None:
-    with local.RealServer("--appendonly", "yes", folder=tmp_path) as server:
+    with local.LocalServer("--appendonly", "yes", folder=tmp_path) as server:
         server.call("SET", "a", 1)
         with pytest.raises(ResponseError, match="WRONGTYPE"):
             server.call("LPOP", "a")
@@ -73,7 +73,7 @@ def test_the_life_of_a_server(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_replication() -> None:
-    with local.RealReplicationGroup() as group:
+    with local.LocalReplicationGroup() as group:
         primary, replica = group.servers
         assert replica.info("replication")["master_link_status"] == "up"
         primary.call("SET", "a", 1)
@@ -84,7 +84,7 @@ def test_replication() -> None:
 
 @pytest.mark.slow
 def test_sentinel_failover() -> None:
-    with local.RealSentinelGroup([local.PYREDIS] * 2, [local.PYREDIS_SENTINEL]) as group:
+    with local.LocalSentinelGroup([local.PYREDIS] * 2, [local.PYREDIS_SENTINEL]) as group:
         old = group.primary()
         old.kill()
         assert group.wait_for_failover(old).call("SET", "a", 1) == "OK"
@@ -92,7 +92,7 @@ def test_sentinel_failover() -> None:
 
 @pytest.mark.needs("redis-server")
 def test_failover_in_a_mixed_cluster() -> None:
-    with local.RealCluster([(local.PYREDIS, local.REDIS)] * 3) as cluster:
+    with local.LocalCluster([(local.PYREDIS, local.REDIS)] * 3) as cluster:
         shard = cluster.shards[1]
         shard.fail_over()
         assert shard.primary.node.program == local.REDIS

@@ -14,7 +14,7 @@ import pytest
 
 from pyredis import local
 from pyredis.base.system import processes
-from pyredis.local import Node, State, cluster, layout, ports, waiting
+from pyredis.local import NodeSpec, State, cluster, layout, ports, waiting
 from pyredis.protocol.client import blocking
 from pyredis.protocol.client.blocking import ResponseError, Target, TransportError
 from tests.tools.peers import Peers, info
@@ -78,8 +78,8 @@ def process(world: World, tmp_path: Path) -> local.Process:
     return local.Process(["bin/server", "a"], Target(port=1, password="p"), tmp_path / "a/b")
 
 
-def node(port: int) -> Node:
-    return Node(("server",), port)
+def node(port: int) -> NodeSpec:
+    return NodeSpec(("server",), port)
 
 
 def test_states_of_a_process(world: World, process: local.Process) -> None:
@@ -117,7 +117,7 @@ def test_command_line_and_environment(
     assert paths == [str(Path(local.__file__).parents[2]), os.path.abspath("inherited")]
     assert popen.options["stderr"] == subprocess.STDOUT
     for options, first in ((), ()), (("--hz", "1"), ()), (("a.conf", "--hz", "1"), ("a.conf",)):
-        with closing(local.RealServer(*options, program=("server",), stdout=None)) as server:
+        with closing(local.LocalServer(*options, program=("server",), stdout=None)) as server:
             server.launch()
             own = "--port", str(server.port), "--bind", "127.0.0.1", "--dir", str(server.folder)
             popen = server.popen
@@ -204,13 +204,13 @@ def test_layout_of_sentinels() -> None:
 
 def test_default_groups() -> None:
     with (
-        closing(local.RealReplicationGroup()) as pair,
-        closing(local.RealSentinelGroup()) as monitored,
+        closing(local.LocalReplicationGroup()) as pair,
+        closing(local.LocalSentinelGroup()) as monitored,
     ):
         assert [len(each.servers) for each in (pair, monitored)] == [2, 3]
         settings = [line.split()[-1] for line in monitored.sentinels[2].node.directives[2:5]]
         assert settings == ["2", "500", "5000"]
-    with closing(local.RealCluster()) as shards:
+    with closing(local.LocalCluster()) as shards:
         assert "cluster-node-timeout 1500" in shards.members[0].node.directives
         slots = [cluster.tag_of(slot).decode() for slot in (2730, 8191, 13652)]
         assert [(each.primary.name, each.replica.name, each.key) for each in shards.shards] == [
@@ -229,7 +229,7 @@ def test_group_starts_in_stages_and_cleans_up(world: World) -> None:
     world.script("1", "ROLE", PRIMARY)
     world.script("2", "ROLE", *[replica_of(1, "sync")] * 2, *[replica_of(3)] * 2, replica_of(1))
     world.script("3", "ROLE", replica_of(1))
-    with local.RealReplicationGroup([node(1), node(2), node(3)]) as group:
+    with local.LocalReplicationGroup([node(1), node(2), node(3)]) as group:
         started = [each for each in world.taken("os", "send") if "ROLE" not in each]
         assert started == [
             *("os spawn node-1", "send 127.0.0.1:1 PING", "os spawn node-2", "os spawn node-3"),
@@ -245,7 +245,7 @@ def test_group_starts_in_stages_and_cleans_up(world: World) -> None:
 
 def test_group_that_does_not_become_stable_is_stopped(world: World, tmp_path: Path) -> None:
     world.script("1", "ROLE", lambda: world.clock.sleep(61) or replica_of(1))
-    group = local.RealReplicationGroup([node(1)], folder=tmp_path)
+    group = local.LocalReplicationGroup([node(1)], folder=tmp_path)
     with pytest.raises(local.WaitTimeoutError, match="after 60 seconds") as caught, group:
         pass
     assert caught.value.__notes__ == ["--- <Member node-1 port=1>\n"]
@@ -257,14 +257,14 @@ def listed(flags: str, link: str = "ok") -> list[dict[str, str]]:
 
 
 @pytest.fixture
-def monitored(world: World) -> Iterator[local.RealSentinelGroup]:
+def monitored(world: World) -> Iterator[local.LocalSentinelGroup]:
     world.script("1", "ROLE", PRIMARY)
     world.script("2", "ROLE", replica_of(1))
     world.script("34", "SENTINEL GET-MASTER-ADDR-BY-NAME", ["127.0.0.1", "1"])
     world.script("34", "SENTINEL MASTER", {"flags": "master"})
     world.script("34", "SENTINEL REPLICAS", listed("slave") + listed("s_down,slave"))
     world.script("34", "SENTINEL SENTINELS", listed("sentinel"))
-    with local.RealSentinelGroup([node(1), node(2)], [node(3), node(4)]) as group:
+    with local.LocalSentinelGroup([node(1), node(2)], [node(3), node(4)]) as group:
         yield group
 
 
@@ -279,14 +279,14 @@ def monitored(world: World) -> Iterator[local.RealSentinelGroup]:
     ],
 )
 def test_one_wrong_view_makes_a_sentinel_group_unstable(
-    world: World, monitored: local.RealSentinelGroup, port: str, command: str, reply: object
+    world: World, monitored: local.LocalSentinelGroup, port: str, command: str, reply: object
 ) -> None:
     world.script(port, command, reply)
     assert not monitored.is_stable()
 
 
 def test_failover_needs_agreement_on_a_new_primary(
-    world: World, monitored: local.RealSentinelGroup
+    world: World, monitored: local.LocalSentinelGroup
 ) -> None:
     old, new = monitored.servers
     addresses = ["127.0.0.1", "1"], ["127.0.0.1", "2"]
@@ -309,12 +309,12 @@ c h:3@4 slave a 0 0 1 connected
 
 
 @pytest.fixture
-def shards(world: World) -> Iterator[local.RealCluster]:
+def shards(world: World) -> Iterator[local.LocalCluster]:
     world.script("123", "CLUSTER NODES", NODES)
     world.script("123", "CLUSTER INFO", info(cluster_state="ok"))
     world.script("12", "ROLE", PRIMARY)
     world.script("3", "ROLE", replica_of(1))
-    with local.RealCluster([[node(1), node(3)], [node(2)]]) as group:
+    with local.LocalCluster([[node(1), node(3)], [node(2)]]) as group:
         yield group
 
 
@@ -334,13 +334,13 @@ def shards(world: World) -> Iterator[local.RealCluster]:
     ids=range(9),
 )
 def test_one_flaw_makes_a_cluster_unstable(
-    world: World, shards: local.RealCluster, ports: str, command: str, reply: object
+    world: World, shards: local.LocalCluster, ports: str, command: str, reply: object
 ) -> None:
     world.script(ports, command, reply)
     assert not shards.is_stable()
 
 
-def test_shard_fails_over_and_is_restored(world: World, shards: local.RealCluster) -> None:
+def test_shard_fails_over_and_is_restored(world: World, shards: local.LocalCluster) -> None:
     shard, (old, _, new) = shards.shards[0], shards.members
     world.script("3", f"SET {shard.key} written", "-CLUSTERDOWN", "+OK")
     shard.fail_over()

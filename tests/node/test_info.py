@@ -11,7 +11,7 @@ from pyredis.base.version import REDIS_VERSION
 from pyredis.node.info import human_bytes, percentile_us
 from pyredis.node.rates import Rate
 from pyredis.protocol.resp import encode_command
-from tests.support import EngineClient, Node, Twin, new_client
+from tests.support import EngineClient, PyredisProcess, Twin, new_client
 
 
 def fields(text: bytes) -> dict[str, str]:
@@ -192,7 +192,7 @@ def test_listeners_are_reported() -> None:
 
 
 def test_real_process_reports_its_pid_and_memory() -> None:
-    node = Node()
+    node = PyredisProcess()
     try:
         client = node.client()
         found = fields(client("INFO"))

@@ -23,7 +23,7 @@ from pyredis.local import (
     HOST,
     PYREDIS,
     PYREDIS_SENTINEL,
-    Node,
+    NodeSpec,
     Program,
     free_cluster_port,
     free_port,
@@ -95,9 +95,9 @@ class Settings:
         files = (self.ca, self.cert, self.cert) if "TLS" in self else ("", "", "")
         return Target(HOST, port, "", "", self.password, "TLS" in self, *files)
 
-    def node(self, program: Program, port: int, lines: Iterable[str]) -> Node:
+    def node(self, program: Program, port: int, lines: Iterable[str]) -> NodeSpec:
         """Describe a process with these directives, to be reached as the operator."""
-        return Node(program, port, HOST, tuple(lines), self.operator(port))
+        return NodeSpec(program, port, HOST, tuple(lines), self.operator(port))
 
     def client_options(self, *, application: bool = True) -> dict[str, Any]:
         """Keyword arguments for redis-py."""
@@ -123,12 +123,12 @@ class Server(Process):
         return self.can_answer and self("ROLE")[0] == b"master"
 
 
-class Deployment(local.Group):
+class Deployment(local.LocalGroup):
     """Operations on one primary and its replica; subclasses add what supervises them."""
 
     member_type = Server
 
-    def __init__(self, settings: Settings, nodes: Iterable[Node], folder: Path) -> None:
+    def __init__(self, settings: Settings, nodes: Iterable[NodeSpec], folder: Path) -> None:
         """Prepare the processes. The first and the last data node are the pair."""
         super().__init__(nodes, folder)
         self.settings, self.pair = settings, (self.servers[0], self.servers[-1])

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support import RealRedis
+from tests.support import RedisProcess
 
 
 @pytest.fixture(scope="package")
-def real_redis(system_redis: RealRedis) -> RealRedis:
+def real_redis(system_redis: RedisProcess) -> RedisProcess:
     return system_redis

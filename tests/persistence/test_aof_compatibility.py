@@ -17,7 +17,7 @@ import pytest
 from pyredis.base.interfaces.system import ManualClock
 from pyredis.persistence.aof.syntax import AofReader
 from pyredis.server.inmemory.disk import SimDisk
-from tests.support import RealRedis
+from tests.support import RedisProcess
 from tests.support.samples import VALUES
 from tests.support.simserver import SimServer
 
@@ -201,8 +201,8 @@ COMMANDS: list[tuple[Any, ...]] = [
 
 
 @pytest.fixture(scope="module")
-def real(redis_server: str) -> Iterator[RealRedis]:
-    server = RealRedis("--appendonly", "yes", "--hz", "10")
+def real(redis_server: str) -> Iterator[RedisProcess]:
+    server = RedisProcess("--appendonly", "yes", "--hz", "10")
     yield server
     server.close()
 
@@ -242,7 +242,7 @@ def _level(argv: list[bytes]) -> list[bytes]:
 _WORDS = {b"PXAT", b"KEEPTTL", b"ABSTTL", b"REPLACE"}
 
 
-def test_aof_matches_that_of_redis(real: RealRedis) -> None:
+def test_aof_matches_that_of_redis(real: RedisProcess) -> None:
     client = real.client()
     ours = SimServer(SimDisk(), ManualClock(time.time_ns() // 1_000_000))
     for command in COMMANDS:

@@ -13,7 +13,7 @@ import pytest
 from pyredis import local
 from pyredis.protocol.client.blocking import Client, TransportError
 from tests.soak import crash
-from tests.support import Node, RealRedis, WireClient, processes
+from tests.support import PyredisProcess, RedisProcess, WireClient, processes
 from tests.support.processes import children_of, info, until
 from tests.support.systems import unix_module
 
@@ -24,11 +24,11 @@ ON = ("--appendonly", "yes")
 
 def running(
     folder: Path, *options: str, wait: bool = True
-) -> contextlib.AbstractContextManager[Node]:
+) -> contextlib.AbstractContextManager[PyredisProcess]:
     return processes.running(folder, *ON, *options, wait=wait)
 
 
-def real(folder: Path, *options: str) -> contextlib.AbstractContextManager[RealRedis]:
+def real(folder: Path, *options: str) -> contextlib.AbstractContextManager[RedisProcess]:
     return processes.real(folder, *ON, *options)
 
 
@@ -235,7 +235,7 @@ def test_no_client_is_served_before_the_data_is_loaded() -> None:
             return [client.request("DBSIZE")]
         return None
 
-    with local.RealServer(
+    with local.LocalServer(
         "--appendonly", "yes", "--metrics-port", str(local.free_port())
     ) as server:
         server.call("SET", "key", "value")

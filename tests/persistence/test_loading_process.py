@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from pyredis.protocol.client.info import parse_info
-from tests.support import Node, RealRedis, WireClient
+from tests.support import PyredisProcess, RedisProcess, WireClient
 from tests.support.processes import info, real, running, until
 
 KEYS = 20_000
@@ -52,7 +52,9 @@ def loading(client: WireClient) -> dict[str, str]:
     return {name: value for name, value in lines.items() if "load" in name}
 
 
-def both(folder: Path, program: str = "") -> Iterator[tuple[RealRedis | Node, WireClient]]:
+def both(
+    folder: Path, program: str = ""
+) -> Iterator[tuple[RedisProcess | PyredisProcess, WireClient]]:
     """Yield redis-server and pyredis in turn, each while it is loading its data."""
     with real(folder, *SLOWLY, program=program) as theirs:
         yield theirs, theirs.client()
@@ -117,9 +119,9 @@ def test_shutdown_while_loading_keeps_the_file(folder: Path, ending: str) -> Non
             client.send(*ending.split(" "))
         else:
             server.process.send_signal(getattr(signal, f"SIG{ending}"))
-        status = server.process.wait(20) if isinstance(server, RealRedis) else server.finish()
+        status = server.process.wait(20) if isinstance(server, RedisProcess) else server.finish()
         assert status == 0
-        if isinstance(server, Node) and not ending.startswith("SHUTDOWN"):
+        if isinstance(server, PyredisProcess) and not ending.startswith("SHUTDOWN"):
             assert "Received shutdown signal during loading, scheduling shutdown." in server.log
             assert "Ready to accept connections" not in server.log
         assert (folder / "dump.rdb").read_bytes() == before

@@ -39,7 +39,7 @@ from pyredis.persistence.rdb.writer import AccessData, Options, write
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.specs.releases import Release
 from pyredis.server.inmemory.disk import SimDisk
-from tests.support import EngineClient, RealRedis, new_client
+from tests.support import EngineClient, RedisProcess, new_client
 from tests.support.payloads import ziplist
 from tests.support.samples import VALUES
 from tests.support.simserver import SimServer
@@ -86,7 +86,7 @@ def fill(client: Any) -> None:
 
 
 @pytest.fixture
-def real(real_redis: RealRedis) -> Iterator[Any]:
+def real(real_redis: RedisProcess) -> Iterator[Any]:
     connection = real_redis.client()
     connection("FLUSHALL")
     connection("FUNCTION", "FLUSH")
@@ -101,7 +101,7 @@ def release_of(real: WireClient) -> Release:
     return Release("redis", parse_info(real("INFO", "server"))["redis_version"])
 
 
-def test_we_load_the_file_of_a_real_server(real: Any, real_redis: RealRedis) -> None:
+def test_we_load_the_file_of_a_real_server(real: Any, real_redis: RedisProcess) -> None:
     fill(real)
     real("FUNCTION", "LOAD", LIBRARY)
     real("SAVE")
@@ -122,7 +122,7 @@ def test_we_load_the_file_of_a_real_server(real: Any, real_redis: RealRedis) -> 
 
 @pytest.mark.parametrize(("compresses", "version"), [(True, 10), (False, 10), (True, 9)])
 def test_a_real_server_loads_our_file(
-    real: Any, real_redis: RealRedis, compresses: bool, version: int
+    real: Any, real_redis: RedisProcess, compresses: bool, version: int
 ) -> None:
     fill(real)
     names = set(VALUES) - {"changed-in-place", "zeros"}

@@ -19,7 +19,7 @@ from pyredis.persistence.store import SYNC_INTERVAL_BYTES, StoreError, store
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.process.children import ForkedChildren
 from pyredis.server.process.disk import Directory
-from tests.support import EngineClient, RealRedis
+from tests.support import EngineClient, RedisProcess
 from tests.support.disks import safe_bytes
 from tests.support.saving import Server, filled, loading_server, put
 from tests.support.simserver import SimServer
@@ -627,7 +627,7 @@ def test_a_fork_that_fails_leaves_nothing_open(
     assert children.poll() is None
 
 
-def test_rdb_file_of_redis_is_loaded(real_redis: RealRedis) -> None:
+def test_rdb_file_of_redis_is_loaded(real_redis: RedisProcess) -> None:
     """An in-process engine loads an RDB file that redis-server has written."""
     real = real_redis.client()
     real("FLUSHALL")

@@ -68,8 +68,8 @@ def answers(port: int) -> bool:
         return False
 
 
-def new_server(*options: object, folder: Path | None = None) -> local.RealServer:
-    return local.RealServer("--enable-debug-command", "yes", *map(str, options), folder=folder)
+def new_server(*options: object, folder: Path | None = None) -> local.LocalServer:
+    return local.LocalServer("--enable-debug-command", "yes", *map(str, options), folder=folder)
 
 
 def test_node_keeps_its_data_in_rdb_and_aof(tmp_path: Path) -> None:
@@ -186,7 +186,7 @@ def test_unavailable_directive_is_refused() -> None:
 
 
 def test_sentinel_failover() -> None:
-    with local.RealSentinelGroup([local.PYREDIS] * 2, down_after_ms=2000) as group:
+    with local.LocalSentinelGroup([local.PYREDIS] * 2, down_after_ms=2000) as group:
         old = group.primary()
         old.call("SET", "key", BINARY)
         assert old.call("WAIT", 1, 30_000) == 1
@@ -200,7 +200,7 @@ def test_sentinel_failover() -> None:
 
 def test_cluster_failover() -> None:
     shards = [(local.PYREDIS,) * 2, (local.PYREDIS,), (local.PYREDIS,)]
-    with local.RealCluster(shards) as cluster:
+    with local.LocalCluster(shards) as cluster:
         shard = cluster.shards[0]
         shard.fail_over(WAIT_S)
         assert "myself,master" in (shard.primary.folder / "nodes.conf").read_text("utf-8")

@@ -26,8 +26,8 @@ runpy.run_module("pyredis", run_name="__main__")
 """
 
 
-def new_server(*options: str) -> local.RealServer:
-    return local.RealServer("--save", "", *options, program=(sys.executable, "-c", LIKE_MACOS))
+def new_server(*options: str) -> local.LocalServer:
+    return local.LocalServer("--save", "", *options, program=(sys.executable, "-c", LIKE_MACOS))
 
 
 @pytest.mark.slow

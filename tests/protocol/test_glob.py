@@ -8,7 +8,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from pyredis.protocol.glob import compile_glob, compile_search, compile_union
-from tests.support import RealRedis
+from tests.support import RedisProcess
 from tests.support.steps import at_most_lines
 
 
@@ -161,7 +161,7 @@ def test_pattern_cache_is_bounded() -> None:
     assert kept_bytes < 4 << 20
 
 
-def test_matcher_agrees_with_redis(real_redis: RealRedis) -> None:
+def test_matcher_agrees_with_redis(real_redis: RedisProcess) -> None:
     rng = random.Random(7)
     keys = {bytes(rng.choices(b"abAZz]-\\^_*", k=rng.randrange(6))) for _ in range(60)}
     redis = real_redis.client()
@@ -177,7 +177,7 @@ def test_matcher_agrees_with_redis(real_redis: RealRedis) -> None:
 
 
 @pytest.mark.parametrize("behind", [b"", b"*"])
-def test_a_thousand_stars_are_the_limit(real_redis: RealRedis, behind: bytes) -> None:
+def test_a_thousand_stars_are_the_limit(real_redis: RedisProcess, behind: bytes) -> None:
     real = real_redis.client()
     for count in (1000, 1001):
         text, pattern = b"a" * count, b"*a" * count + behind

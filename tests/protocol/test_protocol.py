@@ -21,7 +21,7 @@ from pyredis.protocol.resp import (
     encode_command,
 )
 from tests.soak import fuzz
-from tests.support import EngineClient, RealRedis, ReplyError, new_client, new_node
+from tests.support import EngineClient, RedisProcess, ReplyError, new_client, new_node
 
 requests = st.lists(
     st.lists(st.binary(max_size=40), min_size=1, max_size=6), min_size=1, max_size=5
@@ -217,7 +217,7 @@ GARBAGE = [
 ]  # fmt: skip
 
 
-def _from_real(real: RealRedis, data: bytes) -> bytes:
+def _from_real(real: RedisProcess, data: bytes) -> bytes:
     """Send data to redis-server, half-close, and return everything it replies."""
     with socket.create_connection(("127.0.0.1", real.port), timeout=10) as connection:
         try:
@@ -235,13 +235,13 @@ def _from_real(real: RealRedis, data: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("data", GARBAGE, ids=lambda data: repr(data[:20]))
-def test_protocol_errors_match_redis(real_redis: RealRedis, data: bytes) -> None:
+def test_protocol_errors_match_redis(real_redis: RedisProcess, data: bytes) -> None:
     engine = new_node()[0].engine
     out, _closing = fuzz.feed(engine, data, [])
     assert out == _from_real(real_redis, data)
 
 
-def test_replies_to_mutated_requests_match_redis(real_redis: RealRedis) -> None:
+def test_replies_to_mutated_requests_match_redis(real_redis: RedisProcess) -> None:
     for data in fuzz.mutants(seed=11, count=400):
         _from_real(real_redis, b"FLUSHALL\r\n")
         engine = new_node()[0].engine

@@ -19,7 +19,7 @@ TIMEOUT_MS = 500
 
 def test_redis_py_follows_the_leader_and_loses_nothing() -> None:
     directives = ["raft-log-max-size 10kb", "enable-debug-command yes"]
-    with local.RealRaftGroup(election_timeout_ms=TIMEOUT_MS, directives=directives) as group:
+    with local.LocalRaftGroup(election_timeout_ms=TIMEOUT_MS, directives=directives) as group:
         sentinels = redis.Sentinel([each.address for each in group.servers])
         # A retry of redis-py can stay with the dead address, so the test repeats the call itself.
         client, old = sentinels.master_for("mymaster", retry=None), group.primary()
@@ -67,10 +67,14 @@ def test_members_log_in_with_tls_and_a_user_of_their_own(tmp_path: Path) -> None
     ]
     login = Target(password="secret")
     nodes = [
-        local.Node(local.PYREDIS, local.free_port(), directives=(f"tls-port {port}",), login=login)
+        local.NodeSpec(
+            local.PYREDIS, local.free_port(), directives=(f"tls-port {port}",), login=login
+        )
         for port in ports
     ]
-    with local.RealRaftGroup(nodes, election_timeout_ms=TIMEOUT_MS, directives=directives) as group:
+    with local.LocalRaftGroup(
+        nodes, election_timeout_ms=TIMEOUT_MS, directives=directives
+    ) as group:
         leader = group.primary()
         assert leader.call("SET", "a", 1) == "OK"
         follower = next(each for each in group.servers if each is not leader)
@@ -83,10 +87,10 @@ def test_members_log_in_with_tls_and_a_user_of_their_own(tmp_path: Path) -> None
 def test_a_folder_serves_one_member_and_no_other_kind_of_server(tmp_path: Path) -> None:
     def refusal(*options: str) -> str:
         with pytest.raises(local.StartError) as error:
-            local.RealServer(*options, folder=tmp_path).__enter__()
+            local.LocalServer(*options, folder=tmp_path).__enter__()
         return str(error.value)
 
-    first = local.RealServer(folder=tmp_path)
+    first = local.LocalServer(folder=tmp_path)
     port = local.free_port()
     members = "--raft-nodes", f"127.0.0.1:{first.port}", f"127.0.0.1:{port}", "127.0.0.1:1"
     first.command += members
@@ -116,7 +120,7 @@ def test_an_ambiguous_member_says_what_to_set(tmp_path: Path) -> None:
 
 def test_a_server_without_raft_nodes_imports_none_of_raft(tmp_path: Path) -> None:
     program = sys.executable, "-X", "importtime", "-m", "pyredis"
-    with local.RealServer(program=program) as server:
+    with local.LocalServer(program=program) as server:
         server.call("SET", "a", 1)
         assert "pyredis.engine.engine" in server.read_log()
         assert "pyredis.raft" not in server.read_log()

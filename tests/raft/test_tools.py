@@ -7,7 +7,7 @@ import pytest
 
 from pyredis import local
 from pyredis.raft import rules
-from pyredis.real.probe import load_rules
+from pyredis.testbed.probe import load_rules
 from pyredis.tools import cli
 from tests.raft import verdicts
 from tests.sentinel.groups import until
@@ -125,7 +125,7 @@ def test_doctor_finds_a_partition_between_followers(start: Start, capsys: Captur
 
 @pytest.mark.slow
 def test_tools_find_the_group_from_a_follower(tmp_path: Path, capsys: Capture) -> None:
-    with local.RealRaftGroup() as group:
+    with local.LocalRaftGroup() as group:
         leader = group.primary()
         leader.call("SET", "a", "1")
         at, entry = leader.node.endpoint, next(e for e in group.servers if e is not leader)

@@ -61,7 +61,7 @@ CASES: Final = (
 )
 
 
-def _group(size: int, folder: Path) -> local.RealRaftGroup:
+def _group(size: int, folder: Path) -> local.LocalRaftGroup:
     authority = trustme.CA()
     authority.cert_pem.write_to_path(folder / "ca.pem")
     authority.issue_cert(local.HOST).private_key_and_cert_chain_pem.write_to_path(
@@ -70,7 +70,7 @@ def _group(size: int, folder: Path) -> local.RealRaftGroup:
     login = Target(password="secret", tls=True, ca_file=str(folder / "ca.pem"))
     ports = [local.free_port() for _ in range(size)]
     members = [
-        local.Node(local.PYREDIS, port, directives=("port 0", f"tls-port {port}"), login=login)
+        local.NodeSpec(local.PYREDIS, port, directives=("port 0", f"tls-port {port}"), login=login)
         for port in ports
     ]
     directives = [
@@ -79,7 +79,7 @@ def _group(size: int, folder: Path) -> local.RealRaftGroup:
         *("requirepass secret", "user member on >peer +raft"),
         *("masteruser member", "masterauth peer"),
     ]
-    return local.RealRaftGroup(members, election_timeout_ms=TIMEOUT_MS, directives=directives)
+    return local.LocalRaftGroup(members, election_timeout_ms=TIMEOUT_MS, directives=directives)
 
 
 def _make_mistake(case: Case, members: list[Member]) -> None:

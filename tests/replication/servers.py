@@ -34,7 +34,7 @@ _COMMON = (
 )
 
 
-class Server(local.RealServer):
+class Server(local.LocalServer):
     """A running pyredis or redis-server. Call it like a client; it reconnects if necessary."""
 
     def __init__(self, kind: str, *options: str, folder: Path | None = None) -> None:

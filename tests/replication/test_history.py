@@ -8,11 +8,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pyredis.replication.backlog import Backlog
-from pyredis.replication.history import NO_OFFSET, NO_REPLID, History, Refusal
+from pyredis.replication.history import NO_OFFSET, NO_REPLID, Refusal, ReplicationHistory
 
 
-def a_history(offset: int = 0) -> History:
-    history = History(random.Random(1))
+def a_history(offset: int = 0) -> ReplicationHistory:
+    history = ReplicationHistory(random.Random(1))
     history.offset = offset
     return history
 
@@ -28,7 +28,7 @@ def test_a_new_history_has_no_origin() -> None:
     history = a_history()
     assert len(history.replid) == 40
     assert (history.replid2, history.second_offset) == (NO_REPLID, NO_OFFSET)
-    assert history.replid != History(random.Random(2)).replid
+    assert history.replid != ReplicationHistory(random.Random(2)).replid
 
 
 def test_promotion_keeps_the_old_id_up_to_the_current_offset() -> None:

@@ -34,7 +34,7 @@ from pyredis.replication.outcomes import (
 )
 from pyredis.replication.replica import Replica
 from tests.replication.helpers import StubServer
-from tests.support import RealRedis, WireClient, free_port
+from tests.support import RedisProcess, WireClient, free_port
 
 pytestmark = pytest.mark.needs("redis-server")
 
@@ -143,8 +143,8 @@ class Follower:
 
 
 @contextmanager
-def primary(*options: str) -> Iterator[RealRedis]:
-    server = RealRedis("--repl-diskless-sync-delay", "0", *options)
+def primary(*options: str) -> Iterator[RedisProcess]:
+    server = RedisProcess("--repl-diskless-sync-delay", "0", *options)
     try:
         yield server
     finally:

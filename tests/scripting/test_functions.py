@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.scripting.helpers import KILLED, commands, slow_pair, watched
-from tests.support import EngineClient, RealRedis, Twin
+from tests.support import EngineClient, RedisProcess, Twin
 
 LIBRARY = """#!lua name=lib
 local uses = 0
@@ -191,7 +191,7 @@ def test_flush_kill_and_argument_errors_match_redis(twin: Twin) -> None:
     assert twin.ours("FUNCTION", "HELP")[0].startswith(b"FUNCTION <subcommand>")
 
 
-def test_function_dump_and_restore_match_redis(twin: Twin, real_redis: RealRedis) -> None:
+def test_function_dump_and_restore_match_redis(twin: Twin, real_redis: RedisProcess) -> None:
     twin("FUNCTION", "FLUSH")
     assert len(twin.ours("FUNCTION", "DUMP")) == len(twin.real("FUNCTION", "DUMP"))
     twin("FUNCTION", "LOAD", LIBRARY + "-- " + "x" * 500)

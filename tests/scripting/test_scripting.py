@@ -11,7 +11,7 @@ import pytest
 
 from pyredis.protocol.client.info import parse_info
 from tests.scripting.helpers import BUSY, KILLED, commands, corpus, slow_pair, watched
-from tests.support import EngineClient, Listener, Node, Twin
+from tests.support import EngineClient, Listener, PyredisProcess, Twin
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
@@ -338,7 +338,7 @@ def test_time_limit_of_zero_disables_busy_replies() -> None:
     assert replies == []
 
 
-def test_busy_script_is_handled_over_real_connections(node: Node) -> None:
+def test_busy_script_is_handled_over_real_connections(node: PyredisProcess) -> None:
     """A loop of a million calls is interrupted by a client that connects meanwhile."""
     first, second = node.client(), node.client()
     first("CONFIG", "SET", "busy-reply-threshold", 20)

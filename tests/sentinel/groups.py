@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pyredis import local
-from pyredis.local import GROUP_NAME, HOST, Node, Program, wait_until
+from pyredis.local import GROUP_NAME, HOST, NodeSpec, Program, wait_until
 from pyredis.protocol.client.blocking import CONNECTION_LOST, Target
 from tests.support import WireClient
 
@@ -72,7 +72,7 @@ def new_process(
     program: Program, folder: Path, host: str, port: int, lines: Iterable[str]
 ) -> Process:
     """Return a process with these directives, not started yet."""
-    return Process(Node(tuple(program), port, host, tuple(lines)), folder)
+    return Process(NodeSpec(tuple(program), port, host, tuple(lines)), folder)
 
 
 @contextlib.contextmanager
@@ -86,7 +86,7 @@ def redis_sentinel(path: Path, port: int, server: str = "") -> Iterator[WireClie
         yield client
 
 
-class MixedGroup(local.RealSentinelGroup):
+class MixedGroup(local.LocalSentinelGroup):
     """A Sentinel group whose servers accept DEBUG."""
 
     member_type = Process

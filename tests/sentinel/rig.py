@@ -13,7 +13,7 @@ from pyredis.protocol.requests import RequestReader
 from pyredis.sentinel.model.actions import Publish
 from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Instance, Node
+from pyredis.sentinel.model.instances import Instance, MonitoredNode
 from pyredis.sentinel.model.links import OnReply
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import election, failover
@@ -89,7 +89,7 @@ class Rig:
         for requests in self._requests.values():
             requests.clear()
 
-    def report(self, node: Node, **facts: Any) -> None:
+    def report(self, node: MonitoredNode, **facts: Any) -> None:
         """Deliver an INFO reply of a server that differs from its last one in the given fields."""
         if "offset" in facts and not facts.get("is_primary"):
             facts["replica_offset"] = facts["offset"]

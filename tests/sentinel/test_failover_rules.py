@@ -15,7 +15,7 @@ from pyredis.sentinel.model import histories
 from pyredis.sentinel.model.actions import Exit
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.failover import Mode, State
-from pyredis.sentinel.model.instances import Node, Reconf
+from pyredis.sentinel.model.instances import MonitoredNode, Reconf
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import election, reconfigure, selection
 from pyredis.sentinel.server import admin
@@ -42,11 +42,11 @@ def rig() -> Rig:
     return Rig("best-copy,quick-retry,lossless-switch,failed-handover")
 
 
-def candidates(rig: Rig, mode: Mode = Mode.AUTOMATIC) -> list[Node]:
+def candidates(rig: Rig, mode: Mode = Mode.AUTOMATIC) -> list[MonitoredNode]:
     return selection.select(rig.group, rig.now, mode).eligible
 
 
-def orders(rig: Rig, node: Node) -> list[str]:
+def orders(rig: Rig, node: MonitoredNode) -> list[str]:
     """Return the commands sent to a server, without the polls."""
     return [text for text in rig.sent(node) if text != "INFO"]
 

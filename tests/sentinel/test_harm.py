@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.sentinel.extensions import best_copy
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 from tests.soak import harm
 
 pytestmark = pytest.mark.slow
@@ -36,7 +36,7 @@ def test_a_primary_that_has_just_returned_is_not_replaced() -> None:
 
 
 def test_the_promotion_of_a_detached_replica_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    def has_taken_over(group: Group, node: Node) -> bool:
+    def has_taken_over(group: Group, node: MonitoredNode) -> bool:
         return node.report.is_primary and node is not group.primary
 
     monkeypatch.setattr(best_copy, "has_taken_over", has_taken_over)

@@ -16,7 +16,7 @@ from pyredis.sentinel.extensions.fast_failover import FastFailover
 from pyredis.sentinel.model import identity, names
 from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.events import ReconfigurationReason, SwitchReason
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, PENDING_MAX, REPLY_MAX_BYTES
 from pyredis.sentinel.rules import election, monitoring, node_commands
 from pyredis.sentinel.rules.hello import switch_primary
@@ -32,7 +32,7 @@ def rig() -> Rig:
 
 
 def reply_to_info(
-    rig: Rig, node: Node, follows: Node | None, run_id: str = "", more: str = ""
+    rig: Rig, node: MonitoredNode, follows: MonitoredNode | None, run_id: str = "", more: str = ""
 ) -> None:
     """Answer a request for the full INFO of a node."""
     monitoring.request_info(rig.group, rig.now, node)

@@ -14,7 +14,7 @@ from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.info import Report
-from pyredis.sentinel.model.instances import Node
+from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import detection
 from pyredis.sentinel.rules.selection import select, sort_key, why_ineligible
 from pyredis.sentinel.server.admin import find, reset, set_options
@@ -156,8 +156,8 @@ def test_of_several_defects_of_a_replica_the_most_basic_is_reported() -> None:
 
 
 def test_the_order_of_replicas() -> None:
-    def node(priority: int, offset: int, run_id: str) -> Node:
-        found = Node.__new__(Node)
+    def node(priority: int, offset: int, run_id: str) -> MonitoredNode:
+        found = MonitoredNode.__new__(MonitoredNode)
         found.report, found.run_id = Report(priority=priority, replica_offset=offset), run_id
         return found
 

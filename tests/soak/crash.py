@@ -22,7 +22,7 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.support import Node, WireClient
+from tests.support import PyredisProcess, WireClient
 
 WRITERS = 3
 PIPELINE_MAX = 10
@@ -59,9 +59,11 @@ class Writer(threading.Thread):
         return max((size for at_s, size in self.acknowledged if at_s <= when_s), default=0)
 
 
-def start(folder: Path, policy: str) -> Node:
+def start(folder: Path, policy: str) -> PyredisProcess:
     """Start a server that keeps its files in ``folder``, and wait until it is ready."""
-    return Node("--dir", str(folder), "--save", "", "--appendonly", "yes", "--appendfsync", policy)
+    return PyredisProcess(
+        "--dir", str(folder), "--save", "", "--appendonly", "yes", "--appendfsync", policy
+    )
 
 
 class Figures(NamedTuple):

@@ -16,7 +16,7 @@ from pyredis.commands.table import command_table
 from pyredis.config.config import TABLE
 from pyredis.protocol.resp import encode_command
 from pyredis.protocol.specs.registry import Table
-from tests.support import Node, WireClient, to_argv
+from tests.support import PyredisProcess, WireClient, to_argv
 
 Request = tuple[str | int, ...]
 
@@ -101,7 +101,7 @@ def main() -> None:
     groups = list(failing(command_table()))
     wires = [b"".join(encode_command(to_argv(each)) for each in group) for group in groups]
     counts = [len(group) for group in groups]
-    node = Node("--save", "")
+    node = PyredisProcess("--save", "")
     try:
         client = node.client()
         for request in DATA:

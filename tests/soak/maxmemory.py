@@ -16,7 +16,7 @@ from collections.abc import Iterator
 
 from pyredis.protocol.resp import encode_command
 from tests.commands.modules.examples import EXAMPLES
-from tests.support import Node, WireClient, to_argv
+from tests.support import PyredisProcess, WireClient, to_argv
 
 LIMIT_BYTES = 2 << 20
 ROUND_BYTES = 3 * LIMIT_BYTES
@@ -69,7 +69,9 @@ def _create(client: WireClient, script: str, numbers: range) -> None:
 
 def resident_bytes(script: str) -> Iterator[int]:
     """Yield the resident memory of a new server after each of four rounds."""
-    node = Node("--save", "", "--maxmemory", str(LIMIT_BYTES), "--maxmemory-policy", "allkeys-lru")
+    node = PyredisProcess(
+        "--save", "", "--maxmemory", str(LIMIT_BYTES), "--maxmemory-policy", "allkeys-lru"
+    )
     try:
         client = node.client()
         for query in KEYSPACE_QUERIES:

@@ -26,7 +26,7 @@ from fnmatch import fnmatch
 from pathlib import Path
 
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.real.run import SimulationOnlyError, check_possible
+from pyredis.testbed.run import SimulationOnlyError, check_possible
 from pyredis.tools.lab import SHIPPED
 from tests.support import ROOT
 

@@ -33,7 +33,7 @@ import trustme
 
 from compat import environments
 from pyredis import local
-from pyredis.local import GROUP_NAME, Member, Node, Program, layout
+from pyredis.local import GROUP_NAME, Member, NodeSpec, Program, layout
 from pyredis.local.groups import follows
 from pyredis.protocol.client.blocking import ClientError, Target
 from pyredis.tools import why
@@ -147,7 +147,7 @@ def draw(seed: int) -> Case:
 # Building the group
 
 
-def _nodes(case: Case, server: Program, sentinel: Program, folder: Path) -> list[Node]:
+def _nodes(case: Case, server: Program, sentinel: Program, folder: Path) -> list[NodeSpec]:
     """Return the members of a case's group, with the mistakes in their files."""
     has_password = bool(case.features & {"password", "acl"})
     login = Target(password=PASSWORD * has_password)
@@ -159,8 +159,8 @@ def _nodes(case: Case, server: Program, sentinel: Program, folder: Path) -> list
         )
         login = login._replace(tls=True, ca_file=str(folder / "ca.pem"))
 
-    def placed(program: Program, count: int) -> list[Node]:
-        return [Node(program, local.free_cluster_port(), login=login) for _ in range(count)]
+    def placed(program: Program, count: int) -> list[NodeSpec]:
+        return [NodeSpec(program, local.free_cluster_port(), login=login) for _ in range(count)]
 
     first = placed(server, 1 + case.replicas)
     if case.kind == "cluster":
@@ -186,7 +186,7 @@ def _nodes(case: Case, server: Program, sentinel: Program, folder: Path) -> list
     return configured
 
 
-def _security(case: Case, node: Node, folder: Path) -> Iterator[str]:
+def _security(case: Case, node: NodeSpec, folder: Path) -> Iterator[str]:
     """Yield the lines with which a member correctly uses passwords, users and TLS."""
     if "tls" in case.features:
         yield from ("port 0", f"tls-port {node.port}", "tls-auth-clients no", "tls-replication yes")
@@ -210,7 +210,7 @@ def _security(case: Case, node: Node, folder: Path) -> Iterator[str]:
         yield f"{setting} {PASSWORD}"
 
 
-def _chosen(case: Case, mistake: Mistake, nodes: list[Node]) -> list[Node]:
+def _chosen(case: Case, mistake: Mistake, nodes: list[NodeSpec]) -> list[NodeSpec]:
     """Return the members that have a mistake. ``nodes`` begins with the primary's shard."""
     shard, sentinels = nodes[: 1 + case.replicas], [node for node in nodes if node.is_sentinel]
     return {
@@ -224,7 +224,7 @@ def _chosen(case: Case, mistake: Mistake, nodes: list[Node]) -> list[Node]:
     }[mistake.who]
 
 
-def _victims(case: Case, group: local.Group, prefix: str) -> Iterator[tuple[Member, Mistake]]:
+def _victims(case: Case, group: local.LocalGroup, prefix: str) -> Iterator[tuple[Member, Mistake]]:
     """Yield each running member with each of its mistakes whose action has this prefix."""
     nodes = [each.node for each in group.members]
     for mistake in case.mistakes:
@@ -264,7 +264,7 @@ def run(case: Case, uses_redis: bool = False) -> Result:
         sentinel = ("sh", "-c", 'exec "$0" "$@" --sentinel', *server)
     with (
         tempfile.TemporaryDirectory() as folder,
-        contextlib.closing(local.Group(_nodes(case, server, sentinel, Path(folder)))) as group,
+        contextlib.closing(local.LocalGroup(_nodes(case, server, sentinel, Path(folder)))) as group,
     ):
         primary, *replicas = group.members[: 1 + case.replicas]
         _start(group, primary, replicas)
@@ -293,7 +293,7 @@ def run(case: Case, uses_redis: bool = False) -> Result:
         return Result(case, report, _aftermath(primary, successor, connected), is_ruled_out)
 
 
-def _start(group: local.Group, primary: Member, replicas: list[Member]) -> None:
+def _start(group: local.LocalGroup, primary: Member, replicas: list[Member]) -> None:
     for members in ([primary], group.servers[1:], group.sentinels):
         for each in members:
             each.launch()

@@ -119,7 +119,7 @@ class ServerProcess:
     def __init__(self, program: local.Program, *options: str, **popen_options: Any) -> None:
         files = 1 if options and not options[0].startswith("-") else 0
         options = (*options[:files], "--enable-debug-command", "yes", *options[files:])
-        self.server = local.RealServer(*options, program=program, **popen_options)
+        self.server = local.LocalServer(*options, program=program, **popen_options)
         self.port, self.folder = self.server.port, str(self.server.folder)
         self.server.launch()
         self.process = self.server.popen
@@ -135,7 +135,7 @@ class ServerProcess:
             self.process.stdout.close()
 
 
-class RealRedis(ServerProcess):
+class RedisProcess(ServerProcess):
     """A redis-server that accepts connections: ``program``, or else the one on the path.
 
     ``within`` is a prefix for its command line.
@@ -153,7 +153,7 @@ class RealRedis(ServerProcess):
             raise
 
 
-class Node(ServerProcess):
+class PyredisProcess(ServerProcess):
     """A pyredis-server whose log is read from a pipe, so that tests can wait for its lines."""
 
     def __init__(

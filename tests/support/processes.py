@@ -11,7 +11,7 @@ from pathlib import Path
 from pyredis import local
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.specs.releases import NEWEST
-from tests.support import Node, RealRedis, WireClient
+from tests.support import PyredisProcess, RedisProcess, WireClient
 from tests.support.samples import VALUES
 
 LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 42 end)"
@@ -22,8 +22,8 @@ until = local.wait_until
 @contextlib.contextmanager
 def running(
     folder: Path, *options: str, wait: bool = True, within: Sequence[str] = ()
-) -> Iterator[Node]:
-    server = Node("--dir", str(folder), "--save", "", *options, wait=wait, within=within)
+) -> Iterator[PyredisProcess]:
+    server = PyredisProcess("--dir", str(folder), "--save", "", *options, wait=wait, within=within)
     try:
         yield server
     finally:
@@ -33,8 +33,8 @@ def running(
 @contextlib.contextmanager
 def real(
     folder: Path, *options: str, program: str = "", within: Sequence[str] = ()
-) -> Iterator[RealRedis]:
-    server = RealRedis("--dir", str(folder), *options, program=program, within=within)
+) -> Iterator[RedisProcess]:
+    server = RedisProcess("--dir", str(folder), *options, program=program, within=within)
     try:
         yield server
     finally:
@@ -66,7 +66,7 @@ def info(client: WireClient, name: str) -> str:
     return parse_info(text)[name]
 
 
-def children_of(node: Node) -> list[int]:
+def children_of(node: PyredisProcess) -> list[int]:
     found = subprocess.run(
         ["pgrep", "-P", str(node.process.pid)], capture_output=True, text=True, check=False
     )

@@ -36,7 +36,7 @@ def test_examples_without_a_framework(run_pytest: RunPytest) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("page", ["README.md", "docs/search.md"])
+@pytest.mark.parametrize("page", ["README.md", "docs/fault-search.md"])
 def test_the_search_finds_what_a_page_shows(run_pytest: RunPytest, page: str) -> None:
     text = (ROOT / page).read_text()
     source = "\n\n".join(re.findall(r"(?ms)^```python\n(.*?)^```", text))

@@ -11,7 +11,7 @@ from unittest import mock
 import pytest
 
 from pyredis.scripting.sandbox import CHUNKS
-from pyredis.testing.real import unpatched
+from pyredis.testing.originals import unpatched
 from tests.support import ROOT
 from tests.testing.conftest import RunPytest
 
@@ -75,7 +75,7 @@ def test_a_report_has_the_log_and_survives_an_error_of_its_own(run_pytest_here: 
             assert FakeRedis().eval("redis.log(redis.LOG_WARNING, 'a' .. 'bc')", 0)
 
         def test_broken_history(pyredis_server, monkeypatch):
-            monkeypatch.setattr(pyredis_server._node, "history", "broken")
+            monkeypatch.setattr(pyredis_server._node, "recorder", "broken")
             assert False
     """
     output = run_pytest_here(source).stdout

@@ -11,7 +11,7 @@ import pytest
 
 from pyredis.testing import Server, UsageError
 from pyredis.testing.external import ExternalServer, claim
-from tests.support import RealRedis
+from tests.support import RedisProcess
 from tests.testing.conftest import RunPytest
 
 ISOLATED = """
@@ -91,7 +91,7 @@ def test_nothing_is_imported_until_a_fixture_is_used(run_pytest: RunPytest) -> N
         def test_modules():
             ours = {name for name in sys.modules if name.startswith(("pyredis", "redis", "lupa"))}
             light = {"pyredis", "pyredis.base", "pyredis.base.version", "pyredis.testing"}
-            small = [f"pyredis.testing.{name}" for name in ("current", "errors", "real")]
+            small = [f"pyredis.testing.{name}" for name in ("current", "errors", "originals")]
             assert ours - light == {PLUGIN, "pyredis.base.starting", *small}
     """
     assert " 1 passed in " in run_pytest(source).stdout
@@ -175,7 +175,7 @@ def test_a_fixed_address_is_refused_under_xdist(run_pytest_here: RunPytest) -> N
 
 
 def test_xdist_workers_take_turns_on_redis(run_pytest: RunPytest, redis_server: str) -> None:
-    real = RealRedis()
+    real = RedisProcess()
     try:
         url = f"--pyredis-url=redis://127.0.0.1:{real.port}"
         assert (
@@ -483,10 +483,10 @@ def test_bad_use_is_no_expected_failure(run_pytest_here: RunPytest) -> None:
         @pytest.mark.pyredis(maxmemroy=1)
         def test_directive(pyredis_server): ...
 
-        @pytest.mark.pyredis_search(faults="lost-replay")
+        @pytest.mark.pyredis_fault_search(faults="lost-replay")
         def test_search(): ...
 
-        @pytest.mark.pyredis_search(faults="lost-reply")
+        @pytest.mark.pyredis_fault_search(faults="lost-reply")
         def test_known_bug(pyredis_client):
             assert pyredis_client.incr("n") == 1
     """

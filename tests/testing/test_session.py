@@ -278,7 +278,7 @@ def test_the_end_of_its_process_fails_tests_but_not_pytest(run_pytest: RunPytest
             pyredis_server._process.wait()
             request.getfixturevalue("wide")
 
-        @pytest.mark.pyredis_search
+        @pytest.mark.pyredis_fault_search
         def test_later(): ...
     """
     output = run_pytest(source, "-opyredis_env=URL").stdout

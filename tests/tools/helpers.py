@@ -35,7 +35,7 @@ def nodes(
         for _ in range(count):
             port = local.free_cluster_port()
             own = (*lines, f"tls-port {port}") if tls else tuple(lines)
-            node = local.Node(program, port, directives=own, login=login)
+            node = local.NodeSpec(program, port, directives=own, login=login)
             found.append(stack.enter_context(local.Member(node)))
         yield found
 

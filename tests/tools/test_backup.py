@@ -50,7 +50,7 @@ def test_a_restricted_user_gets_all_data_of_a_node(
     program: local.Program, diskless: str, tmp_path: Path
 ) -> None:
     options = "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0"
-    with local.RealServer(*options, "--repl-diskless-sync", diskless, program=program) as server:
+    with local.LocalServer(*options, "--repl-diskless-sync", diskless, program=program) as server:
         server.call("DEBUG", "POPULATE", 2000, "key", 500)
         server.call("XADD", "stream", "1-1", "field", "value")
         server.call("SELECT", 3)
@@ -58,7 +58,7 @@ def test_a_restricted_user_gets_all_data_of_a_node(
         digest = server.call("DEBUG", "DIGEST")
         server.call("ACL", "SETUSER", "ada", "on", ">secret", "+info", "+replconf", "+sync")
         assert run(f"redis://ada:secret@localhost:{server.port}", tmp_path / "backup") == 0
-    with local.RealServer(*options, program=program, folder=tmp_path / "backup") as restored:
+    with local.LocalServer(*options, program=program, folder=tmp_path / "backup") as restored:
         assert restored.call("DEBUG", "DIGEST") == digest
 
 
@@ -68,7 +68,7 @@ def test_the_backup_is_where_a_path_through_a_link_leads(tmp_path: Path) -> None
     (tmp_path / "disk/latest").mkdir(parents=True)
     (tmp_path / "link").symlink_to("disk/latest")
     folder = tmp_path / "link/../backup"
-    with local.RealServer("--repl-diskless-sync-delay", "0") as server:
+    with local.LocalServer("--repl-diskless-sync-delay", "0") as server:
         assert run(server.target.name, folder) == 0
     assert keys_in(folder) == {"dump.rdb": []}
 
@@ -77,7 +77,7 @@ def test_the_backup_is_where_a_path_through_a_link_leads(tmp_path: Path) -> None
 def test_each_member_of_a_group_leads_to_its_primary(
     program: local.Program, tmp_path: Path, capsys: Capture
 ) -> None:
-    with local.RealSentinelGroup([program] * 2, [local.PYREDIS_SENTINEL]) as group:
+    with local.LocalSentinelGroup([program] * 2, [local.PYREDIS_SENTINEL]) as group:
         primary = group.primary()
         primary.call("SET", "key", "value")
         for number, member in enumerate(group.members):
@@ -108,7 +108,7 @@ def test_a_cluster_that_changes_during_the_backup_leaves_none(
         assert main([*words, "--slots", "16000", "--yes"]) == 0
 
     real_dump = Client.dump
-    with local.RealCluster([(program,)] * 3, directives=["repl-diskless-sync-delay 0"]) as cluster:
+    with local.LocalCluster([(program,)] * 3, directives=["repl-diskless-sync-delay 0"]) as cluster:
         first, _, last = cluster.members
         first.call("SET", tag_of(1), "value")
         last.call("SET", tag_of(16000), "value")

@@ -11,7 +11,7 @@ import pytest
 from pyredis.data.codec.module_data import module_name
 from pyredis.tools.cli import main
 from pyredis.tools.console import Progress, format_size, format_table, printable
-from tests.support import RealRedis
+from tests.support import RedisProcess
 from tests.support.samples import VALUES
 from tests.tools.samples import SMALL, sealed
 
@@ -24,7 +24,7 @@ def run(data: bytes, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> tupl
 
 
 def test_every_value_type_written_by_redis_is_accepted(
-    system_redis: RealRedis, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    system_redis: RedisProcess, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     real = system_redis.client()
     real("FLUSHALL")

@@ -157,7 +157,7 @@ def test_a_reshard_under_load_resumes_after_each_step(
 def test_a_reshard_stops_if_its_source_has_become_a_replica() -> None:
     """A replica may lack keys, and its primary deletes them when the target claims the slot."""
     with (
-        local.RealCluster([(local.PYREDIS,) * 2, (local.PYREDIS,)]) as running,
+        local.LocalCluster([(local.PYREDIS,) * 2, (local.PYREDIS,)]) as running,
         closing(Inspector(running.members[0].target)) as inspector,
     ):
         replica = next(view.myself for view in inspector.views if view.myself.primary_id)
@@ -172,7 +172,7 @@ def test_a_reshard_stops_if_its_source_has_become_a_replica() -> None:
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_create_waits_for_a_node_that_is_loading(program: local.Program) -> None:
     options = "--enable-debug-command yes --loading-process-events-interval-bytes 1024".split()
-    with local.RealServer(*options, "--key-load-delay", "500", program=program) as server:
+    with local.LocalServer(*options, "--key-load-delay", "500", program=program) as server:
         server.call("DEBUG", "POPULATE", 2000)
         server.call("SAVE")
         server.kill()

@@ -186,7 +186,7 @@ def doctor(capsys: pytest.CaptureFixture[str]) -> Doctor:
 @pytest.mark.slow
 def test_single_server(programs: tuple[local.Program, ...], doctor: Doctor) -> None:
     with (
-        local.RealServer("--maxmemory", "50mb", program=programs[0]) as server,
+        local.LocalServer("--maxmemory", "50mb", program=programs[0]) as server,
         ExitStack() as stack,
     ):
         before = server.call("CONFIG", "GET", "*"), server.info()["rdb_changes_since_last_save"]
@@ -224,11 +224,11 @@ def test_single_server(programs: tuple[local.Program, ...], doctor: Doctor) -> N
 def test_sentinel_group_is_found_from_any_member(
     programs: tuple[local.Program, ...], doctor: Doctor
 ) -> None:
-    def secured(program: local.Program, password: str) -> local.Node:
+    def secured(program: local.Program, password: str) -> local.NodeSpec:
         directives, login = (f"requirepass {password}",), Target(password=password)
-        return local.Node(program, local.free_port(), directives=directives, login=login)
+        return local.NodeSpec(program, local.free_port(), directives=directives, login=login)
 
-    with local.RealSentinelGroup(
+    with local.LocalSentinelGroup(
         [secured(programs[0], "one") for _ in range(2)],
         [secured(programs[1], "two") for _ in range(2)],
         down_after_ms=5000,
@@ -254,7 +254,7 @@ def test_sentinel_group_is_found_from_any_member(
             assert ("not checked" in found) == (servers == 2)
 
         options = "--masterauth", "one", "--repl-diskless-sync-delay", "0", "--replicaof"
-        with local.RealServer(
+        with local.LocalServer(
             *options, *map(str, group.servers[1].address), program=programs[0]
         ) as chained:
             assert doctor(chained, *login, servers=5) >= expected
@@ -267,12 +267,14 @@ def test_sentinel_group_is_found_from_any_member(
 def test_sentinel_that_cannot_log_in(
     programs: tuple[local.Program, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    with local.RealServer("--requirepass", "one", program=programs[0]) as server:
+    with local.LocalServer("--requirepass", "one", program=programs[0]) as server:
         lines = (
             f"sentinel monitor g {server.host} {server.port} 1",
             "sentinel down-after-milliseconds g 100",
         )
-        with local.Member(local.Node(programs[1], local.free_port(), directives=lines)) as sentinel:
+        with local.Member(
+            local.NodeSpec(programs[1], local.free_port(), directives=lines)
+        ) as sentinel:
             local.wait_until(lambda: "down" in sentinel.info()["master0"])
             assert main(["doctor", sentinel.target.name, "--pass", "one"]) == 1
             assert (
@@ -282,7 +284,7 @@ def test_sentinel_that_cannot_log_in(
 
 @pytest.mark.slow
 def test_cluster(programs: tuple[local.Program, ...], doctor: Doctor) -> None:
-    with local.RealCluster(
+    with local.LocalCluster(
         [programs[:1]] * 2, directives=["maxmemory 50mb", "save 60 1"]
     ) as cluster:
         first, second = cluster.members
@@ -308,7 +310,7 @@ def test_the_verdict_is_what_a_crash_shows(seed: int) -> None:
 
 @pytest.mark.slow
 def test_report_and_errors(capsys: pytest.CaptureFixture[str]) -> None:
-    with local.RealServer("--rename-command", "CONFIG", "") as server:
+    with local.LocalServer("--rename-command", "CONFIG", "") as server:
         assert main(["doctor", server.target.name]) == 1
         out = capsys.readouterr().out
         assert "See:  pyredis lab lesson pitfall/maxmemory\n" in out

@@ -18,7 +18,7 @@ from pyredis.tools.cli import main
 from pyredis.tools.redis_cli.prompt import completions, hint
 from pyredis.tools.redis_cli.reply_format import pretty, raw
 from pyredis.tools.redis_cli.session import Session
-from tests.support import ROOT, Node, free_port
+from tests.support import ROOT, PyredisProcess, free_port
 from tests.support.systems import unix_module
 
 fcntl = unix_module("fcntl")
@@ -29,8 +29,8 @@ OURS = [sys.executable, "-m", "pyredis.tools.cli", "cli"]
 
 
 @pytest.fixture(scope="module")
-def shared_node() -> Iterator[Node]:
-    node = Node("--save", "")
+def shared_node() -> Iterator[PyredisProcess]:
+    node = PyredisProcess("--save", "")
     yield node
     node.close()
 
@@ -85,7 +85,7 @@ def test_replies_are_formatted_for_terminals_and_pipes(
 
 
 @pytest.mark.needs("redis-cli")
-def test_output_matches_redis_cli(shared_node: Node) -> None:
+def test_output_matches_redis_cli(shared_node: PyredisProcess) -> None:
     script = "return {1, {2, 'a', {}}, false, {ok = 'fine'}, {err = 'ERR bad'}, 3, 4, 5, 6, 7}"
     commands: list[list[object]] = [
         ["SET", "k", 'x"y\\n é'],
@@ -114,17 +114,19 @@ def test_output_matches_redis_cli(shared_node: Node) -> None:
         assert run(OURS, *given, stdin=lines)[:2] == expected[:2]
 
 
-def test_last_argument_can_come_from_stdin(shared_node: Node) -> None:
+def test_last_argument_can_come_from_stdin(shared_node: PyredisProcess) -> None:
     value = bytes(range(256))
     assert run(OURS, "-p", shared_node.port, "-x", "SET", "bytes", stdin=value)[1] == b"OK\n"
     assert shared_node.client()("GET", "bytes") == value
 
 
 @pytest.mark.slow
-def test_node_can_be_addressed_in_several_ways(shared_node: Node, tmp_path: Path) -> None:
+def test_node_can_be_addressed_in_several_ways(shared_node: PyredisProcess, tmp_path: Path) -> None:
     uri = f"redis://127.0.0.1:{shared_node.port}/7"
     assert run(OURS, "-u", uri, "CLIENT", "INFO")[1].count(b" db=7 ") == 1
-    node = Node("--save", "", "--unixsocket", str(tmp_path / "s"), "--requirepass", "secret")
+    node = PyredisProcess(
+        "--save", "", "--unixsocket", str(tmp_path / "s"), "--requirepass", "secret"
+    )
     try:
         assert run(OURS, "-s", tmp_path / "s", "-a", "secret", "PING")[1] == b"PONG\n"
         assert run(OURS, "-s", tmp_path / "s", "PING")[1].startswith(b"NOAUTH")
@@ -135,7 +137,7 @@ def test_node_can_be_addressed_in_several_ways(shared_node: Node, tmp_path: Path
         node.close()
 
 
-def test_push_messages_appear_between_replies(shared_node: Node) -> None:
+def test_push_messages_appear_between_replies(shared_node: PyredisProcess) -> None:
     """With RESP3 an invalidation comes before the reply of the command that caused it."""
     lines = b"CLIENT TRACKING ON\nSET k 1\nGET k\nSET k 2\nGET k\n"
     output = run(OURS, "-p", shared_node.port, "-3", "--raw", stdin=lines)[1]
@@ -143,7 +145,7 @@ def test_push_messages_appear_between_replies(shared_node: Node) -> None:
 
 
 def test_a_shutdown_needs_no_reply() -> None:
-    node = Node("--save", "")
+    node = PyredisProcess("--save", "")
     try:
         assert run(OURS, "-p", node.port, "SHUTDOWN") == (0, b"", b"")
         assert node.finish() == 0
@@ -184,7 +186,10 @@ def test_connection_failure_is_reported() -> None:
     ],
 )
 def test_mistakes_are_reported_in_a_line(
-    shared_node: Node, arguments: list[str], message: str, capsys: pytest.CaptureFixture[str]
+    shared_node: PyredisProcess,
+    arguments: list[str],
+    message: str,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
     port = ["-p", str(shared_node.port)] if "--tls" in arguments else []
     assert main(["cli", *port, *arguments, "PING"], "pyredis") == 1
@@ -226,7 +231,7 @@ class Terminal:
 
 
 @pytest.mark.slow
-def test_interactive_session_works(shared_node: Node, tmp_path: Path) -> None:
+def test_interactive_session_works(shared_node: PyredisProcess, tmp_path: Path) -> None:
     place = f"127.0.0.1:{shared_node.port}"
     terminal = Terminal(tmp_path, "-p", shared_node.port)
     try:
@@ -261,7 +266,7 @@ def test_interactive_session_works(shared_node: Node, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_the_prompt_outlives_the_server(tmp_path: Path) -> None:
-    node = Node("--save", "")
+    node = PyredisProcess("--save", "")
     terminal = Terminal(tmp_path, "-p", node.port)
     try:
         terminal.until("> ")
@@ -303,7 +308,7 @@ def test_completions_cover_all_kinds_of_server() -> None:
 
 
 @pytest.mark.slow
-def test_terminal_completes_hints_and_recalls(shared_node: Node, tmp_path: Path) -> None:
+def test_terminal_completes_hints_and_recalls(shared_node: PyredisProcess, tmp_path: Path) -> None:
     for keys in (
         ("ech\t", "echo", " ", "message", "recalled\n"),
         ("\x1b[A\x1b[A", "recalled", "\n"),
@@ -322,7 +327,7 @@ def test_terminal_completes_hints_and_recalls(shared_node: Node, tmp_path: Path)
 
 
 @pytest.mark.slow
-def test_pipe_loads_keys_and_scan_lists_them(shared_node: Node) -> None:
+def test_pipe_loads_keys_and_scan_lists_them(shared_node: PyredisProcess) -> None:
     place = "-p", shared_node.port, "-n", 9
     data = b"".join(b"SET bulk:%d %s\r\n" % (n, b"x" * 200) for n in range(3000))
     data += b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2\r\n\r\n\r\nINCR k\n"
@@ -355,7 +360,7 @@ def test_no_command_runs_in_a_database_that_was_not_asked_for(
 
 @pytest.mark.slow
 def test_pipe_follows_the_redirections_of_a_cluster() -> None:
-    with local.RealCluster([[local.PYREDIS]] * 2) as cluster:
+    with local.LocalCluster([[local.PYREDIS]] * 2) as cluster:
         source, target = cluster.members
         target.call("CLUSTER", "SETSLOT", 0, "IMPORTING", source.node.run_id)
         source.call("CLUSTER", "SETSLOT", 0, "MIGRATING", target.node.run_id)

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from tests.support import Node
+from tests.support import PyredisProcess
 from tests.support.systems import unix_module
 
 pty = unix_module("pty")
@@ -15,7 +15,7 @@ pty = unix_module("pty")
 pytestmark = pytest.mark.needs("redis-cli", "redis-benchmark")
 
 
-def cli(node: Node, *arguments: str, stdin: str = "", timeout_s: float = 60) -> str:
+def cli(node: PyredisProcess, *arguments: str, stdin: str = "", timeout_s: float = 60) -> str:
     """Run redis-cli, assert that it succeeds, and return its output."""
     result = subprocess.run(
         ["redis-cli", "-p", str(node.port), *arguments],
@@ -30,7 +30,7 @@ def cli(node: Node, *arguments: str, stdin: str = "", timeout_s: float = 60) -> 
 
 
 @pytest.mark.parametrize("pipeline", ["1", "16"])
-def test_all_default_benchmarks_run_without_an_error(node: Node, pipeline: str) -> None:
+def test_all_default_benchmarks_run_without_an_error(node: PyredisProcess, pipeline: str) -> None:
     result = subprocess.run(
         ["redis-benchmark", "-p", str(node.port), "-n", "2000", "-P", pipeline, "--csv"],
         capture_output=True,
@@ -45,7 +45,7 @@ def test_all_default_benchmarks_run_without_an_error(node: Node, pipeline: str) 
     assert b"total_error_replies:0\r\n" in node.client()("INFO", "stats")
 
 
-def test_scan_modes_work(node: Node) -> None:
+def test_scan_modes_work(node: PyredisProcess) -> None:
     client = node.client()
     client("DEBUG", "POPULATE", 500, "key")
     client("RPUSH", "list", *range(30))
@@ -62,7 +62,7 @@ def test_scan_modes_work(node: Node) -> None:
         assert '"zset"' in out
 
 
-def test_measurement_modes_work(node: Node) -> None:
+def test_measurement_modes_work(node: PyredisProcess) -> None:
     assert "PONG" in cli(node, "ping")
     assert len(cli(node, "--latency", "-i", "1").split()) == 4
     with subprocess.Popen(
@@ -75,13 +75,13 @@ def test_measurement_modes_work(node: Node) -> None:
     assert lines[3].split()[0] == b"0"
 
 
-def test_pipe_mode_works(node: Node) -> None:
+def test_pipe_mode_works(node: PyredisProcess) -> None:
     requests = "".join(f"SET key:{n} {n}\r\n" for n in range(5000))
     assert "errors: 0, replies: 5000" in cli(node, "--pipe", stdin=requests)
     assert node.client()("DBSIZE") == 5000
 
 
-def test_interactive_mode_works(node: Node) -> None:
+def test_interactive_mode_works(node: PyredisProcess) -> None:
     """On a pseudo-terminal: prompt, completion data, RESP3, MULTI, an error, and exit."""
     controller, terminal = pty.openpty()
     process = subprocess.Popen(

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from pyredis.protocol.client import blocking
-from pyredis.real.hub import Report
-from pyredis.real.routes import Routes
+from pyredis.testbed.hub import Report
+from pyredis.testbed.routes import Routes
 from pyredis.tools.console import ToolError
 from pyredis.tools.up import group as group_module
 from pyredis.tools.up import layout, load, watch

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.local import HOST, PYREDIS, RealSentinelGroup, free_port
+from pyredis.local import HOST, PYREDIS, LocalSentinelGroup, free_port
 from pyredis.protocol.client.blocking import Client, Target
 from pyredis.tools import why
 from pyredis.tools.cli import main
@@ -51,7 +51,7 @@ def test_why_queries_all_sentinels(tmp_path: Path, capsys: pytest.CaptureFixture
 def test_why_finds_the_sentinels_of_a_server_and_asks_them_at_once(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with RealSentinelGroup([PYREDIS], down_after_ms=60_000) as group:
+    with LocalSentinelGroup([PYREDIS], down_after_ms=60_000) as group:
         (question,) = why.questions(group.servers[0].target)
         assert {each.port for each in question.targets} == {each.port for each in group.sentinels}
         all_connected = threading.Barrier(len(group.sentinels), timeout=20)

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final, NoReturn
 
 from pyredis.commands.args import INT64_MAX, c_string, integer, integer_in
-from pyredis.data.structures.stream_groups import Consumer, Group, Nack
+from pyredis.data.structures.stream_groups import Consumer, ConsumerGroup, Nack
 from pyredis.data.structures.stream_ids import ID_MAX, SEQ_MAX, format_id, parse_id
 from pyredis.data.structures.streams import Fields, Stream
 from pyredis.engine.context import Context
@@ -121,7 +121,7 @@ def no_such_group(key: bytes, group: bytes) -> NoReturn:
     raise Error(b"NOGROUP No such consumer group '%b' for key name '%b'" % names)
 
 
-def find_group(stream: Stream | None, key: bytes, name: bytes) -> tuple[Stream, Group]:
+def find_group(stream: Stream | None, key: bytes, name: bytes) -> tuple[Stream, ConsumerGroup]:
     """Return (stream, consumer group). Raises NOGROUP if either is missing."""
     group = stream.groups.get(name) if stream is not None else None
     if stream is None or group is None:
@@ -129,7 +129,9 @@ def find_group(stream: Stream | None, key: bytes, name: bytes) -> tuple[Stream, 
     return stream, group
 
 
-def touch_consumer(ctx: Context, key: bytes, group: Group, name: bytes) -> tuple[Consumer, bool]:
+def touch_consumer(
+    ctx: Context, key: bytes, group: ConsumerGroup, name: bytes
+) -> tuple[Consumer, bool]:
     """Find or create a consumer and update its seen time. Return (consumer, created)."""
     consumer = group.consumers.get(name)
     if consumer is not None:
@@ -148,7 +150,7 @@ def propagate_claim(
     ctx: Context,
     key: bytes,
     name: bytes,
-    group: Group,
+    group: ConsumerGroup,
     entry_id: int,
     nack: Nack,
     written: bytes = b"",
@@ -168,7 +170,7 @@ def propagate_claim(
     )  # fmt: skip
 
 
-def propagate_group_position(ctx: Context, key: bytes, name: bytes, group: Group) -> None:
+def propagate_group_position(ctx: Context, key: bytes, name: bytes, group: ConsumerGroup) -> None:
     """Propagate a group's last delivered ID and entries-read counter as an XGROUP SETID."""
     if ctx.ks.has_feeds:
         last_id, count = format_id(group.last_id), b"%d" % group.entries_read

@@ -34,7 +34,7 @@ from pyredis.commands.data.stream_args import (
 from pyredis.data.keyspace.database import WRONGTYPE
 from pyredis.data.structures.stream_groups import (
     COUNT_MAX,
-    Group,
+    ConsumerGroup,
     Nack,
     Pending,
     saturating_increment,
@@ -185,7 +185,7 @@ def xpending(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
     return _listed(pending, start, end, count, idle_ms, ctx.now_ms)
 
 
-def _summary(group: Group) -> Reply:
+def _summary(group: ConsumerGroup) -> Reply:
     pending = group.pending
     if not pending:
         return [0, None, None, NULL_ARRAY]
@@ -227,7 +227,7 @@ class _Claim:
     """The state of one XCLAIM or XAUTOCLAIM call, with the steps that both commands share."""
 
     def __init__(
-        self, ctx: Context, key: bytes, name: bytes, stream: Stream, group: Group, by: bytes
+        self, ctx: Context, key: bytes, name: bytes, stream: Stream, group: ConsumerGroup, by: bytes
     ) -> None:
         """Find or create the claiming consumer, named ``by``, and update its seen time."""
         self.ctx = ctx

@@ -20,7 +20,7 @@ from pyredis.commands.data.stream_args import (
     touch_consumer,
 )
 from pyredis.commands.help import help_reply
-from pyredis.data.structures.stream_groups import UNKNOWN, Group
+from pyredis.data.structures.stream_groups import UNKNOWN, ConsumerGroup
 from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import OK, Error, Reply
@@ -86,7 +86,7 @@ def xgroup_create(ctx: Context, key: bytes, name: bytes, place: bytes, *options:
         db.changed(key, "mkstream", 0)
     elif name in stream.groups:
         raise Error("BUSYGROUP Consumer Group name already exists")
-    stream.groups[name] = Group(last_id, _at_most_added(ctx, stream, count))
+    stream.groups[name] = ConsumerGroup(last_id, _at_most_added(ctx, stream, count))
     db.changed(key, "xgroup-create")
     return OK
 
@@ -200,7 +200,7 @@ def _stream(ctx: Context, key: bytes) -> Stream:
     return stream
 
 
-def _existing(ctx: Context, key: bytes, name: bytes) -> tuple[Stream, Group]:
+def _existing(ctx: Context, key: bytes, name: bytes) -> tuple[Stream, ConsumerGroup]:
     stream = _stream(ctx, key)
     group = stream.groups.get(name)
     if group is None:

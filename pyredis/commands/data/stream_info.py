@@ -15,7 +15,7 @@ from pyredis.commands.args import NO_SUCH_KEY, integer, subcommand_error
 from pyredis.commands.data.stream_args import entries_reply, no_such_group
 from pyredis.commands.data.stream_producers import producers_of
 from pyredis.commands.help import help_reply
-from pyredis.data.structures.stream_groups import UNKNOWN, Consumer, Group, Pending
+from pyredis.data.structures.stream_groups import UNKNOWN, Consumer, ConsumerGroup, Pending
 from pyredis.data.structures.stream_ids import format_id
 from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
@@ -122,7 +122,9 @@ def _full_count(ctx: Context, options: Sequence[bytes]) -> int | None:
     return count if count >= 0 else _FULL_COUNT
 
 
-def _full_group(ctx: Context, stream: Stream, name: bytes, group: Group, count: int) -> Reply:
+def _full_group(
+    ctx: Context, stream: Stream, name: bytes, group: ConsumerGroup, count: int
+) -> Reply:
     released = {b"nacked-count": len(group.released)} if ctx.engine.release.has("8.8") else {}
     return {
         b"name": name,
@@ -236,7 +238,7 @@ def _stream(ctx: Context, key: bytes) -> Stream:
     return stream
 
 
-def _entries_read(group: Group) -> int | None:
+def _entries_read(group: ConsumerGroup) -> int | None:
     return None if group.entries_read == UNKNOWN else group.entries_read
 
 

@@ -38,7 +38,7 @@ from pyredis.commands.data.stream_args import (
     propagate_group_position,
     touch_consumer,
 )
-from pyredis.data.structures.stream_groups import Consumer, Group, saturating_increment
+from pyredis.data.structures.stream_groups import Consumer, ConsumerGroup, saturating_increment
 from pyredis.data.structures.stream_ids import ID_MAX, format_id
 from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
@@ -145,7 +145,7 @@ class _Reading:
     request: _Request
     key: bytes
     stream: Stream
-    group: Group
+    group: ConsumerGroup
     start: int  # read after this ID; _NEW for `>`
 
     def run(self, ctx: Context) -> list[Reply] | None:

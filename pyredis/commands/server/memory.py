@@ -1,6 +1,6 @@
 """The MEMORY command: memory usage of keys and of the server, and diagnostics.
 
-All sizes are estimates: see ``pyredis/engine/memory/ledger.py`` for keys and
+All sizes are estimates: see ``pyredis/engine/memory/accounting.py`` for keys and
 ``pyredis/engine/memory/meter.py`` for the server.
 """
 
@@ -12,7 +12,7 @@ from pyredis.commands.args import integer, syntax_error
 from pyredis.commands.help import help_reply
 from pyredis.data.datatypes.registry import type_of
 from pyredis.engine.context import Context
-from pyredis.engine.memory.ledger import key_bytes
+from pyredis.engine.memory.accounting import key_bytes
 from pyredis.node.context import DataContext
 from pyredis.node.overview import Overview, percent, ratio
 from pyredis.protocol.resp import OK, Error, Reply, Verbatim

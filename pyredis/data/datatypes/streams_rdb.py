@@ -43,10 +43,10 @@ from pyredis.data.codec import listpack
 from pyredis.data.codec.encoding import Encoder, Source, encode_length
 from pyredis.data.codec.repeated import LOOSE
 from pyredis.data.structures.lists import integer_bytes
-from pyredis.data.structures.stream_groups import COUNT_MAX, UNKNOWN, Consumer, Group, Nack
+from pyredis.data.structures.stream_groups import COUNT_MAX, UNKNOWN, Consumer, ConsumerGroup, Nack
 from pyredis.data.structures.stream_ids import ID_MAX, SEQ_MAX
 from pyredis.data.structures.stream_producers import DURATION_MAX_S, SIZE_MAX, Producers
-from pyredis.data.structures.streams import Fields, Node, Stream
+from pyredis.data.structures.streams import Fields, Stream, StreamNode
 
 _ID_BYTES: Final = 16
 _DELETED: Final = 1
@@ -117,7 +117,7 @@ def _time(time_ms: int) -> bytes:
     return time_ms.to_bytes(8, "little", signed=True)
 
 
-def _node(node: Node) -> bytes:
+def _node(node: StreamNode) -> bytes:
     """Encode the live entries of a stream node as a listpack."""
     names, count = node.fields, len(node.ids)
     entries: list[listpack.Entry] = [count, 0, len(names), *names, 0]  # the master entry
@@ -130,7 +130,7 @@ def _node(node: Node) -> bytes:
     return listpack.encode(entries)
 
 
-def _differences(node: Node) -> tuple[list[int], list[int]]:
+def _differences(node: StreamNode) -> tuple[list[int], list[int]]:
     """Return both parts of each ID less those of the node's ID, wrapped to 64 bits as in C."""
     first_ms, first_seq = node.first_id >> 64, node.first_id & SEQ_MAX
     all_ms = [(entry_id >> 64) - first_ms for entry_id in node.ids]
@@ -187,7 +187,7 @@ def decode_stream(source: Source, version: int) -> Stream:
     return stream
 
 
-def _decode_node(first_id: int, source: Source) -> tuple[Node, bool]:
+def _decode_node(first_id: int, source: Source) -> tuple[StreamNode, bool]:
     """Read a stream node. Return it and whether its entries are in ID order."""
     data, repeats = source.block()
     # Repetitive data needs the decoder's cache, so it is not left for later.
@@ -203,7 +203,7 @@ def _decode_node(first_id: int, source: Source) -> tuple[Node, bool]:
     raise ValueError(f"Stream listpack integrity check failed: {reason}") from None
 
 
-def _packed_node(first_id: int, data: bytes) -> Node | None:
+def _packed_node(first_id: int, data: bytes) -> StreamNode | None:
     """Return a packed node if the listpack is valid, regular and has only short strings."""
     if len(data) not in _PACKED_BYTES or not listpack.is_framed(data):
         return None
@@ -223,7 +223,7 @@ def _packed_node(first_id: int, data: bytes) -> Node | None:
     ids = _ascending_ids(first_id, differences[0::2], differences[1::2])
     if not ids or not listpack.count_matches(data, (len(ids) + 1) * (width + 4)):
         return None
-    node = Node(first_id, tuple(names))
+    node = StreamNode(first_id, tuple(names))
     node.ids, node.last_id = ids, ids[-1]
     node.body_bytes = len(data) - integer_bytes(len(ids)) - integer_bytes(0)
     node.defer(data, _unpack)
@@ -249,14 +249,14 @@ def _unpack(data: bytes, names: Fields) -> list[Fields]:
 
 def _parse_node(
     first_id: int, entries: Sequence[listpack.Entry], size: int, source: Source, repeats: bool
-) -> tuple[Node, bool]:
+) -> tuple[StreamNode, bool]:
     """Build a node from the entries of its listpack, which has ``size`` bytes."""
     count, deleted, width = (int(entry) for entry in entries[:3])
     if not 0 < width <= _ITEMS_MAX or count < 0 or deleted < 0:
         raise ValueError("stream node with an invalid master entry")
     if entries[3 + width] not in (0, b"0"):
         raise ValueError("stream node with an invalid master entry")
-    node = Node(first_id, tuple(listpack.texts(entries[3 : 3 + width])))
+    node = StreamNode(first_id, tuple(listpack.texts(entries[3 : 3 + width])))
     rest = entries[4 + width :]
     is_regular = _fill_by_columns(node, rest)
     gone = set() if is_regular else _fill_by_rows(node, rest, source, repeats)
@@ -271,7 +271,7 @@ def _parse_node(
     return node, is_sorted
 
 
-def _fill_by_columns(node: Node, entries: Sequence[Any]) -> bool:
+def _fill_by_columns(node: StreamNode, entries: Sequence[Any]) -> bool:
     """Give a node its entries if it is regular and they are plainly valid; return whether so."""
     width = len(node.fields)
     step = width + 4
@@ -308,7 +308,7 @@ def _contents(names: Fields, entries: Sequence[listpack.Entry]) -> list[Fields]:
 
 
 def _fill_by_rows(
-    node: Node, entries: Sequence[listpack.Entry], source: Source, repeats: bool
+    node: StreamNode, entries: Sequence[listpack.Entry], source: Source, repeats: bool
 ) -> set[int]:
     """Give a node its entries, and return the indexes of those that are flagged as deleted."""
     width = len(node.fields)
@@ -346,27 +346,27 @@ def _fill_by_rows(
     return gone
 
 
-def _sorted(nodes: list[Node]) -> list[Node]:
+def _sorted(nodes: list[StreamNode]) -> list[StreamNode]:
     """Rebuild the nodes with their entries sorted by ID, dropping duplicate IDs."""
     first_ids = sorted(node.first_id for node in nodes)
     if any(map(int.__eq__, first_ids, first_ids[1:])):
         raise ValueError("stream with a duplicate node ID")
     entries = [pair for node in nodes for pair in zip(node.ids, node.entries, strict=True)]
     entries.sort(key=itemgetter(0))
-    made: list[Node] = []
+    made: list[StreamNode] = []
     last_id = -1
     for entry_id, content in entries:
         if entry_id == last_id:
             continue
         if not made or len(made[-1].ids) == _NODE_ENTRIES:
-            made.append(Node(entry_id, content[0::2]))
+            made.append(StreamNode(entry_id, content[0::2]))
         made[-1].add(entry_id, content)
         last_id = entry_id
     return made
 
 
-def _decode_group(source: Source, stream: Stream, version: int) -> Group:
-    group = Group(_read_id(source))
+def _decode_group(source: Source, stream: Stream, version: int) -> ConsumerGroup:
+    group = ConsumerGroup(_read_id(source))
     if version > 1:
         read = source.length()
         group.entries_read = read if read <= COUNT_MAX else UNKNOWN
@@ -401,7 +401,7 @@ def _read_pending(source: Source) -> list[int]:
     return [int.from_bytes(source.take(_ID_BYTES), "big") for _ in range(count)]
 
 
-def _assign_pending(group: Group, consumer: Consumer, ids: list[int]) -> None:
+def _assign_pending(group: ConsumerGroup, consumer: Consumer, ids: list[int]) -> None:
     """Assign pending entries to a consumer. Raises ValueError if one is owned or not pending."""
     for entry_id in ids:
         nack = _unassigned(group, entry_id)
@@ -409,7 +409,7 @@ def _assign_pending(group: Group, consumer: Consumer, ids: list[int]) -> None:
         consumer.pending.add(entry_id, nack)
 
 
-def _mark_released(group: Group, ids: list[int]) -> None:
+def _mark_released(group: ConsumerGroup, ids: list[int]) -> None:
     """Mark pending entries as released. Raises ValueError if one is owned or not pending."""
     for entry_id in ids:
         nack = _unassigned(group, entry_id)
@@ -417,7 +417,7 @@ def _mark_released(group: Group, ids: list[int]) -> None:
         group.released[nack] = entry_id
 
 
-def _unassigned(group: Group, entry_id: int) -> Nack:
+def _unassigned(group: ConsumerGroup, entry_id: int) -> Nack:
     nack = group.pending.get(entry_id)
     if nack is None or nack.consumer is not _FREE:
         raise ValueError("consumer has a pending entry that is unknown or already owned")

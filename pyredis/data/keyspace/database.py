@@ -67,9 +67,22 @@ class Database:
     """
 
     __slots__ = (
-        "access", "data", "expires", "expires_cursor", "expires_index", "field_deadlines", "index",
-        "key_index", "ks", "ledger", "packer", "peak_keys", "ttl_mean_ms", "value_index",
-        "waiting", "watched",
+        "access",
+        "account",
+        "data",
+        "expires",
+        "expires_cursor",
+        "expires_index",
+        "field_deadlines",
+        "index",
+        "key_index",
+        "ks",
+        "packer",
+        "peak_keys",
+        "ttl_mean_ms",
+        "value_index",
+        "waiting",
+        "watched",
     )  # fmt: skip
 
     def __init__(self, ks: Keyspace, index: int) -> None:
@@ -77,7 +90,7 @@ class Database:
         self.index = index
         self.watched: dict[bytes, set[Any]] = {}  # the sessions that WATCH each key
         self.waiting: dict[bytes, dict[Any, None]] = {}  # the sessions blocked on each key
-        self.ledger: Any = None  # counts memory under maxmemory (``engine/memory/ledger.py``)
+        self.account: Any = None  # counts memory under maxmemory (``engine/memory/accounting.py``)
         self._reset_contents()
 
     def _reset_contents(self) -> None:
@@ -210,8 +223,8 @@ class Database:
             # it here, or the new value would inherit its TTL.
             self.delete_expired(key)
         old = self.data.get(key)
-        if self.ledger is not None:
-            self.ledger.replaced(key, old, value)
+        if self.account is not None:
+            self.account.replaced(key, old, value)
         if type(value) in PACKABLE_CLASSES:
             self.packer.add(self, key)
         if self.value_index is not None:
@@ -238,8 +251,8 @@ class Database:
         self._forget_value(key, value)
         if self.key_index is not None:
             self.key_index.discard(key)
-        if self.ledger is not None:
-            self.ledger.removed(key, value)
+        if self.account is not None:
+            self.account.removed(key, value)
         return value
 
     def _forget_value(self, key: bytes, old: Value) -> None:
@@ -263,8 +276,8 @@ class Database:
         self.ks.dirty += count
         if self.ks.observed:
             self.notify(key, event, subkeys)
-        if self.ledger is not None:
-            self.ledger.changed(key)
+        if self.account is not None:
+            self.account.changed(key)
 
     def changed_silently(self, key: bytes, count: int = 1) -> None:
         """Report a modification that emits no notification and does not affect WATCH.
@@ -272,8 +285,8 @@ class Database:
         Redis treats changes inside a consumer group this way.
         """
         self.ks.dirty += count
-        if self.ledger is not None:
-            self.ledger.changed(key)
+        if self.account is not None:
+            self.account.changed(key)
 
     def overwritten(self, key: bytes, old: Value, new: Value) -> None:
         """Emit the events for a value that has replaced ``old`` as a whole."""
@@ -314,8 +327,8 @@ class Database:
         if key not in self.expires:
             if self.expires_index is not None:
                 self.expires_index.add(key)
-            if self.ledger is not None:
-                self.ledger.expiry_added()
+            if self.account is not None:
+                self.account.expiry_added()
         self.expires[key] = when_ms
         if self.ks.on_expiry is not None and not self.ks.ignore_expiry:
             # A client of a writable replica has set this TTL, so the primary will send no DEL.
@@ -438,8 +451,8 @@ class Database:
         old = self.data, self.expires
         self._signal_existing_keys()
         self._reset_contents()
-        if self.ledger is not None:
-            self.ledger.begin(self.data)
+        if self.account is not None:
+            self.account.begin(self.data)
         return old
 
     def adopt(
@@ -452,8 +465,8 @@ class Database:
         old = self.clear()
         self.data, self.expires = data, expires
         self.access.records = dict.fromkeys(data, self.access.new_record())
-        if self.ledger is not None:
-            self.ledger.begin(data)
+        if self.account is not None:
+            self.account.begin(data)
         for key, value in data.items():
             if type(value) is Hash:
                 self.track_field_expiry(key, value)

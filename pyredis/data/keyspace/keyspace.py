@@ -107,7 +107,7 @@ class Keyspace:
         self.unit = Unit()  # the events to deliver and the commands to propagate
         self.ready: dict[tuple[Database, bytes], None] = {}  # keys whose blocked clients may run
         self.is_packing_due = False  # ``pack_queues`` must be called
-        self.unmeasured: set[Any] = set()  # the ledgers with values that have changed in place
+        self.unmeasured: set[Any] = set()  # the accounts with values that have changed in place
         self.headroom_bytes = NO_LIMIT  # the distance to maxmemory; if negative, check the limit
 
         self.free: Callable[[Value], None] = _drop  # frees a deleted value (``lazyfree.py``)

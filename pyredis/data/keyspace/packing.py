@@ -91,8 +91,8 @@ class Packer:
     def unpack(self, db: Database, key: bytes, packed: Packed) -> Any:
         """Replace the packed value of a key by an ordinary collection, and return that."""
         value = db.data[key] = packed.unpack()
-        if db.ledger is not None:
-            db.ledger.replaced(key, packed, value)
+        if db.account is not None:
+            db.account.replaced(key, packed, value)
         period, uses = divmod(packed[0], 4)
         if (self._period - period) % _PERIODS > 2:
             uses = 1
@@ -139,7 +139,7 @@ class Packer:
 
 def _pack_slice(db: Database, waiting: dict[bytes, bytes]) -> None:
     """Remove keys from ``waiting`` and pack their values, until SLICE_BYTES are reached."""
-    data, ledger = db.data, db.ledger
+    data, account = db.data, db.account
     budget = SLICE_BYTES
     while waiting and budget > 0:
         key, stamp = waiting.popitem()
@@ -149,7 +149,7 @@ def _pack_slice(db: Database, waiting: dict[bytes, bytes]) -> None:
         if packed is not value:
             budget -= len(packed)
             data[key] = packed
-            if ledger is not None:
-                ledger.replaced(key, value, packed)
+            if account is not None:
+                account.replaced(key, value, packed)
     if not waiting:
         waiting.clear()  # releases the table

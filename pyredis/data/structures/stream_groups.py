@@ -178,7 +178,7 @@ class Consumer:
         self.pending = Pending()
 
 
-class Group:
+class ConsumerGroup:
     """A consumer group. ``consumers`` maps names to consumers, in no particular order.
 
     ``released`` maps the pending entries without an owner to their IDs, in the order of release.
@@ -194,9 +194,9 @@ class Group:
         self.pending = Pending()
         self.released: dict[Nack, int] = {}
 
-    def copy(self) -> Group:
+    def copy(self) -> ConsumerGroup:
         """Return an independent group with the same consumers and pending entries. O(n)."""
-        twin = Group(self.last_id, self.entries_read)
+        twin = ConsumerGroup(self.last_id, self.entries_read)
         for name, consumer in self.consumers.items():
             other = twin.consumers[name] = Consumer(name, consumer.seen_ms)
             other.active_ms = consumer.active_ms

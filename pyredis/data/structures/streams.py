@@ -44,7 +44,7 @@ from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Final
 
 from pyredis.data.structures.lists import entries_bytes, entry_bytes, integer_bytes, measure
-from pyredis.data.structures.stream_groups import COUNT_MAX, Group
+from pyredis.data.structures.stream_groups import COUNT_MAX, ConsumerGroup
 from pyredis.data.structures.stream_ids import ID_MAX, SEQ_MAX
 from pyredis.data.structures.weight import UNIT_BYTES, weights
 
@@ -82,7 +82,7 @@ def _difference_bytes(number: int) -> int:
     return integer_bytes((number + _SIGN & SEQ_MAX) - _SIGN)
 
 
-class Node:
+class StreamNode:
     """A block of consecutive entries. Read attributes directly; modify it through the stream.
 
     ``first_id`` and ``fields`` are the ID and field names of the node's original first entry, and
@@ -228,9 +228,9 @@ class Node:
         self._entries = [entries[at] for at in kept]
         self.ids = [self.ids[at] for at in kept]
 
-    def copy(self) -> Node:
+    def copy(self) -> StreamNode:
         """Return an independent node with the same entries."""
-        twin = Node(self.first_id, ())
+        twin = StreamNode(self.first_id, ())
         twin._framing_bytes = self._framing_bytes
         twin._margin_bytes = self._margin_bytes
         twin.last_id = self.last_id
@@ -264,12 +264,12 @@ class Stream:
 
     def __init__(self) -> None:
         """Create an empty stream without groups."""
-        self.nodes: list[Node] = []
+        self.nodes: list[StreamNode] = []
         self.length = 0
         self.last_id = 0
         self.max_deleted_id = 0
         self.entries_added = 0
-        self.groups: dict[bytes, Group] = {}
+        self.groups: dict[bytes, ConsumerGroup] = {}
         self.producers: Producers | None = None  # until XADD IDMP or XCFGSET needs it
         self.payload: int | None = None  # bytes used by the elements; see weight.py
 
@@ -321,7 +321,7 @@ class Stream:
         ):
             if sum(map(len, content)) > NODE_MAX_BYTES:
                 raise ValueError("stream entry too large")
-            node = Node(entry_id, content[0::2])
+            node = StreamNode(entry_id, content[0::2])
             node.add(entry_id, content)
             nodes.append(node)
         if self.payload is not None:
@@ -409,7 +409,7 @@ class Stream:
         touches leading nodes that hold at most that many entries in total. O(entries visited).
         """
         gone: list[int] = []
-        nodes: list[Node] = []
+        nodes: list[StreamNode] = []
         seen = 0
         for at, node in enumerate(self.nodes):
             surplus = self.length - length
@@ -447,13 +447,13 @@ class Stream:
         """Return the approximate memory used by the consumer groups, in bytes. O(groups)."""
         return sum(group.memory_bytes() for group in self.groups.values())
 
-    def _account(self, nodes: Sequence[Node], sign: int) -> None:
+    def _account(self, nodes: Sequence[StreamNode], sign: int) -> None:
         """Add the memory of these nodes to the running total (``sign`` 1), or subtract it (-1)."""
         if self.payload is not None:
             for node in nodes:
                 self.payload += sign * (node.frame_bytes() + node.payload_of(0, len(node.ids)))
 
-    def _account_removed(self, node: Node, start: int, stop: int) -> None:
+    def _account_removed(self, node: StreamNode, start: int, stop: int) -> None:
         """Subtract a node's entries in [start, stop) from the memory total, before their
         removal.
         """

@@ -5,8 +5,8 @@ bytes uses n + 33 rounded up to a multiple of 16. Strings of length 0 or 1 are s
 process and count as 0.
 
 Collections track the total weight of their elements in ``payload`` for
-``pyredis.engine.memory.ledger``. It is None until first computed; from then on every method that
-adds or removes elements updates it. While it is None, the only cost is one comparison.
+``pyredis.engine.memory.accounting``. It is None until first computed; from then on every method
+that adds or removes elements updates it. While it is None, the only cost is one comparison.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """Key eviction under ``maxmemory``.
 
-``maxmemory`` limits the server's memory usage as computed by ``ledger.py`` and ``meter.py``. Each
-check of the limit computes the *headroom*, which is the distance to the limit. Every write
+``maxmemory`` limits the server's memory usage as computed by ``accounting.py`` and ``meter.py``.
+Each check of the limit computes the *headroom*, which is the distance to the limit. Every write
 subtracts its growth from the headroom, and the command that makes it negative is followed by the
 next check. So usage exceeds the limit by at most the growth of one command, transaction or script.
-Memory that grows without a write, such as a client's buffers, is noticed later, by the cron:
-the periodic tasks that run ``hz`` times a second.
+Memory that grows without a write, such as a client's buffers, is noticed later, by the cron: the
+periodic tasks that run ``hz`` times a second.
 
 A check that finds usage too high starts an eviction *cycle*. The cycle first packs all small
 collections (``data/keyspace/packing.py``), and then evicts the keys that ``sampling.py`` chooses.
@@ -41,7 +41,7 @@ from pyredis.protocol.resp import Error
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database
     from pyredis.engine.engine import Engine
-    from pyredis.engine.memory.ledger import MemoryAccounting
+    from pyredis.engine.memory.accounting import MemoryAccounting
     from pyredis.engine.memory.meter import MemoryMeter
     from pyredis.engine.sessions.session import Session
     from pyredis.protocol.specs.registry import Entry

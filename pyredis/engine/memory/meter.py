@@ -4,7 +4,7 @@ As in Redis, ``used_memory`` excludes the program itself: the interpreter and th
 appear only in ``used_memory_rss``. It is the sum of:
 
     the command table and its counters    ``startup_bytes``: the usage of an empty server
-    keys, values and TTLs                 ``ledger.py``
+    keys, values and TTLs                 ``accounting.py``
     clients                               ``client_memory.py``
     keys tracked for client-side caching
     memory of other components            ``reporters``: scripts, the replication backlog ...
@@ -30,7 +30,7 @@ from operator import call
 from typing import TYPE_CHECKING, Final
 
 from pyredis.data.structures.weight import object_bytes
-from pyredis.engine.memory.ledger import (
+from pyredis.engine.memory.accounting import (
     EXPIRY_BYTES,
     KEY_BYTES,
     MemoryAccounting,

@@ -1,4 +1,4 @@
-"""The format of a lesson or pitfall, and its parser. docs/lessons.md describes it for authors.
+"""The format of a lesson or pitfall, and its parser. docs/own-lessons.md describes it for authors.
 
 A document is Markdown: a ``# Title``, a paragraph that summarizes it, and then prose and fenced
 blocks. The blocks ``scenario`` and ``task`` each define an *experiment*, which is a named scenario.

@@ -25,8 +25,8 @@ from pyredis.lab.exercises.submission import Module, SubmissionError
 from pyredis.lab.nodes import node as simulated
 from pyredis.lab.run.safeguards import Patch, patched
 from pyredis.protocol.resp import Error
-from pyredis.replication.history import History
 from pyredis.replication.history import Refusal as ResyncRefusal
+from pyredis.replication.history import ReplicationHistory
 from pyredis.sentinel.model.votes import Refusal, Vote
 from pyredis.sentinel.rules import election, selection
 
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
     from pyredis.replication.backlog import Backlog
     from pyredis.sentinel.model.group import Group
-    from pyredis.sentinel.model.instances import Node
+    from pyredis.sentinel.model.instances import MonitoredNode
 
 Function = Callable[..., Any]
 
@@ -183,10 +183,10 @@ def defined_rules(module: Module, filename: str) -> list[Rule]:
 
 
 def _partial_resync(function: Function) -> Sequence[Patch]:
-    built_in = History.why_no_partial_resync
+    built_in = ReplicationHistory.why_no_partial_resync
 
     def adapter(
-        history: History, backlog: Backlog | None, replid: str, offset: int
+        history: ReplicationHistory, backlog: Backlog | None, replid: str, offset: int
     ) -> ResyncRefusal | None:
         reason = built_in(history, backlog, replid, offset)
         if backlog is None:
@@ -197,7 +197,7 @@ def _partial_resync(function: Function) -> Sequence[Patch]:
             return None
         return reason or ResyncRefusal.NOT_IN_BACKLOG  # the log needs some reason
 
-    return [(History, "why_no_partial_resync", adapter)]
+    return [(ReplicationHistory, "why_no_partial_resync", adapter)]
 
 
 def _votes_needed(function: Function) -> Sequence[Patch]:
@@ -220,7 +220,7 @@ def _vote(function: Function) -> Sequence[Patch]:
 
 
 def _replica_choice(function: Function) -> Sequence[Patch]:
-    def adapter(replica: Node) -> tuple[object, ...]:
+    def adapter(replica: MonitoredNode) -> tuple[object, ...]:
         report = replica.report
         key = function(replica.host, report.priority, report.replica_offset, replica.run_id)
         return comparable(key)

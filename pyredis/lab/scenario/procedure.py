@@ -2,7 +2,7 @@
 
 A procedure is a generator. It yields a ``Request`` and receives the reply, or yields ``WAIT``. So
 the same procedure runs in the simulator (``run/operator.py``) and on real processes
-(``real/actions.py``), and clients write and faults happen between any two of its commands.
+(``testbed/actions.py``), and clients write and faults happen between any two of its commands.
 """
 
 from __future__ import annotations

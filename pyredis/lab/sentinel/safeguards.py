@@ -24,7 +24,7 @@ from pyredis.sentinel.rules.tilt import Tilt
 if TYPE_CHECKING:
     from pyredis.sentinel.machine import Sentinel
     from pyredis.sentinel.model.group import Group
-    from pyredis.sentinel.model.instances import Node
+    from pyredis.sentinel.model.instances import MonitoredNode
     from pyredis.sentinel.model.messages import Hello
 
 _write, _check_odown, _why_refused, _why_ineligible = (
@@ -67,7 +67,7 @@ def reuse_epoch(group: Group) -> int:
     return max(1, group.shared.current_epoch)
 
 
-def restart_as_promotion(group: Group, node: Node) -> bool:
+def restart_as_promotion(group: Group, node: MonitoredNode) -> bool:
     """Treat a replica that restarts as a primary as if it had been promoted."""
     return node.report.is_primary
 
@@ -91,7 +91,7 @@ def never_tilt(tilt: Tilt, now_ms: int, wall_ms: int, due_ms: int | None) -> boo
     return False
 
 
-def by_priority_only(replica: Node) -> tuple[int, str]:
+def by_priority_only(replica: MonitoredNode) -> tuple[int, str]:
     """Rank replicas by priority and run ID only, ignoring how much data they have."""
     return replica.report.priority, replica.run_id
 
@@ -100,7 +100,7 @@ def accept_stale_info(group: Group, now_ms: int, from_ms: int) -> None:
     """Select a replica without waiting for a fresh INFO."""
 
 
-def allow_priority_0(group: Group, now_ms: int, replica: Node) -> Ineligibility | None:
+def allow_priority_0(group: Group, now_ms: int, replica: MonitoredNode) -> Ineligibility | None:
     """Treat a replica with priority 0 as eligible for promotion."""
     reason = _why_ineligible(group, now_ms, replica)
     return None if reason is Ineligibility.PRIORITY_ZERO else reason
@@ -126,7 +126,7 @@ def compare_address_text(instance: Instance, host: str, port: int, run_id: str =
     return port == instance.port and host.lower() in (instance.host.lower(), instance.ip)
 
 
-def veto_diverged(group: Group, now_ms: int, replica: Node) -> Ineligibility | None:
+def veto_diverged(group: Group, now_ms: int, replica: MonitoredNode) -> Ineligibility | None:
     """With any extension, treat a replica that has diverged like one with priority 0."""
     if group.shared.settings.ha_extensions and replica.report.has_diverged:
         return Ineligibility.PRIORITY_ZERO

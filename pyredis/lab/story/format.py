@@ -31,7 +31,7 @@ class StoryError(ValueError):
     """A text is not a valid story. The message is one sentence for the user."""
 
 
-class Node(TypedDict):
+class StoryNode(TypedDict):
     """A host of the scenario."""
 
     name: str
@@ -292,7 +292,7 @@ class Story(TypedDict):
     trace: str  # the hash; empty for real processes, which no seed reproduces
     passed: bool
     summary: list[str]
-    nodes: list[Node]
+    nodes: list[StoryNode]
     events: list[Event]
     heartbeats: list[Heartbeats]
     states: list[StateChange]

@@ -38,7 +38,15 @@ _PYODIDE_FILES: Final = (
 )
 _LIBRARIES: Final = ("msgpack", "sortedcontainers")  # both work as pure Python
 _PACKAGES: Final = ("pyredis", "pyredis.sentinel", "pyredis.cluster")
-_OMITTED: Final = ("sentinel", "cluster", "caching", "testing", "tools", "real", "lab/web/static")
+_OMITTED: Final = (
+    "sentinel",
+    "cluster",
+    "caching",
+    "testing",
+    "tools",
+    "testbed",
+    "lab/web/static",
+)
 _OWN_COURSE: Final = ("lessons/*.md", "pitfalls/*.md", "exercises/*.toml", "exercises/*.json")
 _GENERATED: Final = (".pyc", ".so", ".pyd")
 

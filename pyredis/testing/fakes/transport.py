@@ -16,7 +16,7 @@ from types import BuiltinFunctionType, coroutine
 from typing import TYPE_CHECKING, Any
 
 from pyredis.base.system.sockets import error_text
-from pyredis.testing.real import Thread
+from pyredis.testing.originals import Thread
 
 if TYPE_CHECKING:
     from pyredis.testing.channel import Channel

@@ -13,7 +13,7 @@ from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import decode, encode
 from pyredis.testing.directives import settings_of
 from pyredis.testing.errors import UsageError, require
-from pyredis.testing.groups.group import Group, GroupNode, check_count, ports_from
+from pyredis.testing.groups.group import GroupNode, InProcessGroup, check_count, ports_from
 from pyredis.testing.node import HOST
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ _MIGRATE_TIMEOUT_MS: Final = 1000
 Key = str | bytes
 
 
-class Cluster(Group):
+class Cluster(InProcessGroup):
     """A Redis Cluster in the process of the test, with a real port for each node.
 
     The cluster is ready when it has been created, and runs until ``close``. Use it in ``with`` or

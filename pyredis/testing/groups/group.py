@@ -56,7 +56,7 @@ class GroupRuntime(Runtime):
     While clients wait for a failover, it hurries: ``poll`` adds simulated time to the real one.
     """
 
-    def __init__(self, group: Group, speed: int) -> None:
+    def __init__(self, group: InProcessGroup, speed: int) -> None:
         super().__init__(Order())
         self.group = group
         self._speed = speed
@@ -161,7 +161,7 @@ class GroupNode(ServerHandle):
 
     def __init__(
         self,
-        group: Group,
+        group: InProcessGroup,
         name: str,
         sock: Socket,
         settings: dict[str, Any],
@@ -302,7 +302,7 @@ class GroupNode(ServerHandle):
         return f"<{self.name} {self.host}:{self.port}>"
 
 
-class Group(Closing):
+class InProcessGroup(Closing):
     """Nodes in the process of the test, with one clock and a network between them."""
 
     def __init__(self, settings: dict[str, Any], tls: bool, speed: int) -> None:

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING, Any
 
 from pyredis.testing.connections import close_with_loop
 from pyredis.testing.errors import require
-from pyredis.testing.groups.group import Group, GroupNode
+from pyredis.testing.groups.group import GroupNode, InProcessGroup
 
 if TYPE_CHECKING:
     import redis
     import redis.asyncio
 
 
-class NamedGroup(Group):
+class NamedGroup(InProcessGroup):
     """A group whose clients find the primary with the commands of Sentinel."""
 
     _name: str

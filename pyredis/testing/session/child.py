@@ -20,9 +20,9 @@ from pyredis.protocol.resp import Error
 from pyredis.testing.directives import parse_lines
 from pyredis.testing.errors import MissedFault, UsageError
 from pyredis.testing.faults import Aim, CheckedFault, Kind
-from pyredis.testing.history import Call
 from pyredis.testing.node import CONFIG_PATH, HOST
-from pyredis.testing.real import Thread
+from pyredis.testing.originals import Thread
+from pyredis.testing.recorder import Call
 from pyredis.testing.runtime import await_actions
 from pyredis.testing.server import Server
 from pyredis.testing.session.wire import SECRET_BYTES, Wire, pack

@@ -21,8 +21,8 @@ from pyredis.testing.connections import Closing, Endpoint
 from pyredis.testing.directives import check_seed, config_text, settings_of
 from pyredis.testing.errors import MissedFault, UsageError
 from pyredis.testing.faults import Aim, CheckedFault, Fault, Faults, Kind
-from pyredis.testing.history import Command
-from pyredis.testing.real import Thread, uses_gevent
+from pyredis.testing.originals import Thread, uses_gevent
+from pyredis.testing.recorder import Command
 from pyredis.testing.runtime import Lock
 from pyredis.testing.session.wire import SECRET_BYTES, Wire, unpack
 

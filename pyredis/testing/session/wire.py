@@ -6,7 +6,7 @@ from _socket import IPPROTO_TCP, TCP_NODELAY, socket
 from marshal import dumps, loads
 from typing import Any, Final
 
-from pyredis.testing.history import Call
+from pyredis.testing.recorder import Call
 
 SECRET_BYTES: Final = 16
 """A connection begins with a secret of this size, since other users of the host can connect."""

@@ -16,7 +16,7 @@ from pyredis.protocol.client.replies import text
 from pyredis.tools.console import ToolError
 from pyredis.tools.doctor import copies
 from pyredis.tools.doctor.facts import Finding, Server, error, for_all, names, unchecked, warning
-from pyredis.tools.doctor.sentinel_views import Group, Member, View, listed
+from pyredis.tools.doctor.sentinel_views import GroupMembers, Member, View, listed
 from pyredis.tools.doctor.survey import Survey, resolve
 
 _VOTE_REQUEST: Final = ("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "127.0.0.1", "6379", "0", "*")
@@ -40,9 +40,9 @@ def recognizes(entry: Server) -> bool:
 def examine(survey: Survey, entry: Server) -> Iterator[Finding]:
     """Yield the findings about the group of a node, or about all groups of a Sentinel."""
     if entry.mode != "sentinel":
-        groups = [Group(survey, entry)]
+        groups = [GroupMembers(survey, entry)]
     elif monitored := listed(survey.clients[entry], "MASTERS"):
-        groups = [Group(survey, entry, each["name"]) for each in monitored]
+        groups = [GroupMembers(survey, entry, each["name"]) for each in monitored]
     else:
         raise ToolError(f"{entry.name} monitors no group.")
     for group in groups:
@@ -53,7 +53,7 @@ def examine(survey: Survey, entry: Server) -> Iterator[Finding]:
     yield from survey.absentees(each.address for each in members if each.is_connected)
 
 
-def _unmonitored(group: Group) -> Iterator[Finding]:
+def _unmonitored(group: GroupMembers) -> Iterator[Finding]:
     if not group.gaps:
         yield error(
             f"No Sentinel is connected to {names(group.nodes)}.",
@@ -66,7 +66,7 @@ def _unmonitored(group: Group) -> Iterator[Finding]:
         yield from copies.examine(f"the data of {primary.name}", primary, group.nodes)
 
 
-def _monitored(survey: Survey, group: Group) -> Iterator[Finding]:
+def _monitored(survey: Survey, group: GroupMembers) -> Iterator[Finding]:
     latest = max(group.views, key=lambda view: int(view.primary["config-epoch"])).primary
     name, primary = latest["name"], survey.find(latest.address)
     if primary is None or not primary.is_primary:
@@ -101,7 +101,7 @@ def _monitored(survey: Survey, group: Group) -> Iterator[Finding]:
 
 
 def _election(
-    survey: Survey, group: Group, views: list[View]
+    survey: Survey, group: GroupMembers, views: list[View]
 ) -> Generator[Finding, None, list[View]]:
     """Yield what endangers the election, and return the views of the Sentinels that can win it."""
     name = views[0].primary["name"]
@@ -144,7 +144,7 @@ def _election(
     return leaders
 
 
-def _objection(survey: Survey, group: Group, candidate: View, peer: Member) -> str:
+def _objection(survey: Survey, group: GroupMembers, candidate: View, peer: Member) -> str:
     """Return why a peer would not vote for a Sentinel, or "". Raises ClientError.
 
     SENTINEL CKQUORUM asks only the first question: it counts every peer that answers PING.

@@ -54,7 +54,7 @@ class View(NamedTuple):
         return max(int(self.primary["quorum"]), majority(1 + len(self.peers)))
 
 
-class Group:
+class GroupMembers:
     """The members of one group."""
 
     def __init__(self, survey: Survey, entry: Server, name: str = "") -> None:

@@ -131,8 +131,8 @@ def _run_levels(exercise: Client, load: Load, options: argparse.Namespace) -> in
 
 def _run_real(trial: Trial, load: Load, server: str | None) -> Session:
     from pyredis.local import StartError
-    from pyredis.real.client_run import RealClientRun
-    from pyredis.real.run import SimulationOnlyError
+    from pyredis.testbed.client_run import RealClientRun
+    from pyredis.testbed.run import SimulationOnlyError
 
     try:
         return RealClientRun(trial, load, shlex.split(server or "")).judge()

@@ -218,9 +218,9 @@ def _run_real(
     Raises LabError if they cannot run it.
     """
     from pyredis.local import StartError
-    from pyredis.real.permissions import check_harmless
-    from pyredis.real.run import Setup, SimulationOnlyError, check_possible, run_real
-    from pyredis.real.story import record_real
+    from pyredis.testbed.permissions import check_harmless
+    from pyredis.testbed.run import Setup, SimulationOnlyError, check_possible, run_real
+    from pyredis.testbed.story import record_real
 
     for name in scenario.servers if options.keep else ():
         if (options.keep / name).exists():

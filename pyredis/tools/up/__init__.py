@@ -1,7 +1,7 @@
 """``pyredis up``: starts a whole deployment on this host, shows it live and injects failures.
 
 A *group* is everything that one command starts. Its *nodes* are processes: data servers and
-Sentinels. ``pyredis.real`` runs and observes them, and carries out the actions.
+Sentinels. ``pyredis.testbed`` runs and observes them, and carries out the actions.
 
     layout.py      the addresses of the nodes; ``pyredis.local`` configures them
     production.py  adds TLS, users and limits, for ``--production``

@@ -23,7 +23,7 @@ from pyredis.local import GROUP_NAME, Member, State
 from pyredis.local.process import START_S, STOP_S
 from pyredis.protocol.client import replies
 from pyredis.protocol.client.blocking import Client
-from pyredis.real.actions import POLL_S, Operator
+from pyredis.testbed.actions import POLL_S, Operator
 from pyredis.tools.console import ToolError
 from pyredis.tools.up.group import WatchedGroup
 from pyredis.tools.up.options import LOAD, NETWORK_ACTIONS

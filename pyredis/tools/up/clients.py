@@ -6,11 +6,11 @@ import json
 import shlex
 from collections.abc import Iterator, Sequence
 
-from pyredis.local import GROUP_NAME, Node
+from pyredis.local import GROUP_NAME, NodeSpec
 from pyredis.tools.up.layout import Layout
 
 
-def lines(layout: Layout, primary: Node) -> list[list[str]]:
+def lines(layout: Layout, primary: NodeSpec) -> list[list[str]]:
     """Return the snippets for a shell, redis-py and ioredis, each as a list of lines."""
     return [["pyredis cli"], [*_python(layout, primary)], [*_javascript(layout, primary)]]
 
@@ -28,7 +28,7 @@ def variables(layout: Layout) -> list[str]:
     return [f"export {name}={shlex.quote(value)}" for name, value in values.items()]
 
 
-def _python(layout: Layout, primary: Node) -> Iterator[str]:
+def _python(layout: Layout, primary: NodeSpec) -> Iterator[str]:
     login = layout.application_login
     options = "decode_responses=True, **login" if login.password else "decode_responses=True"
     yield {
@@ -55,7 +55,7 @@ def _python(layout: Layout, primary: Node) -> Iterator[str]:
     yield f'r = {finder}.master_for("{GROUP_NAME}", {options})'
 
 
-def _javascript(layout: Layout, primary: Node) -> Iterator[str]:
+def _javascript(layout: Layout, primary: NodeSpec) -> Iterator[str]:
     login = layout.application_login
     options = f", password: {json.dumps(login.password)}" if login.password else ""
     yield 'const Redis = require("ioredis")'
@@ -82,7 +82,7 @@ def _javascript(layout: Layout, primary: Node) -> Iterator[str]:
         yield f'const r = new Redis({{ sentinels, name: "{GROUP_NAME}"{options} }})'
 
 
-def _sentinel_list(sentinels: Sequence[Node]) -> Iterator[str]:
+def _sentinel_list(sentinels: Sequence[NodeSpec]) -> Iterator[str]:
     first = sentinels[0]
     if all(node.port == first.port for node in sentinels):
         name, values = "host", json.dumps([node.host for node in sentinels])

@@ -16,11 +16,11 @@ from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.wording import counted, duration
-from pyredis.local import Node, State
-from pyredis.real.group import Group, exit_reason
-from pyredis.real.hub import RULES_VARIABLE, Report
-from pyredis.real.recorder import LiveRecorder
-from pyredis.real.routes import Routes
+from pyredis.local import NodeSpec, State
+from pyredis.testbed.group import ObservedGroup, exit_reason
+from pyredis.testbed.hub import RULES_VARIABLE, Report
+from pyredis.testbed.recorder import LiveRecorder
+from pyredis.testbed.routes import Routes
 from pyredis.tools.up import events
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.layout import Layout
@@ -44,11 +44,11 @@ _SCENARIO_KINDS: Final = {"node": "replication", "sentinel": "sentinels"}  # whe
 _EVENT_OF_DECISION: Final = {"cluster": events.of_decision, "raft": events.of_raft}
 
 
-class WatchedGroup(Group):
+class WatchedGroup(ObservedGroup):
     """The nodes started by one ``pyredis up``. Their probes put partitions into effect."""
 
     def __init__(self, layout: Layout, home: Path, keep: Path | None) -> None:
-        """Create an empty group, as ``Group`` does; ``prepare`` must follow. Raises OSError."""
+        """Create an empty group; ``prepare`` must follow. Raises OSError."""
         super().__init__(_SCENARIO_KINDS.get(layout.kind, layout.kind), layout.clients, home, keep)
         self.hub.environment[RULES_VARIABLE] = layout.rules
         self.layout = layout
@@ -152,7 +152,7 @@ class WatchedGroup(Group):
         notes = self.network, self._last_step, self.alerts
         return View(self.layout, states, dict(self.seen), clients, *notes)
 
-    def primaries(self) -> list[Node]:
+    def primaries(self) -> list[NodeSpec]:
         """Return the running servers that are primaries."""
         return [
             node
@@ -162,7 +162,7 @@ class WatchedGroup(Group):
             and not seen.primary
         ]
 
-    def entry(self) -> Node:
+    def entry(self) -> NodeSpec:
         """Return the server to connect to: a primary if one runs, and the Sentinels' choice."""
         view, primaries = self.view, self.primaries()
         seen = map(view.now, self.layout.sentinels)
@@ -244,7 +244,7 @@ class WatchedGroup(Group):
                 self.sleep(POLL_S)
             self._ready_us = self.hub.now_us
 
-    def _is_served(self, node: Node) -> bool:
+    def _is_served(self, node: NodeSpec) -> bool:
         """Return whether a node was polled, and reports neither its cluster nor a peer as down."""
         seen = self.seen[node.name]
         if isinstance(seen, ServerStatus) and seen.raft is not None:
@@ -321,7 +321,7 @@ class WatchedGroup(Group):
             if event is not None:
                 self._events.put(event)
 
-    def _on_message(self, node: Node, channel: str, message: str) -> None:
+    def _on_message(self, node: NodeSpec, channel: str, message: str) -> None:
         """Queue the event for a message that a Sentinel has published."""
         event = events.of_sentinel(self.layout, time.time(), node.name, channel, message)
         if event is not None and self.is_ready:  # the first Sentinel may suspect the last

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from pyredis.base.system.sockets import allow_rebind
 from pyredis.cluster.server.secret import from_password
 from pyredis.config.kinds import encode, quoted
-from pyredis.local import GROUP_NAME, PYREDIS, PYREDIS_SENTINEL, Node, Program, layout
+from pyredis.local import GROUP_NAME, PYREDIS, PYREDIS_SENTINEL, NodeSpec, Program, layout
 from pyredis.local.ports import can_bind
 from pyredis.protocol.client.blocking import Target, is_listening
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
@@ -33,24 +33,24 @@ class Layout(NamedTuple):
     """The kind of a group, and its nodes."""
 
     kind: str  # "node", "sentinel", "cluster" or "raft"
-    nodes: tuple[Node, ...]
+    nodes: tuple[NodeSpec, ...]
     shards: int = 1
     is_pyredis: bool = True  # whether the data servers are; the Sentinels always are
     logins: Mapping[str, Target] = MappingProxyType({})  # by user, with ``--production``
     rules: str = ""  # the absolute path of ``--rules``
 
     @property
-    def servers(self) -> list[Node]:
+    def servers(self) -> list[NodeSpec]:
         """The data servers of the group."""
         return [node for node in self.nodes if not node.is_sentinel]
 
     @property
-    def sentinels(self) -> list[Node]:
+    def sentinels(self) -> list[NodeSpec]:
         """The Sentinels of the group."""
         return [node for node in self.nodes if node.is_sentinel]
 
     @property
-    def guides(self) -> list[Node]:
+    def guides(self) -> list[NodeSpec]:
         """The nodes that clients ask for the primary with the commands of Sentinel, if any."""
         return self.servers if self.kind == "raft" else self.sentinels
 
@@ -143,13 +143,13 @@ def raft(port: int, members: int, timeout_ms: int) -> Layout:
     return Layout("raft", tuple(layout.raft_group(_nodes(PYREDIS, port, members), timeout_ms)))
 
 
-def _nodes(program: Program, port: int, count: int) -> list[Node]:
+def _nodes(program: Program, port: int, count: int) -> list[NodeSpec]:
     """Return ``count`` nodes with addresses. Raises ToolError if the ports would exceed 65535."""
     if has_addresses(count):
-        return [Node(program, port, f"127.0.0.{index + 1}") for index in range(count)]
+        return [NodeSpec(program, port, f"127.0.0.{index + 1}") for index in range(count)]
     if port + count > PORT_MAX + 1:
         raise ToolError(f"Not enough ports from {port} for {count} nodes")
-    return [Node(program, port + index) for index in range(count)]
+    return [NodeSpec(program, port + index) for index in range(count)]
 
 
 def has_addresses(count: int) -> bool:

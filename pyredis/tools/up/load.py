@@ -17,11 +17,11 @@ from typing import Final
 
 from pyredis.cluster.model.slots import tag_of
 from pyredis.lab.clients.client import Load
-from pyredis.local import GROUP_NAME, Node
+from pyredis.local import GROUP_NAME, NodeSpec
 from pyredis.protocol.client.blocking import Client, ClientError, TransportError
 from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.nodes import divide_slots
-from pyredis.real.hub import Hub
+from pyredis.testbed.hub import Hub
 from pyredis.tools.up.layout import Layout
 
 TIMEOUT_S: Final = 1.0
@@ -139,7 +139,7 @@ class Writer:
             self._candidate = next(named, None) or next(self._candidates)
         return f"{self._server.name}: {reply.partition(' ')[0]}"
 
-    def _find_primary(self) -> Node:
+    def _find_primary(self) -> NodeSpec:
         """Return the server to connect to. Raises ClientError."""
         self._travel(self._candidate)
         if not self._layout.guides:
@@ -154,7 +154,7 @@ class Writer:
                 return node
         raise ClientError(f"{self._candidate.name} names no server of this group")
 
-    def _travel(self, node: Node) -> None:
+    def _travel(self, node: NodeSpec) -> None:
         """Wait as long as a round trip to a node takes. Raises TransportError if it times out."""
         delay_s = sum(self._hub.routes.delays(self.name, node.name))
         if delay_s:

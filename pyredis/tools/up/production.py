@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from pyredis.config.kinds import quoted
-from pyredis.local import GROUP_NAME, HOST, Node
+from pyredis.local import GROUP_NAME, HOST, NodeSpec
 from pyredis.protocol.client.blocking import Target
 from pyredis.tools.console import ToolError
 from pyredis.tools.up.layout import Layout
@@ -74,7 +74,7 @@ def secured(layout: Layout, folder: Path) -> Layout:
     admin = Target(tls=True, ca_file=str(folder / "ca.pem"))
     logins = {user: admin._replace(user=user, password=each) for user, each in passwords.items()}
 
-    def secure(node: Node) -> Node:
+    def secure(node: NodeSpec) -> NodeSpec:
         lines = [*_tls(node, folder)]
         # What the user has set for the servers comes last. Sentinel must know its group first.
         if node.is_sentinel:
@@ -107,7 +107,7 @@ def _load_secrets(layout: Layout, folder: Path) -> dict[str, str]:
     return found
 
 
-def _tls(node: Node, folder: Path) -> Iterator[str]:
+def _tls(node: NodeSpec, folder: Path) -> Iterator[str]:
     yield from ("port 0", f"tls-port {node.port}", "tls-auth-clients no", "tls-replication yes")
     for kind, name in ("cert", "server.pem"), ("key", "server.pem"), ("ca-cert", "ca.pem"):
         yield f"tls-{kind}-file {quoted(str(folder / name))}"

@@ -17,7 +17,7 @@ from rich.table import Table
 from rich.text import Text
 
 from pyredis.lab.wording import duration
-from pyredis.local import Node, State
+from pyredis.local import NodeSpec, State
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.layout import Layout
 from pyredis.tools.up.watch import (
@@ -43,7 +43,7 @@ class View(NamedTuple):
     last_step: Event | None = None
     alerts: Sequence[str] = ()
 
-    def now(self, node: Node) -> Observation:
+    def now(self, node: NodeSpec) -> Observation:
         """Return a node's last poll result, or "" if its process is not in the state RUNNING."""
         return self.seen[node.name] if self.states[node.name] is State.RUNNING else ""
 
@@ -110,7 +110,7 @@ def _load(clients: Mapping[str, ClientStatus]) -> Iterator[Text]:
         yield Text(text, "red", no_wrap=True, overflow="ellipsis")
 
 
-def _offset(view: View, node: Node, seen: ServerStatus) -> int:
+def _offset(view: View, node: NodeSpec, seen: ServerStatus) -> int:
     """Return a server's offset. Its replicas may have been polled later, and show a newer one."""
     others = (view.now(each) for each in view.layout.servers)
     return max(
@@ -217,11 +217,11 @@ def _table(view: View, title: str, *columns: str) -> Table:
     return table
 
 
-def _add(table: Table, node: Node, cells: Iterable[str]) -> None:
+def _add(table: Table, node: NodeSpec, cells: Iterable[str]) -> None:
     table.add_row(Text("●", "green"), node.name, node.endpoint, *cells)
 
 
-def _add_absent(table: Table, view: View, node: Node) -> None:
+def _add_absent(table: Table, view: View, node: NodeSpec) -> None:
     """Add a row for a node that has no status to show, with the reason."""
     state = view.states[node.name]
     mark, colour = ("○", "red") if state in DOWN_STATES else ("●", "yellow")

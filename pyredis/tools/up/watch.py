@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
-from pyredis.local import GROUP_NAME, Node
+from pyredis.local import GROUP_NAME, NodeSpec
 from pyredis.protocol.client.blocking import Client, ClientError, ResponseError
 from pyredis.protocol.client.info import parse_info, parse_pairs
 from pyredis.protocol.nodes import read_line
@@ -84,7 +84,7 @@ Observation = ServerStatus | SentinelStatus | str
 class Watch:
     """The threads that poll all nodes of a group and subscribe to its Sentinels' events."""
 
-    def __init__(self, layout: Layout, on_message: Callable[[Node, str, str], None]) -> None:
+    def __init__(self, layout: Layout, on_message: Callable[[NodeSpec, str, str], None]) -> None:
         """Set up the watch. ``on_message`` is called with (Sentinel, channel, message) for each
         event.
         """
@@ -99,11 +99,11 @@ class Watch:
             if node.is_sentinel:
                 threading.Thread(target=self._subscribe_forever, args=(node,), daemon=True).start()
 
-    def forget(self, node: Node) -> None:
+    def forget(self, node: NodeSpec) -> None:
         """Discard a node's last poll result, because the node is being restarted."""
         self.seen[node.name] = ""
 
-    def _poll_forever(self, node: Node) -> None:
+    def _poll_forever(self, node: NodeSpec) -> None:
         client: Client | None = None
         while True:
             is_new = client is None
@@ -122,7 +122,7 @@ class Watch:
                 self.seen[node.name] = ""
             time.sleep(PERIOD_S if self.seen[node.name] else START_PERIOD_S)
 
-    def _poll(self, node: Node, client: Client) -> Observation:
+    def _poll(self, node: NodeSpec, client: Client) -> Observation:
         if node.is_sentinel:
             return parse_sentinel(
                 client.call("SENTINEL", "MASTER", GROUP_NAME),
@@ -142,7 +142,7 @@ class Watch:
             seen = seen._replace(raft=parse_raft(client.info("raft")))
         return seen
 
-    def _subscribe_forever(self, node: Node) -> None:
+    def _subscribe_forever(self, node: NodeSpec) -> None:
         while True:
             try:
                 client = Client(node.target, None)

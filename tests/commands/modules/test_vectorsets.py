@@ -9,7 +9,7 @@ from random import Random
 import pytest
 
 from pyredis.commands.modules.vectorset.filters import Filter
-from pyredis.commands.modules.vectorset.graph import Graph, Node
+from pyredis.commands.modules.vectorset.graph import Graph, GraphNode
 from pyredis.commands.modules.vectorset.vectors import BYTES, Vector, singles
 from pyredis.data.codec import codes
 from pyredis.data.codec.encoding import Encoder, encode_length
@@ -90,7 +90,7 @@ def test_a_graph_that_redis_refuses_is_refused(links: dict[int, list[int]], is_v
 
 def matches(expression: str) -> bool:
     attributes = {"n": 7, "s": "café", "l": [1, "a"], "t": True, "z": None, "o": {}}
-    node = Node(b"", Vector(b"", 1), json.dumps(attributes).encode(), [])
+    node = GraphNode(b"", Vector(b"", 1), json.dumps(attributes).encode(), [])
     return bool(Filter(expression.encode()).select([node]))
 
 

@@ -17,7 +17,7 @@ from pyredis.data.datatypes.packed import PACKED_CLASSES
 from pyredis.data.keyspace import packing
 from pyredis.data.keyspace.digest import data_digest
 from pyredis.data.keyspace.packing import PERIOD_MS, QUEUE_MAX, USES_HOT
-from pyredis.engine.memory.ledger import KEY_BYTES
+from pyredis.engine.memory.accounting import KEY_BYTES
 from pyredis.persistence.rdb import reader
 from pyredis.persistence.rdb.dataset import load
 from pyredis.persistence.rdb.writer import write

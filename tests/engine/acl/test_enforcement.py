@@ -12,7 +12,7 @@ from pyredis.base.interfaces.machine import Address
 from pyredis.engine.acl.users import AclError
 from pyredis.protocol.resp import encode_command
 from tests.engine.acl.helpers import MemoryFiles, become, log, logged
-from tests.support import EngineClient, Node, Twin, WireClient, new_client
+from tests.support import EngineClient, PyredisProcess, Twin, WireClient, new_client
 
 NO_KEY = b"NOPERM No permissions to access a key"
 NO_CHANNEL = b"NOPERM No permissions to access a channel"
@@ -359,7 +359,7 @@ def test_server_process_enforces_its_acl_file() -> None:
         path = os.path.join(folder, "redis.conf")
         with open(path, "w") as file:
             file.write("user joe on >pw ~* +@all\nrequirepass secret\n")
-        node = Node(path, "--save", "")
+        node = PyredisProcess(path, "--save", "")
         try:
             client: WireClient = node.client()
             assert client("PING") == b"NOAUTH Authentication required."
@@ -374,7 +374,7 @@ def test_server_process_enforces_its_acl_file() -> None:
         assert text.count("user joe") == text.count("user default") == 1
         with open(path, "w") as file:  # a relative path would refer to the node's working directory
             file.writelines(line for line in text.splitlines(True) if not line.startswith("dir "))
-        node = Node(path, "--save", "")
+        node = PyredisProcess(path, "--save", "")
         try:
             client = node.client()
             assert client("AUTH", "secret") == b"OK"

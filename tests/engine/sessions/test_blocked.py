@@ -13,7 +13,7 @@ from tests.support import (
     EngineClient,
     Listener,
     NullArray,
-    RealRedis,
+    RedisProcess,
     ReplyError,
     Status,
     new_client,
@@ -27,7 +27,7 @@ class Clients:
     same replies.
     """
 
-    def __init__(self, real: RealRedis, count: int) -> None:
+    def __init__(self, real: RedisProcess, count: int) -> None:
         self.real = [real.client() for _ in range(count)]
         self.real[0]("FLUSHALL")
         first = new_client()
@@ -82,7 +82,7 @@ class Clients:
 
 
 @pytest.fixture
-def clients(real_redis: RealRedis) -> Iterator[Clients]:
+def clients(real_redis: RedisProcess) -> Iterator[Clients]:
     """Four clients of each server: client 0 runs commands, and clients 1, 2 and 3 block."""
     clients = Clients(real_redis, 4)
     yield clients

@@ -17,7 +17,7 @@ from redis.cache import CacheConfig
 
 from pyredis.engine.sessions.tracking import EFFORT_KEYS
 from pyredis.protocol.client.info import parse_info
-from tests.support import EngineClient, Node, Push, RealRedis, WireClient, new_client
+from tests.support import EngineClient, Push, PyredisProcess, RedisProcess, WireClient, new_client
 from tests.support.steps import at_most_lines
 
 NewPeer = Callable[..., "Peer"]
@@ -84,7 +84,7 @@ def shape(messages: list[Any]) -> list[Any]:
 
 
 @pytest.fixture
-def peer(real_redis: RealRedis) -> Iterator[NewPeer]:
+def peer(real_redis: RedisProcess) -> Iterator[NewPeer]:
     """A factory for pairs of clients, one of an empty redis-server and one of an empty pyredis."""
     first, clients = new_client(), [real_redis.client()]
     clients[0]("FLUSHALL")
@@ -628,7 +628,7 @@ def test_random_sequences_match_redis(peer: NewPeer, steps: list[tuple[int, str]
 # A client library with a cache
 
 
-def test_client_side_cache_of_redis_py_works(node: Node) -> None:
+def test_client_side_cache_of_redis_py_works(node: PyredisProcess) -> None:
     plain = redis.Redis(port=node.port, protocol=3)
     caching = redis.Redis(
         port=node.port, protocol=3, single_connection_client=True, cache_config=CacheConfig()

@@ -18,7 +18,7 @@ from pyredis.lab.exercises.model import Case, ExerciseError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.format import dumps, loads
-from pyredis.replication.history import History
+from pyredis.replication.history import ReplicationHistory
 from pyredis.sentinel.rules import election
 from tests.lab.exercises.answers import ANSWERS
 
@@ -43,9 +43,9 @@ def test_least_data_wins_fails_in_the_first_run() -> None:
 @pytest.mark.slow
 def test_a_failure_is_shrunk_and_recorded_beside_the_reference() -> None:
     steps = "at 1s n1: SET k v\nat 1200ms pause n2\nat 1300ms resume n2\nat 2s cut n1 n3\nend 9s"
-    built_in = History.why_no_partial_resync
+    built_in = ReplicationHistory.why_no_partial_resync
     result = grade(resync_with(replace(CUT, scenario=steps)), RESYNC.mistaken("up-to-date"))
-    assert History.why_no_partial_resync is built_in
+    assert ReplicationHistory.why_no_partial_resync is built_in
     small = parse_scenario(result["scenario"])
     assert (small.nodes, [step.words[0] for step in small.steps]) == (("n1", "n3"), ["cut"])
     assert Runner().run(small, result["seed"]).succeeded

@@ -85,7 +85,7 @@ def test_the_function_chooses_among_real_redis_servers(folder: Path) -> None:
 def test_the_function_answers_the_psync_of_a_redis_replica(folder: Path) -> None:
     Path("my.py").write_text("def can_continue(*arguments):\n    return False\n")
     programs = tuple(server_command(Path("my.py"))), local.REDIS
-    with local.RealReplicationGroup(programs) as group:
+    with local.LocalReplicationGroup(programs) as group:
         primary = group.servers[0]
         primary.call("SET", "key", "value")
         primary.call("WAIT", 1, 0)
@@ -97,7 +97,7 @@ def test_the_function_answers_the_psync_of_a_redis_replica(folder: Path) -> None
 @pytest.mark.slow
 def test_a_real_server_exits_if_the_function_fails(folder: Path) -> None:
     Path("my.py").write_text("def key_slot(key):\n    return None\n")
-    with local.RealCluster([(tuple(server_command(Path("my.py"))),)]) as cluster:
+    with local.LocalCluster([(tuple(server_command(Path("my.py"))),)]) as cluster:
         node = cluster.servers[0]
         with pytest.raises(TransportError):
             node.call("GET", "key")

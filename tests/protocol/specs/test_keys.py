@@ -11,7 +11,7 @@ import pytest
 from pyredis.commands.table import command_table
 from pyredis.protocol.specs.keys import find_keys, has_keys, legacy_range, movable
 from pyredis.protocol.specs.registry import KeySpec, Spec, counted
-from tests.support import RealRedis, ReplyError
+from tests.support import RedisProcess, ReplyError
 
 WORDS = (
     "a b c 0 1 2 3 -1 STORE STOREDIST GET BY LIMIT KEYS STREAMS AUTH AUTH2 OVERFLOW SET get u8 "
@@ -48,7 +48,7 @@ def key_spec(fields: dict[bytes, Any]) -> KeySpec:
 
 
 @pytest.fixture(scope="module")
-def specs(real_redis: RealRedis) -> list[tuple[Spec, list[Any]]]:
+def specs(real_redis: RedisProcess) -> list[tuple[Spec, list[Any]]]:
     """Specs built from all entries of COMMAND, together with those entries."""
     entries = real_redis.client()("COMMAND")
     entries += [child for entry in entries for child in entry[9]]
@@ -80,7 +80,7 @@ MISLED = ("XREAD", "XREADGROUP", "GEORADIUS", "GEORADIUSBYMEMBER")
 
 
 def test_extracted_keys_match_redis(
-    specs: list[tuple[Spec, list[Any]]], real_redis: RealRedis
+    specs: list[tuple[Spec, list[Any]]], real_redis: RedisProcess
 ) -> None:
     real = real_redis.client()
     entries = {entry.spec.name: entry for entry in command_table().all()}

@@ -11,7 +11,7 @@ from compat.replies import parse
 from compat.servers import Wire
 from compat.specs import docs_facts, in_reference, info_facts
 from pyredis.commands.table import command_table
-from tests.support import RealRedis, new_client
+from tests.support import RedisProcess, new_client
 
 ENTRIES = {
     entry.name: entry
@@ -21,7 +21,7 @@ ENTRIES = {
 
 
 @pytest.fixture(scope="module")
-def reference(real_redis: RealRedis) -> Iterator[Wire]:
+def reference(real_redis: RedisProcess) -> Iterator[Wire]:
     wire = Wire(real_redis.port)
     wire.ask(b"HELLO", b"3")
     yield wire

@@ -57,10 +57,10 @@ class Scrape(dict[tuple[str, Labels], float]):
         return found[0] if found else None
 
 
-def metered(program: local.Program) -> local.Node:
+def metered(program: local.Program) -> local.NodeSpec:
     """Describe a node or a Sentinel that has a metrics port."""
     directive = f"metrics-port {local.free_port()}"
-    return local.Node(program, local.free_cluster_port(), directives=(directive,))
+    return local.NodeSpec(program, local.free_cluster_port(), directives=(directive,))
 
 
 def metrics_port(member: local.Member) -> int:
@@ -71,7 +71,7 @@ def scrape(member: local.Member) -> Scrape:
     return Scrape(metrics_port(member))
 
 
-def sentinel_group(*directives: str) -> local.RealSentinelGroup:
+def sentinel_group(*directives: str) -> local.LocalSentinelGroup:
     servers = [metered(local.PYREDIS) for _ in range(3)]
     sentinels = [metered(local.PYREDIS_SENTINEL) for _ in range(3)]
-    return local.RealSentinelGroup(servers, sentinels, down_after_ms=1000, directives=directives)
+    return local.LocalSentinelGroup(servers, sentinels, down_after_ms=1000, directives=directives)

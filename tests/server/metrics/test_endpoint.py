@@ -105,7 +105,7 @@ def test_labels_may_contain_any_bytes() -> None:
 
 @pytest.mark.slow
 def test_taken_port_stops_the_start_and_leaves_the_data(server: local.Member) -> None:
-    other = local.RealServer("--metrics-port", str(metrics_port(server)))
+    other = local.LocalServer("--metrics-port", str(metrics_port(server)))
     (other.folder / "dump.rdb").write_bytes(b"not read, and not overwritten")
     with pytest.raises(local.StartError, match=r"port \d+ \(metrics\), aborting"):
         other.start()
@@ -120,7 +120,7 @@ def test_missing_library_is_named() -> None:
     program = (sys.executable, "-c", code + "sys.exit(m.main(sys.argv[1:]))")
     with (
         pytest.raises(local.StartError, match="pip install prometheus-client"),
-        local.RealServer("--metrics-port", str(local.free_port()), program=program),
+        local.LocalServer("--metrics-port", str(local.free_port()), program=program),
     ):
         pass
 
@@ -174,7 +174,7 @@ def test_sentinels_report_failovers_and_a_lost_quorum() -> None:
 @pytest.mark.slow
 def test_promoted_cluster_node_reports_the_failover() -> None:
     shards = [[metered(local.PYREDIS), metered(local.PYREDIS)], [local.PYREDIS], [local.PYREDIS]]
-    with local.RealCluster(shards) as cluster:  # type: ignore[arg-type]
+    with local.LocalCluster(shards) as cluster:  # type: ignore[arg-type]
         shard = cluster.shards[0]
         old, new = shard.primary, shard.replica
         shard.fail_over()
@@ -196,7 +196,7 @@ def test_names_labels_and_values_are_those_of_the_exporter() -> None:
     command += ["-redis.addr", "", "-include-system-metrics"]
     with (
         sentinel_group("appendonly yes", "maxmemory 50mb") as group,
-        local.RealCluster([[metered(local.PYREDIS)]]) as cluster,
+        local.LocalCluster([[metered(local.PYREDIS)]]) as cluster,
         listening(command, port),
     ):
         group.primary().call("SET", "a", "1", "EX", 1000)
@@ -245,8 +245,8 @@ def test_promtool_objects_only_to_the_exporters_names(server: local.Member) -> N
 @pytest.mark.slow
 def test_a_group_starts_afresh_after_a_reset_or_a_removal() -> None:
     with (
-        local.RealServer("--repl-diskless-sync-delay", "0") as primary,
-        local.RealServer("--replicaof", *map(str, primary.address)) as replica,
+        local.LocalServer("--repl-diskless-sync-delay", "0") as primary,
+        local.LocalServer("--replicaof", *map(str, primary.address)) as replica,
         local.Member(metered(local.PYREDIS_SENTINEL)) as sentinel,
         sentinel.connect() as client,
     ):

@@ -11,7 +11,7 @@ from typing import Any
 from pyredis.base.interfaces.machine import Connect, Connected, Event
 from pyredis.config.config import Config
 from pyredis.server.net.driver import Driver
-from tests.support import Node, WireClient
+from tests.support import PyredisProcess, WireClient
 from tests.support.systems import unix_module
 
 uvloop = unix_module("uvloop")
@@ -96,8 +96,8 @@ LOOPS = {"asyncio": asyncio.SelectorEventLoop, "uvloop": lambda: uvloop.new_even
 
 
 @contextlib.contextmanager
-def running(*options: str) -> Iterator[Node]:
-    server = Node("--save", "", *options)
+def running(*options: str) -> Iterator[PyredisProcess]:
+    server = PyredisProcess("--save", "", *options)
     try:
         yield server
     finally:

@@ -34,7 +34,7 @@ from pyredis.base.interfaces.machine import (
 from pyredis.server.net.driver import BATCH_MAX
 from pyredis.server.net.listeners import Listener
 from tests.server.net.helpers import Bench, local_host
-from tests.support import Node, RealRedis, WireClient, free_port
+from tests.support import PyredisProcess, RedisProcess, WireClient, free_port
 
 
 def test_link_carries_bytes_in_both_directions(bench: Bench) -> None:
@@ -473,7 +473,7 @@ def test_tls_link_fails_without_tls_configuration(tls_bench: Bench) -> None:
 # In the server
 
 
-def replicates(node: Node, host: str, port: int, primary: WireClient) -> None:
+def replicates(node: PyredisProcess, host: str, port: int, primary: WireClient) -> None:
     """Make the node a replica, and check that it receives existing data and new writes."""
     client = node.client()
     assert primary("SET", "before", 1) == b"OK"
@@ -487,11 +487,11 @@ def replicates(node: Node, host: str, port: int, primary: WireClient) -> None:
 
 
 @pytest.fixture
-def primary(redis_server: str) -> Iterator[Callable[..., RealRedis]]:
-    servers: list[RealRedis] = []
+def primary(redis_server: str) -> Iterator[Callable[..., RedisProcess]]:
+    servers: list[RedisProcess] = []
 
-    def start(*options: str) -> RealRedis:
-        servers.append(RealRedis("--repl-diskless-sync-delay", "0", *options))
+    def start(*options: str) -> RedisProcess:
+        servers.append(RedisProcess("--repl-diskless-sync-delay", "0", *options))
         return servers[-1]
 
     yield start
@@ -500,14 +500,14 @@ def primary(redis_server: str) -> Iterator[Callable[..., RealRedis]]:
 
 
 def test_server_replicates_from_a_primary_given_by_name(
-    node: Node, primary: Callable[..., RealRedis]
+    node: PyredisProcess, primary: Callable[..., RedisProcess]
 ) -> None:
     server = primary()
     replicates(node, "localhost", server.port, server.client())
 
 
 def test_server_replicates_over_tls(
-    primary: Callable[..., RealRedis], authority: trustme.CA, tmp_path: Path
+    primary: Callable[..., RedisProcess], authority: trustme.CA, tmp_path: Path
 ) -> None:
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
     identity = authority.issue_cert("node.example")
@@ -516,7 +516,7 @@ def test_server_replicates_over_tls(
     files = ["--tls-cert-file", path, "--tls-key-file", path]
     files += ["--tls-ca-cert-file", str(tmp_path / "ca.pem")]
     server = primary("--tls-port", str(tls_port), *files)
-    node = Node("--save", "", "--tls-replication", "yes", *files)
+    node = PyredisProcess("--save", "", "--tls-replication", "yes", *files)
     try:
         replicates(node, "127.0.0.1", tls_port, server.client())
     finally:

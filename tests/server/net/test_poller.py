@@ -16,13 +16,13 @@ from pyredis.protocol.resp import encode_command
 from pyredis.server.net.connection import READ_BYTES, Connection
 from pyredis.server.net.poller import READABLE, Poller, Ready
 from tests.server.net.helpers import running, until_closed
-from tests.support import Node, new_client
+from tests.support import PyredisProcess, new_client
 
 pytestmark = pytest.mark.linux("stops the server with a signal")
 
 
 @contextlib.contextmanager
-def stopped(node: Node) -> Iterator[None]:
+def stopped(node: PyredisProcess) -> Iterator[None]:
     node.process.send_signal(signal.SIGSTOP)
     try:
         yield

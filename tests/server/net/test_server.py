@@ -25,7 +25,15 @@ from pyredis.server.net.poller import READABLE, WRITABLE
 from pyredis.server.net.server import Server
 from pyredis.server.net.startup import load_data
 from tests.server.net.helpers import running, until_closed
-from tests.support import Node, Status, WireClient, free_port, new_client, new_node, parse_reply
+from tests.support import (
+    PyredisProcess,
+    Status,
+    WireClient,
+    free_port,
+    new_client,
+    new_node,
+    parse_reply,
+)
 from tests.support.simserver import SimServer
 from tests.support.systems import unix_module
 
@@ -33,13 +41,13 @@ resource = unix_module("resource")
 
 
 @pytest.fixture(scope="module")
-def shared_node() -> Iterator[Node]:
+def shared_node() -> Iterator[PyredisProcess]:
     """One process for the tests that change no setting."""
     with running() as server:
         yield server
 
 
-def test_server_answers_requests_and_pipelines(shared_node: Node) -> None:
+def test_server_answers_requests_and_pipelines(shared_node: PyredisProcess) -> None:
     client = shared_node.client()
     assert client("SET", "a\r\nb", "\r\n") == Status(b"OK")
     assert client("GET", "a\r\nb") == b"\r\n"
@@ -47,7 +55,7 @@ def test_server_answers_requests_and_pipelines(shared_node: Node) -> None:
     assert [client.read() for _ in range(10_000)] == [Status(b"PONG")] * 10_000
 
 
-def test_request_sent_byte_by_byte_is_served(shared_node: Node) -> None:
+def test_request_sent_byte_by_byte_is_served(shared_node: PyredisProcess) -> None:
     client = shared_node.client()
     client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     for byte in encode_command([b"SET", b"k", b"v"]) + b"GET k\r\n":
@@ -55,7 +63,7 @@ def test_request_sent_byte_by_byte_is_served(shared_node: Node) -> None:
     assert (client.read(), client.read()) == (b"OK", b"v")
 
 
-def test_large_value_round_trips(shared_node: Node) -> None:
+def test_large_value_round_trips(shared_node: PyredisProcess) -> None:
     client = shared_node.client()
     value = os.urandom(1 << 20) * 8
     assert client("SET", "big", value) == b"OK"
@@ -64,7 +72,7 @@ def test_large_value_round_trips(shared_node: Node) -> None:
 
 
 @pytest.mark.unix("the limit of file descriptors")
-def test_config_set_fails_if_the_system_rejects_the_value(node: Node) -> None:
+def test_config_set_fails_if_the_system_rejects_the_value(node: PyredisProcess) -> None:
     client = node.client()
     taken = socket.create_server(("127.0.0.1", 0))
     for setting, value, reason in (
@@ -162,7 +170,7 @@ def test_a_value_that_a_reply_repeats_is_not_copied(other: str) -> None:
         assert sum(piece is value for piece in connection.unsent) >= 18
 
 
-def test_maxclients_rejects_further_connections(node: Node) -> None:
+def test_maxclients_rejects_further_connections(node: PyredisProcess) -> None:
     client = node.client()
     client("CONFIG", "SET", "maxclients", "2")
     second = node.client()
@@ -201,7 +209,7 @@ def test_server_handles_ten_thousand_idle_clients() -> None:
             pass
 
 
-def test_client_that_never_reads_is_closed_at_its_output_limit(node: Node) -> None:
+def test_client_that_never_reads_is_closed_at_its_output_limit(node: PyredisProcess) -> None:
     client = node.client()
     client("CONFIG", "SET", "client-output-buffer-limit", "normal 4mb 0 0")
     client("SET", "big", b"x" * 1_000_000)
@@ -215,7 +223,7 @@ def test_client_that_never_reads_is_closed_at_its_output_limit(node: Node) -> No
     assert client("PING") == b"PONG"
 
 
-def test_subscriber_that_never_reads_is_closed(node: Node) -> None:
+def test_subscriber_that_never_reads_is_closed(node: PyredisProcess) -> None:
     client, stalled = node.client(), node.client()
     client("CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0")
     stalled("SUBSCRIBE", "news")
@@ -224,7 +232,7 @@ def test_subscriber_that_never_reads_is_closed(node: Node) -> None:
     assert client("PUBSUB", "NUMSUB", "news") == [b"news", 0]
 
 
-def test_slow_reader_receives_all_replies(shared_node: Node) -> None:
+def test_slow_reader_receives_all_replies(shared_node: PyredisProcess) -> None:
     client = shared_node.client()
     client("SET", "big", b"y" * 3_000_000)
     slow = shared_node.client()
@@ -235,19 +243,19 @@ def test_slow_reader_receives_all_replies(shared_node: Node) -> None:
 
 
 @pytest.mark.slow
-def test_an_idle_client_is_closed_after_its_timeout(node: Node) -> None:
+def test_an_idle_client_is_closed_after_its_timeout(node: PyredisProcess) -> None:
     client = node.client()
     client("CONFIG", "SET", "timeout", "1")
     assert until_closed(node.client()) == b""
 
 
-def test_the_reply_before_a_protocol_error_is_sent(shared_node: Node) -> None:
+def test_the_reply_before_a_protocol_error_is_sent(shared_node: PyredisProcess) -> None:
     client = shared_node.client()
     client.socket.sendall(b"PING\r\n*x\r\nPING\r\n")
     assert until_closed(client) == b"+PONG\r\n-ERR Protocol error: invalid multibulk length\r\n"
 
 
-def test_a_client_that_half_closes_still_gets_its_replies(shared_node: Node) -> None:
+def test_a_client_that_half_closes_still_gets_its_replies(shared_node: PyredisProcess) -> None:
     client = shared_node.client()
     client.socket.sendall(b"PING\r\nPING\r\n")
     client.socket.shutdown(socket.SHUT_WR)
@@ -320,7 +328,7 @@ def test_unusable_unix_socket_path_stops_the_server(tmp_path: Path) -> None:
         ("no/s", "bind: No such file or directory"),
         ("x" * 200, f"unix socket path too long ({len(str(tmp_path)) + 201}), must be under 108"),
     ):
-        end = Node("--unixsocket", str(tmp_path / name), wait=False)
+        end = PyredisProcess("--unixsocket", str(tmp_path / name), wait=False)
         try:
             assert end.finish() == 1
             assert end.log.endswith(f" # Failed opening Unix socket: {reason}\n")
@@ -350,7 +358,7 @@ def test_server_binds_several_addresses_and_changes_its_port() -> None:
 @pytest.mark.slow
 def test_port_in_use_stops_the_server() -> None:
     with running() as first:
-        second = Node("--port", str(first.port), wait=False)
+        second = PyredisProcess("--port", str(first.port), wait=False)
         try:
             assert second.finish() == 1
             assert f"Failed listening on port {first.port} (tcp), aborting." in second.log
@@ -420,7 +428,7 @@ def test_asyncio_poller_serves_clients() -> None:
     loop.close()
 
 
-def test_many_concurrent_clients_are_served(shared_node: Node) -> None:
+def test_many_concurrent_clients_are_served(shared_node: PyredisProcess) -> None:
     clients = [shared_node.client() for _ in range(200)]
     with selectors.DefaultSelector() as selector:
         for number, client in enumerate(clients):
@@ -480,7 +488,9 @@ def test_any_error_while_loading_stops_the_server(
     assert "ready" not in logged
 
 
-def test_a_killed_client_is_closed_before_the_reply_to_client_kill(shared_node: Node) -> None:
+def test_a_killed_client_is_closed_before_the_reply_to_client_kill(
+    shared_node: PyredisProcess,
+) -> None:
     killer = shared_node.client()
     for _ in range(50):
         victim = shared_node.client()

@@ -17,7 +17,7 @@ import trustme
 from pyredis.base.system.processes import terminate
 from pyredis.local.waiting import wait_until
 from pyredis.server.net.tls import user_names
-from tests.support import Node, WireClient, free_port
+from tests.support import PyredisProcess, WireClient, free_port
 
 
 @pytest.fixture(scope="module")
@@ -36,7 +36,7 @@ def certificates(authority: trustme.CA, tmp_path_factory: pytest.TempPathFactory
     return folder
 
 
-class TLSNode(Node):
+class TLSNode(PyredisProcess):
     """A node with a TLS port in addition to the plaintext one."""
 
     def __init__(self, folder: Path, *options: str) -> None:
@@ -111,7 +111,7 @@ def test_garbage_on_the_tls_port_does_not_affect_other_clients(
 
 
 def test_server_does_not_start_without_a_certificate() -> None:
-    node = Node("--tls-port", "1", wait=False)
+    node = PyredisProcess("--tls-port", "1", wait=False)
     try:
         assert node.finish() == 1
         assert "Failed to configure TLS" in node.log

@@ -17,12 +17,12 @@ import pytest
 
 from pyredis.config.config import Config, ConfigError
 from pyredis.server.process.process import OomScore
-from tests.support import ROOT, Node, WireClient, free_port
+from tests.support import ROOT, PyredisProcess, WireClient, free_port
 
 
 @contextlib.contextmanager
-def running(*options: str, stdin: bytes | None = None) -> Iterator[Node]:
-    server = Node(*options, stdin=stdin)
+def running(*options: str, stdin: bytes | None = None) -> Iterator[PyredisProcess]:
+    server = PyredisProcess(*options, stdin=stdin)
     try:
         yield server
     finally:

@@ -9,7 +9,7 @@ import pytest
 
 from pyredis.config.config import Config
 from pyredis.server.process.title import title
-from tests.support import Node
+from tests.support import PyredisProcess
 
 
 def titled(**settings: object) -> str:
@@ -32,7 +32,7 @@ def test_template_expands_all_variables_and_escaped_braces() -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="titles are written on Linux only")
-def test_a_running_server_shows_its_title(node: Node) -> None:
+def test_a_running_server_shows_its_title(node: PyredisProcess) -> None:
     shown = Path(f"/proc/{node.process.pid}/cmdline")
     assert shown.read_bytes().rstrip(b"\0") == b"pyredis-server 127.0.0.1:%d" % node.port
     name = Path(f"/proc/{node.process.pid}/comm").read_text().strip()

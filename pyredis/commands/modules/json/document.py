@@ -26,7 +26,7 @@ from pyredis.protocol.resp import Error, encode_command
 _DOCUMENT_BYTES: Final = 48
 
 
-class Node:
+class Location:
     """A position in a document: the member or element ``key`` of ``parent``, or the root.
 
     ``depth`` is the number of containers around it.
@@ -34,7 +34,7 @@ class Node:
 
     __slots__ = ("depth", "key", "parent", "value")
 
-    def __init__(self, value: Json, parent: Node | None = None, key: str | int = 0) -> None:
+    def __init__(self, value: Json, parent: Location | None = None, key: str | int = 0) -> None:
         self.value = value
         self.parent = parent
         self.key = key
@@ -65,7 +65,7 @@ class Document:
         self.root = root
         self.size = size
 
-    def put(self, node: Node, value: Json) -> None:
+    def put(self, node: Location, value: Json) -> None:
         """Replace the value at a position, or add it if that is a new member of an object."""
         if node.parent is None:
             self.root, self.size = value, size_of(value)
@@ -78,7 +78,7 @@ class Document:
             container[node.key] = value
         node.value = value
 
-    def remove(self, node: Node) -> None:
+    def remove(self, node: Location) -> None:
         """Remove a member or an element. Later elements of the same array move up."""
         assert node.parent is not None
         self.size -= size_of(node.parent.value.pop(node.key))
@@ -90,7 +90,7 @@ class Document:
         self.size += size_of(values) - size_of(array[start:stop])
         array[start:stop] = values
 
-    def merge(self, node: Node, patch: Json) -> None:
+    def merge(self, node: Location, patch: Json) -> None:
         """Apply a JSON Merge Patch (RFC 7396), in which a null member means removal."""
         if type(patch) is not dict:
             self.put(node, clone(patch))
@@ -98,7 +98,7 @@ class Document:
         if type(node.value) is not dict:
             self.put(node, {})
         for name, value in patch.items():
-            member = Node(node.value.get(name), node, name)
+            member = Location(node.value.get(name), node, name)
             if value is not None:
                 self.merge(member, value)
             elif name in node.value:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 
 from pyredis.commands.modules.json.budget import Budget
-from pyredis.commands.modules.json.document import Document, Node
+from pyredis.commands.modules.json.document import Document, Location
 from pyredis.commands.modules.json.paths import Path
 from pyredis.commands.modules.json.text import (
     DEPTH_MAX,
@@ -91,7 +91,7 @@ class Edit:
             raise Error(TOO_LARGE)
 
     def apply(
-        self, name: bytes, arguments: Sequence[bytes], change: Callable[[Node], Any]
+        self, name: bytes, arguments: Sequence[bytes], change: Callable[[Location], Any]
     ) -> list[Any]:
         """Call ``change``, which must not fail, for each target. Return the result for each match.
 
@@ -102,7 +102,7 @@ class Edit:
         self.publish(name, arguments)
         return [results.get(node) for node in self.matches]
 
-    def ordered_targets(self, arguments: Sequence[bytes]) -> list[Node]:
+    def ordered_targets(self, arguments: Sequence[bytes]) -> list[Location]:
         """Return the targets in an order in which no change moves a remaining one.
 
         Raises Error if they are too many to change and to propagate, even without replicas.
@@ -128,12 +128,12 @@ class Edit:
         return results[self.matches.index(self.targets[-1])] if self.path.is_legacy else results
 
 
-def _order(node: Node) -> tuple[int, int]:
+def _order(node: Location) -> tuple[int, int]:
     """In descending order, inner nodes and later elements come first."""
     return node.depth, node.key if isinstance(node.key, int) else 0
 
 
-def _is_inside(node: Node, chosen: set[tuple[int, str | int]]) -> bool:
+def _is_inside(node: Location, chosen: set[tuple[int, str | int]]) -> bool:
     while node.parent is not None:
         node = node.parent
         if node.identity in chosen:
@@ -141,7 +141,7 @@ def _is_inside(node: Node, chosen: set[tuple[int, str | int]]) -> bool:
     return False
 
 
-def _path_length(node: Node) -> int:
+def _path_length(node: Location) -> int:
     length = 0
     while node.parent is not None:
         length += len(node.key) if isinstance(node.key, str) else 4

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from pyredis.base.starting import load
 from pyredis.commands.modules.json.budget import Budget
-from pyredis.commands.modules.json.document import Document, Node
+from pyredis.commands.modules.json.document import Document, Location
 from pyredis.protocol.resp import Error
 
 NAME: Final = r"""[^\s.\[\]*?()'",]++"""
@@ -38,7 +38,7 @@ class Path(NamedTuple):
         """Whether the path selects the whole document."""
         return self.steps == ()
 
-    def select(self, document: Document, budget: Budget) -> list[Node]:
+    def select(self, document: Document, budget: Budget) -> list[Location]:
         """Return the matches. Raises Error if the path is invalid or exhausts the budget."""
         budget.allow_for(document)
         if self.steps is not None:
@@ -54,7 +54,7 @@ class Path(NamedTuple):
             ) from None
         return list(queries.select(self.text, document, budget))
 
-    def new_member(self, document: Document) -> Node | None:
+    def new_member(self, document: Document) -> Location | None:
         """Return the position that a path without matches would add; None if it has no parent.
 
         Raises Error unless the path is static and ends with a name.
@@ -64,7 +64,7 @@ class Path(NamedTuple):
         parent, key = _follow(document, self.steps[:-1]), self.steps[-1]
         if isinstance(key, int):
             raise Error("ERR array index out of range")
-        return Node(None, parent, key) if parent and type(parent.value) is dict else None
+        return Location(None, parent, key) if parent and type(parent.value) is dict else None
 
     def missing(self, alternative: str = "") -> Error:
         """Return the error for a legacy path without a suitable match."""
@@ -103,8 +103,8 @@ def _unquote(quoted: str) -> str:
     return name
 
 
-def _follow(document: Document, steps: tuple[str | int, ...]) -> Node | None:
-    node = Node(document.root)
+def _follow(document: Document, steps: tuple[str | int, ...]) -> Location | None:
+    node = Location(document.root)
     for key in steps:
         value = node.value
         if isinstance(key, str):
@@ -114,5 +114,5 @@ def _follow(document: Document, steps: tuple[str | int, ...]) -> Node | None:
             key %= len(value)
         else:
             return None
-        node = Node(value[key], node, key)
+        node = Location(value[key], node, key)
     return node

@@ -18,7 +18,7 @@ from jsonpath.stream import TokenStream
 
 from pyredis.base.starting import importing
 from pyredis.commands.modules.json.budget import Budget
-from pyredis.commands.modules.json.document import Document, Node
+from pyredis.commands.modules.json.document import Document, Location
 from pyredis.commands.modules.json.paths import NAME, QUOTED
 from pyredis.commands.modules.json.selectors import Scope, Selector, translate
 from pyredis.protocol.resp import Error
@@ -98,13 +98,13 @@ def _compile(text: str) -> Selector:
         raise Error(f"ERR invalid JSONPath '{text[:100]}': {reason}") from None
 
 
-def select(text: str, document: Document, budget: Budget) -> list[Node]:
+def select(text: str, document: Document, budget: Budget) -> list[Location]:
     """Return the matches of a query. Raises Error if it is invalid or exhausts the budget."""
     if len(text) > _LENGTH_MAX or "\0" in text:
         raise Error(f"ERR a JSONPath query can have {_LENGTH_MAX} characters, and no NUL")
     budget.spend_once(text, _STEPS_PER_CHARACTER * len(text))
     try:
-        nodes = _compile(text)([Node(document.root)], Scope(document.root, budget))
+        nodes = _compile(text)([Location(document.root)], Scope(document.root, budget))
     except RecursionError:
         raise Error("ERR the path is nested too deeply") from None
     budget.spend(len(nodes))  # for their part of the reply

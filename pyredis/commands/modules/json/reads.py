@@ -8,7 +8,7 @@ from typing import Any, Final
 from pyredis.commands.args import INT64_MAX, integer
 from pyredis.commands.modules.family import FamilyCommands, arity_error
 from pyredis.commands.modules.json.budget import Budget
-from pyredis.commands.modules.json.document import Document, Node
+from pyredis.commands.modules.json.document import Document, Location
 from pyredis.commands.modules.json.editing import NO_KEY
 from pyredis.commands.modules.json.paths import Path, parse_path
 from pyredis.commands.modules.json.text import Json, Layout, name_size, parse, serialize, size_of
@@ -47,19 +47,19 @@ def wrong_type(kind: type, value: Json) -> Error:
     return Error(f"WRONGTYPE wrong type of path value - expected {expected} but found {found}")
 
 
-def _selected(document: Document, path: Path, budget: Budget, is_legacy: bool) -> list[Node]:
+def _selected(document: Document, path: Path, budget: Budget, is_legacy: bool) -> list[Location]:
     nodes = path.select(document, budget)
     if is_legacy and not nodes:
         raise path.missing()
     return nodes[:1] if is_legacy else nodes
 
 
-def _values(nodes: list[Node], budget: Budget, is_legacy: bool) -> Json:
+def _values(nodes: list[Location], budget: Budget, is_legacy: bool) -> Json:
     values = [budget.read(node.value) for node in nodes]
     return values[0] if is_legacy else values
 
 
-def _text(nodes: list[Node], budget: Budget, is_legacy: bool) -> bytes:
+def _text(nodes: list[Location], budget: Budget, is_legacy: bool) -> bytes:
     return serialize(_values(nodes, budget, is_legacy))
 
 

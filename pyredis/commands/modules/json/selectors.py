@@ -28,7 +28,7 @@ from jsonpath.selectors import (
 )
 
 from pyredis.commands.modules.json.budget import Budget
-from pyredis.commands.modules.json.document import Node
+from pyredis.commands.modules.json.document import Location
 from pyredis.commands.modules.json.text import Json
 
 
@@ -39,7 +39,7 @@ class Scope(NamedTuple):
     budget: Budget
 
 
-Selector = Callable[[list[Node], Scope], list[Node]]
+Selector = Callable[[list[Location], Scope], list[Location]]
 Expression = Callable[[Json, Scope], Any]
 """A part of a filter, as a function of the current value (``@``)."""
 
@@ -59,7 +59,7 @@ def translate(query: JSONPath) -> Selector:
             stages.append(_with_descendants)
         stages.append(_union([_selector(each) for each in segment.selectors]))
 
-    def select(nodes: list[Node], scope: Scope) -> list[Node]:
+    def select(nodes: list[Location], scope: Scope) -> list[Location]:
         for stage in stages:
             scope.budget.spend(1 + len(nodes) / 2)
             if not (nodes := stage(nodes, scope)):
@@ -76,25 +76,25 @@ def _children(container: Json) -> Iterable[tuple[Any, Json]]:
     return container.items() if type(container) is dict else enumerate(container)
 
 
-def _with_descendants(nodes: list[Node], scope: Scope) -> list[Node]:
+def _with_descendants(nodes: list[Location], scope: Scope) -> list[Location]:
     """Return the containers among the nodes and below them, in document order."""
-    found: list[Node] = []
+    found: list[Location] = []
     for node in nodes:
         if type(node.value) in _CONTAINERS:
             _descend(node, found, scope.budget)
     return found
 
 
-def _descend(node: Node, found: list[Node], budget: Budget) -> None:
+def _descend(node: Location, found: list[Location], budget: Budget) -> None:
     budget.spend(1.5 + len(node.value) / 8)
     found.append(node)
     for key, child in _children(node.value):
         if type(child) in _CONTAINERS:
-            _descend(Node(child, node, key), found, budget)
+            _descend(Location(child, node, key), found, budget)
 
 
 def _union(selectors: list[Selector]) -> Selector:
-    def select(nodes: list[Node], scope: Scope) -> list[Node]:
+    def select(nodes: list[Location], scope: Scope) -> list[Location]:
         scope.budget.spend(1.5 * len(nodes) * len(selectors))
         return [new for old in nodes for each in selectors for new in each([old], scope)]
 
@@ -105,13 +105,13 @@ def _selector(parsed: JSONPathSelector) -> Selector:
     match parsed:
         case NameSelector(name=name):
             return lambda nodes, scope: [
-                Node(node.value[name], node, name)
+                Location(node.value[name], node, name)
                 for node in nodes
                 if type(node.value) is dict and name in node.value
             ]
         case IndexSelector(index=index):
             return lambda nodes, scope: [
-                Node(node.value[index], node, index % len(node.value))
+                Location(node.value[index], node, index % len(node.value))
                 for node in nodes
                 if type(node.value) is list and -len(node.value) <= index < len(node.value)
             ]
@@ -125,24 +125,24 @@ def _selector(parsed: JSONPathSelector) -> Selector:
 
 
 def _slice(part: slice) -> Selector:
-    def select(nodes: list[Node], scope: Scope) -> list[Node]:
+    def select(nodes: list[Location], scope: Scope) -> list[Location]:
         found = []
         for node in nodes:
             if type(node.value) is list and part.step != 0:
                 indexes = range(len(node.value))[part]
                 scope.budget.spend(1 + len(indexes) / 2)
-                found += [Node(node.value[at], node, at) for at in indexes]
+                found += [Location(node.value[at], node, at) for at in indexes]
         return found
 
     return select
 
 
 def _filter(test: Expression, steps_per_child: float) -> Selector:
-    def select(nodes: list[Node], scope: Scope) -> list[Node]:
+    def select(nodes: list[Location], scope: Scope) -> list[Location]:
         parents = [node for node in nodes if type(node.value) in _CONTAINERS]
         scope.budget.spend(sum(0.5 + steps_per_child * len(node.value) for node in parents))
         return [
-            Node(child, node, key)
+            Location(child, node, key)
             for node in parents
             for key, child in _children(node.value)
             if test(child, scope)
@@ -184,9 +184,9 @@ def _test(parsed: syntax.BaseExpression) -> Expression:
 def _matches(query: syntax.FilterQuery) -> Expression:
     select, is_relative = translate(query.path), isinstance(query, syntax.RelativeFilterQuery)
 
-    def matches(value: Json, scope: Scope) -> list[Node]:
+    def matches(value: Json, scope: Scope) -> list[Location]:
         scope.budget.spend(2)
-        return select([Node(value if is_relative else scope.root)], scope)
+        return select([Location(value if is_relative else scope.root)], scope)
 
     return matches
 

@@ -12,7 +12,7 @@ from typing import Final
 from pyredis.commands.args import INT64_MAX, INT64_MIN, integer, syntax_error
 from pyredis.commands.modules.family import FamilyCommands, arity_error
 from pyredis.commands.modules.json.budget import Budget
-from pyredis.commands.modules.json.document import Document, Node
+from pyredis.commands.modules.json.document import Document, Location
 from pyredis.commands.modules.json.editing import Edit
 from pyredis.commands.modules.json.paths import Path, parse_path
 from pyredis.commands.modules.json.reads import (
@@ -177,7 +177,7 @@ def json_merge(ctx: Context, key: bytes, where: bytes, text: bytes) -> Reply:
         edit.allow_new_member()
     edit.check_room(parsed)
 
-    def merge(node: Node) -> None:
+    def merge(node: Location) -> None:
         if parsed.value is None and isinstance(node.key, str):
             document.remove(node)
         elif edit.matches:
@@ -232,7 +232,7 @@ def json_toggle(ctx: Context, key: bytes, where: bytes) -> Reply:
     edit = Edit.of(ctx, key, parse_path(where))
     edit.restrict([bool], "or not a bool")
 
-    def toggle(node: Node) -> Reply:
+    def toggle(node: Location) -> Reply:
         edit.document.put(node, not node.value)
         return serialize(node.value) if edit.path.is_legacy else int(node.value)
 
@@ -247,7 +247,7 @@ def _power(base: float, exponent: float) -> float:
     return int(base**exponent)
 
 
-def _computed(operation: Operation, node: Node, operand: float) -> float:
+def _computed(operation: Operation, node: Location, operand: float) -> float:
     """Return an integer if both numbers are integers, otherwise a float."""
     value = node.value
     # Redis stores an array with such an element as unsigned numbers, and computes in that type.
@@ -310,7 +310,7 @@ def json_strappend(ctx: Context, key: bytes, *words: bytes) -> Reply:
     strings = {node: node.value + suffix for node in edit.targets}
     edit.check_growth(sum(size_of(new) - size_of(node.value) for node, new in strings.items()))
 
-    def append(node: Node) -> int:
+    def append(node: Location) -> int:
         edit.document.put(node, strings[node])
         return len(node.value.encode())
 
@@ -345,7 +345,7 @@ def json_arrappend(ctx: Context, key: bytes, where: bytes, *texts: bytes) -> Rep
     added, edit = _elements(texts), _arrays(ctx, key, parse_path(where))
     edit.check_room(added)
 
-    def append(node: Node) -> int:
+    def append(node: Location) -> int:
         edit.document.splice(node.value, len(node.value), len(node.value), clone(added.value))
         return len(node.value)
 
@@ -360,7 +360,7 @@ def json_arrinsert(ctx: Context, key: bytes, where: bytes, position: bytes, *tex
         raise Error("ERR index out of bounds")
     edit.check_room(added)
 
-    def insert(node: Node) -> int:
+    def insert(node: Location) -> int:
         edit.document.splice(node.value, index, index, clone(added.value))
         return len(node.value)
 
@@ -386,7 +386,7 @@ def json_arrpop(ctx: Context, key: bytes, *rest: bytes) -> Reply:
     edit = _arrays(ctx, key, path if convert is serialize else path._replace(is_legacy=False))
     arrays = edit.targets
 
-    def pop(node: Node) -> Reply:
+    def pop(node: Location) -> Reply:
         length = len(node.value)
         at = max(0, length + index) if index < 0 else min(index, length - 1)
         element = convert(node.value[at])
@@ -405,7 +405,7 @@ def json_arrtrim(ctx: Context, key: bytes, where: bytes, *bounds: bytes) -> Repl
     start, stop = map(integer, bounds)
     edit = _arrays(ctx, key, parse_path(where))
 
-    def trim(node: Node) -> int:
+    def trim(node: Location) -> int:
         array = node.value
         begin = max(0, len(array) + start) if start < 0 else start
         end = (max(0, len(array) + stop) if stop < 0 else stop) + 1

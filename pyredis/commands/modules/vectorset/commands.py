@@ -14,7 +14,7 @@ from pyredis.commands.modules.family import FamilyCommands, arity_error, info_re
 from pyredis.commands.modules.sketches import from_bytes
 from pyredis.commands.modules.vectorset.elements import M_DEFAULT, M_MAX, M_MIN, UID_MAX, VectorSet
 from pyredis.commands.modules.vectorset.filters import Filter
-from pyredis.commands.modules.vectorset.graph import Graph, Node
+from pyredis.commands.modules.vectorset.graph import Graph, GraphNode
 from pyredis.commands.modules.vectorset.vectors import (
     BITS,
     BYTES,
@@ -57,7 +57,7 @@ def _mismatch(values: array[float], graph: Graph) -> Error:
     )
 
 
-def _find(ctx: Context, key: bytes, name: bytes) -> tuple[Graph, Node] | None:
+def _find(ctx: Context, key: bytes, name: bytes) -> tuple[Graph, GraphNode] | None:
     vectors = ctx.db.read_as(key, VectorSet)
     node = None if vectors is None else vectors.find(name)
     return None if vectors is None or node is None else (vectors.graph, node)
@@ -205,7 +205,7 @@ class _Search:
             else:
                 integer_in(argument, 1, _EF_MAX, invalid)
 
-    def run(self, graph: Graph, values: array[float]) -> list[tuple[Node, float]]:
+    def run(self, graph: Graph, values: array[float]) -> list[tuple[GraphNode, float]]:
         """Return the nearest elements with their scores, from 1 (equal) to 0 (opposite)."""
         query, nodes = graph.quantization.encode(values), [*graph.nodes.values()]
         if self.filter:
@@ -219,8 +219,8 @@ class _Search:
 
 
 def _nearest(
-    graph: Graph, query: Vector, nodes: list[Node], count: int
-) -> list[tuple[Node, float]]:
+    graph: Graph, query: Vector, nodes: list[GraphNode], count: int
+) -> list[tuple[GraphNode, float]]:
     """Return the ``count`` of ``nodes`` that are nearest to ``query``, with their distances."""
     stored = [node.vector for node in nodes]
     distances = graph.quantization.distances(query, stored, graph.dimensions)

@@ -22,7 +22,7 @@ from typing import Any, Final
 from sortedcontainers import SortedDict
 
 from pyredis.commands.modules.family import OpaqueType
-from pyredis.commands.modules.vectorset.graph import LEVEL_MAX, SKETCH_DIMENSIONS, Graph, Node
+from pyredis.commands.modules.vectorset.graph import LEVEL_MAX, SKETCH_DIMENSIONS, Graph, GraphNode
 from pyredis.commands.modules.vectorset.vectors import (
     BYTES,
     DIMENSIONS_MAX,
@@ -50,7 +50,7 @@ _NODE_BYTES: Final = 860  # its objects and table entries, with the links of the
 
 
 class VectorSet:
-    """The nodes of a graph, by name. An empty ``Node.attributes`` means that it has none."""
+    """The nodes of a graph, by name. An empty ``GraphNode.attributes`` means that it has none."""
 
     __slots__ = ("graph", "payload", "projection", "uids", "with_attributes")
 
@@ -62,7 +62,7 @@ class VectorSet:
         for node in graph.nodes.values():
             self._count(node, 1)
 
-    def find(self, name: bytes) -> Node | None:
+    def find(self, name: bytes) -> GraphNode | None:
         """Return the element with this name, or None."""
         return self.graph.nodes.get(self.uids.get(name))
 
@@ -75,19 +75,19 @@ class VectorSet:
         """Remove an element. Raises KeyError if there is none."""
         self._count(self.graph.remove(self.uids.pop(name)), -1)
 
-    def set_attributes(self, node: Node, attributes: bytes) -> None:
+    def set_attributes(self, node: GraphNode, attributes: bytes) -> None:
         """Replace the attributes of an element."""
         self._count(node, -1)
         node.attributes = attributes
         self._count(node, 1)
 
-    def _count(self, node: Node, sign: int) -> None:
+    def _count(self, node: GraphNode, sign: int) -> None:
         strings = weight(node.name) + weight(node.attributes) + weight(node.vector.data)
         self.payload += sign * strings
         self.with_attributes += sign * bool(node.attributes)
 
 
-def _integers(uid: int, node: Node, m: int) -> list[int]:
+def _integers(uid: int, node: GraphNode, m: int) -> list[int]:
     numbers = [uid, len(node.links) - 1]
     for layer, links in enumerate(node.links):
         numbers += (len(links), max(len(links), m if layer else 2 * m), *links)
@@ -95,7 +95,7 @@ def _integers(uid: int, node: Node, m: int) -> list[int]:
     return [*numbers, int.from_bytes(factors, "little")]
 
 
-def _load_node(fields: FieldReader, graph: Graph, has_attributes: int) -> tuple[int, Node]:
+def _load_node(fields: FieldReader, graph: Graph, has_attributes: int) -> tuple[int, GraphNode]:
     name, attributes = fields.string(), fields.string() if has_attributes else b""
     data, count = fields.string(), fields.unsigned()
     require(
@@ -114,10 +114,10 @@ def _load_node(fields: FieldReader, graph: Graph, has_attributes: int) -> tuple[
     require(used == len(middle), "number of links")
     norm, peak = _FACTORS.unpack(factors.to_bytes(8, "little"))
     vector = Vector(data, norm, peak if graph.quantization is BYTES else 0.0)  # else uninitialized
-    return uid, Node(name, vector, attributes, layers)
+    return uid, GraphNode(name, vector, attributes, layers)
 
 
-def _check_links(nodes: dict[int, Node]) -> None:
+def _check_links(nodes: dict[int, GraphNode]) -> None:
     """Require that every link is unique, leads to another node, and has a link back."""
     for layer in range(max(len(node.links) for node in nodes.values())):
         own = {uid: node.links[layer] for uid, node in nodes.items() if layer < len(node.links)}
@@ -144,7 +144,7 @@ class VectorSetType(OpaqueType[VectorSet]):
         graph.entry, graph.last_uid = old.entry, old.last_uid
         for uid, node in old.nodes.items():
             links = [each[:] for each in node.links]
-            graph.nodes[uid] = Node(node.name, node.vector, node.attributes, links)
+            graph.nodes[uid] = GraphNode(node.name, node.vector, node.attributes, links)
             graph.nodes[uid].sketch = node.sketch
         return VectorSet(graph, value.projection)
 

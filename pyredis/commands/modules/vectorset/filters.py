@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, NoReturn
 
-from pyredis.commands.modules.vectorset.graph import Node
+from pyredis.commands.modules.vectorset.graph import GraphNode
 from pyredis.protocol.doubles import parse_range_double
 from pyredis.protocol.resp import Error
 
@@ -190,7 +190,7 @@ class Filter:
             at, follows_value = token.end(), bool(token.lastgroup) or word == ")"
         yield from reversed(waiting)
 
-    def select(self, nodes: Iterable[Node]) -> list[Node]:
+    def select(self, nodes: Iterable[GraphNode]) -> list[GraphNode]:
         """Return the elements that match. Raises Error, at once, if that takes too many steps."""
         nodes = [node for node in nodes if node.attributes]
         size = len(nodes) + sum(len(node.attributes) for node in nodes) // _STEP_BYTES

@@ -32,7 +32,7 @@ _BEAM: Final = 32
 _GOLDEN: Final = 0x9E3779B97F4A7C15  # 2^64 divided by the golden ratio
 
 
-class Node:
+class GraphNode:
     """An element of a vector set. ``links`` has the IDs of its neighbors for each of its layers."""
 
     __slots__ = ("attributes", "links", "name", "sketch", "vector")
@@ -75,7 +75,7 @@ class Graph:
 
     def __init__(self, dimensions: int, quantization: Quantization, m: int) -> None:
         self.dimensions, self.quantization, self.m = dimensions, quantization, m
-        self.nodes: dict[int, Node] = {}
+        self.nodes: dict[int, GraphNode] = {}
         self.last_uid = 0
         self.entry = 0  # the ID of the oldest node in the top layer
 
@@ -84,7 +84,7 @@ class Graph:
         """The number of the highest layer; -1 without nodes."""
         return len(self.nodes[self.entry].links) - 1 if self.nodes else -1
 
-    def adopt(self, nodes: dict[int, Node]) -> None:
+    def adopt(self, nodes: dict[int, GraphNode]) -> None:
         """Take nodes that are already linked, in the order of their IDs."""
         self.nodes, self.last_uid = nodes, max(nodes)
         self._choose_entry()
@@ -95,7 +95,7 @@ class Graph:
         # Two leading zero bits of a hash have the probability 1/4, and are equal on replicas.
         level = min((64 - (uid * _GOLDEN % (1 << 64)).bit_length()) // 2, LEVEL_MAX)
         top_level, nearest = self.top_level, [self.entry]
-        self.nodes[uid] = Node(name, vector, attributes, [[] for _ in range(level + 1)])
+        self.nodes[uid] = GraphNode(name, vector, attributes, [[] for _ in range(level + 1)])
         distances = self._distances_from(uid)
         for layer in range(top_level, -1, -1):
             nearest = self._search(distances, nearest, layer, _BEAM if layer <= level else 2)
@@ -105,7 +105,7 @@ class Graph:
             self.entry = uid
         return uid
 
-    def remove(self, uid: int) -> Node:
+    def remove(self, uid: int) -> GraphNode:
         """Remove a node, link its neighbors to each other, and return it."""
         distances = self._distances_from(uid)
         node = self.nodes.pop(uid)

@@ -8,5 +8,5 @@
     raft_group.py        one run of such members, with its faults and checks
     raft.py              the file that a student fills in, and shrinking
 
-docs/algorithms.md is the guide for students.
+docs/algorithm-projects.md is the guide for students.
 """

@@ -1,0 +1,258 @@
+"""Memory accounting for the dataset: the size in bytes of every key and value.
+
+The sizes follow CPython 3.11's object layouts and its allocator's 16-byte granularity:
+
+    a value       ``DataType.memory_bytes``; for a string, 33 + its length
+    a key         its name, plus KEY_BYTES for its share of the database's tables
+    a TTL         EXPIRY_BYTES for its share of the expiration table and the timestamp
+
+The database tables are not counted at their actual size. A dict grows by doubling, and under churn
+with a constant number of keys it is rebuilt at three to six times that number. If that were
+counted, a single insertion could cause a third of all keys to be evicted. Each key is instead
+charged a constant from the middle of the measured range.
+
+A value is measured in O(1), because collections track their payload
+(``data/structures/weight.py``).
+
+A server without ``maxmemory`` does no accounting; ``counted_bytes`` then measures a small dataset
+on demand. With ``maxmemory``, each database reports every write to its ``MemoryAccount``, which
+keeps a running total. All growth is also subtracted from the headroom that the databases share
+(``Keyspace.allocated``). There are two kinds of values:
+
+* An *immutable* value (most strings, and packed collections) is measured when it is stored.
+* A *mutable* value is changed in place. A write only marks its key, and ``measure_changed``
+  measures the value after the command. ``sizes`` holds the size that the total includes for it.
+
+So after ``measure_changed``, ``account.bytes`` equals ``recount(db)``.
+
+When accounting begins, the database may already have a million keys, which cannot be measured at
+once. The *initial scan* therefore walks a list of these keys in time slices, while commands run.
+Those commands add only differences to the total, so the scan must add the size that each value had
+at the beginning. The first change to a key saves that size in ``initial_sizes``. For a mutable
+value it saves 0, because ``measure_changed`` adds the whole size when it first measures a value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from pyredis.data.datatypes.registry import type_of
+from pyredis.data.keyspace.database import IMMUTABLE_CLASSES, Database
+from pyredis.data.structures.weight import string_bytes, weight
+
+if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Clock
+    from pyredis.data.keyspace.database import Value
+    from pyredis.data.keyspace.keyspace import Keyspace
+
+KEY_BYTES: Final = 128  # 64 in the dict, 56 for LRU/LFU data, 8 in the eviction sampling index
+EXPIRY_BYTES: Final = 96
+
+_SCAN_KEYS: Final = 500  # keys measured between clock checks
+
+
+def key_bytes(db: Database, key: bytes) -> int:
+    """Return the memory size of a key without its value: name, table entry and TTL."""
+    return weight(key) + KEY_BYTES + (EXPIRY_BYTES if key in db.expires else 0)
+
+
+class MemoryAccount:
+    """The running total of the memory used by one database's keys and values, without TTLs."""
+
+    __slots__ = ("_data", "_ks", "bytes", "dirty", "initial_sizes", "pending", "sizes")
+
+    def __init__(self, ks: Keyspace, data: dict[bytes, Value]) -> None:
+        """Start counting the memory of a database whose keys and values are ``data``."""
+        self._ks = ks
+        self.begin(data)
+
+    def begin(self, data: dict[bytes, Value]) -> None:
+        """Reset the total, and start the initial scan of the keys that are in ``data``."""
+        self._data = data
+        self.bytes = 0
+        self.sizes: dict[bytes, int] = {}  # the last measured size of each mutable value
+        self.dirty: set[bytes] = set()  # the keys whose mutable values must be measured again
+        self.pending: list[bytes] = list(data)  # the keys that the initial scan has yet to visit
+        self.initial_sizes: dict[bytes, int] = {}
+        self._ks.request_memory_check()
+
+    # Reports of the database
+
+    def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
+        """Record that ``key`` was set to ``new``. ``old`` is its previous value, or None."""
+        if old is None:
+            self._save_initial_size(key, 0)  # this matters only during the initial scan
+            growth = weight(key) + KEY_BYTES
+        else:
+            growth = -self._release(key, old)
+        if type(new) in IMMUTABLE_CLASSES:
+            growth += string_bytes(new)
+        else:
+            self._measure_later(key)
+        self.bytes += growth
+        self._ks.allocated(growth)
+
+    def changed(self, key: bytes) -> None:
+        """Record that the value of ``key`` may have been modified in place."""
+        if self._is_mutable(key):
+            self._measure_later(key)
+
+    def expiry_added(self) -> None:
+        """Record that a key has been given a TTL."""
+        self._ks.allocated(EXPIRY_BYTES)
+
+    def removed(self, key: bytes, old: Value) -> None:
+        """Record that ``key``, whose value was ``old``, has been deleted."""
+        freed = weight(key) + KEY_BYTES + self._release(key, old)
+        self.bytes -= freed
+        self._ks.allocated(-freed)
+
+    def _release(self, key: bytes, old: Value) -> int:
+        """Forget a value that was replaced or deleted; return the size that the total includes."""
+        if type(old) in IMMUTABLE_CLASSES:
+            size = string_bytes(old)
+            self._save_initial_size(key, size)
+            return size
+        self._save_initial_size(key, 0)
+        return self.sizes.pop(key, 0)
+
+    # Mutable values
+
+    def _is_mutable(self, key: bytes) -> bool:
+        return key in self._data and type(self._data[key]) not in IMMUTABLE_CLASSES
+
+    def _measure_later(self, key: bytes) -> None:
+        """Have a value measured after the running command, which may still change it."""
+        self.dirty.add(key)
+        self._ks.unmeasured.add(self)
+        self._ks.work_pending = True
+
+    def measure_changed(self) -> None:
+        """Measure again the values that were modified in place, and update the total."""
+        for key in self.dirty:
+            if self._is_mutable(key):  # the key may have been deleted or overwritten since
+                self._save_initial_size(key, 0)
+                self._measure_mutable(key)
+        self.dirty.clear()
+
+    def _measure_mutable(self, key: bytes) -> None:
+        value = self._data[key]
+        size = type_of(value).track_memory(value)
+        growth = size - self.sizes.get(key, 0)
+        self.sizes[key] = size
+        self.bytes += growth
+        self._ks.allocated(growth)
+
+    # The initial scan
+
+    def _save_initial_size(self, key: bytes, size: int) -> None:
+        """During the scan, note the size of a key's value before its first change."""
+        if self.pending:
+            self.initial_sizes.setdefault(key, size)
+
+    def walk(self, count: int) -> None:
+        """Add the next ``count`` keys of the initial scan to the total."""
+        for _ in range(min(count, len(self.pending))):
+            key = self.pending.pop()
+            self.bytes += weight(key) + KEY_BYTES
+            if key in self.initial_sizes:
+                self.bytes += self.initial_sizes[key]
+            elif self._is_mutable(key):
+                self._measure_mutable(key)
+            else:
+                self.bytes += string_bytes(self._data[key])
+        if not self.pending:
+            self.initial_sizes.clear()
+
+
+class MemoryAccounting:
+    """The memory accounting of all databases of a server, with one ``MemoryAccount`` for each."""
+
+    __slots__ = ("_clock", "_ks", "is_enabled")
+
+    def __init__(self, ks: Keyspace, clock: Clock) -> None:
+        """Start with memory accounting disabled."""
+        self._ks = ks
+        self._clock = clock
+        self.is_enabled = False
+
+    def enable(self) -> None:
+        """Enable accounting. Then call ``run_initial_scan`` until it returns True."""
+        if not self.is_enabled:
+            self.is_enabled = True
+            for db in self._ks.dbs:
+                db.account = MemoryAccount(self._ks, db.data)
+
+    def disable(self) -> None:
+        """Disable accounting and discard the accounts."""
+        self.is_enabled = False
+        for db in self._ks.dbs:
+            db.account = None
+
+    @property
+    def complete(self) -> bool:
+        """Whether accounting is enabled and the initial measurement of all keys has finished."""
+        return self.is_enabled and not any(db.account.pending for db in self._ks.dbs)
+
+    def run_initial_scan(self, budget_ns: int) -> bool:
+        """Continue the initial measurement for about ``budget_ns``. Return True once complete."""
+        end_ns = self._clock.monotonic_ns() + budget_ns
+        for db in self._ks.dbs:
+            while db.account.pending:
+                db.account.walk(_SCAN_KEYS)
+                if self._clock.monotonic_ns() > end_ns:
+                    return self.complete
+        return True
+
+    def current_bytes(self) -> int:
+        """Return the size of all keys and values, without TTLs. O(databases + changed keys)."""
+        total = 0
+        for db in self._ks.dbs:
+            if db.account.dirty:
+                db.account.measure_changed()
+            total += db.account.bytes
+        return total
+
+    def _check(self) -> None:
+        """Assert that the running totals equal a full recount.
+
+        An index built by a read (SSCAN) is normally recorded only at the next write, so such values
+        are measured again first.
+        """
+        assert self.complete
+        for db in self._ks.dbs:
+            account: MemoryAccount = db.account
+            account.dirty.update(
+                key for key, value in db.data.items() if getattr(value, "index", None) is not None
+            )
+            account.measure_changed()
+            assert account.bytes == recount(db)
+            assert account.sizes.keys() == {
+                key for key, value in db.data.items() if type(value) not in IMMUTABLE_CLASSES
+            }
+
+
+def counted_bytes(dbs: Sequence[Database], visits_max: int) -> int | None:
+    """Measure all keys and values, without TTLs, on a server that has accounting disabled.
+
+    Return None if that would require visiting more than ``visits_max`` keys and elements.
+    """
+    visits = sum(len(db.data) for db in dbs)
+    total = 0
+    for db in dbs:
+        for key, value in db.data.items():
+            record = type_of(value)
+            visits += record.measure_effort(value)
+            if visits > visits_max:
+                return None
+            total += weight(key) + KEY_BYTES + record.memory_bytes(value)
+    return total
+
+
+def recount(db: Database) -> int:
+    """Measure a database's keys and values from scratch, without TTLs. O(all elements)."""
+    total = 0
+    for key, value in db.data.items():
+        total += weight(key) + KEY_BYTES + type_of(value).recount_bytes(value)
+    return total

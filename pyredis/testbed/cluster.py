@@ -1,0 +1,55 @@
+"""The operator of a cluster of real processes.
+
+The procedures are those of ``lab/cluster/operator.py``. The nodes' views are read with commands
+that Redis also has.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from pyredis.lab.cluster import operator
+from pyredis.lab.cluster.operator_context import NodeView, OperatorContext
+from pyredis.lab.scenario.procedure import Procedure
+from pyredis.protocol.client.replies import Failure, text
+from pyredis.protocol.nodes import read_line
+
+if TYPE_CHECKING:
+    from pyredis.testbed.run import RealRun
+
+
+def plan(run: RealRun, words: tuple[str, ...]) -> Procedure:
+    """Return the operator's procedure for a scenario step."""
+    return operator.plan(OperatorContext(run, partial(_views, run), lambda: True), words)
+
+
+def _views(run: RealRun) -> dict[str, NodeView]:
+    """Return the view of each node that answers CLUSTER NODES, by name."""
+    views = {}
+    for name in run.scenario.nodes:
+        reply = run.ask(name, ["CLUSTER", "NODES"])
+        lines = [] if isinstance(reply, Failure) else list(map(read_line, text(reply).splitlines()))
+        for own in lines:
+            if "myself" in own.flags:
+                views[name] = NodeView(
+                    own.id,
+                    not own.is_primary,
+                    own.primary_id,
+                    own.slots,
+                    own.migrating,
+                    own.importing,
+                    {line.id: line.slots for line in lines if "handshake" not in line.flags},
+                    partial(_count_keys, run, name),
+                    partial(_offset, run, name),
+                )
+    return views
+
+
+def _offset(run: RealRun, name: str) -> int:
+    return int(run.info(name, "replication").get("master_repl_offset", 0))
+
+
+def _count_keys(run: RealRun, name: str, slot: int) -> int:
+    reply = run.ask(name, ["CLUSTER", "COUNTKEYSINSLOT", str(slot)])
+    return reply if isinstance(reply, int) else 0

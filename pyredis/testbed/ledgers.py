@@ -1,0 +1,46 @@
+"""Detection of lost writes on real servers, from bitmaps in which each write sets one bit.
+
+The servers' internal state is not visible, so no cause is given. A write is lost if none of the
+responsible primaries has it. They are the first non-empty set of these:
+
+    1. in a cluster, the primaries that serve the ledger's key;
+    2. the primary that acknowledged the client's last write;
+    3. the primaries among the client's targets;
+    4. all primaries.
+"""
+
+from __future__ import annotations
+
+from pyredis.lab.checks.losses import LostWrites
+from pyredis.lab.clients.client import SimClient, missing_writes
+from pyredis.protocol.client.replies import Failure
+from pyredis.testbed.servers import Servers
+
+
+def lost_writes(servers: Servers, client: SimClient) -> list[LostWrites] | None:
+    """Return a client's lost writes, or None if no primary can be queried."""
+    marks = dict(client.acknowledged)  # the client keeps writing during the queries
+    if not marks:
+        return []
+    key = client.ledger.decode()
+    ledgers = _read_on_primaries(servers, key)
+    last = next(reversed(marks.values())).node
+    choices = () if servers.scenario.is_cluster else ({last}, set(client.load.targets))
+    responsible = next(filter(None, (ledgers.keys() & each for each in choices)), set(ledgers))
+    if not responsible:
+        return None
+    missing = list(marks)
+    for name in responsible:
+        missing = missing_writes(ledgers[name], missing)
+    why = f"not on {' or '.join(sorted(responsible))}"
+    return [LostWrites.of(client, missing, "unknown", why)] if missing else []
+
+
+def _read_on_primaries(servers: Servers, key: str) -> dict[str, bytes]:
+    asking = [["ASKING"]] if servers.scenario.is_cluster else []  # the slot may be migrating
+    found = {}
+    for name in servers.scenario.nodes:
+        role, *_, value = servers.ask_all(name, [["ROLE"], *asking, ["GET", key]])
+        if isinstance(role, list) and role[0] == b"master" and not isinstance(value, Failure):
+            found[name] = value or b""
+    return found

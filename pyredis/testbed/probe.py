@@ -1,0 +1,215 @@
+"""The entry point of an observed node: ``python -m pyredis.testbed.probe NAME CONFIG_FILE``.
+
+It runs the unchanged server, with a probe that is connected to the hub (``hub.py``). Both sides
+send lines of JSON. The probe sends reports: each decision, each change of the node's state, and
+its answers to WHY. The hub sends the names of the nodes and the faults of the network.
+
+The probe adds nothing to the path of a client's request.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import runpy
+import signal
+import socket
+import sys
+import time
+import traceback
+from collections.abc import Iterable
+from typing import Any, Final
+
+from pyredis.base.interfaces.machine import Action, Close, Connect, Decision
+from pyredis.base.system.console import ignore_locale
+from pyredis.cluster.server.process import ClusterServer
+from pyredis.config.config import Config
+from pyredis.engine.state_machine_component import StateMachineComponent
+from pyredis.lab.cluster.narrator import ClusterNarrator
+from pyredis.lab.raft.narrator import RaftNarrator
+from pyredis.lab.run.narrator import Narrator
+from pyredis.lab.sentinel.narrator import SentinelNarrator
+from pyredis.lab.story.decisions import to_record
+from pyredis.raft.rules import Raft, Role
+from pyredis.raft.server.process import RaftServer
+from pyredis.sentinel.server.process import SentinelProcess
+from pyredis.server.data_node import DataServer
+from pyredis.server.launch import launch
+from pyredis.server.net.driver import Driver
+from pyredis.server.program import Program
+from pyredis.testbed.hub import HUB_VARIABLE, RULES_VARIABLE, Directory
+from pyredis.testbed.links import FaultyLinks
+from pyredis.testbed.routes import Routes
+
+_SAMPLE_S: Final = 0.1
+_HELPERS: Final = "persist send reset_election_timer become_follower observe_term".split()
+"""The methods of Raft's rules that the server calls, besides those named ``on_...``."""
+_NARRATORS: Final = {
+    DataServer: Narrator(),
+    SentinelProcess: SentinelNarrator(),
+    ClusterServer: ClusterNarrator(),
+    RaftServer: RaftNarrator(),
+}
+
+
+class Probe(asyncio.Protocol):
+    """The observer of one server process. It implements ``narrator.Clock``."""
+
+    def __init__(self, program: Program, name: str, narrator: Narrator) -> None:
+        """Connect to the hub, and attach to a server that has not opened a link yet."""
+        self._program, self._name, self._narrator = program, name, narrator
+        self._names, self._routes, self._origin_us = Directory(), Routes(), 0
+        self._input = b""
+        self._output: list[bytes] = []
+        self._transport: asyncio.WriteTransport | None = None
+        self._batch_us: int | None = None  # the time of a decision whose batch has not ended
+        self._filters: list[tuple[Driver, FaultyLinks]] = []
+        for user in program.node.link_users:
+            self._filter(program.server.driver_of(user))
+            if isinstance(user, StateMachineComponent):
+                user.observers.append(self._on_decision)
+
+        port, token = os.environ[HUB_VARIABLE].split()
+        link = socket.create_connection(("127.0.0.1", int(port)))
+        link.sendall(json.dumps([token, name, narrator.node_id(program.node)]).encode() + b"\n")
+        while not self._origin_us:  # a partition must apply to the first link, too
+            self.data_received(link.recv(1 << 16) or sys.exit("The hub has refused this node"))
+        self._state = self._narrator.state(program.node, self, self._names)
+        self._report("state", **self._state, status="up")
+        self._report("status", change="up")
+        self._task = program.loop.create_task(
+            program.loop.create_connection(lambda: self, sock=link)
+        )
+
+    def monotonic_us(self) -> int:
+        """Return the time on the server's monotonic clock, which all processes share."""
+        return time.perf_counter_ns() // 1000
+
+    def until_us(self, time_ms: int) -> int:
+        """Convert a time of the monotonic clock to that of the story."""
+        return time_ms * 1000 - self._origin_us
+
+    # From the hub
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Begin to send reports."""
+        self._transport = transport  # type: ignore[assignment]
+        self._sample_periodically()
+
+    def data_received(self, data: bytes) -> None:
+        """Apply the hub's messages."""
+        *lines, self._input = (self._input + data).split(b"\n")
+        for message in map(json.loads, lines):
+            self._origin_us = message["origin"]
+            self._names = Directory(message["addresses"], message["ids"])
+            self._routes = Routes.of(message["routes"])
+            for driver, links in self._filters:
+                for peer in message["cut"]:
+                    for number in links.numbers(peer):
+                        driver.abort_link(number, "Connection reset by peer")
+                links.flush()
+
+    def _filter(self, driver: Driver) -> None:
+        links = FaultyLinks(
+            self._program.loop,
+            driver.perform,
+            driver.deliver,
+            lambda host, port: self._names.host(host, port),
+            lambda peer: self._routes.delays(self._name, peer),
+        )
+
+        def perform(actions: Iterable[Action]) -> None:
+            actions = list(actions)
+            links.perform(actions)
+            if any(isinstance(each, (Connect, Close)) for each in actions):
+                self._program.loop.call_soon(self._sample)  # a server's role may have changed
+
+        driver.perform, driver.deliver = perform, links.deliver  # type: ignore[method-assign]
+        self._filters.append((driver, links))
+
+    # To the hub
+
+    def _on_decision(self, decision: Decision) -> None:
+        if self._batch_us is None:
+            # As in a simulation, a batch is one instant: a decision and its effect appear together.
+            self._batch_us = self.monotonic_us()
+            self._program.loop.call_soon(self._sample)  # when the batch has ended
+        self._report("decision", **to_record(decision, self._narrator, self._names))
+
+    def _sample_periodically(self) -> None:
+        self._program.loop.call_later(_SAMPLE_S, self._sample_periodically)
+        self._sample()
+
+    def _sample(self) -> None:
+        """Report what has changed in the node's state, and send all pending reports."""
+        node = self._program.node
+        state = self._narrator.state(node, self, self._names)
+        changed = {key: new for key, new in state.items() if self._state.get(key, ...) != new}
+        self._state = state
+        if changed:
+            self._report("state", **changed)
+        if (
+            self._batch_us
+            or changed.keys() - {"offset"}
+            or state.get("suspects")
+            or state.get("failed")
+        ):
+            for answer in self._narrator.answers(node, self, self._names):
+                self._report("why", **answer)
+        self._batch_us = None
+        if self._transport is not None and self._output:
+            if not self._transport.is_closing():
+                self._transport.write(b"".join(self._output))
+            self._output.clear()
+
+    def _report(self, kind: str, /, **data: Any) -> None:
+        time_us = (self._batch_us or self.monotonic_us()) - self._origin_us
+        self._output.append(json.dumps([time_us, kind, data]).encode() + b"\n")
+
+
+def load_rules(path: str) -> type[Raft]:
+    """Run a file that replaces ``raft/rules.py``, and return its class. Raises ValueError."""
+    try:
+        found = runpy.run_path(path).get("Raft")
+    except (Exception, SystemExit) as error:
+        frames = traceback.extract_tb(error.__traceback__)
+        lines = [f", line {each.lineno}" for each in frames if each.filename == path]
+        raise ValueError(f"{path}{''.join(lines[-1:])}: {type(error).__name__}: {error}") from error
+    if not isinstance(found, type):
+        raise ValueError(f"{path} defines no class Raft")
+    called = [name for name in vars(Raft) if name.startswith("on_")] + _HELPERS
+    if missing := [name for name in called if not hasattr(found, name)]:
+        raise ValueError(f"{path}: the class Raft lacks {', '.join(missing)}")
+    # A copy of rules.py defines Role again, and the server would not recognize those members.
+    for method in vars(found).values():
+        getattr(method, "__globals__", {})["Role"] = Role
+    return found
+
+
+def main(name: str, *arguments: str) -> int:
+    """Run the node ``name`` with the arguments of redis-server, and return its exit status."""
+    signal.signal(signal.SIGINT, signal.SIG_DFL)  # the server installs its own handler later
+    ignore_locale()
+    is_sentinel = "--sentinel" in arguments
+
+    def choose(config: Config) -> type[Program]:
+        data = RaftServer if config.raft_nodes else DataServer
+        data = ClusterServer if config.cluster_enabled else data
+        base: Any = SentinelProcess if is_sentinel else data
+
+        class Observed(base):  # type: ignore[misc]
+            def prepare(self) -> None:
+                super().prepare()
+                self.probe = Probe(self, name, _NARRATORS[base])
+
+        if path := os.environ.get(RULES_VARIABLE):
+            Observed.rules = load_rules(path)
+        return Observed
+
+    words = [each for each in arguments if each != "--sentinel"]
+    return launch(words, SentinelProcess if is_sentinel else DataServer, choose)
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

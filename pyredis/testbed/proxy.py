@@ -1,0 +1,170 @@
+"""A TCP proxy in front of a server's port that can block, delay and reset connections.
+
+The proxy listens on the server's public address (``addresses.py``), and connects to the private one
+from the caller's address. So both ends see each other as if they were connected directly. While the
+server is down the proxy does not listen, and connections are refused.
+
+On a blocked route, data waits and is retried with exponential backoff, as in TCP. One thing differs
+from a real partition: a new connection is accepted, and then receives no data.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import struct
+from typing import TYPE_CHECKING, Final
+
+from pyredis.lab.world.world import US_PER_S
+
+if TYPE_CHECKING:
+    from pyredis.testbed.addresses import RealHost
+    from pyredis.testbed.network import RealNetwork
+
+_CHUNK_BYTES: Final = 1 << 16
+_SEGMENT_BYTES: Final = 536
+_FIRST_RETRY_S: Final = 0.2
+_FIRST_SYN_RETRY_S: Final = 1.0
+_RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
+
+
+class Proxy:
+    """The listener for one port of one server."""
+
+    def __init__(self, network: RealNetwork, host: RealHost, port: int) -> None:
+        """Listen on the host's public address. Raises OSError."""
+        self.host = host
+        self.port = port
+        self._network = network
+        self._listener = socket.create_server((host.address, port))
+        self._listener.setblocking(False)
+        self.limit(self._listener)
+        network.loop.add_reader(self._listener, self._accept)
+
+    def close(self) -> None:
+        """Refuse new connections."""
+        self._network.loop.remove_reader(self._listener)
+        self._listener.close()
+
+    def limit(self, sock: socket.socket) -> None:
+        """Shrink a new socket's kernel buffers if the scenario sets a small network buffer.
+
+        The lab cannot set the sender's buffer. It grows with the segment size and would reach
+        megabytes on the loopback interface, so the segment size is limited too.
+        """
+        size = self._network.settings.window_bytes
+        if size <= _CHUNK_BYTES:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, _SEGMENT_BYTES)
+            for way in (socket.SO_SNDBUF, socket.SO_RCVBUF):
+                sock.setsockopt(socket.SOL_SOCKET, way, size // 4)
+
+    def _accept(self) -> None:
+        try:
+            sock, (address, _) = self._listener.accept()
+        except (BlockingIOError, ConnectionError):
+            return
+        self._network.links.add(ProxyLink(self._network, self, sock, address))
+
+
+class ProxyLink:
+    """One connection through a proxy."""
+
+    def __init__(
+        self, network: RealNetwork, proxy: Proxy, downstream: socket.socket, address: str
+    ) -> None:
+        caller = network.addresses.find(address)
+        self.ends = (caller.name if caller else address, proxy.host.name)
+        self._name = f"{'-'.join(self.ends)}#{next(network.numbers)}"
+        self._network = network
+        self._sockets = downstream, socket.socket()
+        for sock in self._sockets:
+            sock.setblocking(False)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self._task = network.loop.create_task(self._serve(proxy, address))
+        self._task.add_done_callback(self._close)
+
+    def reset(self) -> None:
+        """Abort the connection with a TCP reset to both ends."""
+        for sock in self._sockets:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+        self._task.cancel()
+
+    def _close(self, task: asyncio.Task[None]) -> None:
+        self._network.links.discard(self)
+        self._network.note("close", self._name, self.ends[0])
+        for sock in self._sockets:
+            sock.close()
+        if not task.cancelled():
+            task.result()  # pass a bug in the lab to the loop's exception handler
+
+    async def _serve(self, proxy: Proxy, address: str) -> None:
+        (downstream, upstream), (source, target) = self._sockets, self.ends
+        proxy.limit(upstream)
+        upstream.bind((address, 0))
+        try:
+            await self._transit(source, target, 0, _FIRST_SYN_RETRY_S)
+            await self._transit(target, source, 0, _FIRST_SYN_RETRY_S)
+            await self._network.loop.sock_connect(
+                upstream, (proxy.host.private_address, proxy.port)
+            )
+            self._network.note("open", self._name, source, target)
+            async with asyncio.TaskGroup() as self._copies:
+                self._copies.create_task(self._copy(downstream, upstream, source, target))
+                self._copies.create_task(self._copy(upstream, downstream, target, source))
+        except* (ConnectionError, TimeoutError):
+            self.reset()
+
+    async def _copy(
+        self, reader: socket.socket, writer: socket.socket, source: str, target: str
+    ) -> None:
+        """Forward one direction. EOF is delayed like data, and then closes the connection."""
+        network = self._network
+        size = min(_CHUNK_BYTES, network.settings.window_bytes)
+        # Each piece waits for the added delay in its own task, so the delays do not add up.
+        late: asyncio.Task[None] | None = None
+
+        async def deliver(data: bytes) -> bool:
+            if not data:
+                self._task.cancel()
+                return False
+            network.note("data", self._name, target, data)
+            try:
+                await network.loop.sock_sendall(writer, data)
+            except ConnectionError:
+                return False  # the other direction ends when it has delivered what was sent before
+            return True
+
+        async def deliver_late(data: bytes, lag_us: int, before: asyncio.Task[None] | None) -> None:
+            await asyncio.sleep(lag_us / US_PER_S)
+            if before is not None:
+                await before
+            await deliver(data)
+
+        while True:
+            try:
+                data = await network.loop.sock_recv(reader, size)
+            except ConnectionError:
+                data = b""
+            await self._transit(source, target, len(data))
+            lag_us = network.routes.lags_us.get((source, target), 0)
+            if lag_us or (late is not None and not late.done()):
+                late = self._copies.create_task(deliver_late(data, lag_us, late))
+                if not data:
+                    return
+            elif not await deliver(data):
+                return
+
+    async def _transit(
+        self, source: str, target: str, size: int, retry_s: float = _FIRST_RETRY_S
+    ) -> None:
+        """Wait while ``size`` bytes cross a route, without its added delay. Raises TimeoutError."""
+        network = self._network
+        left_s = network.settings.give_up_us / US_PER_S
+        while (source, target) in network.routes.blocked or not network.unpowered.isdisjoint(
+            self.ends
+        ):
+            if left_s <= 0:
+                raise TimeoutError
+            await network.wait_to_resend(source, target, min(retry_s, left_s))
+            retry_s, left_s = 2 * retry_s, left_s - retry_s
+        await asyncio.sleep(network.transit_us(source, target, size) / US_PER_S)

@@ -1,0 +1,492 @@
+"""One run of a scenario on real processes and sockets, in real time.
+
+Each server is a process: pyredis, or any program that takes redis-server's arguments. Clients,
+steps and conditions are those of the simulator, in the same order. Faults that cannot be injected
+into a process are refused (``check_possible``), and checks that cannot be made are named in the
+result.
+
+A scenario's times assume that servers need no CPU time. So the scenario's clock is stopped
+(``world.py``) while a server starts, and while the lab waits for a condition that is late. The
+grace period ``--patience`` limits that wait, and the result says how late each condition was. A
+stop shortens the outage in which it falls, so with ``Setup.keeps_time`` the clock runs during that
+wait, until the scenario's next step or deadline.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import re
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, cast
+
+from pyredis.base.system import IS_LINUX
+from pyredis.lab.checks.outcome import Outcome, Violation
+from pyredis.lab.clients.client import NEVER_US, ReplyPosition, SimClient
+from pyredis.lab.clients.counters import client_count
+from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
+from pyredis.lab.scenario.faults import draw_faults
+from pyredis.lab.scenario.groups import resolve_target, running_primary
+from pyredis.lab.scenario.model import CLIENT_COUNTERS, OPERATIONS, Expectation, Scenario, Step
+from pyredis.lab.scenario.render import render, show_action, show_expectation
+from pyredis.lab.scenario.shards import disagreement
+from pyredis.lab.simulator import KINDS
+from pyredis.lab.world.network import SimNetwork
+from pyredis.lab.world.trace import Trace, show_reply
+from pyredis.lab.world.world import US_PER_S, World
+from pyredis.local import StartError
+from pyredis.local.process import START_S
+from pyredis.protocol.client.replies import Failure, Reply
+from pyredis.testbed import cluster
+from pyredis.testbed.actions import POLL_S, Operator
+from pyredis.testbed.addresses import HOSTS_MAX, PORT
+from pyredis.testbed.group import exit_reason
+from pyredis.testbed.ledgers import lost_writes
+from pyredis.testbed.processes import ServerProcess
+from pyredis.testbed.servers import Servers
+from pyredis.testbed.world import RealWorld
+
+_UNSUPPORTED: Final = {
+    "clock": "all processes have the same clock",
+    "drift": "all processes have the same clock",
+    "slow-disk": "the disk cannot be slowed down",
+    "cut-write": "the disk cannot lose power",
+    "time-out": "the timers of a process cannot be set",
+    "new-address": "a process keeps the address that it listens on",
+    **dict.fromkeys(
+        ("slow-resolver", "break-resolver", "repair-resolver"), "the hosts have no names"
+    ),
+}
+_SIMULATOR_ONLY: Final = (
+    "unexplained-writes",
+    "unavailable-writes",
+    "split-writes",
+    "checks",
+    "settled",
+)
+"""Conditions that only the simulator can evaluate."""
+_PROCESS_FAULTS: Final[dict[str, Callable[[ServerProcess], None]]] = {
+    "fill-disk": lambda process: process.fill_disk(True),
+    "free-disk": lambda process: process.fill_disk(False),
+    "kill-child": ServerProcess.kill_child,
+    "erase": ServerProcess.erase,
+}
+_STOPPING_ACTIONS: Final = ("kill", "power-off", "stop", "restart", "pause")
+"""The actions before which a server's sync counters are read."""
+_PROGRESS_S: Final = 5.0
+_HANDSHAKE_S: Final = 10.0
+_OPERATION_S: Final = 10.0
+NO_PRIMARY: Final = "cannot check the writes of {}: no primary is reachable"
+
+
+class SimulationOnlyError(Exception):
+    """The scenario needs a feature that only the simulator has."""
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """The options for running a scenario on real processes."""
+
+    programs: Mapping[str, Sequence[str]] = field(default_factory=dict)  # by host name
+    keep: Path | None = None  # the directory in which to keep the servers' files
+    patience_s: float = 0.0
+    on_progress: Callable[[str], None] | None = None  # called with a status every few seconds
+    keeps_time: bool = False  # the clock and the clients go on while a condition is late
+
+
+def check_possible(scenario: Scenario) -> None:
+    """Raise SimulationOnlyError, with the reason, if the scenario cannot run on real processes."""
+    if not IS_LINUX:
+        raise SimulationOnlyError("real processes need Linux, where all of 127.0.0.0/8 can be used")
+    if len(scenario.servers) + len(scenario.loads) > HOSTS_MAX:
+        raise SimulationOnlyError(f"real processes support at most {HOSTS_MAX} servers and clients")
+    if re.search(r"\{\w+\.(ip6|host\}\.)", render(scenario)):
+        raise SimulationOnlyError(
+            "the hosts of real processes have neither names nor IPv6 addresses"
+        )
+    for step in scenario.steps:
+        what, why = step.words[0], _UNSUPPORTED.get(step.words[0])
+        if "announce-hostnames" in step.words:
+            what, why = "announce-hostnames", "the hosts have no names that could be resolved"
+        if why:
+            place = f"line {step.line}" if step.line else "random faults"
+            raise SimulationOnlyError(
+                f"{place}: {what!r} is not supported on real processes: {why}"
+            )
+
+
+def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = None) -> Outcome:
+    """Run a scenario on real processes, and kill them all however the run ends.
+
+    Raises SimulationOnlyError, or StartError or OSError if the run cannot begin.
+    """
+    return RealRun(scenario, seed, setup, trace or Trace()).run()
+
+
+class RealRun(Servers):
+    """A run of a scenario on real processes. It implements ``RunQueries``."""
+
+    def __init__(self, scenario: Scenario, seed: int, setup: Setup, trace: Trace) -> None:
+        """Prepare a run; ``run`` must follow. Raises SimulationOnlyError or OSError."""
+        scenario = draw_faults(scenario, seed)
+        check_possible(scenario)
+        if scenario.is_raft and setup.programs:
+            raise SimulationOnlyError("no other program can be a member of a Raft group")
+        super().__init__(scenario, seed, setup.keep, self._note)
+        self.world = RealWorld(self.loop, seed)
+        self.clients: list[SimClient] = []
+        self.stops: list[tuple[int, int]] = []  # for late conditions: the time and the length
+        self._setup = setup
+        self._trace = trace
+        self._outcome = Outcome(seed, scenario)
+        self.history = self._outcome.history
+        self._operator = Operator(self, self._on_failure)
+        self._replies: dict[str, Reply] = {}
+        first = (step.words for step in scenario.steps if not step.time_us)
+        self._absent = {words[1] for words in first if words[0] in ("kill", "power-off")}
+        self._undecided = [
+            each for each in scenario.expectations if each.words[0] not in _SIMULATOR_ONLY
+        ]
+        self._outcome.remarks += (
+            f"cannot be checked on real processes: {show_expectation(each)}"
+            for each in scenario.expectations
+            if each not in self._undecided
+        )
+        self.loop.set_exception_handler(
+            lambda _, context: self._report_lab_error(
+                context.get("exception") or context["message"]
+            )
+        )
+
+    def run(self, has_probes: bool = False) -> Outcome:
+        """Run the scenario to its end, or to the first violation. Raises StartError, OSError."""
+        with contextlib.closing(self):
+            with self.world.stopped():
+                for words in self.scenario.network:
+                    self.network.settings.set(words)
+                for name in self.scenario.servers:
+                    program = self._setup.programs.get(name)
+                    self.add_server(name, program, has_probes and not program)
+                self._show_progress()
+                self.start(self._absent)
+                self._start_clients()
+            try:
+                self._run_timeline()
+            except StartError as error:
+                self._report("start", str(error))
+            except Exception as error:
+                self._report_lab_error(error)
+            with self.world.stopped():
+                self._collect_results()
+        self._outcome.trace_hash = self._trace.digest()
+        return self._outcome
+
+    def close(self) -> None:
+        """Stop the clients, close all connections, and kill all processes."""
+        self.world.end()
+        self._operator.close()
+        super().close()
+
+    # Startup
+
+    def await_starts(self) -> None:
+        """Wait for the new servers, with the scenario's clock stopped."""
+        with self.world.stopped():
+            super().await_starts()
+
+    def _after_stage(self, stage: int) -> None:
+        members = [name for shard in self.scenario.shards for name in shard]
+        if members and not self._absent:
+            if why := self._await(lambda: disagreement(self, members), START_S):
+                raise StartError(f"the cluster did not form: {why}")
+        elif self.scenario.sentinels and stage == 1:
+            # A Sentinel looks for new replicas only every ten seconds.
+            self._await(self._unconnected, _HANDSHAKE_S)
+        elif self.scenario.is_raft and not self._absent:
+            self._let_lead(self.scenario.nodes[0])
+
+    def _let_lead(self, name: str) -> None:
+        """Wait for a Raft group's first leader, and have it hand over to ``name``, if need be."""
+        if self._await(lambda: "" if running_primary(self, ()) else "no leader", START_S):
+            raise StartError("the group has elected no leader")
+        if running_primary(self, ()) != name:
+            self._operator.apply("switch", name)
+            self._await(lambda: "busy" if self._operator.procedures else "", START_S)
+
+    def _unconnected(self) -> str:
+        """Return "" once the primaries list all replicas, whose syncs may be yet to come."""
+        states = (self.info(name, "replication") for name in self.scenario.nodes)
+        listed = sum(int(state.get("connected_slaves", 0)) for state in states)
+        return "unconnected" if listed < sum(map(self.is_up, self.scenario.replicas)) else ""
+
+    def _start_clients(self) -> None:
+        world, network = cast(World, self.world), cast(SimNetwork, self.network)
+        for load in self.scenario.loads:
+            make = KINDS[self.kind].client if load.uses_discovery else SimClient
+            self.clients.append(make(world, network, self._trace, load, PORT, self, self.history))
+            self.clients[-1].on_error = partial(self._note, "refused", load.name)
+
+    # Time
+
+    def _run_timeline(self) -> None:
+        """Advance through the scenario; at each time, run the steps, then check conditions."""
+        end_us = self.scenario.end_us
+        spans = [_span(each) for each in self._undecided if each.time_us is not None]
+        steps: dict[int, list[Step]] = {at: [] for at in itertools.chain([end_us], *spans)}
+        for step in self.scenario.steps:
+            steps.setdefault(step.time_us, []).append(step)
+        times = sorted(steps)
+        for time_us, next_us in zip(times, [*times[1:], 0], strict=True):
+            coming = (at for at in steps if at >= time_us and steps[at])
+            self.world.next_step_us = min(coming, default=NEVER_US)
+            if not self._advance_to(time_us):
+                break
+            self._run_steps(steps[time_us])
+            self._check(time_us, next_us)
+        self.world.next_step_us = NEVER_US
+        last, self._undecided = self._undecided, []
+        while last and self._outcome.succeeded:
+            each = last.pop(0)
+            self._await(partial(self._failure_reason, each), (each.within_us or 0) / US_PER_S)
+            self._decide(each)
+        self._undecided = last
+
+    def _advance_to(self, time_us: int) -> bool:
+        """Wait until ``time_us`` while checking conditions. Return False if the run ends first."""
+        while self._outcome.succeeded:
+            is_open = any(each.time_us is not None for each in self._undecided)
+            if time_us > self.scenario.end_us and not is_open:
+                break
+            left_s = (time_us - self.world.now_us) / US_PER_S
+            self._operator.wait(min(left_s, POLL_S))
+            if self.world.now_us >= time_us:
+                return True
+            self._check(min(self.world.now_us, time_us - 1))
+        return False
+
+    def _await(self, failure_reason: Callable[[], str], seconds: float) -> str:
+        """Poll ``failure_reason`` for up to ``seconds`` until it is ""; return its last result.
+
+        A violation ends the wait, with the result "".
+        """
+        outcome = self._outcome
+        return self._operator.wait_for(
+            lambda: failure_reason() if outcome.succeeded else "", seconds
+        )
+
+    def _show_progress(self) -> None:
+        if self._setup.on_progress is not None:
+            self._setup.on_progress(
+                f"{self.world.now_us / US_PER_S:.0f} of {self.scenario.end_us / US_PER_S:g} s: "
+                f"{sum(map(self.is_up, self.processes))} of {len(self.processes)} servers running, "
+                f"{self.count('acked')} writes acknowledged"
+            )
+            self.loop.call_later(_PROGRESS_S, self._show_progress)
+
+    # Steps
+
+    def _run_steps(self, steps: Sequence[Step]) -> None:
+        """Run the scenario steps that are due at the same time.
+
+        Consecutive starts run together, and so do consecutive commands on one connection.
+        """
+
+        def batch(words: tuple[str, ...]) -> tuple[str, ...]:
+            return words[: 2 if words[0] == "command" else 1]
+
+        taken = [words for step in steps if (words := resolve_target(self, step.words))]
+        self.count_syncs(words[1] for words in taken if words[0] in _STOPPING_ACTIONS)
+        for (verb, *place), group in itertools.groupby(taken, batch):
+            actions = list(group)
+            for action in map(show_action, actions):
+                self._note("fault", action)
+                self.step(action)
+            if verb == "actor":
+                continue  # the scenario itself plays an actor
+            with self.world.stopped():
+                if place and "/" in place[0]:
+                    self._send(place[0], [words[2:] for words in actions])
+                    continue
+                if verb in OPERATIONS:  # in the simulator, earlier procedures have ended by now
+                    self._await(lambda: "busy" if self._operator.procedures else "", _OPERATION_S)
+                for words in actions:
+                    self._run_action(*words)
+                self.await_starts()
+
+    def _run_action(self, verb: str, *args: str) -> None:
+        """Carry out an action that only scenarios have, or pass it to the operator."""
+        if verb == "command":
+            self._send(args[0], [args[1:]])
+        elif verb == "network":
+            self.network.settings.set(args)
+        elif verb in OPERATIONS:
+            self._operator.perform((verb, *args), cluster.plan(self, (verb, *args)))
+        elif verb == "power-off":
+            self.network.unpowered.add(args[0])
+            self.kill(args[0])
+        elif verb in _PROCESS_FAULTS:
+            _PROCESS_FAULTS[verb](cast(ServerProcess, self.processes[args[0]]))
+        else:
+            self._operator.apply(verb, *args)
+
+    def _on_failure(self, words: tuple[str, ...], why: str) -> None:
+        self.remark(f"{' '.join(words)}: stopped: {why}")
+
+    def _send(self, place: str, commands: Sequence[Sequence[str]]) -> None:
+        """Send commands, and store their replies. Each is a label, or "", and the arguments."""
+        name = place.partition("/")[0]
+        if self.is_up(name):
+            requests = [self.arguments(argv) for _, *argv in commands]
+            self._operator.send(place, requests, partial(self._on_reply, name, commands))
+        else:
+            for _, *argv in commands:
+                self._outcome.refused(self.world.now_us, name, argv, f"{name} is down")
+
+    def _on_reply(self, name: str, commands: Sequence[Sequence[str]], at: int, raw: Reply) -> None:
+        (label, *argv), reply = commands[at], self.network.addresses.as_simulated(raw)
+        self._note("ask", name, " ".join(argv), show_reply(argv, reply))
+        if label:
+            self._replies[label] = reply
+        elif isinstance(reply, Failure):
+            self._outcome.refused(self.world.now_us, name, argv, reply)
+
+    # Conditions
+
+    def _check(self, time_us: int, next_us: int = 0) -> None:
+        """Evaluate the undecided expectations whose start time has been reached.
+
+        ``next_us`` is the time of the scenario's next step or deadline, if that is known.
+        """
+        for each in list(self._undecided):
+            if each.time_us is None or each.time_us > time_us or not self._outcome.succeeded:
+                continue
+            is_decided = time_us >= _span(each)[1]
+            if each.until_us is not None:
+                if reason := self._failure_reason(each):
+                    self._fail(each, reason)
+                    is_decided = True
+            elif is_decided:
+                self._decide(each, next_us)
+            else:
+                is_decided = not self._failure_reason(each)
+            if is_decided:
+                self._undecided.remove(each)
+
+    def _failure_reason(self, each: Expectation) -> str:
+        return check_condition(each.words, self)
+
+    def _decide(self, each: Expectation, next_us: int = 0) -> None:
+        """Record whether an expectation has passed or failed, at its deadline plus a
+        grace period. The clock may run until ``next_us`` meanwhile.
+        """
+        due_s, reason = self.loop.time(), self._failure_reason(each)
+        if not reason:
+            return
+        patience_s, current = self._setup.patience_s, partial(self._failure_reason, each)
+        running_s = min(patience_s, (next_us - self.world.now_us) / US_PER_S)
+        if not self._setup.keeps_time or running_s <= 0:
+            running_s = 0
+        else:
+            self.world.next_step_us = next_us
+        if not running_s or self._await(current, running_s):
+            with self.world.stopped():
+                stopped_s = self.loop.time()
+                if patience_s == running_s or self._await(current, patience_s - running_s):
+                    self._fail(each, reason)
+                length_us = round((self.loop.time() - stopped_s) * US_PER_S)
+                self.stops.append((self.world.now_us, length_us))
+        if self._outcome.succeeded:
+            late_s = self.loop.time() - due_s
+            self._outcome.remarks.append(f"late by {late_s:.2f} s: {show_expectation(each)}")
+
+    def count(self, what: str, name: str = "") -> int | str:
+        """Return the counter ``what``, or a string that explains why there is nothing to count."""
+        clients = [each for each in self.clients if name in ("", each.name)]
+        if (found := client_count(what, clients, self.world.now_us)) is not None:
+            return found
+        if what not in CLIENT_COUNTERS:
+            return self.count_syncs(self.scenario.nodes)[what]
+        total = 0
+        for client in clients:
+            lost = lost_writes(self, client)
+            if lost is None:
+                return NO_PRIMARY.format(client.name)
+            for each in lost:
+                total += (each.confirmed or 0) if what == "lost-confirmed" else len(each.numbers)
+        return total if any(client.acknowledged for client in clients) else NOTHING_ACKED
+
+    def labelled(self, label: str) -> Reply:
+        """Return the reply that an earlier command stored under ``label``. Raises KeyError."""
+        return self._replies[label]
+
+    # The ``Observer`` interface, used by clients
+
+    def mark(self, endpoint: Any) -> ReplyPosition:
+        """Return the name of the replying server and the time; a real server's offset is
+        unknown.
+        """
+        return ReplyPosition(endpoint.host.name, self.world.now_us, "", 0)
+
+    def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
+        """Do nothing: WAIT cannot be checked, since the data of real replicas is not visible."""
+
+    # The result
+
+    def remark(self, text: str) -> None:
+        """Add a remark for the user to the run's result, prefixed with the current time."""
+        self._outcome.remarks.append(f"at {self.world.now_us / US_PER_S:.3f}s {text}")
+
+    def _note(self, *what: Any) -> None:
+        self._trace.add(self.world.now_us, *what)
+
+    def _report(self, kind: str, text: str, line: int = 0) -> None:
+        self._outcome.violations.append(Violation(kind, text, self.world.now_us, line))
+        self._note("fail", kind, text)
+
+    def _fail(self, each: Expectation, reason: str) -> None:
+        self._report("expectation", f"{show_expectation(each)}: {reason}", each.line)
+
+    def _report_lab_error(self, error: object) -> None:
+        self._report("lab", f"internal error in the lab: {error!r}")
+
+    def _collect_results(self) -> None:
+        """Make the last checks and collect all results, also after a violation."""
+        outcome = self._outcome
+        outcome.remarks += (
+            f"not checked because the run stopped: {show_expectation(each)}"
+            for each in self._undecided
+        )
+        exempt = self.scenario.exempt_from_final_checks()
+        for client in self.clients if outcome.succeeded else ():
+            if client.problem() and client.name not in exempt:
+                self._report("client", client.problem())
+        for name, process in self.processes.items():
+            if process.has_failed and name not in exempt:
+                self._report("down", f"{name} exited unexpectedly: {exit_reason(process)}")
+            if defects := [
+                line for line in process.read_log().splitlines() if "BUG REPORT:" in line
+            ]:
+                self._report("defect", f"{name}: {defects[0]}")
+        self.world.end()
+        self.network.disconnect_clients()  # no write is acknowledged while the others are counted
+        lost = []
+        for client in self.clients:
+            found = lost_writes(self, client)
+            lost += found or []
+            if found is None:
+                outcome.remarks.append(NO_PRIMARY.format(client.name))
+        outcome.lost = lost
+        outcome.counters = {
+            **self.count_syncs(self.scenario.nodes),
+            "acked": int(self.count("acked")),
+            "lost-writes": sum(len(each.numbers) for each in lost),
+        }
+
+
+def _span(each: Expectation) -> tuple[int, int]:
+    """Return the first and last time at which a timed expectation is evaluated."""
+    assert each.time_us is not None
+    return each.time_us, each.until_us or each.time_us + (each.within_us or 0)

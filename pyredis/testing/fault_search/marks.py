@@ -1,0 +1,101 @@
+"""How a test marks its parts for the search, and which errors are no bug."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, ParamSpec, TypeVar, cast
+
+from pyredis.testing.errors import UsageError
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_REPETITIONS: Final = 4  # after a restart, several connections of a pool may be broken
+_LIBRARIES: Final = ("redis", "valkey", "coredis", "aioredis")
+
+exemptions: Final[list[None]] = []  # one for each open ``no_faults``; a list changes atomically
+
+
+class _Exemption(contextlib.ContextDecorator):
+    def __enter__(self) -> None:
+        exemptions.append(None)
+
+    def __exit__(self, *exception: object) -> None:
+        exemptions.pop()
+
+    def __call__(self, function: Any) -> Any:
+        kinds = inspect.iscoroutinefunction, inspect.isgeneratorfunction, inspect.isasyncgenfunction
+        if any(is_kind(function) for is_kind in kinds):  # its body runs after the call
+            raise UsageError("In a coroutine or a generator, write `with no_faults():` instead.")
+        return super().__call__(function)
+
+
+def no_faults() -> _Exemption:
+    """Exempt the commands of all clients from the search, for the duration of a ``with`` block.
+
+    Use it for what a test marked ``pyredis_fault_search`` sends to prepare or to check its data.
+    The commands of fixtures are always exempt. Faults that the test injects itself still apply.
+    """
+    return _Exemption()
+
+
+def retried(operation: Callable[P, T], /, *args: P.args, **options: P.kwargs) -> T:
+    """Return ``operation(*args, **options)``, and call it again after a connection error.
+
+    That is what a caller does who gets such an error: a user clicks again, or a queue delivers a
+    job again. Under ``pyredis_fault_search``, the test's assertions then show whether the operation
+    can be repeated safely::
+
+        retried(shop.charge, order)
+        await retried(shop.async_charge, order)
+
+    The error of the fifth call is raised, and so is any error that is not about a connection.
+    """
+
+    def attempt(repetitions: int) -> Any:
+        try:
+            result = operation(*args, **options)
+        except Exception as error:
+            if not repetitions or not is_connection_error(error):
+                raise
+        else:
+            return await_attempt(result, repetitions) if inspect.isawaitable(result) else result
+        return attempt(repetitions - 1)
+
+    async def await_attempt(result: Awaitable[Any], repetitions: int) -> Any:
+        try:
+            return await result
+        except Exception as error:
+            if not repetitions or not is_connection_error(error):
+                raise
+        return await attempt(repetitions - 1)
+
+    return cast(T, attempt(_REPETITIONS))
+
+
+def is_connection_error(error: object) -> bool:
+    """Return whether an error reports a broken connection or a timeout, directly or in other words.
+
+    An exception is such a translation if it was raised ``from`` a connection error, or if it is of
+    a program's own class and was raised while one was handled or lists some, as after a failed
+    quorum. A failed assertion never is.
+    """
+    if not isinstance(error, Exception) or isinstance(error, AssertionError):
+        return False
+    if isinstance(error, ExceptionGroup):
+        return all(map(is_connection_error, error.exceptions))
+    for kind in type(error).__mro__:
+        is_of_a_client = kind.__module__.partition(".")[0] in _LIBRARIES
+        if is_of_a_client and kind.__name__ in ("ConnectionError", "TimeoutError"):
+            return True
+    if isinstance(error, ConnectionError):
+        return True
+    lists = [
+        each for each in (*error.args, *vars(error).values()) if isinstance(each, list | tuple)
+    ]
+    if any(x is not error and is_connection_error(x) for each in lists for x in each):
+        return True
+    is_translation = error.__suppress_context__ or type(error).__module__ != "builtins"
+    return is_translation and is_connection_error(error.__cause__ or error.__context__)

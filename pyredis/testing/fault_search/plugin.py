@@ -1,0 +1,357 @@
+"""The part of the pytest plugin that repeats a test marked ``pyredis_fault_search``.
+
+The test first runs unreported: once to record its commands, and then once for each fault, until one
+breaks it. Then pytest runs it as usual, without a fault, and that run reports the result. It also
+shows that the test can be repeated, so that a fault is not blamed for state that earlier runs left.
+
+The verdict is *bug* if a run fails, and fails again when it is repeated. A run that a connection
+error has cut short shows nothing, since that error is the right answer of a client without retries.
+So the verdict is *passed* only if, for each kind of fault, some run has reached the test's end.
+Otherwise it is *inconclusive*.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shlex
+import signal
+import threading
+from collections import Counter
+from collections.abc import Generator, Iterable, Iterator
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import pytest
+from _pytest.runner import runtestprotocol
+
+from pyredis.base.system.signals import interrupt_main_thread
+from pyredis.testing import current
+from pyredis.testing.clock import real_ns
+from pyredis.testing.errors import MissedFault, UsageError, require
+from pyredis.testing.fault_search.marks import is_connection_error, no_faults
+from pyredis.testing.fault_search.run import FAULTS, Plan, Run
+
+_TIMEOUT_S: Final = 15.0  # for a run, plus a multiple of the duration without a fault
+_TIMEOUT_FACTOR: Final = 5
+_ASSERTIONS: Final = (AssertionError, pytest.fail.Exception)
+
+
+@dataclass
+class _Options:
+    """The keywords of the marker."""
+
+    accept: Any = ()
+    faults: Any = None
+    delay: float = 0.5
+    max_runs: int = 200
+    timeout: float | None = None
+
+    @classmethod
+    def of(cls, marker: pytest.Mark) -> _Options:
+        if marker.args or not marker.kwargs.keys() <= cls.__annotations__.keys():
+            known = ", ".join(cls.__annotations__)
+            raise UsageError(f"The marker pyredis_fault_search takes only the keywords {known}.")
+        return cls(**marker.kwargs)
+
+    def __post_init__(self) -> None:
+        self.accept = _as_tuple(self.accept)
+        usual = [each for each in FAULTS if each != "late-reply"]  # that one takes real time
+        self.faults = _as_tuple(usual if self.faults is None else self.faults)
+        for each in self.accept:
+            if not (isinstance(each, type) and issubclass(each, BaseException)):
+                raise UsageError(f"The option accept takes exception classes, not {each!r}.")
+            if issubclass(AssertionError, each) or issubclass(each, BaseExceptionGroup):
+                raise UsageError(f"Accepting {each.__name__} would accept failed assertions, too.")
+        if not self.faults or not all(each in tuple(FAULTS) for each in self.faults):
+            raise UsageError(f"The option faults takes some of {', '.join(FAULTS)}.")
+        if type(self.max_runs) is not int or self.max_runs < 1:
+            raise UsageError("The option max_runs must be a positive integer.")
+        timeout = _TIMEOUT_S if self.timeout is None else self.timeout
+        for name, value in ("timeout", timeout), ("delay", self.delay):
+            if not (isinstance(value, int | float) and value >= 0.001):
+                raise UsageError(f"The option {name} must be a positive number of seconds.")
+
+    def accepts(self, error: BaseException) -> bool:
+        return next(self.failures_in(error), None) is None
+
+    def failures_in(self, error: BaseException) -> Iterator[BaseException]:
+        link = error
+        while (earlier := link.__context__) is not None:  # a cleanup may have replaced an assertion
+            if isinstance(earlier, _ASSERTIONS) and earlier is not link.__cause__:
+                yield from self.failures_in(earlier)
+            link = earlier
+        if isinstance(error, BaseExceptionGroup):
+            for each in error.exceptions:
+                yield from self.failures_in(each)
+        # With a fault of the search, the test may never get to the one that it has aimed itself.
+        elif isinstance(error, (*self.accept, MissedFault, pytest.skip.Exception)):
+            pass
+        elif not is_connection_error(error):
+            yield error
+
+
+def _as_tuple(value: Any) -> tuple[Any, ...]:
+    return tuple(value) if isinstance(value, Iterable) and not isinstance(value, str) else (value,)
+
+
+@dataclass
+class _Attempt:
+    """A run of the test, with its fixtures."""
+
+    run: Run
+    timeout_s: float | None = None
+    is_reported: bool = False
+    misuse: str = ""  # why there has been no search
+    is_cut_short: bool = False  # by an exception that is no bug
+    has_lost_a_thread: bool = False  # to a connection error, so that no later failure counts
+    failures: list[tuple[BaseException, pytest.TestReport]] = field(default_factory=list)
+    thread_error: BaseException | None = None  # of another thread, until it has been reported
+
+    def raise_thread_error(self) -> None:
+        error, self.thread_error = self.thread_error, None
+        if error is not None:
+            raise error
+
+
+class Search:
+    """The hooks of the search. ``pyredis.testing.plugin`` registers them if a test needs them."""
+
+    def __init__(self) -> None:
+        self._attempt: _Attempt | None = None  # None during other tests
+        self._options = _Options()
+        self._verdict = ""  # the message that fails the test
+        self._sections: list[tuple[str, str]] = []  # of the report of the run that has failed
+        self._doubt = ""  # why the search is inconclusive
+        self._summary = ""
+        self._timeout_settings: object = None
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_protocol(self, item: pytest.Item) -> None:
+        """Search, and leave the last run to pytest."""
+        self._attempt, self._verdict, self._sections, self._summary = None, "", [], ""
+        self._doubt = ""
+        if (marker := item.get_closest_marker("pyredis_fault_search")) is None:
+            return
+        last = _Attempt(Run())
+        try:
+            self._options = _Options.of(marker)
+            require("time_machine", "The search")  # or its absence would pass for the program's bug
+            if (only := item.config.getoption("pyredis_fault")) is not None:
+                last = _Attempt(Run(Plan.parse(only), self._options.delay), self._options.timeout)
+            else:
+                self._search(item)
+        except (UsageError, ModuleNotFoundError) as error:
+            last.misuse = str(error)
+        last.is_reported = True
+        self._begin(item, last)
+
+    def _search(self, item: pytest.Item) -> None:
+        options, start_ns = self._options, real_ns()
+        normal = self._try(item, _Attempt(Run()))
+        if normal.failures:
+            self._fail("The test fails without a fault", *normal.failures[0])
+            return
+        timeout_s = options.timeout or _TIMEOUT_S + _TIMEOUT_FACTOR * (real_ns() - start_ns) / 1e9
+        possible = [each for each in normal.run.plans if each.fault in options.faults]
+        if not possible:
+            self._doubt = f"no command of the test can meet {' or '.join(options.faults)}"
+            if not normal.run.commands:
+                self._doubt = "the test sent no command to a server of pyredis.testing"
+            self._summary = f"inconclusive, since {self._doubt}"
+            return
+        # If there are too many, the first of each command and script come before the repetitions.
+        chosen = set(sorted(possible, key=normal.run.plans.__getitem__)[: options.max_runs])
+        runs, ended = 0, Counter({plan.fault: 0 for plan in possible if plan in chosen})
+        for plan in filter(chosen.__contains__, possible):
+            runs += 1
+            attempt = self._try(item, _Attempt(Run(plan, options.delay), timeout_s))
+            if not attempt.failures:
+                ended[plan.fault] += attempt.run.hit is not None and not attempt.is_cut_short
+            elif self._try(item, _Attempt(Run(plan, options.delay), timeout_s)).failures:
+                self._blame(item, attempt.run, *attempt.failures[0])
+                break
+            else:
+                self._doubt = f"the run {plan} failed once, but not when it was repeated"
+        if untested := [fault for fault, count in ended.items() if not count]:
+            self._doubt = self._doubt or f"no run with {' or '.join(untested)} reached the end"
+        verdict = f"inconclusive, since {self._doubt}" if self._doubt else "passed"
+        self._summary = (
+            f"{'bug' if self._verdict else verdict}; {ended.total()} of {runs} runs reached the end"
+            + f", {len(possible) - len(chosen)} left out by max_runs"
+            * (len(chosen) < len(possible))
+        )
+
+    def _try(self, item: pytest.Item, attempt: _Attempt) -> _Attempt:
+        self._begin(item, attempt)
+        properties = list(item.user_properties)
+        # With the parent as the next item, only the fixtures of this function are torn down.
+        runtestprotocol(item, log=False, nextitem=item.parent)  # type: ignore[arg-type]
+        item.user_properties[:] = properties
+        item._report_sections.clear()
+        if item.cls is not None and vars(item).pop("_instance", None):  # type: ignore[attr-defined]
+            item._obj = None  # type: ignore[attr-defined]  # a method gets a new instance
+        return attempt
+
+    def _begin(self, item: pytest.Item, attempt: _Attempt) -> None:
+        self._attempt = attempt
+        if settings := self._timeout_settings:  # the limit of pytest-timeout is for each run
+            item.ihook.pytest_timeout_cancel_timer(item=item)
+            item.ihook.pytest_timeout_set_timer(item=item, settings=settings)
+
+    @pytest.hookimpl(optionalhook=True, tryfirst=True)
+    def pytest_timeout_set_timer(self, settings: Any) -> None:
+        """Note the limit that pytest-timeout sets around the whole protocol."""
+        self._timeout_settings = None if settings.func_only else settings
+
+    def pytest_runtest_logfinish(self) -> None:
+        """Forget a limit that the next test may not have."""
+        self._timeout_settings = None
+
+    def _blame(
+        self, item: pytest.Item, run: Run, error: BaseException, report: pytest.TestReport
+    ) -> None:
+        if run.hit is None:
+            self._fail("The test fails when it is repeated, even without a fault", error, report)
+            return
+        error = next(self._options.failures_in(error))
+        path = getattr(item, "path", None) or item.location[0]  # pytest 6 has no path
+        with contextlib.suppress(ValueError):  # on Windows, it may be on another drive
+            path = os.path.relpath(path, item.config.invocation_params.dir)
+        test = shlex.quote(f"{path}::{item.nodeid.partition('::')[2]}")
+        advice = f"Repeat this run with: pytest {test} --pyredis-fault={run.plan}"
+        if any(title == "Seed of pyredis" for title, _ in report.sections):
+            advice += f" --pyredis-seed={current.seed}"
+        if isinstance(error, Exception) and not isinstance(error, AssertionError):
+            advice += "\nIf that exception is an acceptable outcome, give it as accept=."
+        self._fail(f"The test fails if {run.describe()}", error, report, advice)
+
+    def _fail(
+        self, clause: str, error: BaseException, report: pytest.TestReport, advice: str = ""
+    ) -> None:
+        first_line = f"{type(error).__name__}: {error}".partition("\n")[0].rstrip(".: ")
+        self._verdict = f"{clause} ({first_line}).\n{advice}\n\n{report.longrepr}"
+        self._sections = list(report.sections)
+
+    @pytest.hookimpl(hookwrapper=True, trylast=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, None]:
+        """Watch the commands of the test itself, but not those of its fixtures."""
+        if (attempt := self._attempt) is None:
+            yield
+            return
+        if (case := getattr(item, "_testcase", None)) is not None:  # the fixtures of unittest
+            for name in ("_callSetUp", "_callTearDown", "_callCleanup"):
+                setattr(case, name, no_faults()(getattr(case, name)))
+        report_thread = threading.excepthook
+
+        def on_thread_error(info: threading.ExceptHookArgs) -> None:
+            if isinstance(info.exc_value, _ASSERTIONS):
+                attempt.thread_error = attempt.thread_error or info.exc_value
+            elif attempt.run.hit and is_connection_error(info.exc_value):
+                attempt.has_lost_a_thread = True
+            else:
+                report_thread(info)
+
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(pytest.MonkeyPatch.context()).setattr(
+                threading, "excepthook", on_thread_error
+            )
+            try:
+                stack.enter_context(attempt.run.watching())
+            except UsageError as error:  # the process of the session's server has ended
+                attempt.misuse = str(error)
+            stack.enter_context(_time_limit(attempt.timeout_s))
+            yield
+
+    @pytest.hookimpl(hookwrapper=True, trylast=True)
+    def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
+        """Limit the time of a fixture that waits for what a fault has prevented."""
+        with _time_limit(self._attempt.timeout_s if self._attempt else None):
+            yield
+
+    @pytest.hookimpl(hookwrapper=True, trylast=True)
+    def pytest_runtest_makereport(
+        self, item: pytest.Item, call: pytest.CallInfo[None]
+    ) -> Generator[None, Any, None]:
+        """Collect the failures of an unreported run, and give the last one the verdict."""
+        if (attempt := self._attempt) is None:
+            yield
+            return
+        if attempt.thread_error:  # pytest would only warn about it
+            call.excinfo = type(call).from_call(attempt.raise_thread_error, call.when).excinfo
+        run = attempt.run
+        # A unittest.TestCase keeps its exceptions in a list, from which pytest takes them later.
+        of_unittest = getattr(item, "_excinfo", None) or []
+        errors = [each for each in (call.excinfo, *of_unittest) if each is not None]
+        is_no_bug = errors and all(self._options.accepts(each.value) for each in errors)
+        if run.hit and (is_no_bug or attempt.has_lost_a_thread):
+            # These errors get no report, since formatting a traceback takes longer than the run.
+            attempt.is_cut_short |= call.when == "call"
+            call.excinfo = None
+            of_unittest.clear()
+        report = (yield).get_result()
+        error = None if call.excinfo is None else call.excinfo.value
+        if not attempt.is_reported:
+            if error is not None and not (run.hit and self._options.accepts(error)):
+                attempt.failures.append((error, report))
+        elif error is not None:
+            if run.hit is not None:
+                report.sections.append(("Fault", f"In this run, {run.describe()}."))
+            elif self._summary:
+                report.sections.append(("Search", "It passed at first, but cannot be repeated."))
+        elif call.when == "call":
+            self._give_verdict(item, call, report)
+
+    def _give_verdict(self, item: pytest.Item, call: pytest.CallInfo[None], report: Any) -> None:
+        """Change the report of the last run, which has passed."""
+        assert self._attempt is not None
+        run, misuse, doubt = self._attempt.run, self._attempt.misuse, self._doubt
+        if run.plan is not None and run.hit is None:
+            misuse = f"The fault {run.plan} never fired; the test sent no such command."
+        if self._attempt.is_cut_short:
+            doubt = "an error that is no bug has cut the run short"
+        if self._summary:
+            report.user_properties.append(("pyredis_fault_search", self._summary))
+        if verdict := misuse or self._verdict:
+            failed = type(call).from_call(lambda: pytest.fail(verdict, False), "call")
+            assert failed.excinfo is not None
+            vars(failed.excinfo.value)["pyredis_is_misuse"] = bool(misuse)
+            call.excinfo, report.outcome = failed.excinfo, "failed"
+            report.longrepr = item.repr_failure(failed.excinfo)
+            report.sections, report.pyredis_is_of_search = self._sections, True
+        elif doubt:
+            path, line, _ = item.location
+            report.outcome, report.pyredis_is_inconclusive = "skipped", True
+            report.longrepr = path, (line or 0) + 1, f"The search is inconclusive: {doubt}."
+
+
+@contextlib.contextmanager
+def _time_limit(timeout_s: float | None) -> Iterator[None]:
+    """Fail a test that a fault leaves waiting forever. All systems have SIGINT."""
+    if timeout_s is None or threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    is_over, has_ended = threading.Event(), threading.Event()
+
+    def expire() -> None:
+        # The test's cleanup may wait, too, as an executor does for its threads.
+        while not has_ended.wait(1 if is_over.is_set() else timeout_s):
+            is_over.set()
+            interrupt_main_thread()
+
+    def on_interrupt(*arguments: Any) -> None:
+        __tracebackhide__ = True
+        if not is_over.is_set():
+            raise KeyboardInterrupt
+        if not has_ended.is_set():
+            pytest.fail(f"it has not ended after {timeout_s:.3g} seconds")
+
+    previous = signal.signal(signal.SIGINT, on_interrupt)
+    timer = threading.Thread(target=expire)
+    timer.start()
+    try:
+        yield
+    finally:
+        has_ended.set()
+        timer.join()
+        signal.signal(signal.SIGINT, previous)

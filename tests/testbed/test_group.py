@@ -1,0 +1,41 @@
+"""The group of real processes that scenarios and ``pyredis up`` share."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from pyredis.local import NodeSpec, StartError, State, free_port
+from pyredis.testbed import group as group_module
+from pyredis.testbed.actions import Operator
+from pyredis.testbed.group import ObservedGroup
+
+
+class PlainGroup(ObservedGroup):
+    def _after_stage(self, stage: int) -> None:
+        pass
+
+    def cut(self, *names: str) -> None:
+        raise NotImplementedError
+
+
+@pytest.mark.slow
+def test_nodes_that_never_answer_are_killed_and_reported_once(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A second error would come while ``pyredis up`` is idle, and end the whole group."""
+    monkeypatch.setattr(group_module, "START_S", 0)
+    silent = (sys.executable, "-c", "import time; time.sleep(600)")
+    (home := tmp_path / "home").mkdir()
+    with closing(PlainGroup("replication", (), home, None)) as group:
+        operator = Operator(group, lambda _, why: pytest.fail(why))
+        for name in "ab":
+            group.add(NodeSpec(silent, free_port(), name=name), has_probe=False)
+            operator.apply("start", name)
+        with pytest.raises(StartError, match="a cannot start"):
+            operator.wait(0)
+        operator.wait(0)
+        assert [each.state for each in group.processes.values()] == [State.KILLED] * 2

@@ -1,0 +1,454 @@
+"""The search for a fault that breaks a test, run by a second pytest."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+import textwrap
+from collections.abc import Iterator
+from unittest import mock
+
+import pytest
+import redis
+
+from pyredis.testing import UsageError, no_faults, retried
+from pyredis.testing.fault_search.run import Plan
+from tests.testing.conftest import RunPytest
+
+HEADER = """
+import asyncio, contextlib, itertools, socket, threading, time, unittest
+from concurrent.futures import ThreadPoolExecutor
+import pytest, redis
+from pyredis.testing import FakeRedis, Server, no_faults, retried
+search = pytest.mark.pyredis_fault_search
+"""
+COUNTER = """
+@search
+def test_it(pyredis_client):
+    pyredis_client.set("other", 1)
+    assert pyredis_client.incr("n") == 1
+"""
+
+
+def source_of(text: str) -> str:
+    return HEADER + textwrap.dedent(text)
+
+
+def test_a_plan_is_read_as_it_is_written() -> None:
+    plan = Plan("late-reply", "XGROUP-CREATE", 12)
+    assert Plan.parse(str(plan)) == plan
+    for text in ("", "restart", "restart:SET", "restart:SET:x", "boom:SET:1", "restart:SET:1:2"):
+        with pytest.raises(UsageError, match="takes a value such as"):
+            Plan.parse(text)
+
+
+@pytest.mark.slow
+def test_a_finding_names_the_option_that_repeats_it(run_pytest_here: RunPytest) -> None:
+    output = run_pytest_here(source_of(COUNTER)).stdout
+    assert "The test fails if the reply to `INCRBY n 1` (command 2) is lost (Assert" in output
+    assert "test_it: bug; 3 of 4 runs reached the end" in output
+    assert " 1 failed in " in output
+    (option,) = set(re.findall(r"--pyredis-fault=\S+", output))
+    output = run_pytest_here(source_of(COUNTER), option).stdout
+    assert "In this run, the reply to `INCRBY n 1` (command 2) is lost." in output
+    assert " 1 failed in " in output
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("option", "expected"),
+    [
+        ("dropped-connection:INCRBY:1", " 1 passed in "),
+        ("lost-reply:INCRBY:2", "The fault lost-reply:INCRBY:2 never fired"),
+        ("failover:INCRBY:1", "The fault failover:INCRBY:1 never fired"),
+        ("nonsense", "--pyredis-fault takes a value such as"),
+    ],
+)
+def test_one_run_is_repeated(run_pytest_here: RunPytest, option: str, expected: str) -> None:
+    assert expected in run_pytest_here(source_of(COUNTER), f"--pyredis-fault={option}").stdout
+
+
+FAILING = {
+    "`GET key` (command 1) comes late (TimeoutError": """
+        @search(faults="late-reply", delay=60)
+        def test_it(pyredis_server):
+            async def get():
+                async with asyncio.timeout(0.5):
+                    await pyredis_server.async_client(socket_timeout=None).get("key")
+            asyncio.run(get())
+        """,
+    "`INCRBY m 1` (command 1) comes late (AssertionError": """
+        @search(faults="late-reply", delay=60)
+        @pytest.mark.pyredis(tls=True)
+        def test_it(pyredis_server):
+            assert pyredis_server.client(socket_timeout=0.5).incr("m") == 1
+        """,
+    "`INCRBY n 1` (command 1) comes late": """
+        @search(faults="late-reply")
+        def test_it():
+            assert retried(FakeRedis(socket_timeout=0.05).incr, "n") == 1
+        """,
+    "`INCRBY own 1` (command 1) is lost (AssertionError": """
+        @search
+        def test_it(pyredis_server):
+            assert retried(pyredis_server.client(retry=None).incr, "own") == 1
+        """,
+    "`INCRBY awaited 1` (command 1) is lost (AssertionError": """
+        @search
+        def test_it(pyredis_server):
+            client = pyredis_server.async_client(retry=None)
+            assert asyncio.run(retried(client.incr, "awaited")) == 1
+        """,
+    "`INCRBY shared 1` (command 1) is lost (AssertionError": """
+        @search
+        def test_it(pyredis_session_server):
+            assert pyredis_session_server.client().incr("shared") == 1
+        """,
+    "the server restarts after `SET a 1` (command 1) (NoScriptError": """
+        @search
+        def test_it(pyredis_session_server, pyredis_client):
+            sha = pyredis_client.script_load("return 1")
+            pyredis_client.set("a", 1)
+            pyredis_client.evalsha(sha, 0)
+        """,
+    "is lost (TypeError": """
+        @search
+        def test_it(pyredis_server):
+            try:
+                pyredis_server.client(retry=None).get("key")
+            except redis.ConnectionError as error:
+                print("lost: " + error)
+        """,
+    "`MULTI; INCRBY n 1; EXEC` (command 1) is lost": """
+        class TestIt(unittest.TestCase):
+            @search
+            def test_it(self):
+                with Server() as server:
+                    self.assertEqual(server.client().pipeline().incr("n").execute(), [1])
+        """,
+    "is lost (Failed: it has not ended after 1 seconds": """
+        @search(timeout=1)
+        def test_it(pyredis_server):
+            client = pyredis_server.client(socket_timeout=None)
+            with no_faults():
+                client.rpush("jobs", "a")
+            client.blpop("jobs")
+        """,
+    "the reply to `INCRBY n 1` (command 1) is lost (AssertionError: twice": """
+        @pytest.fixture
+        def checked(pyredis_client):
+            yield
+            assert int(pyredis_client.get("n") or 0) <= 1, "twice"
+
+        @search(accept=KeyError)
+        def test_it(pyredis_client, checked):
+            {1: None}[pyredis_client.incr("n")]
+        """,
+    "`SET key 1` (command 1), before that write is replicated": """
+        @search(faults="failover")
+        def test_it(pyredis_cluster):
+            client = pyredis_cluster.client(socket_timeout=2)  # a retry would write again
+            client.set("key", 1)
+            assert client.get("key")
+        """,
+    "is lost (Failed: it has not ended after 1.1 seconds": """
+        @search(timeout=1.1)
+        def test_it(pyredis_server):
+            client = pyredis_server.client(socket_timeout=None)
+            with no_faults():
+                client.rpush("jobs", "a")
+            with ThreadPoolExecutor() as threads:
+                threads.submit(client.blpop, "jobs").result()
+        """,
+    "is lost (Failed: it has not ended after 1.2 seconds": """
+        @pytest.fixture
+        def worker(pyredis_server):
+            yield
+            pyredis_server.client(socket_timeout=None).blpop("jobs")
+
+        @search(timeout=1.2)
+        def test_it(pyredis_client, worker):
+            if pyredis_client.setnx("lock", 1):
+                pyredis_client.rpush("jobs", "a")
+        """,
+    "is lost (AssertionError: in a thread": """
+        @search
+        def test_it(pyredis_client):
+            def count():
+                assert pyredis_client.incr("n") == 1, "in a thread"
+            (thread := threading.Thread(target=count)).start()
+            thread.join()
+        """,
+    "comes late (AssertionError: slow": """
+        from time import monotonic
+
+        @search(faults="late-reply", delay=1.1)
+        def test_it(pyredis_server):
+            start = monotonic()
+            pyredis_server.client(socket_timeout=None).get("key")
+            assert monotonic() - start < 1, "slow"
+        """,
+    "is lost (AssertionError: in a task": """
+        @search(accept=KeyError)
+        def test_it(pyredis_client):
+            if pyredis_client.incr("n") != 1:
+                raise ExceptionGroup("tasks", [KeyError(), AssertionError("in a task")])
+        """,
+    "is lost (AssertionError: before the cleanup": """
+        @search(accept=KeyError)
+        def test_it(pyredis_client):
+            try:
+                assert (count := pyredis_client.incr("n")) == 1, "before the cleanup"
+            finally:
+                {1: None}[count]
+        """,
+    "is lost (Failed: in a thread": """
+        @search
+        def test_it(pyredis_client):
+            count = lambda: pyredis_client.incr("n") == 1 or pytest.fail("in a thread")
+            (thread := threading.Thread(target=count)).start()
+            thread.join()
+        """,
+    "0` (command 3) is lost": """
+        @search(faults="lost-reply", max_runs=2)
+        def test_it(pyredis_client):
+            for script in ("return 1", "return 1", "return redis.call('incr','n')"):
+                assert pyredis_client.eval(script, 0) == 1
+        """,
+    "Accepting ExceptionGroup would": "@search(accept=ExceptionGroup)\ndef test_it(): pass",
+    "The test fails without a fault": """
+        runs = itertools.count()
+
+        @search
+        def test_it(pyredis_client):
+            assert pyredis_client.set("key", 1) and next(runs)
+        """,
+    "It passed at first, but cannot be repeated": """
+        runs = itertools.count()
+
+        @search
+        def test_it(pyredis_client):
+            assert pyredis_client.set("key", 1) and not next(runs)
+        """,
+    "takes only the keywords accept, faults": "@search(runs=1)\ndef test_it(): pass",
+    "would accept failed assertions": "@search(accept=Exception)\ndef test_it(): pass",
+    "The option faults takes some of": "@search(faults=['fire'])\ndef test_it(): pass",
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("expected", FAILING)
+def test_a_failure_is_explained(run_pytest_here: RunPytest, expected: str) -> None:
+    output = run_pytest_here(source_of(FAILING[expected])).stdout
+    assert expected in output
+    assert " 1 failed in " in output
+
+
+INCONCLUSIVE = {
+    "no run with lost-reply or dropped-connection reached the end; 2 of 6 runs": """
+        @search
+        def test_it(pyredis_server):
+            with redis.from_url(pyredis_server.url) as client:
+                client.incr("n")
+                assert client.get("n") == b"1"
+        """,
+    "no run with lost-reply reached the end; 0 of 1 runs": """
+        class Unavailable(Exception): ...
+
+        class TestIt(unittest.TestCase):
+            @search(faults="lost-reply")
+            def test_it(self):
+                try:
+                    FakeRedis().incr("n")
+                except redis.RedisError:
+                    raise Unavailable()
+        """,
+    "no run with dropped-connection reached the end; 0 of 1 runs": """
+        @search(faults="dropped-connection")
+        def test_it(pyredis_server):
+            client = pyredis_server.client(retry=None)
+            (thread := threading.Thread(target=client.incr, args=["n"])).start()
+            thread.join()
+            with no_faults():
+                assert client.get("n") == b"1"
+        """,
+    "the run restart:GET:1 failed once, but not when it was repeated": """
+        runs = itertools.count()
+
+        @search(faults="restart")
+        def test_it(pyredis_client):
+            pyredis_client.get("key")
+            assert next(runs) != 1
+        """,
+    "no run with restart reached the end; 0 of 1 runs": """
+        runs = itertools.count()
+
+        @search(faults="restart")
+        def test_it(pyredis_client):
+            next(runs) or pyredis_client.get("key")
+        """,
+    "the test sent no command": "@search\ndef test_it(pyredis_client): pyredis_client.ping()",
+    "no command of the test can meet failover": """
+        @search(faults="failover")
+        def test_it(pyredis_client): pyredis_client.set("key", 1)
+        """,
+}
+
+
+@pytest.mark.parametrize("expected", INCONCLUSIVE)
+@pytest.mark.sample(2)
+def test_a_search_that_shows_nothing_is_neither_red_nor_green(
+    run_pytest_here: RunPytest, expected: str
+) -> None:
+    result = run_pytest_here(source_of(INCONCLUSIVE[expected]))
+    assert f"test_it: inconclusive, since {expected}" in result.stdout
+    assert "= 1 inconclusive in " in result.stdout
+    assert result.returncode == 0
+
+
+@pytest.mark.slow
+def test_a_restart_raises_no_alarm_in_asyncio(run_pytest_here: RunPytest) -> None:
+    source = """
+        @search(faults="restart")
+        def test_it(pyredis_server):
+            async def main():
+                async with redis.asyncio.from_url(pyredis_server.url) as client:
+                    await client.set("a", 1)
+                    with no_faults():
+                        await client.get("a")
+            asyncio.run(main())
+    """
+    assert run_pytest_here(source_of(source)).returncode == 0
+
+
+@pytest.mark.parametrize(("errors", "calls"), [(0, 1), (4, 5), (5, 5)])
+def test_an_operation_is_called_at_most_five_times(errors: int, calls: int) -> None:
+    operation = mock.Mock(side_effect=[redis.TimeoutError] * errors + ["done"])
+    with contextlib.suppress(redis.TimeoutError):
+        assert retried(operation, 1, b=2) == "done"
+    assert operation.mock_calls == [mock.call(1, b=2)] * calls
+
+
+def test_an_operation_is_repeated_after_an_error_that_lists_connection_errors() -> None:
+    no_quorum = RuntimeError("lock", [redis.ConnectionError()])
+    assert retried(mock.Mock(side_effect=[no_quorum, "done"])) == "done"
+
+
+def test_an_operation_is_not_repeated_after_another_error() -> None:
+    with pytest.raises(redis.ResponseError):
+        retried(mock.Mock(side_effect=[redis.ResponseError, "done"]))
+
+
+PASSING = """
+starts = []
+
+@pytest.fixture(scope="module")
+def wide():
+    starts.append(1)
+
+@pytest.fixture
+def prepared(pyredis_client):
+    assert pyredis_client.incr("n") == 1
+
+@search(accept=KeyError)
+def test_accepted(pyredis_server, prepared, wide, tmp_path, caplog):
+    assert len(starts) == 1 and not list(tmp_path.iterdir())
+    (tmp_path / "file").touch()
+    client = pyredis_server.client()
+    {2: None}[client.incr("n")]
+    assert client.get("n") == b"2"
+
+@search
+def test_idempotent(pyredis_server):
+    client = pyredis_server.client(retry=None)
+    retried(client.sadd, "visits", "id")
+    assert client.scard("visits") == 1
+
+@search(max_runs=5)
+def test_bounded(pyredis_client):
+    for _ in range(3):
+        pyredis_client.set("key", 1)
+
+class TestInstance:
+    @search(faults="restart")
+    def test_is_new(self, pyredis_client):
+        assert not vars(self)
+        self.value = pyredis_client.get("key")
+
+class TestCase(unittest.TestCase):
+    def setUp(self):
+        self.client = self.enterContext(Server()).client()
+        assert self.client.incr("n") == 1
+
+    @search(faults="lost-reply")
+    def test_set_up_is_a_fixture(self):
+        self.client.get("n")
+
+@search
+@pytest.mark.xfail(strict=True)
+def test_known_bug(pyredis_client):
+    assert pyredis_client.incr("n") == 1
+"""
+
+
+@pytest.mark.slow
+def test_runs_are_counted_bounded_and_isolated(run_pytest_here: RunPytest) -> None:
+    output = run_pytest_here(source_of(PASSING)).stdout
+    assert " 5 passed, 1 xfailed in " in output
+    assert "test_accepted: passed; 5 of 6 runs reached the end\n" in output
+    assert "test_idempotent: passed; 4 of 6 runs reached the end\n" in output
+    assert "test_bounded: passed; 5 of 5 runs reached the end, 4 left out by max_runs\n" in output
+
+
+@pytest.mark.slow
+def test_the_search_works_with_other_plugins(run_pytest: RunPytest) -> None:
+    pytest.importorskip("anyio", reason="make test-long installs it")
+    source = """
+        @pytest.fixture
+        def anyio_backend():
+            return "asyncio"
+
+        @search
+        @pytest.mark.anyio
+        async def test_it(pyredis_async_client):
+            await pyredis_async_client.set("other", 1)
+            assert await pyredis_async_client.incr("n") == 1
+        """
+    plugins = ["-pxdist.plugin", "-n1", "-ppytest_timeout", "--timeout=60", "-panyio.pytest_plugin"]
+    output = run_pytest(source_of(source), *plugins).stdout
+    assert "The test fails if the reply to `INCRBY n 1` (command 2) is lost" in output
+    assert "test_it: bug; 3 of 4 runs reached the end" in output
+
+
+def test_the_commands_of_an_action_are_not_searched(run_pytest_here: RunPytest) -> None:
+    source = """
+        @search(faults="lost-reply")
+        def test_it(pyredis_server, pyredis_client):
+            rival = pyredis_server.client()
+            pyredis_server.faults.before_next(lambda: rival.incr("n"))
+            assert pyredis_client.get("n") == b"1"
+    """
+    output = run_pytest_here(source_of(source)).stdout
+    assert "test_it: passed; 1 of 1 runs reached the end" in output
+    assert " 1 passed in " in output
+
+
+def test_a_missing_package_is_not_blamed_on_the_program(
+    run_pytest_here: RunPytest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    missing = mock.Mock(side_effect=ModuleNotFoundError(name="time_machine"))
+    monkeypatch.setattr("pyredis.testing.errors.load", missing)
+    output = run_pytest_here(source_of(COUNTER)).stdout
+    assert "time_machine, of the extra 'testing': run pip install time-machine." in output
+    assert " 1 failed in " in output
+
+
+def test_no_faults_refuses_a_function_whose_body_runs_later() -> None:
+    async def coroutine() -> None: ...
+
+    def generator() -> Iterator[None]:
+        yield
+
+    for function in (coroutine, generator):
+        with pytest.raises(UsageError, match="with no_faults"):
+            no_faults()(function)
