@@ -154,7 +154,7 @@ def test_the_check_finds_untrue_claims(old: str, new: str, problem: str) -> None
         ("nodes n1 n2", "node n1 n2", "x/refused: in 'node n1 n2': expected one of title"),
         ("write == OK\n*", "writ == OK\n*", "expected the label of a reply"),
         ("scenario refused", "scenario refused without luck", "no safeguard 'luck'"),
-        ("::History", "::Mystery", "does not define 'Mystery'"),
+        ("::ReplicationHistory", "::Mystery", "does not define 'Mystery'"),
         ("history.py", "mystery.py", "no such file"),
     ],
 )
