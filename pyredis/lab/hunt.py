@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import show_time
+from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.format import Story
 from pyredis.lab.story.recorder import record

@@ -16,6 +16,7 @@ from typing import Final
 from pyredis.commands.table import command_table
 from pyredis.config.kinds import Text, decode, encode
 from pyredis.config.table import BY_NAME
+from pyredis.lab.scenario.conditions import CommandReply
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.protocol.quoting import split_args
@@ -91,7 +92,9 @@ def _hazards(scenario: Scenario) -> Iterator[tuple[int, str, str]]:
     commands = [
         (each.line, each.words[3:]) for each in scenario.steps if each.words[0] == "command"
     ]
-    commands += [(e.line, e.words[4:]) for e in scenario.expectations if e.words[0] == "command"]
+    for expectation in scenario.expectations:
+        if isinstance(expectation.condition, CommandReply):
+            commands.append((expectation.line, expectation.condition.argv))
     for line, argv in dict.fromkeys(commands):
         is_bare = argv[0].upper() in ADDRESS_COMMANDS  # there, a name stands for its address
         words = [f"{{{word}}}" if is_bare and word in scenario.nodes else word for word in argv]

@@ -27,12 +27,14 @@ from pyredis.base.system import IS_LINUX
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import NEVER_US, ReplyPosition, SimClient
 from pyredis.lab.clients.counters import client_count
+from pyredis.lab.scenario.conditions import CheckCount, Condition, Count, Settled
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import resolve_target, running_primary
-from pyredis.lab.scenario.model import CLIENT_COUNTERS, OPERATIONS, Expectation, Scenario, Step
+from pyredis.lab.scenario.model import OPERATIONS, Expectation, Scenario, Step
 from pyredis.lab.scenario.render import render, show_action, show_expectation
 from pyredis.lab.scenario.shards import disagreement
+from pyredis.lab.scenario.vocabulary import CLIENT_COUNTERS
 from pyredis.lab.simulator import KINDS
 from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace, show_reply
@@ -60,14 +62,8 @@ _UNSUPPORTED: Final = {
         ("slow-resolver", "break-resolver", "repair-resolver"), "the hosts have no names"
     ),
 }
-_SIMULATOR_ONLY: Final = (
-    "unexplained-writes",
-    "unavailable-writes",
-    "split-writes",
-    "checks",
-    "settled",
-)
-"""Conditions that only the simulator can evaluate."""
+_SIMULATOR_COUNTERS: Final = ("unexplained-writes", "unavailable-writes", "split-writes")
+"""Counters that only the simulator has."""
 _PROCESS_FAULTS: Final[dict[str, Callable[[ServerProcess], None]]] = {
     "fill-disk": lambda process: process.fill_disk(True),
     "free-disk": lambda process: process.fill_disk(False),
@@ -148,7 +144,7 @@ class RealRun(Servers):
         first = (step.words for step in scenario.steps if not step.time_us)
         self._absent = {words[1] for words in first if words[0] in ("kill", "power-off")}
         self._undecided = [
-            each for each in scenario.expectations if each.words[0] not in _SIMULATOR_ONLY
+            each for each in scenario.expectations if not _needs_simulator(each.condition)
         ]
         self._outcome.remarks += (
             f"cannot be checked on real processes: {show_expectation(each)}"
@@ -376,7 +372,7 @@ class RealRun(Servers):
                 self._undecided.remove(each)
 
     def _failure_reason(self, each: Expectation) -> str:
-        return check_condition(each.words, self)
+        return check_condition(each.condition, self)
 
     def _decide(self, each: Expectation, next_us: int = 0) -> None:
         """Record whether an expectation has passed or failed, at its deadline plus a
@@ -484,6 +480,12 @@ class RealRun(Servers):
             "acked": int(self.count("acked")),
             "lost-writes": sum(len(each.numbers) for each in lost),
         }
+
+
+def _needs_simulator(condition: Condition) -> bool:
+    if isinstance(condition, Count):
+        return condition.counter in _SIMULATOR_COUNTERS
+    return isinstance(condition, CheckCount | Settled)
 
 
 def _span(each: Expectation) -> tuple[int, int]:

@@ -7,17 +7,17 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.lab.scenario.comparison import Comparison
+from pyredis.lab.scenario.conditions import (
+    CommandReply,
+    EqualData,
+)
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import count_events
-from pyredis.lab.scenario.model import (
-    CLUSTER_EVENTS,
-    SENTINEL_EVENTS,
-    Expectation,
-    ScenarioError,
-    Step,
-)
+from pyredis.lab.scenario.model import Expectation, ScenarioError, Step
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
+from pyredis.lab.scenario.vocabulary import CLUSTER_EVENTS, SENTINEL_EVENTS
 from pyredis.lab.world.world import US_PER_S
 from pyredis.tools.lab import SHIPPED
 from tests.lab.campaigns.replication import random_scenario
@@ -92,8 +92,10 @@ def test_all_statements_are_parsed() -> None:
     assert ("command", "a/x", "set", "SET", "a key", "#1") in steps
     assert ("clock", "c", str(-3600 * US_PER_S)) in steps
     assert sum(step.words == ("command", "c", "", "PING") for step in scenario.steps) == 3
-    assert scenario.expectations[0] == Expectation(("equal", "a", "b"), 5 * US_PER_S, line=29)
-    assert scenario.expectations[3].words == ("command", "a", "==", "#1", "GET", "a key")
+    assert scenario.expectations[0] == Expectation(EqualData(("a", "b")), 5 * US_PER_S, line=29)
+    assert scenario.expectations[3].condition == CommandReply(
+        "a", ("GET", "a key"), Comparison("==", "#1")
+    )
 
 
 @pytest.mark.parametrize("text", [EXAMPLE, *(path.read_text() for path in FILES)])

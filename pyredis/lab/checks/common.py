@@ -9,7 +9,7 @@ from pyredis.lab.checks.loss_checker import VIOLATION, Findings
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.checks.outcome import Violation
 from pyredis.lab.nodes.node import ProcessState
-from pyredis.lab.scenario.model import CHECKS
+from pyredis.lab.scenario.vocabulary import CHECKS
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.checked_run import CheckedRun

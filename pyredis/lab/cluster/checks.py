@@ -36,7 +36,7 @@ from pyredis.lab.cluster.client import SimClusterClient
 from pyredis.lab.cluster.liveness import ClusterLiveness, is_fresh
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.nodes.node import ProcessState
-from pyredis.lab.scenario.model import CLUSTER_CHECKS
+from pyredis.lab.scenario.vocabulary import CLUSTER_CHECKS
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:

@@ -15,9 +15,11 @@ from typing import TYPE_CHECKING, Final, TypedDict
 from pyredis.lab.course.document import CourseError, Document, Prediction, Task
 from pyredis.lab.course.library import find_code
 from pyredis.lab.run.validation import check_config
+from pyredis.lab.scenario import conditions
 from pyredis.lab.scenario.expect import check_condition
-from pyredis.lab.scenario.model import COUNTERS, DURATIONS, Scenario, ScenarioError
+from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.vocabulary import COUNTERS, DURATIONS
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.counterfactual import Inquiry, finish
 from pyredis.lab.story.recorder import record
@@ -235,7 +237,7 @@ def _in_words(violation: str) -> str:
         what = f"{node[2]} of {node[1]}"
     elif command := re.fullmatch(r"(\w+): (.+)", what):
         what = f"reply of {command[1]} to {command[2]}"
-    elif what.partition(" ")[0] in (*COUNTERS, "events"):
+    elif what.partition(" ")[0] in (*COUNTERS, "checks", "events"):
         what = "number of " + re.sub(r"(?<=^lost)-|(?<=^full)-|(?<=^partial)-", " ", what)
     return f"{when}the {what} is {found}, but should {_RELATIONS[operator]} {wanted}"
 
@@ -245,8 +247,8 @@ def _refused(problem: str) -> Attempt:
 
 
 def _right_choices(prediction: Prediction, result: Result) -> list[int]:
-    conditions = (each["condition"] for each in prediction["choices"])
-    return [at for at, each in enumerate(conditions) if result["holds"].get(each)]
+    choices = enumerate(prediction["choices"])
+    return [at for at, choice in choices if result["holds"].get(choice["condition"])]
 
 
 def _pattern(pattern: str) -> re.Pattern[str]:
@@ -303,23 +305,27 @@ class _Queries:
             event = _find_event(self._events, measure.removeprefix("time of "))
             return "never" if event is None else _seconds(event["time"])
         is_duration = measure.partition(" ")[0] in DURATIONS
-        kind, *args = self._parse(f"{measure} > 0{'s' if is_duration else ''}")
-        if kind in (*COUNTERS, *DURATIONS):
-            count = self._run.count(kind, *args[1:-2])
-            return _seconds(count) if is_duration and isinstance(count, int) else str(count)
-        if kind == "reply":
-            return show(self._run.replies[args[0]]) if args[0] in self._run.replies else "no reply"
-        if kind == "command":
-            return show(self._run.ask(args[0], args[3:]))
-        if kind == "info":
-            fields = parse_info(text(self._run.ask(args[0], ["INFO", args[1]])))
-            return fields.get(args[2], "none")
+        # The parser knows only whole conditions, so the measure gets an arbitrary right side.
+        match self._parse(f"{measure} > 0s" if is_duration else f"{measure} > 0"):
+            case conditions.Count(counter=counter, client=client):
+                return str(self._run.count(counter, client))
+            case conditions.CheckCount(check):
+                return str(self._run.count("checks", check))
+            case conditions.LongestWait(measure=name, client=client):
+                longest_us = self._run.count(name, client)
+                return _seconds(longest_us) if isinstance(longest_us, int) else longest_us
+            case conditions.LabelledReply(label):
+                return show(self._run.replies[label]) if label in self._run.replies else "no reply"
+            case conditions.CommandReply(server, argv):
+                return show(self._run.ask(server, list(argv)))
+            case conditions.InfoField(server, section, field):
+                return parse_info(text(self._run.ask(server, ["INFO", section]))).get(field, "none")
         raise CourseError(f"{self._place}: '{measure}' cannot be measured")
 
-    def _parse(self, condition: str) -> tuple[str, ...]:
+    def _parse(self, condition: str) -> conditions.Condition:
         source = f"{self._source}expect {condition}\n"
         try:
-            return parse_scenario(source, "").expectations[-1].words
+            return parse_scenario(source, "").expectations[-1].condition
         except ScenarioError as error:
             raise CourseError(f"{self._place}: {_quote_line(error, source)}") from error
 

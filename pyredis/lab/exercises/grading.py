@@ -37,7 +37,8 @@ from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.expect import check_condition
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import render, show_time
+from pyredis.lab.scenario.render import render
+from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.simulator import Runner
 from pyredis.lab.world.world import US_PER_S
 

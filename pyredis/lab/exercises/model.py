@@ -18,6 +18,7 @@ from typing import Any, ClassVar, Final, NamedTuple
 
 from pyredis.lab.exercises.rules import RULES, comparable
 from pyredis.lab.run.validation import check_config
+from pyredis.lab.scenario.conditions import Condition
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS
@@ -45,9 +46,9 @@ def checked_scenario(text: str, source: str) -> Scenario:
     return scenario
 
 
-def parse_condition(scenario: str, condition: str) -> tuple[str, ...]:
+def parse_condition(scenario: str, condition: str) -> Condition:
     """Parse a condition about the scenario with this text. Raises ScenarioError."""
-    return parse_scenario(f"{scenario}\nexpect {condition}", condition).expectations[-1].words
+    return parse_scenario(f"{scenario}\nexpect {condition}", condition).expectations[-1].condition
 
 
 def derived_seed(*words: str) -> int:

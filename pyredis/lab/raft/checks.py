@@ -21,7 +21,7 @@ from pyredis.lab.clients.client import ReplyPosition, SimClient
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.raft.process import SimRaftNode
 from pyredis.lab.raft.properties import Properties
-from pyredis.lab.scenario.model import RAFT_CHECKS
+from pyredis.lab.scenario.vocabulary import RAFT_CHECKS
 from pyredis.lab.world.network import SLOW_US
 from pyredis.lab.world.world import US_PER_MS
 

@@ -27,6 +27,7 @@ from typing import Any, Final, TypeVar
 from pyredis.config.file import FatalConfigError
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import Load
+from pyredis.lab.scenario.conditions import EventCount, ValueCondition, mentions
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
 from pyredis.lab.scenario.parser import parse_scenario
@@ -61,15 +62,16 @@ def signature(violation: Violation, scenario: Scenario) -> tuple[str, ...]:
         tokens = [word.strip(",:;()") for word in violation.text.split()]
         left = [word for word in tokens if word not in names and not re.search(r"\d", word)]
         return (violation.kind, " ".join(left))
-    words = next((each.words for each in scenario.expectations if each.line == violation.line), ())
+    failed = (each.condition for each in scenario.expectations if each.line == violation.line)
+    condition = next(failed, None)
     reason = violation.text.rsplit(": ", 1)[0] if "differ: " in violation.text else violation.text
     tail = reason.split(": ")[-1]
     found = _NUMBER.fullmatch(tail)
-    wanted = words[3] if words[:1] == ("command",) else words[-1] if words else ""
+    wanted = condition.comparison.value if isinstance(condition, ValueCondition) else ""
     if found is not None and _is_number(wanted):
         # A value that is too large is a different failure from one that is too small.
         tail = "more" if float(found[1]) > float(wanted) else "less"
-    return ("expectation", " ".join(words), re.sub(r"[0-9a-f]{6,}|\d+", "", tail))
+    return ("expectation", str(condition), re.sub(r"[0-9a-f]{6,}|\d+", "", tail))
 
 
 def _is_number(word: str) -> bool:
@@ -276,9 +278,9 @@ def removable_units(steps: Iterable[Step]) -> Iterator[tuple[Step, ...]]:
 
 def _without(scenario: Scenario, name: str) -> Scenario | None:
     """Return the scenario without a node; None if an expectation or a Sentinel needs it."""
-    for first, *rest in (each.words for each in scenario.expectations):
-        is_last = first == "events" and scenario.sentinels == (name,)
-        if is_last or name in "|".join(rest).split("|"):  # also among the alternatives of ``in``
+    for each in scenario.expectations:
+        is_last_logger = isinstance(each.condition, EventCount) and scenario.sentinels == (name,)
+        if is_last_logger or mentions(each.condition, name):
             return None
     if any(_names(each.text, name) for each in scenario.config if each.node in scenario.sentinels):
         return None

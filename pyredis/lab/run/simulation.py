@@ -35,17 +35,12 @@ from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, directives, res
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import resolve_target
-from pyredis.lab.scenario.model import (
-    CLIENT_COUNTERS,
-    OPERATIONS,
-    Expectation,
-    Scenario,
-    ScenarioError,
-    Step,
-)
+from pyredis.lab.scenario.model import OPERATIONS, Expectation, Scenario, ScenarioError, Step
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import render, show_action, show_expectation, show_time, with_steps
+from pyredis.lab.scenario.render import render, show_action, show_expectation, with_steps
 from pyredis.lab.scenario.switch import switch
+from pyredis.lab.scenario.tokenizer import show_time
+from pyredis.lab.scenario.vocabulary import CLIENT_COUNTERS
 from pyredis.lab.world.dns import expand_addresses
 from pyredis.lab.world.network import NetworkSettings, SimNetwork
 from pyredis.lab.world.trace import Trace, show_reply
@@ -493,7 +488,7 @@ class Simulation:
         self.world.after(_COMPARE_US * (1 + keys // _KEYS_COMPARED), self._compare)
 
     def _expect(self, each: Expectation) -> None:
-        reason = check_condition(each.words, self)
+        reason = check_condition(each.condition, self)
         if reason:
             self._fail(each, reason)
         else:
@@ -505,7 +500,7 @@ class Simulation:
         self._report(Violation("expectation", text, self.world.now_us, each.line))
 
     def _wait_for(self, each: Expectation, until_us: int) -> None:
-        reason = check_condition(each.words, self)
+        reason = check_condition(each.condition, self)
         if not reason:
             self._undecided.remove(each)
         elif self.world.now_us >= until_us:
@@ -516,7 +511,7 @@ class Simulation:
     def _watch(self, each: Expectation) -> None:
         """Check an ``always`` expectation now, and schedule the next check until its end time."""
         assert each.until_us is not None
-        reason = check_condition(each.words, self)
+        reason = check_condition(each.condition, self)
         if reason:
             self._fail(each, reason)
         elif self.world.now_us + _POLL_US <= each.until_us:
@@ -527,7 +522,7 @@ class Simulation:
     def _await(self, each: Expectation, within_us: int) -> None:
         """Extend the run until a final ``eventually`` expectation holds or times out."""
         until_us = self.world.now_us + within_us
-        while reason := check_condition(each.words, self):
+        while reason := check_condition(each.condition, self):
             if self._outcome.violations:
                 return
             if self.world.now_us >= until_us:

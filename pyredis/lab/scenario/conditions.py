@@ -1,160 +1,522 @@
-"""The parser of conditions, such as ``equal a b`` or ``lost-writes == 0``; the README lists them.
+"""The conditions of the scenario language, such as ``equal a b`` or ``lost-writes == 0``.
 
-Each function returns the words of an ``Expectation``. ``expect.py`` evaluates them.
+Each kind of condition is a class. Its ``parse`` gets the first word, which has selected the class,
+and reads the others; it raises ScenarioError. ``str`` gives the text back. ``expect.py`` evaluates
+conditions, and the lab's README lists them for users.
+
+To add a kind, write its class, and add it to ``Condition`` and to a table of keywords. mypy then
+reports each ``match`` that lacks it.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, Self, assert_never
 
 from pyredis.lab.history.verdicts import GUARANTEES
-from pyredis.lab.scenario.groups import GROUP_CONDITIONS
-from pyredis.lab.scenario.model import (
-    CHECKS,
-    CLIENT_COUNTERS,
-    CLUSTER_CHECKS,
-    CLUSTER_EVENTS,
-    COUNTERS,
-    DURATIONS,
-    GROUP_CHECKS,
-    OPERATORS,
-    ORDER,
-    RAFT_CHECKS,
-    SENTINEL_EVENTS,
-    TEXT,
-)
-from pyredis.lab.scenario.render import show_time
-from pyredis.lab.scenario.scope import Scope
-from pyredis.lab.scenario.tokenizer import NUMBER, Words, unquote
+from pyredis.lab.scenario import vocabulary
+from pyredis.lab.scenario.comparison import ORDERINGS, Comparison, parse_operator
+from pyredis.lab.scenario.tokenizer import Words, quote, show_time, unquote
+
+if TYPE_CHECKING:
+    from pyredis.lab.scenario.scope import Scope
 
 
-def parse_condition(scope: Scope, words: Words) -> tuple[str, ...]:
-    """Parse one condition. Raises ScenarioError."""
-    first = words.next("a condition")
-    if first in ("equal", "offsets"):
-        nodes = tuple(map(scope.node, words.rest()))
-        if len(set(nodes)) < 2:
-            scope.fail("at least two different nodes", " ".join(nodes))
-        return (first, *nodes)
-    if first in GUARANTEES:
-        return (first,)
-    if first == "not":
-        expected = "one of " + ", ".join(GUARANTEES)
-        if (guarantee := words.next(expected)) not in GUARANTEES:
-            scope.fail(expected, guarantee)
-        return first, guarantee
-    if first in ("up", "down"):
-        return first, scope.server(words.next("a node"))
-    if first == "settled" or (scope.is_cluster and first in ("agree", "served")):
-        return (first,)
-    if scope.is_cluster and first == "owner":
-        slot = str(scope.slot(words.next("a slot")))
-        return first, slot, *_node_comparison(scope, words, "none")
-    if first in GROUP_CONDITIONS:
-        group = scope.group_name(words.next("a group name"))
-        if first == "config-epoch":
-            return first, group, *_comparison(scope, words.rest(), counter=True)
-        return first, group, *(() if first == "agree" else _node_comparison(scope, words))
-    if first == "events":
-        return first, *_event(scope, words), *_comparison(scope, words.rest(), counter=True)
-    if first in COUNTERS:
-        return (first, *_of(scope, first, words), *_comparison(scope, words.rest(), counter=True))
-    if first in DURATIONS:
-        of_client = _of(scope, first, words)
-        operator = words.next("one of " + " ".join(ORDER))
-        if operator not in ORDER:
-            scope.fail("one of " + " ".join(ORDER), operator)
-        return first, *of_client, operator, show_time(words.time())
-    if first == "reply":
-        return (first, words.next("a label"), *_comparison(scope, words.rest()))
-    if first == "log":
-        return first, scope.server(words.next("a node")), *_comparison(scope, words.rest(), TEXT)
-    if first.endswith(":"):
-        return _reply_condition(scope, scope.server(first[:-1]), words.rest())
-    if first in scope.servers():
+# Servers
+
+
+@dataclass(frozen=True)
+class EqualData:
+    """The nodes have the same data."""
+
+    nodes: tuple[str, ...]
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        return cls(_several_nodes(scope, words))
+
+    def __str__(self) -> str:
+        return "equal " + " ".join(self.nodes)
+
+
+@dataclass(frozen=True)
+class EqualOffsets:
+    """The nodes have the same replication ID and offset."""
+
+    nodes: tuple[str, ...]
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        return cls(_several_nodes(scope, words))
+
+    def __str__(self) -> str:
+        return "offsets " + " ".join(self.nodes)
+
+
+@dataclass(frozen=True)
+class Up:
+    """The process of a server exists, running or paused."""
+
+    server: str
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        return cls(scope.server(words.next("a node")))
+
+    def __str__(self) -> str:
+        return f"up {self.server}"
+
+
+@dataclass(frozen=True)
+class Down:
+    """A server has no process."""
+
+    server: str
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        return cls(scope.server(words.next("a node")))
+
+    def __str__(self) -> str:
+        return f"down {self.server}"
+
+
+@dataclass(frozen=True)
+class LogText:
+    """Some line of a server's log contains a text, or all lines lack it."""
+
+    server: str
+    comparison: Comparison
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        server = scope.server(words.next("a node"))
+        return cls(server, Comparison.parse(words.rest(), scope.fail, ("contains", "lacks")))
+
+    def __str__(self) -> str:
+        return f"log {self.server} {self.comparison}"
+
+
+@dataclass(frozen=True)
+class CommandReply:
+    """Compares the reply to a command, which is sent each time the condition is evaluated."""
+
+    server: str
+    argv: tuple[str, ...]
+    comparison: Comparison
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        server = scope.server(first.removesuffix(":"))
+        rest = words.rest()
+        for at in range(1, len(rest)):
+            if rest[at] in vocabulary.OPERATORS:
+                comparison = Comparison.parse(rest[at:], scope.fail)
+                return cls(server, tuple(unquote(rest[:at])), comparison)
+        scope.fail(f"a command, one of {' '.join(vocabulary.OPERATORS)}, and a value")
+
+    def __str__(self) -> str:
+        return f"{self.server}: {' '.join(map(quote, self.argv))} {self.comparison}"
+
+
+@dataclass(frozen=True)
+class LabelledReply:
+    """Compares the reply that an earlier step has stored with ``-> LABEL``."""
+
+    label: str
+    comparison: Comparison
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        label = words.next("a label")
+        return cls(label, Comparison.parse(words.rest(), scope.fail))
+
+    def __str__(self) -> str:
+        return f"reply {self.label} {self.comparison}"
+
+
+@dataclass(frozen=True)
+class InfoField:
+    """Compares a field of a server's INFO."""
+
+    server: str
+    section: str
+    field: str
+    comparison: Comparison
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
         words.require("INFO")
         section = words.next("an INFO section")
-        name = words.next("a field")
-        return ("info", first, section, name, *_comparison(scope, words.rest()))
+        field = words.next("a field")
+        return cls(first, section, field, Comparison.parse(words.rest(), scope.fail))
+
+    def __str__(self) -> str:
+        return f"{self.server} INFO {self.section} {self.field} {self.comparison}"
+
+
+# Clients, and the run as a whole
+
+
+@dataclass(frozen=True)
+class Count:
+    """Compares one of ``vocabulary.COUNTERS``, such as the number of lost writes."""
+
+    counter: str
+    comparison: Comparison
+    client: str = ""  # empty for the total
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        client = _optional_client(scope, words) if first in vocabulary.CLIENT_COUNTERS else ""
+        return cls(first, _number_comparison(scope, words), client)
+
+    def __str__(self) -> str:
+        return f"{self.counter}{_of(self.client)} {self.comparison}"
+
+
+@dataclass(frozen=True)
+class CheckCount:
+    """Compares how often the simulator has made one kind of check."""
+
+    check: str
+    comparison: Comparison
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        known = list(vocabulary.CHECKS)
+        if scope.sentinels:
+            known += vocabulary.GROUP_CHECKS
+        if scope.is_cluster:
+            known += vocabulary.CLUSTER_CHECKS
+        elif scope.is_raft:
+            known += vocabulary.RAFT_CHECKS
+        words.require("of")
+        check = _one_of(known, words.next("the name of a check"), scope)
+        return cls(check, _number_comparison(scope, words))
+
+    def __str__(self) -> str:
+        return f"checks of {self.check} {self.comparison}"
+
+
+@dataclass(frozen=True)
+class LongestWait:
+    """Compares one of ``vocabulary.DURATIONS``, such as the longest outage, with a limit."""
+
+    measure: str
+    operator: vocabulary.Operator  # one of ``ORDERINGS``
+    limit_us: int
+    client: str = ""  # empty for the longest of any client
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        client = _optional_client(scope, words)
+        word = words.next("one of " + " ".join(ORDERINGS))
+        operator = parse_operator(word, list(ORDERINGS), scope.fail)
+        return cls(first, operator, words.time(), client)
+
+    def __str__(self) -> str:
+        return f"{self.measure}{_of(self.client)} {self.operator} {show_time(self.limit_us)}"
+
+
+@dataclass(frozen=True)
+class Guarantee:
+    """The clients' history has a guarantee such as linearizability or, if negated, violates it."""
+
+    name: str
+    is_negated: bool = False
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        if first != "not":
+            return cls(first)
+        name = words.next("one of " + ", ".join(GUARANTEES))
+        return cls(_one_of(GUARANTEES, name, scope), is_negated=True)
+
+    def __str__(self) -> str:
+        return f"not {self.name}" if self.is_negated else self.name
+
+
+@dataclass(frozen=True)
+class Settled:
+    """The liveness checks are not waiting for anything."""
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        return cls()
+
+    def __str__(self) -> str:
+        return "settled"
+
+
+# Sentinels and clusters
+
+
+@dataclass(frozen=True)
+class EventCount:
+    """Compares how often Sentinels or cluster nodes have logged an event."""
+
+    event: str
+    comparison: Comparison
+    server: str = ""  # empty for the total
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        (event,) = unquote([words.next("an event such as +switch-master")])
+        if scope.is_cluster:
+            _require_cluster_event(scope, event)
+        elif scope.sentinels:
+            _require_sentinel_event(scope, event)
+        else:
+            scope.fail("Sentinels or a cluster for 'events'")
+        server = ""
+        if words.accept("of"):
+            server = _one_of(scope.sentinels or scope.nodes, words.next("a name"), scope)
+        return cls(event, _number_comparison(scope, words), server)
+
+    def __str__(self) -> str:
+        return f"events {quote(self.event)}{_of(self.server)} {self.comparison}"
+
+
+@dataclass(frozen=True)
+class SentinelsAgree:
+    """All running Sentinels name the same primary, and all running replicas follow it."""
+
+    group: str
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        return cls(scope.group_name(words.next("a group name")))
+
+    def __str__(self) -> str:
+        return f"agree {self.group}"
+
+
+@dataclass(frozen=True)
+class GroupPrimary:
+    """Compares the name of the primary that all running Sentinels report."""
+
+    group: str
+    comparison: Comparison
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        group = scope.group_name(words.next("a group name"))
+        return cls(group, _node_comparison(scope, words))
+
+    def __str__(self) -> str:
+        return f"primary {self.group} {self.comparison}"
+
+
+@dataclass(frozen=True)
+class ConfigEpoch:
+    """Compares the config epoch that all running Sentinels report."""
+
+    group: str
+    comparison: Comparison
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        group = scope.group_name(words.next("a group name"))
+        return cls(group, _number_comparison(scope, words))
+
+    def __str__(self) -> str:
+        return f"config-epoch {self.group} {self.comparison}"
+
+
+@dataclass(frozen=True)
+class ClusterAgrees:
+    """All running nodes of a cluster are in the state ok, and have the same view of each other."""
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        return cls()
+
+    def __str__(self) -> str:
+        return "agree"
+
+
+@dataclass(frozen=True)
+class SlotsServed:
+    """Each slot is served by a healthy primary."""
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        return cls()
+
+    def __str__(self) -> str:
+        return "served"
+
+
+@dataclass(frozen=True)
+class SlotOwner:
+    """Compares the name of the owner that all running nodes report, which may be "none"."""
+
+    slot: int
+    comparison: Comparison
+
+    @classmethod
+    def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        slot = scope.slot(words.next("a slot"))
+        return cls(slot, _node_comparison(scope, words, also_allowed={"none"}))
+
+    def __str__(self) -> str:
+        return f"owner {self.slot} {self.comparison}"
+
+
+ValueCondition = (
+    LogText
+    | CommandReply
+    | LabelledReply
+    | InfoField
+    | Count
+    | CheckCount
+    | EventCount
+    | GroupPrimary
+    | ConfigEpoch
+    | SlotOwner
+)
+"""The conditions that end in a ``Comparison``."""
+Condition = (
+    ValueCondition
+    | EqualData
+    | EqualOffsets
+    | Up
+    | Down
+    | LongestWait
+    | Guarantee
+    | Settled
+    | SentinelsAgree
+    | ClusterAgrees
+    | SlotsServed
+)
+
+_KEYWORDS: Final[dict[str, type[Condition]]] = {
+    "equal": EqualData,
+    "offsets": EqualOffsets,
+    "up": Up,
+    "down": Down,
+    "reply": LabelledReply,
+    "log": LogText,
+    "events": EventCount,
+    "agree": SentinelsAgree,
+    "primary": GroupPrimary,
+    "config-epoch": ConfigEpoch,
+    "checks": CheckCount,
+    "settled": Settled,
+    "not": Guarantee,
+    **dict.fromkeys(GUARANTEES, Guarantee),
+    **dict.fromkeys(vocabulary.COUNTERS, Count),
+    **dict.fromkeys(vocabulary.DURATIONS, LongestWait),
+}
+_CLUSTER_KEYWORDS: Final[dict[str, type[Condition]]] = {
+    **_KEYWORDS,
+    "agree": ClusterAgrees,
+    "served": SlotsServed,
+    "owner": SlotOwner,
+}
+
+
+def parse_condition(scope: Scope, words: Words) -> Condition:
+    """Parse one condition. Raises ScenarioError."""
+    first = words.next("a condition")
+    keywords = _CLUSTER_KEYWORDS if scope.is_cluster else _KEYWORDS
+    if first in keywords:
+        return keywords[first].parse(first, scope, words)
+    if first.endswith(":"):
+        return CommandReply.parse(first, scope, words)
+    if first in scope.servers():
+        return InfoField.parse(first, scope, words)
+    measures = ", ".join((*vocabulary.COUNTERS, "checks", *vocabulary.DURATIONS, *GUARANTEES))
     scope.fail(
         "a condition (equal, offsets, up, down, reply, log, NODE INFO, NODE: COMMAND, events, "
-        + ", ".join((*GROUP_CONDITIONS, *COUNTERS, *DURATIONS, *GUARANTEES))
-        + ")",
+        f"agree, primary, config-epoch, {measures})",
         first,
     )
 
 
-def _of(scope: Scope, counter: str, words: Words) -> tuple[str, ...]:
-    """Parse the optional ``of NAME`` that follows a counter."""
-    if counter == "checks":
-        words.require("of")
-        name = words.next("the name of a check")
-        known = CHECKS + (GROUP_CHECKS if scope.sentinels else ())
-        known += CLUSTER_CHECKS if scope.is_cluster else RAFT_CHECKS if scope.is_raft else ()
-        if name not in known:
-            scope.fail("one of " + ", ".join(known), name)
-    elif counter in (*CLIENT_COUNTERS, *DURATIONS) and words.accept("of"):
-        name = words.next("a client name")
-        scope.counted.append((name, scope.line))
-    else:
-        return ()
-    return "of", name
+def mentions(condition: Condition, server: str) -> bool:
+    """Return whether a condition names a server: as its subject, as an argument or as a value."""
+    match condition:
+        case EqualData() | EqualOffsets():
+            return server in condition.nodes
+        case Up() | Down():
+            return server == condition.server
+        case CommandReply():
+            return server in (condition.server, *condition.argv, *condition.comparison.values)
+        case LogText() | InfoField() | EventCount():
+            return server in (condition.server, *condition.comparison.values)
+        case LabelledReply() | GroupPrimary() | SlotOwner():
+            return server in condition.comparison.values
+        case (
+            Count()
+            | CheckCount()
+            | LongestWait()
+            | Guarantee()
+            | Settled()
+            | SentinelsAgree()
+            | ConfigEpoch()
+            | ClusterAgrees()
+            | SlotsServed()
+        ):
+            return False
+        case _:
+            assert_never(condition)
 
 
-def _event(scope: Scope, words: Words) -> tuple[str, ...]:
-    """Parse ``EVENT [of NAME]``, and refuse an event that these servers never log."""
-    (event,) = unquote([words.next("an event such as +switch-master")])
-    if scope.is_cluster:
-        if re.sub(r"(?<=election) for epoch \d+\.$", "", event) not in CLUSTER_EVENTS:
-            scope.fail("one of " + ", ".join(f'"{each}"' for each in CLUSTER_EVENTS), event)
-    elif not scope.sentinels:
-        scope.fail("Sentinels or a cluster for 'events'")
-    else:
-        name, _, subject = event.partition(" ")
-        subjects = scope.groups() if name == "+switch-master" else ["master", "slave", "sentinel"]
-        if name not in SENTINEL_EVENTS:
-            scope.fail("one of " + " ".join(SENTINEL_EVENTS), name)
-        if event != name and subject not in subjects:
-            scope.fail(f"one of {', '.join(subjects)} after {name}", subject)
+def _of(name: str) -> str:
+    return f" of {name}" if name else ""
+
+
+def _one_of(choices: Collection[str], word: str, scope: Scope) -> str:
+    if word not in choices:
+        scope.fail("one of " + ", ".join(choices), word)
+    return word
+
+
+def _several_nodes(scope: Scope, words: Words) -> tuple[str, ...]:
+    nodes = tuple(map(scope.node, words.rest()))
+    if len(set(nodes)) < 2:
+        scope.fail("at least two different nodes", " ".join(nodes))
+    return nodes
+
+
+def _optional_client(scope: Scope, words: Words) -> str:
+    """Parse ``[of CLIENT]``. The name is validated last, since a later line may declare it."""
     if not words.accept("of"):
-        return (event,)
-    loggers = scope.sentinels or scope.nodes
-    if (logger := words.next("a name")) not in loggers:
-        scope.fail("one of " + ", ".join(loggers), logger)
-    return event, "of", logger
+        return ""
+    client = words.next("a client name")
+    scope.counted.append((client, scope.line))
+    return client
 
 
-def _node_comparison(scope: Scope, words: Words, *others: str) -> tuple[str, str]:
-    """Parse a comparison with the names of data nodes, or with one of ``others``."""
-    operator, value = _comparison(scope, words.rest(), ("==", "!=", "in"))
-    for name in value.split("|") if operator == "in" else [value]:
-        if name not in others:
+def _number_comparison(scope: Scope, words: Words) -> Comparison:
+    comparison = Comparison.parse(words.rest(), scope.fail)
+    comparison.require_numbers(scope.fail)
+    return comparison
+
+
+def _node_comparison(scope: Scope, words: Words, also_allowed: Collection[str] = ()) -> Comparison:
+    comparison = Comparison.parse(words.rest(), scope.fail, ("==", "!=", "in"))
+    for name in comparison.values:
+        if name not in also_allowed:
             scope.node(name)
-    return operator, value
+    return comparison
 
 
-def _reply_condition(scope: Scope, node: str, words: list[str]) -> tuple[str, ...]:
-    """Parse ``ARGUMENT ... OPERATOR VALUE``, a condition on a node's reply to a command."""
-    at = next((n for n, each in enumerate(words) if each in OPERATORS and n), 0)
-    if not at:
-        scope.fail("a command, one of " + " ".join(OPERATORS) + ", and a value")
-    operator, value = _comparison(scope, words[at:])
-    return ("command", node, operator, value, *unquote(words[:at]))
+def _require_cluster_event(scope: Scope, event: str) -> None:
+    without_epoch = re.sub(r"(?<=election) for epoch \d+\.$", "", event)
+    if without_epoch not in vocabulary.CLUSTER_EVENTS:
+        scope.fail("one of " + ", ".join(f'"{each}"' for each in vocabulary.CLUSTER_EVENTS), event)
 
 
-def _comparison(
-    scope: Scope, words: list[str], operators: tuple[str, ...] = OPERATORS, counter: bool = False
-) -> tuple[str, str]:
-    """Parse an operator and a value. A counter must be compared with a number."""
-    operator = words[0] if words else ""
-    if operator not in operators:
-        scope.fail("one of " + " ".join(operators), operator)
-    if len(words) < 2:
-        scope.fail(f"a value after {operator}")
-    value = " ".join(unquote(words[1:]))
-    numbers = value.split("|") if operator == "in" else [value]
-    if operator in ORDER or counter:
-        for each in numbers:
-            if not NUMBER.fullmatch(each):
-                scope.fail("a number", each or '""')
-    return operator, value
+def _require_sentinel_event(scope: Scope, event: str) -> None:
+    """Fail unless a Sentinel can log ``event``: a name, optionally with the word after it."""
+    name, space, subject = event.partition(" ")
+    if name not in vocabulary.SENTINEL_EVENTS:
+        scope.fail("one of " + " ".join(vocabulary.SENTINEL_EVENTS), name)
+    subjects = scope.groups() if name == "+switch-master" else ["master", "slave", "sentinel"]
+    if space and subject not in subjects:
+        scope.fail(f"one of {', '.join(subjects)} after {name}", subject)

@@ -6,21 +6,19 @@ server that has no log does not satisfy ``log a lacks "error"``.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Final, Protocol
+from collections.abc import Mapping, Sequence
+from typing import Final, Protocol, assert_never
 
-from pyredis.lab.history.operations import History
+from pyredis.lab.history.operations import History, Operation
 from pyredis.lab.history.verdicts import GUARANTEES
-from pyredis.lab.scenario import shards
-from pyredis.lab.scenario.groups import GroupQueries, count_events, describe, disagreement
-from pyredis.lab.scenario.model import DURATIONS
-from pyredis.lab.scenario.tokenizer import parse_time
+from pyredis.lab.scenario import conditions, groups, shards
+from pyredis.lab.scenario.comparison import ORDERINGS, Comparison
 from pyredis.lab.world.world import US_PER_S
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.client.replies import NO_ANSWER, Failure, Reply, show, text
 
 
-class RunQueries(GroupQueries, Protocol):
+class RunQueries(groups.GroupQueries, Protocol):
     """The full interface that conditions need from a simulated or real run."""
 
     history: History
@@ -37,7 +35,7 @@ class RunQueries(GroupQueries, Protocol):
     def count(self, what: str, name: str = "") -> int | str:
         """Return a counter such as "lost-writes", or a string that says why it is unavailable.
 
-        ``name`` selects one client or one check. ``DURATIONS`` are in microseconds.
+        ``name`` selects one client or one check. Durations are in microseconds.
         """
 
     def unsettled(self) -> str:
@@ -49,153 +47,169 @@ class RunQueries(GroupQueries, Protocol):
 
 NOTHING_ACKED: Final = "no write was acknowledged, so none could be lost"
 
-_COMPARE: Final[dict[str, Callable[[float, float], bool]]] = {
-    "<": lambda found, wanted: found < wanted,
-    "<=": lambda found, wanted: found <= wanted,
-    ">": lambda found, wanted: found > wanted,
-    ">=": lambda found, wanted: found >= wanted,
-}
+
+def check_condition(condition: conditions.Condition, run: RunQueries) -> str:
+    """Evaluate a condition. Return "" if it holds, and the reason otherwise.
+
+    The other ``_check`` functions of this module report their results in the same way.
+    """
+    match condition:
+        case conditions.EqualData(nodes):
+            return _check_all_equal("digests", {node: run.digest(node) for node in nodes})
+        case conditions.EqualOffsets(nodes):
+            return _check_all_equal("positions", {node: _position(run, node) for node in nodes})
+        case conditions.Up(server):
+            return "" if run.is_up(server) else f"{server} is down"
+        case conditions.Down(server):
+            return f"{server} is up" if run.is_up(server) else ""
+        case conditions.LogText():
+            return _check_log(condition, run)
+        case conditions.CommandReply(server, argv, comparison):
+            return _check_reply(run.ask(server, list(argv)), comparison)
+        case conditions.LabelledReply():
+            return _check_labelled_reply(condition, run)
+        case conditions.InfoField():
+            return _check_info_field(condition, run)
+        case conditions.Count(counter, comparison, client):
+            return _check_count(run.count(counter, client), comparison)
+        case conditions.CheckCount(check, comparison):
+            return _check_count(run.count("checks", check), comparison)
+        case conditions.LongestWait():
+            return _check_longest_wait(condition, run)
+        case conditions.Guarantee():
+            return _check_guarantee(condition, run.history.operations)
+        case conditions.Settled():
+            return run.unsettled()
+        case conditions.EventCount(event, comparison, server):
+            servers = [server] if server else run.monitors()
+            return _check_count(groups.count_events(map(run.log, servers), event), comparison)
+        case conditions.SentinelsAgree(group):
+            return groups.disagreement(run, group)
+        case conditions.GroupPrimary(group, comparison):
+            primary, problem = groups.describe(run, "primary", group)
+            return problem or comparison.check(primary)
+        case conditions.ConfigEpoch(group, comparison):
+            epoch, problem = groups.describe(run, "config-epoch", group)
+            return problem or comparison.check(epoch)
+        case conditions.ClusterAgrees():
+            return shards.disagreement(run, run.monitors())
+        case conditions.SlotsServed():
+            return shards.unserved(run, run.monitors())
+        case conditions.SlotOwner(slot, comparison):
+            owner, problem = shards.owner(run, run.monitors(), slot)
+            return problem or comparison.check(owner)
+        case _:
+            assert_never(condition)
 
 
-def check_condition(words: tuple[str, ...], run: RunQueries) -> str:
-    """Evaluate a parsed condition. Return "" if it holds, and the reason otherwise."""
-    kind, *args = words
-    if kind == "equal":
-        return _all_equal("digests", [(name, run.digest(name)) for name in args])
-    if kind == "offsets":
-        return _all_equal("positions", [(name, _shown(run.position(name))) for name in args])
-    if kind in ("up", "down"):
-        if run.is_up(args[0]) == (kind == "up"):
-            return ""
-        return f"{args[0]} is {'down' if kind == 'up' else 'up'}"
-    if words[-1] in GUARANTEES and kind in ("not", words[-1]):
-        return _check_history(run.history, words[-1], is_wanted=kind != "not")
-    if kind == "log":
-        return _check_log(run.log(args[0]), *args)
-    if kind == "command":
-        node, operator, value, *argv = args
-        return _check_reply(run.ask(node, argv), operator, value)
-    if kind == "info":
-        node, section, field, operator, value = args
-        return _check_field(run.ask(node, ["INFO", section]), field, operator, value)
-    if kind == "reply":
-        label, operator, value = args
-        try:
-            return _check_reply(run.labelled(label), operator, value)
-        except KeyError:
-            return f"the reply {label} has not arrived yet"
-    if kind == "agree":
-        return disagreement(run, args[0]) if args else shards.disagreement(run, run.monitors())
-    if kind == "settled":
-        return run.unsettled()
-    if kind == "served":
-        return shards.unserved(run, run.monitors())
-    if kind == "owner":
-        slot, operator, value = args
-        found, problem = shards.owner(run, run.monitors(), int(slot))
-        return problem or compare(found, operator, value)
-    if kind in ("primary", "config-epoch"):
-        group, operator, value = args
-        found, problem = describe(run, kind, group)
-        return problem or compare(found, operator, value)
-    if kind == "events":
-        event, *of, operator, value = args
-        logs = map(run.log, of[1:] or run.monitors())
-        return compare(str(count_events(logs, event)), operator, value)
-    *of, operator, value = args
-    count = run.count(kind, *of[1:])
-    if isinstance(count, str):
-        return count
-    if kind in DURATIONS:
-        holds = _COMPARE[operator](count, parse_time(value))
-        return (
-            "" if holds else f"the longest {kind.replace('-', ' ')} lasted {count / US_PER_S:.3f} s"
-        )
-    return compare(str(count), operator, value)
-
-
-def compare(found: str, operator: str, value: str) -> str:
-    """Evaluate ``found OPERATOR value``. Return "" if it holds, and the reason otherwise."""
-    if operator == "==":
-        holds = found == value
-    elif operator == "!=":
-        holds = found != value
-    elif operator == "contains":
-        holds = value in found
-    elif operator == "lacks":
-        holds = value not in found
-    elif operator == "in":
-        holds = found in value.split("|")
-    else:
-        try:
-            holds = _COMPARE[operator](float(found), float(value))
-        except ValueError:
-            return f"found {show(found)!r}, which cannot be compared with {value}"
-    return "" if holds else f"found {show(found)!r}"
-
-
-def _check_history(history: History, guarantee: str, is_wanted: bool) -> str:
-    """Return "" if the history so far has a guarantee, or lacks it, as wanted; else the reason."""
-    answered = [op for op in history.operations if op.status in ("ok", "fail")]
-    if not answered:
-        return "no recorded operation has had a reply"
-    if all(op.f == "write" for op in answered):
-        return "no recorded read has had a reply"
-    if guarantee != "linearizable":
-        # These guarantees relate a read to an earlier operation of the same client.
-        earlier = "read" if guarantee == "monotonic-reads" else "write"
-        firsts = [op for op in reversed(answered) if (op.f == "read") == (earlier == "read")]
-        first = {op.process: op.call for op in firsts}
-        if not any(op.f == "read" and first.get(op.process, op.call) < op.call for op in answered):
-            return f"no client has read after a {earlier} of its own"
-    verdict = GUARANTEES[guarantee](history.operations)
-    if verdict.holds is is_wanted:
-        return ""
-    if verdict.holds:
-        return f"it holds for all {len(history.operations)} operations"
-    return "; ".join((verdict.text, *(line.strip() for line in verdict.lines()[1:])))
-
-
-def _all_equal(what: str, found: list[tuple[str, str]]) -> str:
-    silent = [name for name, value in found if not value]
+def _check_all_equal(what: str, by_node: Mapping[str, str]) -> str:
+    silent = [node for node, value in by_node.items() if not value]
     if silent:
         return f"no reply from {', '.join(silent)}"
-    if len({value for _, value in found}) == 1:
+    if len(set(by_node.values())) == 1:
         return ""
-    return f"{what} differ: " + ", ".join(f"{name} {value[:40]}" for name, value in found)
+    return f"{what} differ: " + ", ".join(f"{node} {value[:40]}" for node, value in by_node.items())
 
 
-def _shown(position: tuple[str, int] | None) -> str:
-    return "" if position is None else f"{position[0][:8]}:{position[1]}"
+def _position(run: RunQueries, node: str) -> str:
+    """Return the start of a node's replication ID with its offset; "" if it does not reply."""
+    position = run.position(node)
+    if position is None:
+        return ""
+    replid, offset = position
+    return f"{replid[:8]}:{offset}"
 
 
-def _check_log(lines: list[str], node: str, operator: str, value: str) -> str:
+def _check_log(condition: conditions.LogText, run: RunQueries) -> str:
+    lines = run.log(condition.server)
     if not lines:
-        return f"{node} has no log"
-    found = any(value in line for line in lines)
-    if found == (operator == "contains"):
+        return f"{condition.server} has no log"
+    is_present = any(condition.comparison.value in line for line in lines)
+    is_wanted = condition.comparison.operator == "contains"
+    if is_present == is_wanted:
         return ""
-    return f"{'a' if found else 'no'} line of {node}'s log contains the text"
+    return f"{'a' if is_present else 'no'} line of {condition.server}'s log contains the text"
 
 
-def _check_reply(reply: Reply, operator: str, value: str) -> str:
-    """Compare a reply with a value. Return "" if the condition holds, and the reason otherwise.
+def _check_reply(reply: Reply, comparison: Comparison) -> str:
+    """Compare a reply with a value.
 
     A missing reply fails every condition, even ``lacks``, unless the value contains NOANSWER. An
     error reply satisfies ``!=`` and ``lacks`` only if the value contains "(error)".
     """
-    if reply is NO_ANSWER and "NOANSWER" not in value:
+    if reply is NO_ANSWER and "NOANSWER" not in comparison.value:
         return "the server does not reply"
-    if isinstance(reply, Failure) and operator in ("!=", "lacks") and "(error)" not in value:
+    if not isinstance(reply, Failure):
+        return comparison.check(text(reply))
+    if comparison.operator in ("!=", "lacks") and "(error)" not in comparison.value:
         return f"found {show(reply)!r}"
-    return compare(
-        f"(error) {reply}" if isinstance(reply, Failure) else text(reply), operator, value
-    )
+    return comparison.check(f"(error) {reply}")
 
 
-def _check_field(reply: Reply, field: str, operator: str, value: str) -> str:
+def _check_labelled_reply(condition: conditions.LabelledReply, run: RunQueries) -> str:
+    try:
+        reply = run.labelled(condition.label)
+    except KeyError:
+        return f"the reply {condition.label} has not arrived yet"
+    return _check_reply(reply, condition.comparison)
+
+
+def _check_info_field(condition: conditions.InfoField, run: RunQueries) -> str:
+    reply = run.ask(condition.server, ["INFO", condition.section])
     if isinstance(reply, Failure):
-        return _check_reply(reply, operator, value)
-    if (found := parse_info(text(reply)).get(field)) is not None:
-        return compare(found, operator, value)
-    return "INFO has no such field"
+        return _check_reply(reply, condition.comparison)
+    fields = parse_info(text(reply))
+    if condition.field not in fields:
+        return "INFO has no such field"
+    return condition.comparison.check(fields[condition.field])
+
+
+def _check_count(count: int | str, comparison: Comparison) -> str:
+    if isinstance(count, str):
+        return count  # why it is unavailable
+    return comparison.check(str(count))
+
+
+def _check_longest_wait(condition: conditions.LongestWait, run: RunQueries) -> str:
+    longest_us = run.count(condition.measure, condition.client)
+    if isinstance(longest_us, str):
+        return longest_us  # why it is unavailable
+    if ORDERINGS[condition.operator](longest_us, condition.limit_us):
+        return ""
+    return f"the longest {condition.measure.replace('-', ' ')} lasted {longest_us / US_PER_S:.3f} s"
+
+
+def _check_guarantee(condition: conditions.Guarantee, operations: Sequence[Operation]) -> str:
+    if reason := _why_vacuous(condition.name, operations):
+        return reason
+    verdict = GUARANTEES[condition.name](operations)
+    if verdict.holds:
+        return f"it holds for all {len(operations)} operations" if condition.is_negated else ""
+    if verdict.holds is False and condition.is_negated:  # None means that the checker gave up.
+        return ""
+    culprits = [line.strip() for line in verdict.lines()[1:]]
+    return "; ".join([verdict.text, *culprits])
+
+
+def _why_vacuous(guarantee: str, operations: Sequence[Operation]) -> str:
+    """Return why these operations could not have violated a guarantee; "" if they could."""
+    answered = [op for op in operations if op.status in ("ok", "fail")]
+    if not answered:
+        return "no recorded operation has had a reply"
+    if all(op.f == "write" for op in answered):
+        return "no recorded read has had a reply"
+    reads = [op for op in answered if op.f == "read"]
+    writes = [op for op in answered if op.f != "read"]
+    if guarantee == "monotonic-reads" and not _any_follows(reads, earlier=reads):
+        return "no client has read after a read of its own"
+    if guarantee == "read-your-writes" and not _any_follows(reads, earlier=writes):
+        return "no client has read after a write of its own"
+    return ""
+
+
+def _any_follows(reads: Sequence[Operation], earlier: Sequence[Operation]) -> bool:
+    """Return whether a client has called one of ``reads`` after it called one of ``earlier``."""
+    first_call: dict[str, int] = {}
+    for op in earlier:
+        first_call.setdefault(op.process, op.call)
+    return any(op.process in first_call and first_call[op.process] < op.call for op in reads)

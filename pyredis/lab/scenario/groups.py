@@ -14,8 +14,6 @@ from typing import Any, Final, Protocol
 from pyredis.protocol.client.replies import Reply, text
 
 SENTINEL_PORT: Final = 26379
-GROUP_CONDITIONS: Final = ("agree", "primary", "config-epoch")
-"""Conditions about one group."""
 _ON_SIDES: Final = ("partition", "block", "delay", "release")
 _MONITOR: Final = re.compile(r"sentinel\s+monitor\s+(\S+)", re.IGNORECASE)
 

@@ -3,7 +3,7 @@
 Users write scenarios as text. The README of this package describes the language, and ``parser.py``
 reads it. Campaigns build scenarios directly. ``render.py`` converts a scenario back to text.
 
-Actions and conditions are tuples of words, close to the text of the file. That makes them easy to
+Actions are tuples of words, close to the text of the file. That makes them easy to
 compare, to print, and for the shrinker to change.
 """
 
@@ -13,28 +13,8 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from pyredis.lab.clients.client import Load
+from pyredis.lab.scenario.conditions import Condition, Count, Down
 
-ORDER: Final = ("<", "<=", ">", ">=")
-TEXT: Final = ("contains", "lacks")
-OPERATORS: Final = ("==", "!=", *ORDER, *TEXT, "in")
-CLIENT_COUNTERS: Final = (
-    "lost-writes",
-    "unexplained-writes",
-    "unavailable-writes",
-    "split-writes",
-    "acked",
-    "connections",
-    "confirmed",
-    "lost-confirmed",
-    "database-queries",
-    "locks",
-    "answered",
-    "unanswered",
-)
-"""Counters that exist for each client."""
-COUNTERS: Final = ("full-syncs", "partial-syncs", *CLIENT_COUNTERS, "double-locks", "checks")
-DURATIONS: Final = ("outage", "database-wait")
-"""The longest waiting times of clients, which conditions compare with a duration."""
 FAULT_KINDS: Final = (
     *("cut", "partition", "one-way", "kill", "power-off", "stop", "pause", "clock", "slow-disk"),
     "promote",
@@ -49,42 +29,6 @@ OPERATIONS: Final[dict[str, tuple[str, ...]]] = {
     "repair": (),
 }
 """The operator's actions on a cluster, with their syntax: see ``lab/cluster/operator.py``."""
-CHECKS: Final = (
-    *("equal-data", "same-stream", "wait", "lost-write", "full-sync", "restart", "defect"),
-    *("takeover", "down", "client"),
-)
-"""The kinds of checks that are made in every run: see ``checks/checkers.py``."""
-GROUP_CHECKS: Final = (
-    *("vote", "leader", "config-epoch", "quorum", "false-alarm", "split-vote", "choice"),
-    *("candidacy", "majority", "failover-time", "liveness", "agreement"),
-)
-"""The additional checks in runs with Sentinels: see ``pyredis/lab/sentinel/checks.py``."""
-CLUSTER_CHECKS: Final = (
-    *("vote", "winner", "epoch", "minority", "replaced", "false-alarm", "choice"),
-    *("failover-time", "moved-write", "one-owner", "served", "agreement", "repair"),
-)
-"""The additional checks in cluster runs: see ``pyredis/lab/cluster/checks.py``."""
-RAFT_CHECKS: Final = (
-    *("election-safety", "leader-append-only", "log-matching", "leader-completeness"),
-    *("state-machine-safety", "needless-election", "lonely-leader", "unbounded-queue", "liveness"),
-)
-"""The additional checks of Raft groups: see ``pyredis/lab/raft/``."""
-SENTINEL_EVENTS: Final = """
-    +sdown -sdown +odown -odown +new-epoch +try-failover +vote-for-leader +elected-leader
-    +failover-state-select-slave +selected-slave +failover-state-send-slaveof-noone
-    +failover-state-wait-promotion +promoted-slave +failover-state-reconf-slaves +slave-reconf-sent
-    +slave-reconf-sent-be -slave-reconf-sent-timeout +slave-reconf-inprog +slave-reconf-done
-    +failover-end +failover-end-for-timeout +switch-master +config-update-from +convert-to-slave
-    +fix-slave-config -failover-abort-not-elected -failover-abort-no-good-slave -failover-abort-tilt
-    -failover-abort-master-timeout -failover-abort-slave-timeout +monitor -monitor +reset-master
-    +set +slave -dup-slave +sentinel -dup-sentinel +sentinel-address-switch +sentinel-invalid-addr
-    +reboot +tilt -tilt -script-error -script-timeout
-""".split()
-"""What ``events`` counts: a closed list, since a misspelled event would always be absent."""
-CLUSTER_EVENTS: Final = (
-    *("Marking node", "as failing", "Starting a failover election", "Failover election won:"),
-    "Migrating to orphaned master",
-)
 
 
 class ScenarioError(Exception):
@@ -134,7 +78,7 @@ class Expectation:
     Without ``time_us`` it must hold at the end of the run.
     """
 
-    words: tuple[str, ...]
+    condition: Condition
     time_us: int | None = None
     within_us: int | None = None
     until_us: int | None = None
@@ -191,9 +135,12 @@ class Scenario:
         These are the nodes in a ``down`` expectation and the clients in an ``acked`` expectation.
         """
         names: set[str] = set()
-        for first, *rest in (each.words for each in self.expectations):
-            if first == "down":
-                names.add(rest[0])
-            elif first == "acked":
-                names.update([rest[1]] if rest[0] == "of" else [load.name for load in self.loads])
+        for each in self.expectations:
+            match each.condition:
+                case Down(server):
+                    names.add(server)
+                case Count(counter="acked", client=""):
+                    names.update(load.name for load in self.loads)
+                case Count(counter="acked", client=client):
+                    names.add(client)
         return names

@@ -17,7 +17,7 @@ from pyredis.lab.clients.client import NEVER_US, Load
 from pyredis.lab.clients.recording import FUNCTIONS, Calls
 from pyredis.lab.clients.workload import CLUSTER_MIX, CORE_MIX, DEFAULT_MIX, FAMILIES, MODULE_MIX
 from pyredis.lab.scenario.actions import parse_actions, parse_network
-from pyredis.lab.scenario.conditions import parse_condition
+from pyredis.lab.scenario.conditions import LabelledReply, parse_condition
 from pyredis.lab.scenario.groups import monitored
 from pyredis.lab.scenario.model import (
     FAULT_KINDS,
@@ -161,10 +161,13 @@ class _Parser(Scope):
     def _check_names(self) -> None:
         """Validate the labels and clients in conditions, which may be declared after their use."""
         for each in self.expectations:
-            if each.words[0] == "reply" and each.words[1] not in self.labels:
+            if (
+                isinstance(each.condition, LabelledReply)
+                and each.condition.label not in self.labels
+            ):
                 self.line = each.line
                 given = ", ".join(sorted(self.labels)) or "'-> LABEL' after a command"
-                self.fail(f"the label of a reply ({given})", each.words[1])
+                self.fail(f"the label of a reply ({given})", each.condition.label)
         clients = [load.name for load in self.loads]
         for name, line in self.counted:
             if name not in clients:

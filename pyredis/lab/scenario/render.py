@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import Final
 
 from pyredis.lab.clients.client import NEVER_US, TIMEOUT_US, Load
-from pyredis.lab.scenario.model import OPERATORS, Expectation, Scenario, Step
-from pyredis.lab.scenario.tokenizer import UNITS_US
+from pyredis.lab.scenario.model import Expectation, Scenario, Step
+from pyredis.lab.scenario.tokenizer import quote, show_time
 from pyredis.lab.world.world import US_PER_S
-
-_UNPRINTABLE: Final = re.compile("[\x00-\x1f\udc80-\udcff]")  # the latter: bytes that are no UTF-8
 
 
 def render(scenario: Scenario) -> str:
@@ -48,20 +44,12 @@ def render(scenario: Scenario) -> str:
     return "\n".join(lines) + "\n"
 
 
-def show_time(time_us: int) -> str:
-    """Format a time in the largest unit that gives a whole number."""
-    for unit in ("h", "m", "s", "ms"):
-        if time_us and time_us % UNITS_US[unit] == 0:
-            return f"{time_us // UNITS_US[unit]}{unit}"
-    return f"{time_us}us" if time_us else "0s"
-
-
 def show_action(words: tuple[str, ...]) -> str:
     """Format an action in the syntax of scenario files."""
     verb, *args = words
     if verb == "command":
         node, label, *argv = args
-        return f"{node}: {' '.join(map(_quoted, argv))}" + (f" -> {label}" if label else "")
+        return f"{node}: {' '.join(map(quote, argv))}" + (f" -> {label}" if label else "")
     if verb == "actor":
         return " ".join(args)
     if verb == "partition":
@@ -84,7 +72,7 @@ def show_action(words: tuple[str, ...]) -> str:
 
 def show_expectation(each: Expectation) -> str:
     """Format an expectation in the syntax of scenario files."""
-    text = show_condition(each.words)
+    text = str(each.condition)
     if each.until_us is not None:
         return f"always from {show_time(each.time_us or 0)} until {show_time(each.until_us)} {text}"
     if each.within_us is None:
@@ -92,28 +80,6 @@ def show_expectation(each: Expectation) -> str:
         return f"expect {when}{text}"
     when = "" if each.time_us is None else f"from {show_time(each.time_us)} "
     return f"eventually {when}within {show_time(each.within_us)} {text}"
-
-
-def show_condition(words: tuple[str, ...]) -> str:
-    """Format a condition in the syntax of scenario files."""
-    if words[0] == "command":
-        _, node, operator, value, *argv = words
-        return f"{node}: {' '.join(map(_quoted, argv))} {operator} {_quoted(value)}"
-    if words[0] == "info":
-        _, node, section, name, operator, value = words
-        return f"{node} INFO {section} {name} {operator} {_quoted(value)}"
-    if words[0] == "events":
-        words = ("events", _quoted(words[1]), *words[2:])
-    return " ".join((*words[:-1], _quoted(words[-1])))
-
-
-def _quoted(word: str) -> str:
-    is_plain = not re.search(r'[\s"#\\]|^->$', word) and not _UNPRINTABLE.search(word)
-    if word and is_plain and word not in OPERATORS:
-        return word
-    escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
-    escaped = _UNPRINTABLE.sub(lambda found: f"\\x{ord(found[0]) & 0xFF:02x}", escaped)
-    return f'"{escaped}"'
 
 
 def _shown_settings(words: tuple[str, ...]) -> str:
@@ -158,7 +124,7 @@ def _shown_load(load: Load) -> str:
     if load.lifetime_us < NEVER_US:
         parts.append(f"lifetime {show_time(load.lifetime_us)}")
     if load.password:
-        parts.append(f"password {_quoted(load.password)}")
+        parts.append(f"password {quote(load.password)}")
     return " ".join(parts)
 
 

@@ -14,6 +14,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, NoReturn
 
+from pyredis.lab.scenario.vocabulary import OPERATORS
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.protocol.quoting import split_args
 
@@ -30,6 +31,7 @@ TIME_MAX_US: Final = 10_000 * UNITS_US["h"]
 NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
 _TIME: Final = re.compile(r"([+-]?)(\d{1,15})(?:\.(\d{1,9}))?(us|ms|s|m|h)")
 _WORD: Final = re.compile(r'"(?:[^"\\]|\\.)*"(?=\s|$)|(?!")(?:\{[^{}]*\}|[^\s"])+(?=\s|$)')
+_UNPRINTABLE: Final = re.compile("[\x00-\x1f\udc80-\udcff]")  # the latter: bytes that are no UTF-8
 
 
 def split_words(line: str) -> list[str] | None:
@@ -46,6 +48,24 @@ def unquote(words: Iterable[str]) -> Iterator[str]:
             yield from (arg.decode("utf-8", "surrogateescape") for arg in split_args(wire))
         else:
             yield word
+
+
+def quote(word: str) -> str:
+    """Return a word as a scenario file must spell it: in quotes, if it would be misread."""
+    is_plain = not re.search(r'[\s"#\\]|^->$', word) and not _UNPRINTABLE.search(word)
+    if word and is_plain and word not in OPERATORS:
+        return word
+    escaped = word.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+    escaped = _UNPRINTABLE.sub(lambda found: f"\\x{ord(found[0]) & 0xFF:02x}", escaped)
+    return f'"{escaped}"'
+
+
+def show_time(time_us: int) -> str:
+    """Format a time in the largest unit that gives a whole number."""
+    for unit in ("h", "m", "s", "ms"):
+        if time_us and time_us % UNITS_US[unit] == 0:
+            return f"{time_us // UNITS_US[unit]}{unit}"
+    return f"{time_us}us" if time_us else "0s"
 
 
 def parse_time(text: str) -> int:

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Final, cast
 from pyredis.base.quorum import majority
 from pyredis.lab.checks.fault_history import FaultHistory
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.scenario.model import GROUP_CHECKS
+from pyredis.lab.scenario.vocabulary import GROUP_CHECKS
 from pyredis.lab.sentinel.liveness import SLACK_US, GroupLiveness, extensions_of, serves
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.world import US_PER_MS, US_PER_S

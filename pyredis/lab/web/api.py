@@ -34,7 +34,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import show_time
+from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.counterfactual import Inquiry
 from pyredis.lab.story.recorder import LiveRecording, Recording

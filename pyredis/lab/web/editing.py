@@ -13,7 +13,7 @@ from typing import Final
 from pyredis.base.quorum import majority
 from pyredis.lab.scenario.groups import monitored
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import show_time
+from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.wording import counted
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 

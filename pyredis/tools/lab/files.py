@@ -16,7 +16,7 @@ from pyredis.lab.display import echo
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import show_time
+from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.format import Story, StoryError, loads
 from pyredis.tools.lab.arguments import (

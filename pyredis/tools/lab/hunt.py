@@ -23,7 +23,8 @@ from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import render, show_time
+from pyredis.lab.scenario.render import render
+from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.counterfactual import add_causes
 from pyredis.lab.story.recorder import record

@@ -12,7 +12,7 @@ from pyredis.lab.course.introduction import SCENARIO, add_introduction
 from pyredis.lab.display import echo, status_line
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import Scenario
-from pyredis.lab.scenario.render import show_time
+from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.counterfactual import WORK_MAX, Inquiry, add_causes, finish
 from pyredis.lab.story.format import Story, dumps

@@ -26,6 +26,11 @@ from pyredis.cluster.model.slots import tag_of
 from pyredis.config import ha_extensions
 from pyredis.lab.clients.client import Load
 from pyredis.lab.clients.workload import CLUSTER_MIX
+from pyredis.lab.scenario.comparison import Comparison
+from pyredis.lab.scenario.conditions import (
+    CheckCount,
+    SlotsServed,
+)
 from pyredis.lab.scenario.model import Expectation, NodeDirective, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
@@ -107,8 +112,10 @@ class _ScenarioGenerator(Maintenance):
             network=self.network,
             loads=tuple(self._loads()),
             expectations=(
-                Expectation(("checks", "of", "repair", ">", "0"), within_us=_REPAIR_US, line=1),
-                Expectation(("served",), line=2),
+                Expectation(
+                    CheckCount("repair", Comparison(">", "0")), within_us=_REPAIR_US, line=1
+                ),
+                Expectation(SlotsServed(), line=2),
             ),
             end_us=self.end_us + US_PER_S // 2,
             is_cluster=True,

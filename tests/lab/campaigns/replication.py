@@ -22,6 +22,13 @@ from typing import Final
 
 from pyredis.lab.clients.client import Load
 from pyredis.lab.clients.workload import DEFAULT_MIX, MODULE_MIX
+from pyredis.lab.scenario.comparison import Comparison
+from pyredis.lab.scenario.conditions import (
+    EqualData,
+    EqualOffsets,
+    InfoField,
+    Settled,
+)
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.model import Expectation, NodeDirective, RandomFaults, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
@@ -65,9 +72,9 @@ def random_scenario(seed: int) -> Scenario:
         loads=tuple(_loads(nodes, rng, end_us, MODULE_MIX if seed % 20 == 17 else ())),
         faults=(faults,),
         expectations=(
-            Expectation(("settled",), fault_free_us, within_us=bound_us, line=4),
-            Expectation(("equal", *nodes), within_us=_RECOVERY_US, line=1),
-            Expectation(("offsets", *nodes), within_us=_RECOVERY_US, line=2),
+            Expectation(Settled(), fault_free_us, within_us=bound_us, line=4),
+            Expectation(EqualData(nodes), within_us=_RECOVERY_US, line=1),
+            Expectation(EqualOffsets(nodes), within_us=_RECOVERY_US, line=2),
             *_saved(config),
         ),
         end_us=fault_free_us + bound_us + US_PER_S,
@@ -157,7 +164,9 @@ def _saved(config: Iterable[NodeDirective]) -> Iterator[Expectation]:
     """Yield expectations that each server with save points saves, even after a wall clock jump."""
     for each in config:
         if each.text.startswith("save ") and each.text != 'save ""':
-            condition = ("info", each.node, "persistence", "rdb_changes_since_last_save", "==", "0")
+            condition = InfoField(
+                each.node, "persistence", "rdb_changes_since_last_save", Comparison("==", "0")
+            )
             yield Expectation(condition, within_us=_RECOVERY_US, line=3)
 
 

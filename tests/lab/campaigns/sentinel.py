@@ -26,6 +26,11 @@ from random import Random
 from typing import Final
 
 from pyredis.config import ha_extensions
+from pyredis.lab.scenario.comparison import Comparison
+from pyredis.lab.scenario.conditions import (
+    EventCount,
+    Settled,
+)
 from pyredis.lab.scenario.model import Expectation, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
@@ -38,7 +43,7 @@ _REDISCOVERY_US: Final = 2500 * US_PER_MS  # a hello period, and some slack
 _LAG_US: Final = 500 * US_PER_MS  # several writes of a client
 _SETTLE_US: Final = 300 * US_PER_S  # longer than every bound of the liveness checks
 _SHORT_TIMEOUT_MS: Final = 8000
-_NO_FAILOVER: Final = ("events", "+switch-master", "==", "0")
+_NO_FAILOVER: Final = EventCount("+switch-master", Comparison("==", "0"))
 _ACL: Final = ("ACL", "SETUSER", "default")
 _OBSTACLES: Final = {
     "acl": ((*_ACL, "-failover"), (*_ACL, "+@all")),
@@ -64,7 +69,7 @@ class _ScenarioGenerator(Deployment):
         self.end_us = _START_US
         self.name, self.nodes = next(iter(self.groups.items()))  # the group in focus
         self.primary = self.nodes[0]  # its primary, as far as that can be predicted
-        self.expectations = [Expectation(("settled",), within_us=_SETTLE_US, line=1)]
+        self.expectations = [Expectation(Settled(), within_us=_SETTLE_US, line=1)]
 
     def scenario(self, seed: int) -> Scenario:
         """Generate all phases and return the scenario."""

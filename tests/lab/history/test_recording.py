@@ -106,4 +106,4 @@ def test_the_options_and_conditions_survive_rendering() -> None:
     scenario = parse_scenario(ONE + text + "expect not linearizable\nexpect monotonic-reads")
     again = parse_scenario(render(scenario))
     assert again.loads == scenario.loads
-    assert [e.words for e in again.expectations] == [e.words for e in scenario.expectations]
+    assert [e.condition for e in again.expectations] == [e.condition for e in scenario.expectations]
