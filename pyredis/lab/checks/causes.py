@@ -11,287 +11,363 @@ event by the facts that ``copies.py`` recorded when it happened:
     overwrite   The write belonged to another primary, whose data a full sync has replaced.
 
 A later full sync from such a primary only spreads the loss, and has the same verdict.
+
+The analysis starts at the period (``periods.py``) of the primary that lacks the write, and goes up
+to the last ancestor that held it. One of the first three events must have followed. If there is no
+such ancestor, the write was overwritten or its key has moved. ``copies.py`` has a worked example.
+
+A verdict says "them", because the writes with equal verdicts are reported together.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.lab.checks.copies import Copies, Tenure, TenureStart, Writes
 from pyredis.lab.checks.losses import Cause, Verdict, seconds
+from pyredis.lab.checks.periods import PrimaryPeriod, StartKind
+from pyredis.lab.checks.write_sets import WriteId
 
 if TYPE_CHECKING:
+    from pyredis.lab.checks.copies import Copies
     from pyredis.lab.checks.failover_model import FailoverModel
     from pyredis.lab.clients.client import SimClient
 
 _NEVER_US: Final = 1 << 62
-_ELECTED: Final = (TenureStart.PROMOTION, TenureStart.REELECTION)
 
 
-class _End(NamedTuple):
-    """The last primary that inherited a write through failovers, and when and why it lost it."""
+class _Fate(NamedTuple):
+    """Where a write ends up if it is followed from an owner through that owner's successors."""
 
-    time_us: int  # _NEVER_US if the last tenure still has the write
-    tenure: Tenure
-    verdict: Verdict | None
+    period: PrimaryPeriod  # the one that still has the write, deleted it, or began without it
+    lost_us: int = _NEVER_US
+    verdict: Verdict | None = None  # None if the period still has the write
 
 
 class LossAnalysis:
-    """The search for the cause of the loss of one write."""
+    """The analysis of why one acknowledged write is missing."""
 
     def __init__(
-        self, copies: Copies, failover_model: FailoverModel, client: SimClient, number: int
+        self, copies: Copies, model: FailoverModel, client: SimClient, number: int
     ) -> None:
         self._copies = copies
-        self._failover_model = failover_model
+        self._model = model
         self._client = client
-        self._number = number
-        self._write = client.name, number
-        self._trail = copies.trails.get(self._write, [])
+        self._write = WriteId(client.name, number)
+        self._acknowledgement = client.acknowledged[number]
+        self._owners = copies.owners.get(self._write, [])
 
-    def missing_on(self, primary: Tenure) -> Verdict | None:
+    def missing_on(self, primary: PrimaryPeriod) -> Verdict | None:
         """Return the cause for which a primary that serves the client lacks the write.
 
         Return None if that is no loss, because the primary has not replaced one that had the write.
         """
-        if not self._trail:
-            return self._never_executed()
-        since: list[Tenure] = []  # the tenures after the last one that had it, oldest first
-        for tenure in primary.lineage():
-            if self._is_in(tenure.held):
-                return self._after(tenure, since) or self._by_other_primary(since)
-            since.insert(0, tenure)
-        return self._by_other_primary(since)
+        if not self._owners:
+            return self._judge_never_executed()
+        lacking: list[PrimaryPeriod] = []  # the periods after the last holder, oldest first
+        for period in primary.lineage():
+            if self._was_held_by(period):
+                return self._judge_succession(period, lacking) or self._judge_overwrite(lacking)
+            lacking.insert(0, period)
+        return self._judge_overwrite(lacking)
 
     def deleted(self) -> Verdict | None:
         """Return the cause of the loss if the last primary with the write deleted it, else None."""
-        if not self._trail:
+        if not self._owners:
             return None
-        end = self._last_end()
-        return end.verdict if self._write in end.tenure.deleted else None
+        fate = self._final_fate()
+        return fate.verdict if self._write in fate.period.writes.deletions else None
 
     def missing_everywhere(self) -> Verdict:
         """Return the cause of the loss of a write that no server has.
 
-        This is for the case that no primary that serves the client explains the loss.
+        This is the last resort, if ``missing_on`` has no verdict for any serving primary.
         """
-        if not self._trail:
-            return self._never_executed()
-        end = self._last_end()
-        if end.verdict is not None:
-            return end.verdict
+        if not self._owners:
+            return self._judge_never_executed()
+        fate = self._final_fate()
+        if fate.verdict is not None:
+            return fate.verdict
         for copy in self._copies.of.values():
-            if copy.tenure is not None and (verdict := self.missing_on(copy.tenure)):
+            if copy.period is not None and (verdict := self.missing_on(copy.period)):
                 return verdict
-        node = self._copies.of[end.tenure.node].node
-        if node.ended_us < end.tenure.start_us or not node.ended_us:
-            return Verdict(None, f"{node.name} has not exited, but no server has the writes")
+        node = self._copies.of[fate.period.node].node
+        if node.ended_us < fate.period.start.time_us or not node.ended_us:
+            return Verdict.violation(f"{node.name} has not exited, but no server has the writes")
         return Verdict(
             Cause.NOT_PERSISTED,
             f"{node.name} went down at {seconds(node.ended_us)} ({node.end}), "
             "and no file has the writes",
         )
 
-    def _never_executed(self) -> Verdict:
-        node = self._copies.of[self._client.acknowledged[self._number].node].node
+    def _judge_never_executed(self) -> Verdict:
+        node = self._copies.of[self._acknowledgement.node].node
         if not node.engine.config.replica_read_only:
             return Verdict(Cause.ORDERED, f"the operator made the replica {node.name} writable")
-        return Verdict(None, f"{node.name} acknowledged them, but no primary executed them")
+        return Verdict.violation(f"{node.name} acknowledged them, but no primary executed them")
 
-    def _is_in(self, writes: Writes) -> bool:
-        return bool(writes.get(self._client.name, 0) >> self._number & 1)
+    def _was_held_by(self, period: PrimaryPeriod) -> bool:
+        return self._write.is_in(period.writes.ever_held)
 
     # The write was in the lineage of the primary
 
-    def _after(self, holder: Tenure, since: list[Tenure]) -> Verdict | None:
-        """Return the cause of a loss from what happened after the write's last primary had it."""
-        deletion = holder.deleted.get(self._write)
-        if deletion is not None and (not since or deletion.time_us <= since[0].start_us):
-            return self._by_move() if self._failover_model.moves_keys else self._deletion(holder)
-        if not since:
-            return None
-        if since[0].start is TenureStart.RESTART:
-            # A failover may have replaced the restarted server, and a second one chosen it again.
-            again = (
-                self._promotion(each) for each in since if each.start is TenureStart.REELECTION
-            )
-            return next((each for each in again if not each.cause), None) or self._restart(since[0])
-        elected = next((each for each in since if each.start in _ELECTED), None)
-        return None if elected is None else self._promotion(elected)
+    def _judge_succession(
+        self, holder: PrimaryPeriod, lacking: list[PrimaryPeriod]
+    ) -> Verdict | None:
+        """Judge the first event that kept the write of ``holder`` from the later periods."""
+        deletion = holder.writes.deletions.get(self._write)
+        if deletion is not None and (not lacking or deletion.time_us <= lacking[0].start.time_us):
+            return self._judge_move() if self._model.moves_keys else self._judge_deletion(holder)
+        if lacking and lacking[0].start.kind is StartKind.RESTART:
+            return self._find_wrong_reelection(lacking) or self._judge_restart(lacking[0])
+        for period in lacking:
+            if period.start.is_failover:
+                return self._judge_promotion(period)
+        return None
 
-    def _deletion(self, tenure: Tenure) -> Verdict:
-        time_us, excuse = tenure.deleted[self._write]
-        return excuse or Verdict(
-            None, f"{tenure.node} deleted them at {seconds(time_us)} while running as a primary"
+    def _find_wrong_reelection(self, lacking: list[PrimaryPeriod]) -> Verdict | None:
+        """Return the violation if a failover should not have chosen a restarted primary again."""
+        for period in lacking:
+            if period.start.kind is StartKind.REELECTION:
+                verdict = self._judge_promotion(period)
+                if verdict.is_violation:
+                    return verdict
+        return None
+
+    def _judge_deletion(self, period: PrimaryPeriod) -> Verdict:
+        deletion = period.writes.deletions[self._write]
+        return deletion.justification or Verdict.violation(
+            f"{period.node} deleted them at {seconds(deletion.time_us)} while running as a primary"
         )
 
-    def _restart(self, tenure: Tenure) -> Verdict:
-        holders = [name for name, each in tenure.peers.items() if self._is_in(each.held)]
+    def _judge_restart(self, period: PrimaryPeriod) -> Verdict:
+        start = period.start
+        holders = {name: peer for name, peer in start.peers.items() if self._write.is_in(peer.held)}
         if not holders:
-            return Verdict(Cause.NOT_PERSISTED, tenure.restart)
-        peers = tenure.peers  # those that have gone on to a later tenure do not follow it
-        own = [n for n in holders if peers[n].tenure is tenure.parent and not peers[n].is_primary]
-        role = f"the primary of {' and '.join(own)}" if own else "a primary"
-        why = f"{tenure.restart}, and came back as {role}"
-        promoted = _before_restarts(tenure)
-        election, old = promoted.election, promoted.parent
-        is_unrequested = election is not None and election.is_handover and election.order is None
+            return Verdict(Cause.NOT_PERSISTED, start.previous_exit)
+        # A holder that has gone on to a later period does not follow the restarted server.
+        replicas = [
+            name
+            for name, peer in holders.items()
+            if peer.period is period.parent and not peer.is_primary
+        ]
+        role = f"the primary of {' and '.join(replicas)}" if replicas else "a primary"
+        why = f"{start.previous_exit}, and came back as {role}"
+
+        promoted = period.before_restarts()
+        election = promoted.start.election
+        old = promoted.parent
+        is_unrequested = election is not None and election.is_handover and election.request is None
         if is_unrequested and old is not None and old.node in holders:
-            return Verdict(None, f"{why}; {old.node} had handed over without an operator's command")
+            return Verdict.violation(
+                f"{why}; {old.node} had handed over without an operator's command"
+            )
         return Verdict(Cause.RESTARTED_PRIMARY, why)
 
-    def _promotion(self, tenure: Tenure) -> Verdict:
-        election = tenure.election
+    def _judge_promotion(self, period: PrimaryPeriod) -> Verdict:
+        """Judge the failover that began a period without the write."""
+        start = period.start
+        election = start.election
         assert election is not None
-        promoted = f"{tenure.node} was promoted at {seconds(tenure.start_us)}"
-        owner = self._owner_before(tenure)
-        old = tenure.peers.get(owner.node)
-        order = election.order
+        passed_over = [
+            name for name, peer in start.peers.items() if self._write.is_in(peer.electable)
+        ]
+        if passed_over:
+            return self._judge_choice(period, passed_over)
 
-        passed = [name for name, each in tenure.peers.items() if self._is_in(each.offered)]
-        if passed:
-            why = f"{promoted}, although {' and '.join(passed)} had them and could be promoted"
-            if election.is_named:
-                return Verdict(Cause.ORDERED, f"{order}, although {' and '.join(passed)} had them")
-            is_copy = tenure.was_synced and tenure.parent is owner
-            if election.outranked.issuperset(passed) and (is_copy or election.ignores_data):
-                return Verdict(Cause.PRIORITY, f"{why}: its replica-priority is better")
-            return Verdict(None, why)
-        if old is None:  # the same server: it lost the write while it was a replica
+        promoted = _describe_promotion(period)
+        replaced = self._holder_replaced_by(period)
+        old = start.peers.get(replaced.node)
+        if old is None:  # It is the same server, which lost the write while it was a replica.
             return Verdict(Cause.NOT_REPLICATED, f"{promoted} again; no other replica had them")
-        if election.is_handover and tenure.parent is owner and self._is_in(old.held):
-            return Verdict(None, f"{owner.node} handed over, but {promoted} without them")
-        if not old.trouble:
-            if order is None and old.demotion is None:
-                return Verdict(None, f"{promoted} without them, although {owner.node} was healthy")
-            return Verdict(Cause.ORDERED, f"{order or old.demotion}, and {promoted} without them")
-        if self._client.acknowledged[self._number].time_us > tenure.start_us:
-            why = f"{promoted}, and {owner.node} still accepted writes"
-            if order is not None and not election.is_handover:
-                return Verdict(Cause.ORDERED, f"{order}; {why}")
-            return Verdict(Cause.TWO_PRIMARIES, f"{old.trouble}; {why}")
+        if election.is_handover and period.parent is replaced and self._write.is_in(old.held):
+            return Verdict.violation(f"{replaced.node} handed over, but {promoted} without them")
+        if not old.fault:
+            command = election.request or old.replicaof
+            if command is None:
+                return Verdict.violation(
+                    f"{promoted} without them, although {replaced.node} was healthy"
+                )
+            return Verdict(Cause.ORDERED, f"{command}, and {promoted} without them")
+        if self._acknowledgement.time_us > start.time_us:
+            why = f"{promoted}, and {replaced.node} still accepted writes"
+            if election.request is not None and not election.is_handover:
+                return Verdict(Cause.ORDERED, f"{election.request}; {why}")
+            return Verdict(Cause.TWO_PRIMARIES, f"{old.fault}; {why}")
         return Verdict(
-            Cause.NOT_REPLICATED, f"{old.trouble}; {promoted}; no eligible replica had them"
+            Cause.NOT_REPLICATED, f"{old.fault}; {promoted}; no eligible replica had them"
         )
 
-    def _owner_before(self, tenure: Tenure) -> Tenure:
-        """Return the tenure of the write's primary that ``tenure`` replaced."""
-        inherited = next((each for each in tenure.lineage() if self._is_in(each.held)), None)
-        if inherited is not None:
-            return inherited
-        owner = self._trail[-1]
-        while successors := [
-            each
-            for each in owner.children
-            if each.start_us < tenure.start_us and self._is_in(each.held)
-        ]:
-            owner = successors[-1]
-        return owner
+    def _judge_choice(self, period: PrimaryPeriod, passed_over: list[str]) -> Verdict:
+        """Judge a failover that has passed over candidates with the write."""
+        election = period.start.election
+        assert election is not None
+        objection = f"although {' and '.join(passed_over)} had them"
+        if election.is_named:
+            return Verdict(Cause.ORDERED, f"{election.request}, {objection}")
+        why = f"{_describe_promotion(period)}, {objection} and could be promoted"
+        was_replica = period.start.was_synced and period.parent is self._holder_replaced_by(period)
+        if election.outranked.issuperset(passed_over) and (was_replica or election.ignores_data):
+            return Verdict(Cause.PRIORITY, f"{why}: its replica-priority is better")
+        return Verdict.violation(why)
+
+    def _holder_replaced_by(self, period: PrimaryPeriod) -> PrimaryPeriod:
+        """Return the nearest ancestor with the write, or else the last earlier period with it."""
+        for ancestor in period.lineage():
+            if self._was_held_by(ancestor):
+                return ancestor
+        holder = self._owners[-1]
+        while True:
+            heirs = [
+                each for each in self._heirs(holder) if each.start.time_us < period.start.time_us
+            ]
+            if not heirs:
+                return holder
+            holder = heirs[-1]
+
+    def _heirs(self, holder: PrimaryPeriod) -> list[PrimaryPeriod]:
+        """Return the children of a period that had the write, too."""
+        return [child for child in holder.children if self._was_held_by(child)]
 
     # The write was never in the lineage of the primary
 
-    def _by_other_primary(self, since: list[Tenure]) -> Verdict | None:
+    def _judge_overwrite(self, lacking: list[PrimaryPeriod]) -> Verdict | None:
         """Return why primaries that never had the write replaced one that had it, or None."""
-        writer = self._trail[-1]
-        winner = next((each for each in since if self._write in each.overwrote), None)
-        if winner is None or winner.shard != writer.shard:
-            return self._by_move() if self._failover_model.moves_keys else None
-        # If the primary itself was overwritten, that decides. The overwritten data of a replica
-        # matter only if no later failover passed over the write.
-        node, time_us, order, is_configured = winner.overwrote[self._write]
-        later = [each for each in since if each.start_us > writer.start_us and self._concerns(each)]
-        if later and (order is None or later[0].start_us > time_us):
-            return self._promotion(later[0])
-        why = f"{node} completed a full sync from {winner.node} at {seconds(time_us)}"
-        if order is not None:
-            return Verdict(Cause.ORDERED, f"{order}; {why}")
-        if not self._failover_model.is_automatic:
-            if is_configured:
+        owner = self._owners[-1]
+        source = next((each for each in lacking if self._write in each.writes.overwrites), None)
+        if source is None or source.shard != owner.shard:
+            return self._judge_move() if self._model.moves_keys else None
+        overwrite = source.writes.overwrites[self._write]
+
+        # A failover that replaced a holder decides, unless an operator asked for a later sync.
+        failover = self._first_failover_from_holder(lacking)
+        if failover is not None and (
+            overwrite.replicaof is None or failover.start.time_us > overwrite.time_us
+        ):
+            return self._judge_promotion(failover)
+
+        synced_at = seconds(overwrite.time_us)
+        why = f"{overwrite.node} completed a full sync from {source.node} at {synced_at}"
+        if overwrite.replicaof is not None:
+            return Verdict(Cause.ORDERED, f"{overwrite.replicaof}; {why}")
+        if not self._model.is_automatic:
+            if overwrite.is_configured:
                 return Verdict(Cause.ORDERED, f"{why}, as configured by the operator")
-            return Verdict(None, f"{why}, which no operator had requested")
-        end = self._last_end()
-        copy = self._copies.of[end.tenure.node]
-        if end.verdict is None and copy.tenure is end.tenure and self._is_in(copy.available):
-            return None  # only a replica discarded it, and its primary was not replaced
-        was_primary = any(each.node == winner.node for each in writer.lineage())
-        chosen = _before_restarts(winner)
-        is_older = chosen.start_us < self._client.acknowledged[self._number].time_us
-        # A server restarted as a second primary, and a later failover replaced the first one.
-        # An elected primary is the second one only if it was deposed, or was never followed
-        # because the leader of its failover died.
-        own = _before_restarts(writer)
-        is_deposed = any(
-            each.start in _ELECTED and own.start_us < each.start_us < chosen.start_us
-            for each in since
-        )
-        is_followed = any(
-            each.tenure is not None and own in each.tenure.lineage()
-            for each in writer.peers.values()
-        )
-        is_second = own.start is TenureStart.BOOT or is_deposed or not is_followed
-        is_successor = is_second and writer.start not in _ELECTED and chosen.start in _ELECTED
-        if was_primary or is_older or is_successor:
-            return Verdict(Cause.TWO_PRIMARIES, f"{writer.node} was a second primary; {why}")
-        return Verdict(None, f"{why}, which no failover had chosen")
+            return Verdict.violation(f"{why}, which no operator had requested")
+        if self._is_kept_by_its_primary():
+            return None  # Only a replica has discarded the write.
+        if self._was_second_primary(owner, source, lacking):
+            return Verdict(Cause.TWO_PRIMARIES, f"{owner.node} was a second primary; {why}")
+        return Verdict.violation(f"{why}, which no failover had chosen")
 
-    def _concerns(self, tenure: Tenure) -> bool:
-        """Return whether a primary took over by a failover from a primary that had the write."""
-        if tenure.start not in _ELECTED or tenure.election is None:
+    def _first_failover_from_holder(self, lacking: list[PrimaryPeriod]) -> PrimaryPeriod | None:
+        """Return the first of these periods whose failover replaced a primary with the write."""
+        holders = set()
+        pending = list(self._owners)
+        while pending:
+            holder = pending.pop()
+            holders.add(holder.node)
+            pending += self._heirs(holder)
+
+        for period in lacking:
+            start = period.start
+            if start.is_failover and start.time_us > self._owners[-1].start.time_us:
+                assert start.election is not None
+                if not start.election.replaced or start.election.replaced in holders:
+                    return period
+        return None
+
+    def _is_kept_by_its_primary(self) -> bool:
+        """Return whether the last primary with the write still has it, and was not replaced."""
+        fate = self._final_fate()
+        copy = self._copies.of[fate.period.node]
+        return (
+            fate.verdict is None
+            and copy.period is fate.period
+            and self._write.is_in(copy.possibly_stored())
+        )
+
+    def _was_second_primary(
+        self, owner: PrimaryPeriod, source: PrimaryPeriod, lacking: list[PrimaryPeriod]
+    ) -> bool:
+        """Return whether the write's owner ran beside ``source``, or beside its predecessor."""
+        chosen = source.before_restarts().start
+        if any(each.node == source.node for each in owner.lineage()):
+            return True  # The source was a primary before the owner.
+        if chosen.time_us < self._acknowledgement.time_us:
+            return True  # The source was a primary before the write.
+
+        # One case is left: the owner started as a second primary, and then a failover replaced the
+        # first one by the source.
+        if owner.start.is_failover or not chosen.is_failover:
             return False
-        holders = list(self._trail)
-        for holder in holders:  # the list grows by the successors of each
-            holders += (each for each in holder.children if self._is_in(each.held))
-        return tenure.election.replaced in ("", *(each.node for each in holders))
+        origin = owner.before_restarts()
+        if origin.start.kind is StartKind.BOOT:
+            return True
+        # An owner that had been elected is the second one only if it was deposed, or was never
+        # followed because the leader of its failover died.
+        was_deposed = any(
+            each.start.is_failover and origin.start.time_us < each.start.time_us < chosen.time_us
+            for each in lacking
+        )
+        was_followed = any(
+            peer.period is not None and origin in peer.period.lineage()
+            for peer in owner.start.peers.values()
+        )
+        return was_deposed or not was_followed
 
-    # Keys that move
+    # Following the write from its owners
 
-    def _by_move(self) -> Verdict | None:
+    def _judge_move(self) -> Verdict | None:
         """Find the cause of a loss by following the write's key through its slot migrations."""
-        end = self._last_end()
-        if end.verdict is not None:
-            return end.verdict
-        copy = self._copies.of[end.tenure.node]
-        joined = end.tenure.joined
-        if joined is not None and joined.shard != end.tenure.shard:
-            return end.tenure.excuses.get(self._client.name) or Verdict(
-                None, f"{end.tenure.node} discarded them to follow {joined.node} of another shard"
+        fate = self._final_fate()
+        if fate.verdict is not None:
+            return fate.verdict
+        holder = fate.period
+        followed = holder.demotion.followed
+        if followed is not None and followed.shard != holder.shard:
+            return holder.demotion.migration_verdicts.get(self._client.name) or Verdict.violation(
+                f"{holder.node} discarded them to follow {followed.node} of another shard"
             )
-        if copy.tenure is not end.tenure:
-            return Verdict(Cause.TWO_PRIMARIES, f"{end.tenure.node} was a second primary")
+        copy = self._copies.of[holder.node]
+        if copy.period is not holder:
+            return Verdict(Cause.TWO_PRIMARIES, f"{holder.node} was a second primary")
         if not copy.is_primary:
-            return None  # a replica that still has the write
-        if self._failover_model.serves(copy.node, self._client):
+            return None  # It is a replica now, and still has the write.
+        if self._model.serves(copy.node, self._client):
             return None
-        return self._failover_model.migration_verdict(self._client, None) or Verdict(
-            None, f"{end.tenure.node} has them, but another node serves their slot without them"
+        return self._model.migration_verdict(self._client) or Verdict.violation(
+            f"{holder.node} has them, but another node serves their slot without them"
         )
 
-    def _last_end(self) -> _End:
-        return max(map(self._end, reversed(self._trail)), key=lambda end: end.time_us)
+    def _final_fate(self) -> _Fate:
+        """Return the fate of the copy that lasted longest. In a tie, the last owner's counts."""
+        fates = [self._fate(owner) for owner in reversed(self._owners)]
+        return max(fates, key=lambda fate: fate.lost_us)
 
-    def _end(self, tenure: Tenure) -> _End:
-        """Follow the write through a primary's successors; return where and why the chain ends."""
-        while True:
-            deletion = tenure.deleted.get(self._write)
-            successors = [each for each in tenure.children if each.start is not TenureStart.BOOT]
-            successor = max(successors, key=_rank, default=None)
-            if successor is not None and self._is_in(successor.held):
-                tenure = successor
-            elif successor is not None and (
-                deletion is None or successor.start_us < deletion.time_us
-            ):
-                return _End(successor.start_us, successor, self._after(tenure, [successor]))
-            elif deletion is not None:
-                return _End(deletion.time_us, tenure, self._deletion(tenure))
-            else:
-                return _End(_NEVER_US, tenure, None)
+    def _fate(self, owner: PrimaryPeriod) -> _Fate:
+        holder = owner
+        successor = _successor(holder)
+        while successor is not None and self._was_held_by(successor):
+            holder = successor
+            successor = _successor(holder)
 
-
-def _before_restarts(tenure: Tenure) -> Tenure:
-    """Return the tenure in which a server became a primary, before any restarts."""
-    return next(each for each in tenure.lineage() if each.start is not TenureStart.RESTART)
+        deletion = holder.writes.deletions.get(self._write)
+        deleted_us = _NEVER_US if deletion is None else deletion.time_us
+        if successor is not None and successor.start.time_us < deleted_us:
+            verdict = self._judge_succession(holder, [successor])
+            return _Fate(successor, successor.start.time_us, verdict)
+        if deletion is not None:
+            return _Fate(holder, deleted_us, self._judge_deletion(holder))
+        return _Fate(holder)
 
 
-def _rank(successor: Tenure) -> tuple[bool, int]:
-    """Return the sort key among a primary's successors: a promoted replica beats a restart."""
-    return successor.start in _ELECTED, successor.start_us
+def _successor(period: PrimaryPeriod) -> PrimaryPeriod | None:
+    """Return the child that took a period's place: the last failover, or else the last restart."""
+    children = [each for each in period.children if each.start.kind is not StartKind.BOOT]
+    return max(
+        children, key=lambda each: (each.start.is_failover, each.start.time_us), default=None
+    )
+
+
+def _describe_promotion(period: PrimaryPeriod) -> str:
+    return f"{period.node} was promoted at {seconds(period.start.time_us)}"

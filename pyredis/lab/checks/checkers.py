@@ -28,13 +28,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.checks.common import CommonCheckers
 from pyredis.lab.checks.fingerprint import fingerprint
 from pyredis.lab.checks.loss_checker import Findings, LossChecker
 from pyredis.lab.checks.losses import bitmap, ledgers, seconds
 from pyredis.lab.checks.outcome import Violation
+from pyredis.lab.checks.write_sets import from_ledger, numbers
 from pyredis.lab.clients.client import ReplyPosition, SimClient, missing_writes, writer_of
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import SimDataNode
@@ -45,6 +46,7 @@ from pyredis.replication.attached_replica import Phase
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.failover_model import FailoverModel
+    from pyredis.lab.world.storage import NodeDisk
     from pyredis.node.node import DataNode as Parts
 
 EVERYSEC_US: Final = 2 * US_PER_S
@@ -53,28 +55,50 @@ server delays writes to the file because a sync is slow, when the process ends."
 _STREAM_ERROR: Final = "This replica is sending an error to its master"
 
 
+class _Position(NamedTuple):
+    """A point in a replication stream."""
+
+    replid: str
+    offset: int
+
+    @classmethod
+    def of(cls, node: SimDataNode) -> _Position:
+        """Return the position of a server's data."""
+        stream = node.parts.replication.history
+        return cls(stream.replid, stream.offset)
+
+    def __str__(self) -> str:
+        return f"{self.replid[:8]}:{self.offset}"
+
+
+class _Exit(NamedTuple):
+    """The state of a server when its process ended."""
+
+    ledgers: dict[str, bytes]  # by client
+    disk: NodeDisk
+    has_current_files: bool  # they do not date from before its last full sync
+    is_aof_delayed: bool  # the AOF buffer was not empty
+    is_aof_failing: bool
+
+
 class Checkers(CommonCheckers):
     """The checker of all invariants in one simulated run with asynchronous replication."""
 
     def __init__(self, failover_model: FailoverModel, report: Callable[[Violation], None]) -> None:
         super().__init__(failover_model.run, report)
         self.loss_checker = LossChecker(failover_model, partial(self.fail, "lost-write"))
-        self._failover_model = failover_model
-        self._digests: dict[tuple[str, int], tuple[str, str]] = {}
-        self._last_digest: dict[str, tuple[str, int]] = {}
-        self._streams: dict[str, tuple[int, bytearray]] = {}
-        self._streamed: dict[str, tuple[str, int]] = {}
-        self._before: dict[str, dict[str, bytes]] = {}  # ledgers at the last exit
-        self._disks: dict[str, object] = {}  # the disk at the last exit
-        self._failing: dict[str, bool] = {}  # AOF writes were failing at the last exit
-        self._delayed: dict[str, bool] = {}  # the AOF buffer was not empty at the last exit
-        self._copied: dict[str, int] = {}  # the boot number of the last full sync
-        self._on_disk: dict[str, bool] = {}  # the files matched the data at the last exit
-        self._full_syncs: dict[str, int] = {}
-        self._full_syncs_checked: dict[tuple[str, int, int], None] = {}  # node, boot, session
+        self._digests: dict[_Position, tuple[str, str]] = {}  # the first digest, and its server
+        self._streams: dict[str, tuple[int, bytearray]] = {}  # by replid: first offset, and bytes
+        # By server:
+        self._digested: dict[str, _Position] = {}  # where its data was last hashed
+        self._streamed: dict[str, _Position] = {}  # up to where its stream has been compared
+        self._exits: dict[str, _Exit] = {}
+        self._copied: dict[str, int] = {}  # the incarnation that last received a full sync
+        self._full_syncs: dict[str, int] = {}  # how many it has granted
+        self._full_syncs_checked: set[tuple[str, int, int]] = set()  # node, incarnation, session
         self.ever_on = self.loss_checker.copies.ever_on
         for node in self._nodes.values():
-            node.on_history = self.on_history
+            node.on_stream_change = self.on_stream_change
             node.on_end = self.on_end
             node.on_ready = self.on_ready
             node.on_copy = self.on_copy
@@ -97,7 +121,7 @@ class Checkers(CommonCheckers):
         """Record an operator's command that a server is about to execute."""
         self.loss_checker.copies.on_command(node, argv)
 
-    def on_history(self, node: SimDataNode) -> None:
+    def on_stream_change(self, node: SimDataNode) -> None:
         """Check new full syncs. Called when a server grants one or changes replication ID."""
         if node.parts.replication.primary.full_syncs != self._full_syncs.get(node.name, 0):
             self._check_full_syncs(node)
@@ -110,72 +134,65 @@ class Checkers(CommonCheckers):
         """Check that a partial resynchronization was impossible for each full sync just granted."""
         primary = node.parts.replication.primary
         self._full_syncs[node.name] = primary.full_syncs
-        history, backlog = primary.history, primary.backlog
         for session, downstream in primary.replicas.items():
             if type(session.wire) is not Endpoint or not session.wire.peer.open:
                 continue  # the replica has closed this connection since then
             replica = self._nodes.get(session.wire.peer.host.name)
             if downstream.phase not in (Phase.WAIT_START, Phase.WAIT_END) or replica is None:
                 continue
-            case = node.name, node.incarnation, session.id
-            if case in self._full_syncs_checked or replica.state is ProcessState.DOWN:
+            sync_id = node.name, node.incarnation, session.id
+            if sync_id in self._full_syncs_checked or replica.state is ProcessState.DOWN:
                 continue
-            self._full_syncs_checked[case] = None
+            self._full_syncs_checked.add(sync_id)
             self.checks_made["full-sync"] += 1
-            state = replica.parts.replication
-            offset = state.history.offset
-            if not state.has_history or state.divergence.is_detected or backlog is None:
-                continue
-            if not backlog.first - 1 <= offset <= history.offset:
-                continue  # it needs bytes that have left the backlog, or is ahead of the primary
-            if state.history.replid == history.replid or (
-                state.history.replid == history.replid2 and offset < history.second_offset
-            ):
+            if _could_continue(replica, node):
                 self.fail(
                     "full-sync",
                     f"{node.name} gives {replica.name} a full sync, although it is at "
-                    f"{state.history.replid[:8]}:{offset} and the rest is in the backlog",
+                    f"{_Position.of(replica)} and the rest is in the backlog",
                 )
 
     def on_end(self, node: SimDataNode) -> None:
         """Remember which client writes an exiting server has, to compare them after its restart."""
         self.loss_checker.copies.on_end(node)
-        self._before[node.name] = ledgers(node.engine)
-        self._disks[node.name] = node.disk
         aof = node.parts.aof
-        self._delayed[node.name] = aof.feed.buffered_bytes > 0
-        self._failing[node.name] = bool(aof.feed.error)
         # After a full sync the files are still those of the old data, until the next base file is
-        # written. A restart before that brings the old data back, perhaps of another history.
-        self._on_disk[node.name] = (
+        # written. A restart before that brings the old data back, perhaps of another primary.
+        has_current_files = (
             self._copied.get(node.name) != node.incarnation
             or (aof.state == ON and not aof.rewriting)
             or node.saved_all
         )
-        self._last_digest.pop(node.name, None)
+        self._exits[node.name] = _Exit(
+            ledgers=ledgers(node.engine),
+            disk=node.disk,
+            has_current_files=has_current_files,
+            is_aof_delayed=aof.feed.buffered_bytes > 0,
+            is_aof_failing=bool(aof.feed.error),
+        )
+        self._digested.pop(node.name, None)
         self._streamed.pop(node.name, None)
         self._full_syncs.pop(node.name, None)
 
     def on_ready(self, node: SimDataNode) -> None:
         """Check that a server that has loaded its files has the writes that it had to keep."""
         self.checks_made["defect"] += 1
-        before = self._before.get(node.name)
-        self.loss_checker.copies.on_ready(
-            node, "" if before is None else self._describe_restart(node)
-        )
-        if before is None or not self._on_disk[node.name] or self._is_erased(node):
+        last_exit = self._exits.get(node.name)
+        description = "" if last_exit is None else self._describe_restart(node)
+        self.loss_checker.copies.on_ready(node, description)
+        if last_exit is None or not last_exit.has_current_files or self._is_erased(node):
             return
         self.checks_made["restart"] += 1
-        after = ledgers(node.engine)
-        power = node.lost_power
-        for client, held in before.items():
-            now = after.get(client, b"")
-            missing = missing_writes(now, _numbers(held))
-            if missing and _numbers(now)[-1:] > missing[:1]:
+        loaded = ledgers(node.engine)
+        for client, ledger in last_exit.ledgers.items():
+            kept = from_ledger(loaded.get(client, b""))
+            last_kept = kept.bit_length() - 1
+            missing = list(numbers(from_ledger(ledger) & ~kept))
+            if missing and last_kept > missing[0]:
                 self.fail(
                     "restart",
                     f"{node.name} lost write {missing[0]} of {client} in a restart, but "
-                    f"kept write {_numbers(now)[-1]}",
+                    f"kept write {last_kept}",
                 )
             if missing and node.saved_all:
                 self.fail(
@@ -183,10 +200,10 @@ class Checkers(CommonCheckers):
                     f"{node.name} lost write {missing[0]} of {client}, although it saved its data "
                     "and shut down cleanly",
                 )
-            self._check_fsync_policy(node, client, missing, power)
+            self._check_fsync_policy(node, client, missing)
 
     def _is_erased(self, node: SimDataNode) -> bool:
-        return self._disks[node.name] is not node.disk
+        return self._exits[node.name].disk is not node.disk
 
     def _describe_restart(self, node: SimDataNode) -> str:
         """Describe how a server went down, and why its files may lack writes."""
@@ -202,33 +219,34 @@ class Checkers(CommonCheckers):
             policy = "without an AOF or a snapshot"
         return f"{node.name} went down at {seconds(node.ended_us)} ({node.end}) {policy}"
 
-    def _check_fsync_policy(
-        self, node: SimDataNode, client: str, missing: list[int], power: bool
-    ) -> None:
+    def _check_fsync_policy(self, node: SimDataNode, client: str, missing: list[int]) -> None:
         """Check that a restart with an append-only file lost no more than appendfsync allows."""
         config = node.engine.config
-        if not config.appendonly or (config.appendfsync == "no" and power):
+        if not config.appendonly or (config.appendfsync == "no" and node.lost_power):
             return
-        if self._failing[node.name] and config.appendfsync != "always":
+        last_exit = self._exits[node.name]
+        if last_exit.is_aof_failing and config.appendfsync != "always":
             return  # as in Redis, the write that finds the disk full is acknowledged
         limit_us = node.ended_us
-        if config.appendfsync == "everysec" and (power or self._delayed[node.name]):
+        if config.appendfsync == "everysec" and (node.lost_power or last_exit.is_aof_delayed):
             limit_us -= EVERYSEC_US + node.sync_us
             if node.resumed_us > limit_us:  # a paused process cannot sync
                 limit_us -= node.resumed_us - node.paused_us
         acknowledged = self._clients[client].acknowledged if client in self._clients else {}
-        arrived_us = self.loss_checker.copies.of[node.name].arrived_us.get(client, {})
+        arrived_us = self.loss_checker.copies.of[node.name].memory.arrived_us.get(client, {})
         for number in missing:
             mark = acknowledged.get(number)
             if mark is None:
                 continue
-            # The policy also covers writes that came by replication or by a move, once the batch
-            # that brought them is over.
-            is_own = mark.node == node.name
-            is_last = not is_own and arrived_us[number] == max(arrived_us.values())
-            if is_last and node.exited_unexpectedly:
-                continue  # the batch that found the disk full ended the process
-            if (mark.time_us if is_own else arrived_us[number] + node.sync_us + 1) <= limit_us:
+            if mark.node == node.name:
+                written_us = mark.time_us
+            elif node.exited_unexpectedly and arrived_us[number] == max(arrived_us.values()):
+                continue  # The batch that found the disk full ended the process.
+            else:
+                # The policy also covers writes that came by replication or by a move, once the
+                # batch that brought them is over.
+                written_us = arrived_us[number] + node.sync_us + 1
+            if written_us <= limit_us:
                 self.fail(
                     "restart",
                     f"{node.name} lost write {number} of {client}, acknowledged "
@@ -241,8 +259,8 @@ class Checkers(CommonCheckers):
         """Return the replication state of a server that is replying; implements ``Observer``."""
         node = endpoint.owner
         assert isinstance(node, SimDataNode)
-        history = node.parts.replication.history
-        return ReplyPosition(node.name, self._now_us(), history.replid, history.offset)
+        stream = node.parts.replication.history
+        return ReplyPosition(node.name, self._now_us(), stream.replid, stream.offset)
 
     def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
         """Check a WAIT reply, which claims that ``count`` replicas have the client's last write.
@@ -251,7 +269,8 @@ class Checkers(CommonCheckers):
         know that.
         """
         key = client.ledger
-        self.checks_made["wait"] += count > 0  # a count of 0 cannot be too high
+        if count > 0:  # a count of 0 cannot be too high
+            self.checks_made["wait"] += 1
         lost = self._lost_replicas(self._nodes[node])
         holding = [
             name
@@ -278,7 +297,9 @@ class Checkers(CommonCheckers):
 
     def _held_before(self, node: SimDataNode, key: bytes, number: int) -> bool:
         """Return whether a server had the write when its process last ended."""
-        held = self._before.get(node.name, {}).get(writer_of(key), b"")
+        if node.name not in self._exits:
+            return False
+        held = self._exits[node.name].ledgers.get(writer_of(key), b"")
         return not missing_writes(held, [number])
 
     def _lost_replicas(self, node: SimDataNode) -> set[str]:
@@ -294,11 +315,10 @@ class Checkers(CommonCheckers):
 
         Return the number of keys compared, as a measure of the cost.
         """
-        alike: dict[tuple[str, int], list[SimDataNode]] = {}
+        alike: dict[_Position, list[SimDataNode]] = {}
         for node in self._nodes.values():
             if node.state is ProcessState.UP and comparable(node.parts):
-                history = node.parts.replication.history
-                alike.setdefault((history.replid, history.offset), []).append(node)
+                alike.setdefault(_Position.of(node), []).append(node)
         several = [node for nodes in alike.values() if len(nodes) > 1 for node in nodes]
         return sum(map(self._check_data, several))
 
@@ -311,37 +331,37 @@ class Checkers(CommonCheckers):
 
     def _check_data(self, node: SimDataNode) -> int:
         """Compare a server's data with any seen at the same offset. Return the key count."""
-        history = node.parts.replication.history
-        position = history.replid, history.offset
-        if self._last_digest.get(node.name) == position:
+        position = _Position.of(node)
+        if self._digested.get(node.name) == position:
             return 0
-        self._last_digest[node.name] = position
+        self._digested[node.name] = position
         digest = fingerprint(node.engine.ks.dbs)
-        known = self._digests.setdefault(position, (digest, node.name))
-        if known[1] != node.name:
+        first_digest, first_node = self._digests.setdefault(position, (digest, node.name))
+        if first_node != node.name:
             self.checks_made["equal-data"] += 1
-        if known[0] != digest:
+        if first_digest != digest:
             self.fail(
                 "equal-data",
-                f"{node.name} and {known[1]} were both at {position[0][:8]}:{position[1]} and held "
-                f"different data ({digest[:12]} and {known[0][:12]})",
+                f"{node.name} and {first_node} were both at {position} and held "
+                f"different data ({digest[:12]} and {first_digest[:12]})",
             )
         return sum(len(db.data) for db in node.engine.ks.dbs)
 
     def _check_stream(self, node: SimDataNode) -> None:
         replication = node.parts.replication
-        history, backlog = replication.history, replication.primary.backlog
+        stream, backlog = replication.history, replication.primary.backlog
         if backlog is None:
             return
         done = self._streamed.get(node.name)
         first = backlog.first
-        if done is not None and done[0] == history.replid:
-            first = max(first, done[1])
-        self._streamed[node.name] = history.replid, history.offset + 1
+        if done is not None and done.replid == stream.replid:
+            first = max(first, done.offset + 1)
+        self._streamed[node.name] = _Position.of(node)
         data = backlog.since(first)
-        shared = max(0, min(len(data), history.second_offset - first))
-        self._compare_stream(node, history.replid2, first, data[:shared])
-        self._compare_stream(node, history.replid, first + shared, data[shared:])
+        # A promoted replica shares the bytes before ``second_offset`` with its former primary.
+        shared = max(0, min(len(data), stream.second_offset - first))
+        self._compare_stream(node, stream.replid2, first, data[:shared])
+        self._compare_stream(node, stream.replid, first + shared, data[shared:])
 
     def _compare_stream(self, node: SimDataNode, replid: str, first: int, data: bytes) -> None:
         """Compare a piece of a replication stream with the recorded bytes, and record new bytes."""
@@ -358,7 +378,8 @@ class Checkers(CommonCheckers):
             self._streams[replid] = first, bytearray(data)  # a gap: forget what was before it
             return
         common = min(len(known) - at, len(data))
-        self.checks_made["same-stream"] += common > 0
+        if common > 0:
+            self.checks_made["same-stream"] += 1
         if known[at : at + common] != data[:common]:
             self.fail(
                 "same-stream",
@@ -373,9 +394,7 @@ class Checkers(CommonCheckers):
 
     def has_primary(self, client: SimClient) -> bool:
         """Return whether a running primary is responsible for a client's writes."""
-        copies = self.loss_checker.copies.of.values()
-        primaries = (copy.node for copy in copies if copy.is_ready and copy.is_primary)
-        return any(self._failover_model.serves(node, client) for node in primaries)
+        return bool(self.loss_checker.serving(client))
 
     def count_of(self, check: str) -> int:
         """Return how often a check has had something to compare."""
@@ -386,18 +405,18 @@ class Checkers(CommonCheckers):
 
     def finish(self, complete: bool, exempt: Collection[str] = ()) -> None:
         """Run the final checks, as the base class describes."""
-        self._last_digest.clear()  # a defect may have changed data without the offset
+        self._digested.clear()  # a defect may have changed data without the offset
         super().finish(complete, exempt)
         self.checks_made["takeover"] = self.loss_checker.copies.takeovers
         if complete:
             self._check_reads()
 
     def _check_reads(self) -> None:
-        """Check that GET returns the same record of a client's writes as the server's
-        memory holds.
-        """
+        """Check that GET returns the same ledger as the server has in its memory."""
         for node in self._nodes.values():
-            for client in self._clients.values() if node.state is ProcessState.UP else ():
+            if node.state is not ProcessState.UP:
+                continue
+            for client in self._clients.values():
                 value = node.engine.ks.dbs[0].data.get(client.ledger)
                 if value is None:
                     continue
@@ -416,7 +435,14 @@ def comparable(parts: Parts) -> bool:
     return replication.has_history and parts.engine.config.replica_read_only
 
 
-def _numbers(bitmap: bytes) -> list[int]:
-    return [
-        8 * at + bit for at, byte in enumerate(bitmap) for bit in range(8) if byte & 0x80 >> bit
-    ]
+def _could_continue(replica: SimDataNode, primary: SimDataNode) -> bool:
+    """Return whether a partial resynchronization could bring a replica up to date."""
+    state = replica.parts.replication
+    backlog = primary.parts.replication.primary.backlog
+    if not state.has_history or state.divergence.is_detected or backlog is None:
+        return False
+    stream = primary.parts.replication.primary.history
+    replid, offset = _Position.of(replica)
+    if not backlog.first - 1 <= offset <= stream.offset:
+        return False  # It needs bytes that have left the backlog, or is ahead of the primary.
+    return replid == stream.replid or (replid == stream.replid2 and offset < stream.second_offset)

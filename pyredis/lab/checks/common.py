@@ -38,14 +38,15 @@ class CommonCheckers:
         self._nodes = run.nodes
         self._clients = run.clients
         self._report = report
-        self._has_lost = False  # a violation of lost-write has been reported
+        self._has_reported_loss = False
         for node in run.nodes.values():
             node.on_defect = self._on_defect
             node.on_endless_script = lambda text: self.fail("script", text)
 
     def fail(self, kind: str, text: str) -> None:
         """Report a violation."""
-        self._has_lost |= kind == "lost-write"
+        if kind == "lost-write":
+            self._has_reported_loss = True
         self._report(Violation(kind, text, self._now_us()))
 
     def count_of(self, check: str) -> int:
@@ -100,7 +101,7 @@ class CommonCheckers:
         )
         for found in self.findings.values():
             for lost in found.lost:
-                if lost.cause == VIOLATION and not self._has_lost:
+                if lost.cause == VIOLATION and not self._has_reported_loss:
                     self.fail("lost-write", str(lost))
         if complete:
             self._check_servers(exempt)
@@ -117,7 +118,9 @@ class CommonCheckers:
             ):
                 text = f"{node.name} exited unexpectedly at {seconds(node.ended_us)}: {node.end}"
                 is_torn = node.lost_power and any(_BAD_AOF in line for _, _, line in node.lines)
-                self.fail("down", text + _BAD_AOF_HINT * is_torn)
+                if is_torn:
+                    text += _BAD_AOF_HINT
+                self.fail("down", text)
 
     def _check_clients(self, exempt: Collection[str]) -> None:
         """Check that every client was served."""

@@ -8,9 +8,9 @@ cluster derive from it, in ``pyredis/lab/sentinel/failover_model.py`` and
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.lab.checks.fault_history import FaultHistory
+from pyredis.lab.checks.fault_timeline import FaultTimeline
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_S
@@ -22,6 +22,17 @@ if TYPE_CHECKING:
     from pyredis.lab.nodes.server import SimDataNode
 
 
+_STALLING: Final = frozenset(
+    "ACL CLIENT CLUSTER CONFIG DEBUG EVAL FAILOVER FCALL REPLICAOF SAVE SHUTDOWN".split()
+)
+"""Commands after which a server may stop answering other servers."""
+_DELETING: Final = frozenset(
+    "DEL UNLINK GETDEL SET GETSET SETBIT SETRANGE RENAME MOVE RESTORE EVAL".split()
+)
+"""Commands that can delete or replace a key. MIGRATE and RESTORE-ASKING are meant to keep it."""
+_EMPTYING: Final = frozenset(("FLUSHALL", "FLUSHDB", "SWAPDB"))
+
+
 class OperatorCommand(NamedTuple):
     """A command that an operator gave to a server; ``words`` are in upper case."""
 
@@ -29,8 +40,36 @@ class OperatorCommand(NamedTuple):
     time_us: int
     words: tuple[str, ...]
 
+    @classmethod
+    def of(cls, node: str, time_us: int, argv: list[bytes]) -> OperatorCommand:
+        """Return the record of a request. SLAVEOF becomes REPLICAOF; RESTORE keeps only its key."""
+        name, *arguments = (word.decode("utf-8", "replace").upper() for word in argv)
+        if name.startswith("RESTORE"):
+            arguments = arguments[:1]
+        return cls(node, time_us, (name.replace("SLAVEOF", "REPLICAOF"), *arguments))
+
+    def begins_with(self, *words: str) -> bool:
+        """Return whether these are the first words of the command."""
+        return self.words[: len(words)] == words
+
+    @property
+    def empties_database(self) -> bool:
+        """Whether the command removes all keys from a database."""
+        return self.words[0] in _EMPTYING or self.begins_with("CLUSTER", "RESET")
+
+    def may_delete(self, key: bytes) -> bool:
+        """Return whether the command names this key, and can delete or replace it."""
+        return self.words[0] in _DELETING and key.decode().upper() in self.words[1:]
+
     def __str__(self) -> str:
         return f"{self.node} received {' '.join(self.words)} at {seconds(self.time_us)}"
+
+
+class Suspect(NamedTuple):
+    """The primary that a failover considered failed."""
+
+    node: str
+    since_us: int  # an earlier fault of that primary does not explain the failover
 
 
 class ElectionRecord(NamedTuple):
@@ -39,15 +78,14 @@ class ElectionRecord(NamedTuple):
     candidates: Mapping[str, int]
     """The other servers that could have been chosen. Each has a time: the choice had to consider
     the writes that the server had received by then."""
-    order: OperatorCommand | None = None  # the command that requested this failover
-    is_named: bool = False  # the order named the server, so there was no choice
+    request: OperatorCommand | None = None  # the command that requested this failover
+    is_named: bool = False  # the request named the server, so there was no choice
     is_handover: bool = False  # the old primary paused writes first, so none may be lost
     is_detached: bool = False  # the server has left its primary, and does not replace it
     replaced: str = ""  # the primary that the failover was about, if the failover names one
     outranked: frozenset[str] = frozenset()  # candidates with a worse priority
     ignores_data: bool = False  # the priority decides even for a replica that has never synced
-    suspect: tuple[str, int] = ("", 0)
-    """The primary that was considered failed, and the earliest time of a fault that explains it."""
+    suspect: Suspect | None = None
 
 
 class FailoverModel:
@@ -60,7 +98,7 @@ class FailoverModel:
 
     def __init__(self, run: CheckedRun) -> None:
         self.run = run
-        self.faults = FaultHistory(run.servers, run.network)
+        self.faults = FaultTimeline(run.servers, run.network)
         self.commands: list[OperatorCommand] = []  # all operator commands, oldest first
         self._in_failover: set[str] = set()  # servers that are executing a FAILOVER
         self._failover_ended_us: dict[str, int] = {}  # by server
@@ -80,16 +118,18 @@ class FailoverModel:
         """
         now_us = self.run.world.now_us
         others = {each.name: now_us for each in self.replicas()}
-        order = self.last_command(node.name, now_us, "REPLICAOF", "NO", "ONE")
-        if order is None and old is not None:
-            failover = self.last_command(old.name, since_us, "FAILOVER")
-            abort = self.last_command(old.name, since_us, "FAILOVER", "ABORT")
-            if failover is None or self._is_over(failover, old, node):
-                return ElectionRecord(others, is_handover=True, suspect=(old.name, now_us))
-            if not (failover == abort or "FORCE" in failover.words):
-                return ElectionRecord(others, failover, is_handover=True)
-            order = failover
-        return ElectionRecord(others, order, is_named=order is not None)
+        request = self.last_command(node.name, now_us, "REPLICAOF", "NO", "ONE")
+        if request is not None:
+            return ElectionRecord(others, request, is_named=True)
+        if old is None:
+            return ElectionRecord(others)
+        failover = self.last_command(old.name, since_us, "FAILOVER")
+        if failover is None or self._is_over(failover, old, node):
+            # Nobody has asked for this promotion, so it must not lose anything.
+            return ElectionRecord(others, is_handover=True, suspect=Suspect(old.name, now_us))
+        if failover.begins_with("FAILOVER", "ABORT") or "FORCE" in failover.words:
+            return ElectionRecord(others, failover, is_named=True)
+        return ElectionRecord(others, failover, is_handover=True)
 
     def _is_over(self, failover: OperatorCommand, old: SimDataNode, node: SimDataNode) -> bool:
         """Return whether a FAILOVER ended so long ago that no request of it is in flight."""
@@ -113,7 +153,7 @@ class FailoverModel:
         return True
 
     def migration_verdict(
-        self, client: SimClient, deleter: SimDataNode | None, is_sent: bool = False
+        self, client: SimClient, deleter: SimDataNode | None = None, *, is_sent: bool = False
     ) -> Verdict | None:
         """Return why a slot migration may have separated the client's slot from its keys, or None.
 
@@ -122,7 +162,7 @@ class FailoverModel:
         """
         return None
 
-    def on_tenure(self, node: SimDataNode, old: SimDataNode | None) -> None:
+    def on_new_primary(self, node: SimDataNode, old: SimDataNode | None) -> None:
         """Hook called when a promotion or restart makes a server a primary with ``old``'s data."""
 
     def on_batch(self, node: SimDataNode) -> None:
@@ -155,6 +195,28 @@ class FailoverModel:
         for command in reversed(self.commands):
             if command.time_us < since_us:
                 break
-            if node in (None, command.node) and command.words[: len(words)] == words:
+            if node in (None, command.node) and command.begins_with(*words):
                 return command
         return None
+
+    def commands_at(self, node: str, time_us: int, *words: str) -> list[OperatorCommand]:
+        """Return the commands that begin with ``words`` and reached a server at ``time_us``."""
+        return [
+            each
+            for each in self.commands
+            if each.node == node and each.time_us == time_us and each.begins_with(*words)
+        ]
+
+    def last_transaction(self, node: str) -> list[OperatorCommand]:
+        """Return the commands that a server has received since its last MULTI, if it had one."""
+        multi = self.last_command(node, 0, "MULTI")
+        if multi is None:
+            return []
+        since_multi = self.commands[self.commands.index(multi) :]
+        return [each for each in since_multi if each.node == node]
+
+    def may_be_stalled(self, node: SimDataNode, since_us: int) -> bool:
+        """Return whether a server has received a command that can stall it since ``since_us``."""
+        return node.last_command_us > since_us and any(
+            self.last_command(node.name, since_us, name) for name in _STALLING
+        )

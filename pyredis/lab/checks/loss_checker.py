@@ -20,12 +20,16 @@ write it also requires two facts that a later failover would hide:
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.checks.causes import LossAnalysis
-from pyredis.lab.checks.copies import DISCARDING, Copies, DataCopy, Tenure, numbers
+from pyredis.lab.checks.copies import Copies
+from pyredis.lab.checks.data_copy import DataCopy
 from pyredis.lab.checks.losses import LostWrites, Verdict, seconds
+from pyredis.lab.checks.periods import PrimaryPeriod
+from pyredis.lab.checks.write_sets import WriteId, numbers
 from pyredis.lab.clients.workload import permanent_keys
 from pyredis.lab.world.world import US_PER_S
 
@@ -35,6 +39,7 @@ if TYPE_CHECKING:
 
 VIOLATION: Final = "violation"
 _LAG_MAX_US: Final = US_PER_S
+_LAG_SYNCS: Final = 4  # the fsyncs of each server by which a replica may lag in addition
 
 
 class Findings(NamedTuple):
@@ -51,13 +56,13 @@ class LossChecker:
     def __init__(self, failover_model: FailoverModel, fail: Callable[[str], None]) -> None:
         """Create the checker. It calls ``fail`` to report a violation."""
         self.copies = Copies(failover_model, self._on_write, fail)
-        self._failover_model = failover_model
+        self._model = failover_model
         self._fail = fail
-        self._seen: dict[
-            tuple[Tenure, str], int
-        ] = {}  # missing writes already classified, by client
-        self._excused: dict[tuple[str, int], Verdict] = {}  # by client and number
-        self._keys: dict[str, dict[int, frozenset[bytes]]] = {}  # permanent; by client and write
+        # By primary and client: the set of missing writes that have been judged already.
+        self._judged: dict[tuple[PrimaryPeriod, str], int] = {}
+        self._first_causes: dict[WriteId, Verdict] = {}
+        # The permanent keys of its client that existed when a write was executed.
+        self._keys_at: dict[WriteId, frozenset[bytes]] = {}
 
     def _on_write(self, copy: DataCopy, client: SimClient) -> None:
         """Run the checks that are due whenever a primary has executed a client's write."""
@@ -66,134 +71,148 @@ class LossChecker:
         if client.load.mix:
             self._check_keys(copy, client)
 
-    def _check_replicas(self, copy: DataCopy, client: SimClient) -> None:
+    def _check_replicas(self, primary: DataCopy, client: SimClient) -> None:
         """Check that replicas with a healthy link have all writes older than a second.
 
-        Otherwise the cause ``not-replicated`` would excuse a primary that has stopped replicating.
+        Otherwise the cause ``not-replicated`` would hide a primary that has stopped replicating.
         """
-        node, faults, name = copy.node, self._failover_model.faults, client.name
-        for other in self.copies.of.values():
-            replica = other.node
-            if other.is_primary or not other.is_ready or other.tenure is not copy.tenure:
+        for replica in self.copies.of.values():
+            if replica.is_primary or not replica.is_ready or replica.period is not primary.period:
                 continue
-            behind = copy.held[name] & ~other.held[name]
-            if not behind or not replica.parts.replication.link_up:
+            behind = primary.memory.held[client.name] & ~replica.memory.held[client.name]
+            if not behind:
                 continue
-            number = next(numbers(behind))
-            since_us = max(copy.arrived_us[name][number], other.position_us)
-            if node.world.now_us - since_us <= _LAG_MAX_US + 4 * (node.sync_us + replica.sync_us):
-                continue
-            address = replica.parts.replication.address
-            if (
-                address is not None
-                and self._failover_model.run.node_at(address[0], str(address[1])) == node.name
-                and max(faults.reliable_since_us(replica, [node]), node.fault_free_us) < since_us
-                and not any(
-                    self.copies.is_stalled(each, other.position_us) for each in (node, replica)
-                )
-                and replica.disk.room_bytes != 0
-            ):
+            oldest = next(numbers(behind))
+            written_us = primary.memory.arrived_us[client.name][oldest]
+            since_us = max(written_us, replica.replication.changed_us)
+            limit_us = _LAG_MAX_US + _LAG_SYNCS * (primary.node.sync_us + replica.node.sync_us)
+            is_overdue = primary.node.world.now_us - since_us > limit_us
+            if is_overdue and self._has_healthy_link(replica, primary, since_us):
                 self._fail(
-                    f"{replica.name} lacks write {number} of {name}, although its link to "
-                    f"{node.name} has been healthy since {seconds(since_us)}"
+                    f"{replica.node.name} lacks write {oldest} of {client.name}, although its link "
+                    f"to {primary.node.name} has been healthy since {seconds(since_us)}"
                 )
 
-    def _check_keys(self, copy: DataCopy, client: SimClient) -> None:
-        """Check that a server with a write also has the never-deleted keys created before that
-        write.
-        """
-        data, held = copy.node.engine.ks.dbs[0].data, copy.held[client.name]
-        known, last = self._keys.setdefault(client.name, {}), held.bit_length() - 1
-        before = known.get((held ^ 1 << last).bit_length() - 1, frozenset())
-        present = frozenset(key for key in permanent_keys(client.hash_tag()) if key in data)
-        known[last] = present
-        if before <= present or copy.node.engine.config.maxmemory:
-            return
-        if not self._failover_model.has_keys_on_one_node(client):
-            known[last] |= before  # look again after the move
-            return
-        commands = (
-            each.words for each in self._failover_model.commands if each.words[0] in DISCARDING
+    def _has_healthy_link(self, replica: DataCopy, primary: DataCopy, since_us: int) -> bool:
+        """Return whether a replica follows a primary directly, unhindered since ``since_us``."""
+        model = self._model
+        replication = replica.node.parts.replication
+        if not replication.link_up or replication.address is None:
+            return False
+        host, port = replication.address
+        linked_us = replica.replication.changed_us
+        return (
+            model.run.node_at(host, str(port)) == primary.node.name
+            and model.faults.reliable_since_us(replica.node, [primary.node]) < since_us
+            and primary.node.fault_free_us < since_us
+            and not model.may_be_stalled(primary.node, linked_us)
+            and not model.may_be_stalled(replica.node, linked_us)
+            and replica.node.disk.room_bytes != 0
         )
-        named = {word for words in commands for word in words}
-        for key in sorted(before - present):
-            if key.decode().upper() not in named:
-                self._fail(f"{copy.node.name} lost the key {key.decode()} of {client.name}")
+
+    def _check_keys(self, primary: DataCopy, client: SimClient) -> None:
+        """Check that a primary still has the permanent keys that existed at the previous write."""
+        engine = primary.node.engine
+        held = primary.memory.held[client.name]
+        last = WriteId(client.name, held.bit_length() - 1)
+        earlier = held & ~(1 << last.number)
+        previous = WriteId(client.name, earlier.bit_length() - 1)
+
+        data = engine.ks.dbs[0].data
+        present = frozenset(key for key in permanent_keys(client.hash_tag()) if key in data)
+        self._keys_at[last] = present
+        missing = self._keys_at.get(previous, frozenset()) - present
+        if not missing or engine.config.maxmemory:
+            return
+        if not self._model.has_keys_on_one_node(client):
+            self._keys_at[last] |= missing  # They must be back after the move.
+            return
+        for key in sorted(missing):
+            if not any(command.may_delete(key) for command in self._model.commands):
+                self._fail(f"{primary.node.name} lost the key {key.decode()} of {client.name}")
                 return
 
-    def _check_value(self, copy: DataCopy, client: SimClient) -> None:
-        """Classify the client's earlier acknowledged writes that are missing from this primary."""
-        assert copy.tenure is not None
-        key = copy.tenure, client.name
-        seen = self._seen.get(key, 0)
-        missing = client.acknowledged_set & ~copy.held[client.name] & ~seen
+    def _check_value(self, primary: DataCopy, client: SimClient) -> None:
+        """Judge the client's earlier acknowledged writes that are missing from this primary."""
+        period = primary.period
+        assert period is not None
+        judged = self._judged.get((period, client.name), 0)
+        missing = client.acknowledged_set & ~primary.memory.held[client.name] & ~judged
         if not missing:
             return
-        self._seen[key] = seen | missing
-        verdicts = {n: self._verdict(copy.tenure, client, n) for n in numbers(missing)}
+        self._judged[period, client.name] = judged | missing
+        verdicts = {number: self._verdict(period, client, number) for number in numbers(missing)}
         for lost in grouped(client, verdicts):
             if lost.cause == VIOLATION:
-                self._fail(f"{client.name} would read an older ledger on {copy.node.name}: {lost}")
+                self._fail(f"{client.name} would read an older ledger on {period.node}: {lost}")
                 return
 
-    def _verdict(self, primary: Tenure, client: SimClient, number: int) -> Verdict | None:
-        verdict = LossAnalysis(self.copies, self._failover_model, client, number).missing_on(
-            primary
-        )
-        if verdict is None or not self._failover_model.moves_keys:
+    def _verdict(self, primary: PrimaryPeriod, client: SimClient, number: int) -> Verdict | None:
+        verdict = LossAnalysis(self.copies, self._model, client, number).missing_on(primary)
+        if verdict is None or not self._model.moves_keys:
             return verdict
         # A key that has lost a write takes the gap with it when it moves. Its new node has no
-        # record of that, so the first verdict stays.
-        if verdict.cause is None:
-            return self._excused.get((client.name, number), verdict)
-        return self._excused.setdefault((client.name, number), verdict)
+        # record of that, so the first legitimate cause stays.
+        write = WriteId(client.name, number)
+        if verdict.is_violation:
+            return self._first_causes.get(write, verdict)
+        return self._first_causes.setdefault(write, verdict)
+
+    def serving(self, client: SimClient) -> list[DataCopy]:
+        """Return the primaries that would now execute a client's writes."""
+        return [
+            copy
+            for copy in self.copies.of.values()
+            if copy.is_ready_primary and self._model.serves(copy.node, client)
+        ]
 
     def findings(self, client: SimClient) -> Findings:
         """Return which of the client's acknowledged writes are now lost, unavailable or split."""
         copies = self.copies.of.values()
         for copy in copies:
             self.copies.observe(copy.node)
-        serving = [
-            copy
-            for copy in copies
-            if copy.is_ready and copy.is_primary and self._failover_model.serves(copy.node, client)
-        ]
-        everywhere = client.acknowledged_set if serving else 0
+        serving = self.serving(client)
+        on_all_primaries = client.acknowledged_set if serving else 0
         for copy in serving:
-            everywhere &= copy.held[client.name]
+            on_all_primaries &= copy.memory.held[client.name]
+
         verdicts: dict[int, Verdict | None] = {}
-        unavailable: dict[str, int] = {}
+        unavailable: Counter[str] = Counter()
         split = 0
-        for number in numbers(client.acknowledged_set & ~everywhere):
-            having = [c for c in copies if c.stored().get(client.name, 0) >> number & 1]
-            keeping = [copy for copy in serving if copy in having]
-            lacking = [copy for copy in serving if copy not in having]
-            split += any(_root(one) is _root(other) for one in keeping for other in lacking)
-            verdict = self._classify(client, number, lacking, bool(keeping))
+        for number in numbers(client.acknowledged_set & ~on_all_primaries):
+            write = WriteId(client.name, number)
+            holders = [copy for copy in copies if write.is_in(copy.stored())]
+            keeping = [copy for copy in serving if copy in holders]
+            lacking = [copy for copy in serving if copy not in holders]
+            if any(_root(one) is _root(other) for one in keeping for other in lacking):
+                split += 1
+            verdict = self._classify(client, number, lacking, is_kept=bool(keeping))
             if verdict is None and not keeping:
-                analysis = LossAnalysis(self.copies, self._failover_model, client, number)
-                verdict = analysis.deleted() if having else analysis.missing_everywhere()
+                analysis = LossAnalysis(self.copies, self._model, client, number)
+                verdict = analysis.deleted() if holders else analysis.missing_everywhere()
+                if verdict is None:
+                    unavailable[", ".join(map(_describe, holders))] += 1
             verdicts[number] = verdict
-            if verdict is None and not keeping:
-                where = ", ".join(map(_describe, having))
-                unavailable[where] = unavailable.get(where, 0) + 1
         return Findings(list(grouped(client, verdicts)), unavailable, split)
 
     def _classify(
-        self, client: SimClient, number: int, lacking: list[DataCopy], is_kept: bool
+        self, client: SimClient, number: int, lacking: list[DataCopy], *, is_kept: bool
     ) -> Verdict | None:
         """Return why these primaries lack a write, or None if the write does not count as lost.
 
-        If another primary keeps the write, only the one that the client used last counts.
+        A violation always counts. Next comes the verdict of the primary that the client used last.
+        That of any other counts only if no primary keeps the write.
         """
-        last = next(reversed(client.acknowledged.values())).node
+        used_last = next(reversed(client.acknowledged.values())).node
         found = None
         for copy in lacking:
-            assert copy.tenure is not None
-            verdict = self._verdict(copy.tenure, client, number)
-            if verdict is not None and verdict.cause is None:
+            assert copy.period is not None
+            verdict = self._verdict(copy.period, client, number)
+            if verdict is None:
+                continue
+            if verdict.is_violation:
                 return verdict
-            if verdict is not None and (copy.node.name == last or not (is_kept or found)):
+            if copy.node.name == used_last or (found is None and not is_kept):
                 found = verdict
         return found
 
@@ -208,9 +227,9 @@ def grouped(client: SimClient, verdicts: Mapping[int, Verdict | None]) -> Iterat
         yield LostWrites.of(client, found, VIOLATION if cause is None else cause.value, why)
 
 
-def _root(copy: DataCopy) -> Tenure:
-    assert copy.tenure is not None
-    return list(copy.tenure.lineage())[-1]
+def _root(copy: DataCopy) -> PrimaryPeriod:
+    assert copy.period is not None
+    return list(copy.period.lineage())[-1]
 
 
 def _describe(copy: DataCopy) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Iterable, Iterator
 from itertools import groupby
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.lab.clients.client import LEDGER, SimClient, writer_of
 from pyredis.lab.world.world import US_PER_S
@@ -45,6 +45,16 @@ class Verdict(NamedTuple):
     cause: Cause | None
     why: str
 
+    @classmethod
+    def violation(cls, why: str) -> Verdict:
+        """Return the verdict that no legitimate cause applies."""
+        return cls(None, why)
+
+    @property
+    def is_violation(self) -> bool:
+        """Whether the loss shows a bug."""
+        return self.cause is None
+
 
 class LostWrites(NamedTuple):
     """The writes of one client that were lost for the same reason."""
@@ -64,11 +74,16 @@ class LostWrites(NamedTuple):
         """Summarize these lost writes of a client; there must be at least one."""
         ordered = tuple(sorted(numbers))
         marks = [client.acknowledged[number] for number in ordered]
-        nodes = tuple(dict.fromkeys(mark.node for mark in marks))
-        confirmed = None if client.load.wait is None else client.confirmed(ordered)
-        times = marks[0].time_us, marks[-1].time_us
         return cls(
-            client.name, client.ledger.decode(), cause, why, ordered, nodes, *times, confirmed
+            client=client.name,
+            key=client.ledger.decode(),
+            cause=cause,
+            why=why,
+            numbers=ordered,
+            nodes=tuple(dict.fromkeys(mark.node for mark in marks)),
+            first_us=marks[0].time_us,
+            last_us=marks[-1].time_us,
+            confirmed=None if client.load.wait is None else client.confirmed(ordered),
         )
 
     def __str__(self) -> str:
@@ -100,7 +115,7 @@ def ledgers(engine: Engine) -> dict[str, bytes]:
     }
 
 
-def bitmap(value: Any) -> bytes:
+def bitmap(value: bytes | bytearray | int) -> bytes:
     """Return a string value as bytes; one that looks like a number may be stored as an int."""
     return b"%d" % value if isinstance(value, int) else bytes(value)
 

@@ -18,7 +18,7 @@
 
 The first three make an election safe. ``liveness.py`` checks that the cluster recovers after the
 last fault. As for Sentinel, most checks apply only when one fault has happened at a time
-(``pyredis/lab/checks/fault_history.py``).
+(``pyredis/lab/checks/fault_timeline.py``).
 """
 
 from __future__ import annotations
@@ -29,8 +29,9 @@ from pyredis.base.quorum import majority
 from pyredis.cluster.model import events
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.slots import slot_of
-from pyredis.lab.checks.fault_history import FaultHistory
+from pyredis.lab.checks.fault_timeline import FaultTimeline
 from pyredis.lab.checks.losses import ledgers, seconds
+from pyredis.lab.checks.write_sets import WriteId
 from pyredis.lab.clients.client import ReplyPosition
 from pyredis.lab.cluster.client import SimClusterClient
 from pyredis.lab.cluster.liveness import ClusterLiveness, is_fresh
@@ -57,7 +58,7 @@ class ClusterChecks:
     def __init__(self, run: Simulation) -> None:
         self._run = run
         self._world = run.world
-        self._faults = FaultHistory(run.servers, run.network)
+        self._faults = FaultTimeline(run.servers, run.network)
         self._fail = run.checkers.fail
         self._checks_made = run.checkers.checks_made
         self._checks_made.update(dict.fromkeys(CLUSTER_CHECKS, 0))
@@ -206,8 +207,8 @@ class ClusterChecks:
         # A candidate that was paused has not received that.
         halves = 4 if _uses("fast-detection", node) else 5
         since_us = self._world.now_us - halves * _timeout_us(node) // 2 - _SLACK_US
-        is_excused = self._was_flagged(primary, since_us) or node.resumed_us > since_us
-        if not is_excused and self._is_healthy(primary, node):
+        may_see_fail = self._was_flagged(primary, since_us) or node.resumed_us > since_us
+        if not may_see_fail and self._is_healthy(primary, node):
             self._fail(
                 "false-alarm", f"{node.name} requests votes against the healthy {primary.name}"
             )
@@ -226,12 +227,12 @@ class ClusterChecks:
             return False
         self._checks_made["false-alarm"] += 1
         since_us = self._world.now_us - 3 * _timeout_us(observer) - _SLACK_US
-        fault_free_us = self._faults.since_us(
+        fault_free_us = self._faults.fault_free_since_us(
             node, [observer] if node.name in self._failed_us else []
         )
         voters = [self._nodes.get(self._name_of(voter)) for voter in observer.cluster.voters()]
         reached = sum(
-            voter is not None and self._faults.since_us(voter, [node]) <= since_us
+            voter is not None and self._faults.fault_free_since_us(voter, [node]) <= since_us
             for voter in voters
         )
         return max(fault_free_us, node.last_command_us) <= since_us and reached >= majority(
@@ -315,11 +316,12 @@ class ClusterChecks:
         if self._faults.is_lossy or not 0 <= self.liveness.last_healthy_since_us <= since_us:
             return
         if any(
-            self._faults.since_us(each, others) > since_us or each.last_command_us > since_us
+            self._faults.fault_free_since_us(each, others) > since_us
+            or each.last_command_us > since_us
             for each in others
         ):
             return
-        was_cut_off = self._faults.since_us(new, [old]) > since_us
+        was_cut_off = self._faults.fault_free_since_us(new, [old]) > since_us
         if was_cut_off and self._barred_us.get(new.name, -1) >= old.ended_us:
             return  # Redis too makes such a replica wait until the primary's data reaches it again.
         self._checks_made["failover-time"] += 1
@@ -342,18 +344,18 @@ class ClusterChecks:
 
     def _check_moved_keys(self, old: SimClusterNode, new: SimClusterNode) -> None:
         """Fail if the new primary would recreate a key that the old one had migrated away."""
-        fault_free_us, cluster = self._faults.since_us(new, self._nodes.values()), new.cluster
+        fault_free_us, cluster = (
+            self._faults.fault_free_since_us(new, self._nodes.values()),
+            new.cluster,
+        )
         copies = cast("Checkers", self._run.checkers).loss_checker.copies
         for client in self._run.clients.values():
-            slot, trail = slot_of(client.ledger), copies.trails.get((client.name, 0), [])
-            if self._faults.is_lossy or slot not in old.cluster.migrating or len(trail) < 2:
+            slot, owners = slot_of(client.ledger), copies.owners.get(WriteId(client.name, 0), [])
+            if self._faults.is_lossy or slot not in old.cluster.migrating or len(owners) < 2:
                 continue
-            target = copies.of[trail[-1].node]
-            if (
-                fault_free_us + _SLACK_US
-                < target.arrived_us[client.name][0]
-                < old.ended_us - _PROPAGATION_US
-            ):
+            target = copies.of[owners[-1].node]
+            moved_us = target.memory.arrived_us[client.name][0]
+            if fault_free_us + _SLACK_US < moved_us < old.ended_us - _PROPAGATION_US:
                 self._checks_made["moved-write"] += 1
                 is_served = cluster.myself.slots >> slot & 1 and slot not in cluster.migrating
                 if is_served and client.name not in ledgers(new.engine):
@@ -386,7 +388,9 @@ class ClusterChecks:
             if other is node or myself.id not in other.cluster.nodes or self._faults.is_lossy:
                 continue
             pair = other.name, node.name
-            fault_free_us = max(self._faults.since_us(node, [other]), other.fault_free_us)
+            fault_free_us = max(
+                self._faults.fault_free_since_us(node, [other]), other.fault_free_us
+            )
             self._collided_us[pair] = max(fault_free_us, before.get(pair, now_us))
             if now_us - self._collided_us[pair] > 2 * _timeout_us(node) + 2 * US_PER_S:
                 self._fail("agreement", f"{other.name} and {node.name} keep the same config epoch")

@@ -16,7 +16,12 @@ from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.cluster.model import events
 from pyredis.cluster.model.slots import parse, slot_of
-from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
+from pyredis.lab.checks.failover_model import (
+    ElectionRecord,
+    FailoverModel,
+    OperatorCommand,
+    Suspect,
+)
 from pyredis.lab.checks.losses import Cause, Verdict, seconds
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.nodes.node import ProcessState
@@ -28,7 +33,6 @@ if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
 
 _PERIOD_US: Final = 200 * US_PER_MS
-_ASSIGNING: Final = frozenset(("SETSLOT", "ADDSLOTS", "ADDSLOTSRANGE", "BUMPEPOCH"))
 
 
 class ClusterFailoverModel(FailoverModel):
@@ -40,9 +44,10 @@ class ClusterFailoverModel(FailoverModel):
     def __init__(self, run: Simulation) -> None:
         super().__init__(run)
         self._nodes = cast(dict[str, SimClusterNode], run.nodes)
-        self._excuses: dict[str, Verdict] = {}  # by client, until its slot has settled
-        self._separated: set[str] = set()  # clients that have ever had an excuse
-        self._moving_at_end: set[tuple[str, str]] = set()  # node and client
+        # By client: why its slot may be separated from its keys, until the slot has settled.
+        self._separations: dict[str, Verdict] = {}
+        self._ever_separated: set[str] = set()  # the clients that have ever had such an entry
+        self._moving_at_exit: set[tuple[str, str]] = set()  # node and client
 
     def serves(self, node: SimDataNode, client: SimClient) -> bool:
         """Return whether a node serves the client's key: as owner without ASK, or as importer."""
@@ -63,39 +68,45 @@ class ClusterFailoverModel(FailoverModel):
         reset = self.last_command(node.name, now_us, "CLUSTER", "RESET")
         if reset is not None:
             return ElectionRecord({}, reset, is_named=True, is_detached=True)
-        order = self.last_command(node.name, since_us, "CLUSTER", "FAILOVER")
+        request = self.last_command(node.name, since_us, "CLUSTER", "FAILOVER")
         for time_us, event in reversed(self._nodes[node.name].decisions):
             if time_us < since_us or isinstance(event, events.ManualFailoverTimedOut):
                 break
             if isinstance(event, events.ManualFailoverCaughtUp):
-                return ElectionRecord({}, order or self._shutdown_order(old), is_handover=True)
+                return ElectionRecord({}, request or self._shutdown_request(old), is_handover=True)
             if (
                 isinstance(event, events.ManualFailoverStarted)
                 and event.mode is not events.FailoverMode.DEFAULT
             ):
-                # The event says what the node did; only the command says what was requested.
-                order = self._order_at(node, time_us)
-                if order is not None and not {"FORCE", "TAKEOVER"}.intersection(order.words):
-                    return ElectionRecord({}, order, is_handover=True)
-                replicas = {each.name: now_us for each in self.replicas()}
-                return ElectionRecord(replicas, order, is_named=order is not None)
+                return self._forced_election(node, time_us)
         if old is None:
             return ElectionRecord({})
         # A failure report is valid for two node timeouts, and FAIL then lasts at least two more.
         timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
         is_member = self.shard(old) == self.shard(node)  # not after an erased disk or a RESET
-        suspect = old.name, now_us - 5 * timeout_us - US_PER_S if is_member else 0
-        return ElectionRecord(self._candidates(node, old), suspect=suspect)
+        suspected_us = now_us - 5 * timeout_us - US_PER_S if is_member else 0
+        return ElectionRecord(self._candidates(node, old), suspect=Suspect(old.name, suspected_us))
 
-    def _order_at(self, node: SimDataNode, time_us: int) -> OperatorCommand | None:
-        """Return the CLUSTER FAILOVER that a node executed at ``time_us``, if any."""
-        wanted = node.name, time_us, ("CLUSTER", "FAILOVER")
-        found = (each for each in self.commands if (*each[:2], each.words[:2]) == wanted)
-        return next(found, None)
+    def _forced_election(self, node: SimDataNode, started_us: int) -> ElectionRecord:
+        """Return the record of a manual failover that did not wait for the old primary.
 
-    def _shutdown_order(self, old: SimDataNode | None) -> OperatorCommand | None:
+        The node's event says what it did; only the command says whether that was requested.
+        """
+        replicas = {each.name: self.run.world.now_us for each in self.replicas()}
+        requests = self.commands_at(node.name, started_us, "CLUSTER", "FAILOVER")
+        if not requests:
+            return ElectionRecord(replicas)
+        request = requests[0]
+        if "FORCE" in request.words or "TAKEOVER" in request.words:
+            return ElectionRecord(replicas, request, is_named=True)
+        return ElectionRecord({}, request, is_handover=True)
+
+    def _shutdown_request(self, old: SimDataNode | None) -> OperatorCommand | None:
         """Return the SHUTDOWN command of ``old``, if it was set to fail over on shutdown."""
-        if old is None or not (shutdown := self.last_command(old.name, old.booted_us, "SHUTDOWN")):
+        if old is None:
+            return None
+        shutdown = self.last_command(old.name, old.booted_us, "SHUTDOWN")
+        if shutdown is None:
             return None
         settings = [each.upper().split() for each in self.run.scenario.directives(old.name)]
         settings += [list(each.words[2:]) for each in self.commands if each.node == old.name]
@@ -103,10 +114,16 @@ class ClusterFailoverModel(FailoverModel):
         return shutdown if is_asked else None
 
     def _candidates(self, node: SimDataNode, old: SimDataNode) -> dict[str, int]:
-        now_us, faults = self.run.world.now_us, self.faults
-        timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
-        # Replicas learn each other's offsets by gossip, which may be a node timeout old.
-        lost_us = old.fault_free_us if old.state is not ProcessState.UP else now_us - 2 * timeout_us
+        """Return the replicas that could have taken over, for ``ElectionRecord.candidates``."""
+        now_us = self.run.world.now_us
+        faults = self.faults
+        if old.state is ProcessState.UP:
+            # Replicas learn each other's offsets by gossip, which may be a node timeout old.
+            lost_us = now_us - 2 * node.engine.config.cluster_node_timeout * US_PER_MS
+            offsets_known_us = lost_us
+        else:
+            lost_us = old.fault_free_us
+            offsets_known_us = now_us
         voters = [
             each
             for each in self._nodes.values()
@@ -119,32 +136,39 @@ class ClusterFailoverModel(FailoverModel):
             for each in voters
             if each.state is not ProcessState.DOWN or each.fault_free_us > lost_us
         ]
-        if any(faults.since_us(each, []) >= lost_us for each in voters) or any(
-            time_us >= lost_us and isinstance(event, events.ElectionStarted)
-            for each in self._nodes.values()
-            if each.incarnation and self.shard(each) != shard_id
-            for time_us, event in each.decisions
-        ):
+        if any(faults.fault_free_since_us(each, []) >= lost_us for each in voters):
             return {}
-        offered_us = now_us if old.state is not ProcessState.UP else lost_us
+        if self._has_election_outside(shard_id, lost_us):
+            return {}
         return {
-            each.name: offered_us
+            each.name: offsets_known_us
             for each in self.replicas()
             if each is not old
-            and self._nodes[each.name].cluster.myself.shard_id == shard_id
+            and self.shard(each) == shard_id
             and not each.engine.config.cluster_replica_no_failover
             and faults.reliable_since_us(each, [node, *voters]) < lost_us
         }
+
+    def _has_election_outside(self, shard_id: str, since_us: int) -> bool:
+        """Return whether a node of another shard has asked for votes since ``since_us``."""
+        return any(
+            time_us >= since_us and isinstance(event, events.ElectionStarted)
+            for node in self._nodes.values()
+            if node.incarnation and self.shard(node) != shard_id
+            for time_us, event in node.decisions
+        )
 
     # Slot migrations
 
     def has_keys_on_one_node(self, client: SimClient) -> bool:
         """Return whether a client's slot is not migrating, and its owner has all of its keys."""
-        ends = [each for each in self._primaries() if _is_involved(each, client)]
-        return client.name not in self._separated and not _is_moving(ends, slot_of(client.ledger))
+        involved = [each for each in self._primaries() if _is_involved(each, client)]
+        return client.name not in self._ever_separated and not _is_moving(
+            involved, slot_of(client.ledger)
+        )
 
     def migration_verdict(
-        self, client: SimClient, deleter: SimDataNode | None, is_sent: bool = False
+        self, client: SimClient, deleter: SimDataNode | None = None, *, is_sent: bool = False
     ) -> Verdict | None:
         """Return why a client's keys may be on a node that does not own their slot, or None."""
         if deleter is not None and not _has_key(deleter, client):
@@ -154,65 +178,64 @@ class ClusterFailoverModel(FailoverModel):
                 return Verdict(Cause.INTERRUPTED_MOVE, why)
             if _owns(node, slot) and not (_is_open(node, slot) and is_sent):
                 return None  # an owner deletes a key only after MIGRATE has sent it
-        return self._excuses.get(client.name)
+        return self._separations.get(client.name)
 
-    def on_tenure(self, node: SimDataNode, old: SimDataNode | None) -> None:
+    def on_new_primary(self, node: SimDataNode, old: SimDataNode | None) -> None:
         """Record the slots whose migration this promotion or restart has interrupted."""
         new = self._nodes[node.name]
         how = "was restarted" if old is node else "was promoted"
         for client in self.run.clients.values():
             slot = slot_of(client.ledger)
-            ends = [each for each in self._primaries(old) if _is_involved(each, client)]
-            is_moving = _is_moving(ends, slot)
-            was_end = (new.name, client.name) in self._moving_at_end
-            self._moving_at_end.discard((new.name, client.name))
-            if was_end or (is_moving and (new in ends or old in ends)):
+            involved = [each for each in self._primaries(old) if _is_involved(each, client)]
+            is_moving = _is_moving(involved, slot)
+            was_moving_at_exit = (new.name, client.name) in self._moving_at_exit
+            self._moving_at_exit.discard((new.name, client.name))
+            if was_moving_at_exit or (is_moving and (new in involved or old in involved)):
                 now = seconds(self.run.world.now_us)
                 why = f"{node.name} {how} at {now}, during the migration of slot {slot}"
-                self._excuse(client, Verdict(Cause.INTERRUPTED_MOVE, why))
+                self._begin_separation(client, Verdict(Cause.INTERRUPTED_MOVE, why))
 
     def on_end(self, node: SimDataNode) -> None:
         """Remember an exiting node's migrating and importing slots, which a restart may forget."""
         for client in self.run.clients.values():
             if _is_open(self._nodes[node.name], slot_of(client.ledger)):
-                self._moving_at_end.add((node.name, client.name))
+                self._moving_at_exit.add((node.name, client.name))
 
     def on_command(self, command: OperatorCommand) -> None:
         """Record the slots that an operator's command has reassigned without moving their keys."""
-        words, node = command.words, self._nodes[command.node]
-        if words[0] != "CLUSTER" or not _ASSIGNING.intersection(words[1:2]):
-            return
+        node = self._nodes[command.node]
         for client in self.run.clients.values():
             slot = slot_of(client.ledger)
-            if words[1] == "SETSLOT" and words[2:3] != (str(slot),):
-                continue
-            if words[1] == "SETSLOT" and words[3:4] not in (("NODE",), ("STABLE",)):
-                continue
-            shard_id = node.cluster.myself.shard_id
-            if _owns(node, slot) and any(
-                each.cluster.myself.shard_id != shard_id
-                and _has_key(each, client)
-                and (slot not in node.cluster.migrating or _owns(each, slot))
-                for each in self._primaries()
-            ):
+            if _may_assign(command, slot) and self._owns_slot_without_key(node, client):
                 why = f"{command}, while another node had keys of slot {slot}"
-                self._excuse(client, Verdict(Cause.ORDERED, why))
+                self._begin_separation(client, Verdict(Cause.ORDERED, why))
 
-    def _excuse(self, client: SimClient, verdict: Verdict) -> None:
-        self._separated.add(client.name)
-        if client.name not in self._excuses:
-            self._excuses[client.name] = verdict
-            self.run.world.after(_PERIOD_US, self._end_excuse, client)
+    def _owns_slot_without_key(self, node: SimClusterNode, client: SimClient) -> bool:
+        """Return whether a node owns a client's slot, although another shard has the client's key.
 
-    def _end_excuse(self, client: SimClient) -> None:
-        """Stop tolerating a client's lost writes once its slot has finished migrating to
-        one shard.
+        The target of a migration does not count, unless it claims the slot, too.
         """
-        ends = [each for each in self._primaries() if _is_involved(each, client)]
-        if not ends or _is_moving(ends, slot_of(client.ledger)):
-            self.run.world.after(_PERIOD_US, self._end_excuse, client)
+        slot = slot_of(client.ledger)
+        return _owns(node, slot) and any(
+            self.shard(other) != self.shard(node)
+            and _has_key(other, client)
+            and (slot not in node.cluster.migrating or _owns(other, slot))
+            for other in self._primaries()
+        )
+
+    def _begin_separation(self, client: SimClient, verdict: Verdict) -> None:
+        self._ever_separated.add(client.name)
+        if client.name not in self._separations:
+            self._separations[client.name] = verdict
+            self.run.world.after(_PERIOD_US, self._end_separation_if_settled, client)
+
+    def _end_separation_if_settled(self, client: SimClient) -> None:
+        """Stop tolerating a client's lost writes once its slot and its keys are in one shard."""
+        involved = [each for each in self._primaries() if _is_involved(each, client)]
+        if not involved or _is_moving(involved, slot_of(client.ledger)):
+            self.run.world.after(_PERIOD_US, self._end_separation_if_settled, client)
         else:
-            del self._excuses[client.name]
+            del self._separations[client.name]
 
     def _primaries(self, old: SimDataNode | None = None) -> list[SimClusterNode]:
         """Return the primaries, including ``old`` and any that are down but not yet replaced."""
@@ -233,20 +256,30 @@ class ClusterFailoverModel(FailoverModel):
         ]
 
 
+def _may_assign(command: OperatorCommand, slot: int) -> bool:
+    """Return whether a command can make its server the only one that serves a slot."""
+    match command.words:
+        case ("CLUSTER", "SETSLOT", named_slot, "NODE" | "STABLE", *_):
+            return named_slot == str(slot)
+        case ("CLUSTER", "ADDSLOTS" | "ADDSLOTSRANGE" | "BUMPEPOCH", *_):
+            return True
+    return False
+
+
 def _owns(node: SimClusterNode, slot: int) -> bool:
     return bool(node.cluster.myself.slots >> slot & 1)
 
 
 def _has_lost_import(node: SimClusterNode, slot: int, now_us: int) -> bool:
     """Return whether a node without ``keep-keys`` has just lost a slot that it had imported."""
-    has_imported = is_lost = False
-    for time_us, each in node.decisions:
-        if isinstance(each, events.SlotImported):
-            has_imported |= each.slot == slot
-        elif isinstance(each, events.ClaimWon) and time_us == now_us:
-            is_lost |= (
-                each.owner_id == node.cluster.myself.id and parse(each.slots) >> slot & 1 == 1
-            )
+    has_imported = any(
+        isinstance(event, events.SlotImported) and event.slot == slot for _, event in node.decisions
+    )
+    is_lost = any(
+        event.owner_id == node.cluster.myself.id and parse(event.slots) >> slot & 1
+        for time_us, event in node.decisions
+        if time_us == now_us and isinstance(event, events.ClaimWon)
+    )
     return has_imported and is_lost and "keep-keys" not in node.engine.config.ha_extensions
 
 
@@ -256,10 +289,10 @@ def _is_open(node: SimClusterNode, slot: int) -> bool:
     return slot in cluster.migrating or slot in cluster.importing
 
 
-def _is_moving(ends: list[SimClusterNode], slot: int) -> bool:
+def _is_moving(involved: list[SimClusterNode], slot: int) -> bool:
     """Return whether one of these nodes is migrating the slot, or they are in several shards."""
-    shards = {each.cluster.myself.shard_id for each in ends}
-    return len(shards) > 1 or any(_is_open(each, slot) for each in ends)
+    shards = {each.cluster.myself.shard_id for each in involved}
+    return len(shards) > 1 or any(_is_open(each, slot) for each in involved)
 
 
 def _has_key(node: SimDataNode, client: SimClient) -> bool:

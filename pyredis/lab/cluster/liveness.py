@@ -53,7 +53,7 @@ from pyredis.replication.copies import wait_limit_ms
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.config.config import Config
-    from pyredis.lab.checks.fault_history import FaultHistory
+    from pyredis.lab.checks.fault_timeline import FaultTimeline
     from pyredis.lab.cluster.process import SimClusterNode
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Step
@@ -86,7 +86,7 @@ def bounds_ms(config: Config, needs_election: bool = False) -> dict[str, int]:
 class ClusterLiveness:
     """The liveness checks of one run."""
 
-    def __init__(self, run: Simulation, faults: FaultHistory) -> None:
+    def __init__(self, run: Simulation, faults: FaultTimeline) -> None:
         self._run = run
         self._world = run.world
         self._faults = faults

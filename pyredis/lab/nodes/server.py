@@ -44,7 +44,7 @@ class SimDataNode(SimNode):
     ) -> None:
         """Create the host. ``directives`` are the lines of its configuration file."""
         super().__init__(world, network, trace, name, number, self._run, directives)
-        self.on_history: Callable[[SimDataNode], None] | None = None  # new replid or full sync
+        self.on_stream_change: Callable[[SimDataNode], None] | None = None  # see ``report``
         self.on_copy: Callable[[SimDataNode], None] | None = None  # a full sync has been received
         self.on_ready: Callable[[SimDataNode], None] | None = None  # the data are loaded
         self.on_end: Callable[[SimDataNode], None] | None = None  # the process ends
@@ -74,9 +74,9 @@ class SimDataNode(SimNode):
 
     @property
     def position(self) -> tuple[str, int]:
-        """The name of the server's history of writes, and how far into that its data is."""
-        history = self.parts.replication.history
-        return history.replid, history.offset
+        """The replication ID and the offset of the server's data."""
+        stream = self.parts.replication.history
+        return stream.replid, stream.offset
 
     def count(self, what: str) -> int:
         """Return the "full-syncs" or "partial-syncs" that this node has served, across restarts."""
@@ -102,7 +102,7 @@ class DataProgram(EngineProgram):
         """Build the server from the node's configuration file. Raises FatalConfigError."""
         super().__init__(node)
         self._node = node
-        self._history = ("", 0)  # the replid and the full syncs so far
+        self._reported = ("", 0)  # the replid and the number of full syncs that ``report`` saw last
         self.engine.cron_jobs.remove(self.parts.memory.cron)  # it measures the real host
         self.engine.on_data_replaced.append(self._on_copy)
         limit = ScriptLimit(
@@ -190,13 +190,13 @@ class DataProgram(EngineProgram):
         self._node.saved_all = saved and not self.engine.exit_status
 
     def report(self) -> None:
-        """Call ``on_history`` if the replication ID or the number of full syncs has changed."""
+        """Call ``on_stream_change`` after a new replication ID or a new full sync."""
         replication, node = self.parts.replication, self._node
-        history = replication.history.replid, replication.primary.full_syncs
-        if history != self._history:
-            self._history = history
-            if node.on_history is not None:
-                node.on_history(node)
+        state = replication.history.replid, replication.primary.full_syncs
+        if state != self._reported:
+            self._reported = state
+            if node.on_stream_change is not None:
+                node.on_stream_change(node)
 
 
 def load_files(node: SimDataNode) -> Iterator[Engine]:

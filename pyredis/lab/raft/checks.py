@@ -2,7 +2,7 @@
 
 equal-data   Members that have applied the same committed entries have the same data.
 wait         WAIT never counts more followers than have the client's last write in their logs.
-lost-write   A leader has every acknowledged write. Only two things excuse a loss: an operator
+lost-write   A leader has every acknowledged write. Only two things justify a loss: an operator
              has deleted the data, or has erased every disk that had the write.
 liveness     At the end there is a leader, if nothing has hindered a majority for some time.
 """
@@ -13,10 +13,10 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.lab.checks.common import CommonCheckers
-from pyredis.lab.checks.copies import as_set, numbers
 from pyredis.lab.checks.fingerprint import fingerprint
 from pyredis.lab.checks.loss_checker import VIOLATION, Findings, grouped
 from pyredis.lab.checks.losses import Cause, Verdict, ledgers
+from pyredis.lab.checks.write_sets import WriteId, from_ledger, numbers
 from pyredis.lab.clients.client import ReplyPosition, SimClient
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.raft.process import SimRaftNode
@@ -44,9 +44,8 @@ class RaftCheckers(CommonCheckers):
         self.checks_made = dict.fromkeys((*_SHARED_CHECKS, *RAFT_CHECKS), 0)
         self._disks: dict[str, object] = {}  # by member: the one that its last process has used
         self._command = ""  # of an operator, in the current batch
-        # By client and number
-        self._entries: dict[tuple[str, int], tuple[int, int]] = {}  # the index and the term
-        self._excuses: dict[tuple[str, int], Verdict] = {}
+        self._entries: dict[WriteId, tuple[int, int]] = {}  # the index and the term
+        self._justifications: dict[WriteId, Verdict] = {}
         self._begin_group()
         for node in self.members:
             node.on_batch, node.on_request = self._observe, self.on_command
@@ -63,7 +62,7 @@ class RaftCheckers(CommonCheckers):
 
     def _observe(self, node: SimRaftNode) -> None:
         if self._disks and not any(self._has_files(each) for each in self.members):
-            self._excuses |= dict.fromkeys(self._entries, _ERASED)
+            self._justifications |= dict.fromkeys(self._entries, _ERASED)
             self._begin_group()  # Nothing connects the members with their past.
         self._disks[node.name] = node.disk
         self._properties.observe(node)
@@ -77,14 +76,16 @@ class RaftCheckers(CommonCheckers):
         raft, before = node.service.raft, self._held
         is_new = (raft.current_term, node.name) != self._leader
         self._leader = raft.current_term, node.name
-        self._held = {name: as_set(ledger) for name, ledger in ledgers(node.engine).items()}
+        self._held = {name: from_ledger(ledger) for name, ledger in ledgers(node.engine).items()}
         for name, client in self._clients.items():
             held, earlier = self._held.get(name, 0), before.get(name, 0)
             for number in numbers(held & ~earlier):
-                self._entries[name, number] = raft.log.last_index, raft.log.last_term
+                self._entries[WriteId(name, number)] = raft.log.last_index, raft.log.last_term
             if self._command and not is_new:
                 for number in numbers(earlier & ~held):
-                    self._excuses[name, number] = Verdict(Cause.ORDERED, self._command)
+                    self._justifications[WriteId(name, number)] = Verdict(
+                        Cause.ORDERED, self._command
+                    )
             if is_new:
                 for lost in self.findings_of(client).lost:
                     if lost.cause == VIOLATION:
@@ -95,7 +96,7 @@ class RaftCheckers(CommonCheckers):
 
     def _holders(self, client: str, number: int) -> Iterator[str]:
         """Yield the members that have the entry of a write in their logs or snapshots."""
-        index, term = self._entries.get((client, number), (0, 0))
+        index, term = self._entries.get(WriteId(client, number), (0, 0))
         for node in filter(self._has_files, self.members):
             log = node.service.raft.log
             if index < log.snapshot_index or log.term_at(index) == term:
@@ -104,9 +105,11 @@ class RaftCheckers(CommonCheckers):
     def findings_of(self, client: SimClient) -> Findings:
         """Return the client's acknowledged writes that are lost, or that no leader serves."""
         name, (term, leader) = client.name, self._leader
-        lack = Verdict(None, f"{leader}, the leader of term {term}, lacks it")
+        lack = Verdict.violation(f"{leader}, the leader of term {term}, lacks it")
         missing = client.acknowledged_set & ~self._held.get(name, 0)
-        verdicts = {each: self._excuses.get((name, each), lack) for each in numbers(missing)}
+        verdicts = {
+            each: self._justifications.get(WriteId(name, each), lack) for each in numbers(missing)
+        }
         unavailable: dict[str, int] = {}
         for number in (
             () if self.has_primary(client) else numbers(client.acknowledged_set & ~missing)

@@ -17,7 +17,7 @@ The first six make an election safe. ``liveness.py`` checks that the group recov
 
 The checks have a global view that no Sentinel has: which hosts are up, and which routes are open.
 They demand only what the algorithm guarantees, so those that depend on timing apply only if no
-other fault was recent (``pyredis/lab/checks/fault_history.py``).
+other fault was recent (``pyredis/lab/checks/fault_timeline.py``).
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.base.quorum import majority
-from pyredis.lab.checks.fault_history import FaultHistory
+from pyredis.lab.checks.fault_timeline import FaultTimeline
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.scenario.vocabulary import GROUP_CHECKS
 from pyredis.lab.sentinel.liveness import SLACK_US, GroupLiveness, extensions_of, serves
@@ -61,7 +61,7 @@ class GroupChecks:
     def __init__(self, run: Simulation) -> None:
         self._run = run
         self._world = run.world
-        self._faults = FaultHistory(run.servers, run.network)
+        self._faults = FaultTimeline(run.servers, run.network)
         self._fail = run.checkers.fail
         self._checks_made = run.checkers.checks_made
         self._checks_made.update(dict.fromkeys(GROUP_CHECKS, 0))
@@ -243,7 +243,7 @@ class GroupChecks:
             return
         since_us = now_us - 2 * group.settings.down_after_ms * US_PER_MS - SLACK_US
         is_asked = max(each.last_command_us for each in self._run.servers.values()) > since_us
-        fault_free_us = self._faults.since_us(primary, self._sentinels)
+        fault_free_us = self._faults.fault_free_since_us(primary, self._sentinels)
         for each in self._sentinels:
             its_group = each.sentinel.groups.get(group.name) if each.incarnation else None
             needs_lookup = its_group is not None and not is_ip(its_group.primary.host)
@@ -263,7 +263,7 @@ class GroupChecks:
         attempts.setdefault(epoch, now_us)
         self._attempts[group.name] = attempts
         fault_free_us = max(
-            self._faults.since_us(each, self._sentinels) for each in self._sentinels
+            self._faults.fault_free_since_us(each, self._sentinels) for each in self._sentinels
         )
         if self._faults.is_lossy or fault_free_us > now_us - 2 * US_PER_S:
             return

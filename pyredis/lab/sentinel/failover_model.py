@@ -1,5 +1,4 @@
-"""The model of Sentinel failovers that the lost-write checker uses
-(``pyredis/lab/checks/loss_checker.py``).
+"""The model of Sentinel failovers that the lost-write checker uses.
 
 The checker needs to know why a server was promoted, and which other replicas could have been. A
 replica could have been promoted if the leader knew it, its priority is not 0, and it was up and
@@ -11,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel
+from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, Suspect
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
@@ -38,7 +37,7 @@ class _Selection(NamedTuple):
 
     time_us: int
     begun_us: int  # when the failover started
-    sentinel: SimSentinelNode
+    leader: SimSentinelNode
     group: str
     old: str  # the primary that is replaced
     is_odown: bool  # that primary was ODOWN, so it could not hand over
@@ -61,7 +60,7 @@ class SentinelFailoverModel(FailoverModel):
         if plain.is_named:
             return plain
         if selection is None:  # an operator's FAILOVER, or a promotion that has no reason
-            return plain._replace(is_handover=plain.order is not None)
+            return plain._replace(is_handover=plain.request is not None)
         return self._election(node, selection)
 
     def reelection(self, node: SimDataNode, since_us: int) -> ElectionRecord | None:
@@ -81,7 +80,7 @@ class SentinelFailoverModel(FailoverModel):
         selection = self._selection(node, 0)
         if selection is None or selection in self._used or node.incarnation == 1:
             return None
-        leader = selection.sentinel
+        leader = selection.leader
         is_mistaken = "quick-retry" not in leader.sentinel.settings.ha_extensions and any(
             isinstance(event, ReplicaPromoted) and self._name_of(event.replica) == node.name
             for time_us, event in leader.decisions
@@ -91,53 +90,57 @@ class SentinelFailoverModel(FailoverModel):
 
     def _election(self, node: SimDataNode, selection: _Selection) -> ElectionRecord:
         self._used.add(selection)
-        name, group = selection.sentinel.name, selection.group.upper()
-        order = next(
-            (
-                each
-                for each in reversed(self.commands)
-                if (each.node, each.time_us) == (name, selection.begun_us)
-                and each.words[:3] == ("SENTINEL", "FAILOVER", group)
-            ),
-            None,
+        commands = self.commands_at(
+            selection.leader.name,
+            selection.begun_us,
+            "SENTINEL",
+            "FAILOVER",
+            selection.group.upper(),
         )
-        is_handover = order is not None and "COORDINATED" in order.words
+        request = commands[-1] if commands else None
+        is_handover = request is not None and "COORDINATED" in request.words
         if is_handover and selection.is_odown:
-            order, is_handover = None, False  # an automatic failover now: the order excuses nothing
+            # The failover has become an automatic one, so the request justifies no loss.
+            request = None
+            is_handover = False
+        candidates = self._candidates(node, selection)
+        priority = node.engine.config.replica_priority
+        return ElectionRecord(
+            {each.name: selection.begun_us for each in candidates},
+            request,
+            is_handover=is_handover,
+            replaced=selection.old,
+            suspect=Suspect(selection.old, self._suspected_us(selection)),
+            outranked=frozenset(
+                each.name for each in candidates if each.engine.config.replica_priority > priority
+            ),
+            ignores_data="best-copy" not in selection.leader.sentinel.settings.ha_extensions,
+        )
+
+    def _candidates(self, node: SimDataNode, selection: _Selection) -> list[SimDataNode]:
+        """Return the replicas that the leader could have selected instead of ``node``."""
         old = self.run.nodes.get(selection.old)
-        fault_free_us = selection.begun_us - _RECONNECT_US
+        healthy_by_us = selection.begun_us - _RECONNECT_US
         if old is not None and old.state is ProcessState.DOWN:
-            fault_free_us = max(fault_free_us, min(old.ended_us, selection.begun_us))
+            healthy_by_us = max(healthy_by_us, min(old.ended_us, selection.begun_us))
         known = self._replicas_known_to(selection)
-        candidates = [
+        return [
             each
             for each in self.replicas()
             if each not in (node, old)
             and each.name in known
-            and each.engine.config.replica_priority
-            and self.faults.since_us(each, [selection.sentinel]) <= max(0, fault_free_us)
-            and each.last_command_us <= fault_free_us
+            and each.engine.config.replica_priority != 0
+            and self.faults.fault_free_since_us(each, [selection.leader]) <= max(0, healthy_by_us)
+            and each.last_command_us <= healthy_by_us
         ]
-        priority = node.engine.config.replica_priority
-        return ElectionRecord(
-            {each.name: selection.begun_us for each in candidates},
-            order,
-            is_handover=is_handover,
-            replaced=selection.old,
-            suspect=(selection.old, self._suspected_us(selection)),
-            outranked=frozenset(
-                each.name for each in candidates if each.engine.config.replica_priority > priority
-            ),
-            ignores_data="best-copy" not in selection.sentinel.sentinel.settings.ha_extensions,
-        )
 
     def _suspected_us(self, selection: _Selection) -> int:
         """Return the earliest time at which a fault can have caused this failover's SDOWN."""
-        group = selection.sentinel.sentinel.groups.get(selection.group)
+        group = selection.leader.sentinel.groups.get(selection.group)
         down_after_us = 0 if group is None else group.settings.down_after_ms * US_PER_MS
         times = (
             time_us
-            for time_us, event in selection.sentinel.decisions
+            for time_us, event in selection.leader.decisions
             if isinstance(event, MarkedSdown)
             and (event.group, event.member.role) == (selection.group, Role.PRIMARY)
         )
@@ -171,13 +174,12 @@ class SentinelFailoverModel(FailoverModel):
 
     def _replicas_known_to(self, selection: _Selection) -> set[str]:
         """Return the names of the replicas that the leader knew when its failover started."""
-        lines = self.run.scenario.directives(selection.sentinel.name)
-        known = {
-            self.run.node_at(*words[3:5])
-            for words in (self.run.resolve(line).split() for line in lines)
-            if words[1:3] in (["known-replica", selection.group], ["known-slave", selection.group])
-        }
-        for time_us, event in selection.sentinel.decisions:
+        known = set()
+        for line in self.run.scenario.directives(selection.leader.name):
+            match self.run.resolve(line).split():
+                case [_, "known-replica" | "known-slave", selection.group, host, port, *_]:
+                    known.add(self.run.node_at(host, port))
+        for time_us, event in selection.leader.decisions:
             if time_us >= selection.begun_us:
                 break
             if isinstance(event, ReplicaAdded) and event.group == selection.group:

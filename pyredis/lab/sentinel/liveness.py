@@ -54,7 +54,7 @@ from pyredis.sentinel.model.events import (
 from pyredis.sentinel.rules.election import DESYNC_MS, votes_needed
 
 if TYPE_CHECKING:
-    from pyredis.lab.checks.fault_history import FaultHistory
+    from pyredis.lab.checks.fault_timeline import FaultTimeline
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.simulation import Simulation
@@ -108,7 +108,7 @@ class GroupLiveness:
     """The checker of the recovery time limits in one simulated run."""
 
     def __init__(
-        self, run: Simulation, faults: FaultHistory, sentinels: Sequence[SimSentinelNode]
+        self, run: Simulation, faults: FaultTimeline, sentinels: Sequence[SimSentinelNode]
     ) -> None:
         self._run = run
         self._world = run.world
@@ -237,7 +237,10 @@ class GroupLiveness:
         """
         running = [each for each in servers if each.state is ProcessState.UP]
         return max(
-            max(self._faults.since_us(each, running), self._faults.resolves_since_us(each))
+            max(
+                self._faults.fault_free_since_us(each, running),
+                self._faults.resolves_since_us(each),
+            )
             if each.state is ProcessState.UP
             else each.fault_free_us + detection_us
             for each in servers

@@ -64,7 +64,7 @@ class Cluster(Run):
             )
         self.d.follow(self.a)
         self.e.follow(self.a)
-        self.copies = Stub(trails={}, of={})
+        self.copies = Stub(owners={}, of={})
         self.checkers.loss_checker = Stub(copies=self.copies)
         self.checks = ClusterChecks(self)
         self.liveness = self.checks.liveness

@@ -261,7 +261,7 @@ class ScriptedModel(FailoverModel):
         run.model = self
         self.chosen = ElectionRecord({})
         self.chosen_again: ElectionRecord | None = None
-        self.excuse: Verdict | None = None
+        self.separation: Verdict | None = None
         self.shards: dict[str, str] = {}
         self.not_serving = ""  # names of servers
         self.is_moving = False
@@ -283,12 +283,14 @@ class ScriptedModel(FailoverModel):
     def has_keys_on_one_node(self, client: Any) -> bool:
         return not self.is_moving
 
-    def migration_verdict(self, client: Any, deleter: Any, is_sent: bool = False) -> Verdict | None:
+    def migration_verdict(
+        self, client: Any, deleter: Any = None, *, is_sent: bool = False
+    ) -> Verdict | None:
         self.calls.append(("migration", deleter, is_sent))
-        return self.excuse
+        return self.separation
 
-    def on_tenure(self, node: Any, old: Any) -> None:
-        self.calls.append(("tenure", node, old))
+    def on_new_primary(self, node: Any, old: Any) -> None:
+        self.calls.append(("new primary", node, old))
 
     def on_end(self, node: Any) -> None:
         self.calls.append(("end", node))

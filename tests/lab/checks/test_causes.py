@@ -8,12 +8,21 @@ from __future__ import annotations
 from typing import Any
 
 from pyredis.lab.checks.causes import LossAnalysis
-from pyredis.lab.checks.copies import Copies, Deletion, Overwrite, PeerSnapshot, Tenure, TenureStart
+from pyredis.lab.checks.copies import Copies
 from pyredis.lab.checks.failover_model import ElectionRecord
 from pyredis.lab.checks.losses import Cause, Verdict
+from pyredis.lab.checks.periods import (
+    Deletion,
+    Overwrite,
+    PeerSnapshot,
+    PeriodWrites,
+    PrimaryPeriod,
+    Start,
+    StartKind,
+)
 from tests.lab.checks.stubs import Changes, Run, S, ScriptedModel, command, table
 
-BOOT, RESTART, PROMOTION, REELECTION = TenureStart
+BOOT, RESTART, PROMOTION, REELECTION = StartKind
 WRITE = "w", 3
 HAS, LACKS = {"w": 0b01000}, {"w": 0b10111}
 ORDER = command("b", 9 * S, "ORDER")
@@ -24,8 +33,8 @@ MOVES = {"model.moves_keys": True}
 AUTOMATIC = {"model.is_automatic": True}
 
 
-def peer(held: Any = HAS, offered: Any = LACKS, **fields: Any) -> PeerSnapshot:
-    return PeerSnapshot(held, offered, None, False, "trouble", None)._replace(**fields)
+def peer(held: Any = HAS, electable: Any = LACKS, **fields: Any) -> PeerSnapshot:
+    return PeerSnapshot(held, electable, None, False, "fault", None)._replace(**fields)
 
 
 def show(verdict: Verdict | None) -> str | None:
@@ -33,46 +42,52 @@ def show(verdict: Verdict | None) -> str | None:
 
 
 class History(Run):
-    """A run whose tenures a test adds. ``first`` is that of a, which has executed the write."""
+    """A run whose periods a test adds. ``first`` is that of a, which has executed the write."""
 
     def __init__(self) -> None:
         super().__init__("a b c d")
         self.copies = Copies(ScriptedModel(self), print, print)
         self.w.acknowledge(3, "a", 5 * S)
-        self.first = self.tenure("a", BOOT, 0, None, HAS)
-        self.trail = self.copies.trails[WRITE] = [self.first]
+        self.first = self.period("a", BOOT, 0, None, HAS)
+        self.owners = self.copies.owners[WRITE] = [self.first]
 
-    def tenure(
-        self, node: str, start: TenureStart, at_us: int, parent: Tenure | None, held: Any = LACKS
-    ) -> Tenure:
+    def period(
+        self,
+        node: str,
+        start: StartKind,
+        at_us: int,
+        parent: PrimaryPeriod | None,
+        held: Any = LACKS,
+    ) -> PrimaryPeriod:
         """Make a server a primary. If it is elected, all other servers have failed."""
         peers = {name: peer({}) for name in self.nodes if name != node}
-        tenure = Tenure(node, start, at_us, parent, held, peers, was_synced=True, restart="restart")
-        tenure.election = ElectionRecord({}) if start in (PROMOTION, REELECTION) else None
+        election = ElectionRecord({}) if start in (PROMOTION, REELECTION) else None
+        begin = Start(start, at_us, peers, election, was_synced=True, previous_exit="restart")
+        period = PrimaryPeriod(node, begin, parent, PeriodWrites(held))
         if parent is not None:
-            parent.children.append(tenure)
+            parent.children.append(period)
         copy = self.copies.of[node]
-        copy.tenure, copy.held, copy.is_ready, copy.is_primary = tenure, held, True, True
-        return tenure
+        copy.period, copy.memory.held, copy.ready_us, copy.is_primary = period, held, at_us, True
+        return period
 
-    def chain(self, *starts: TenureStart) -> Tenure:
+    def chain(self, *starts: StartKind) -> PrimaryPeriod:
         """Add successors b, c ... of a, at 10 s, 20 s ..., which lack the write."""
-        tenure = self.first
+        period = self.first
         for number, start in enumerate(starts, 1):
-            tenure = self.tenure("abcd"[number], start, number * 10 * S, tenure)
-        return tenure
+            period = self.period("abcd"[number], start, number * 10 * S, period)
+        return period
 
     @property
     def analysis(self) -> LossAnalysis:
         return LossAnalysis(self.copies, self.model, self.w, 3)
 
-    def missing_on(self, tenure: Tenure) -> str | None:
-        return show(self.analysis.missing_on(tenure))
+    def missing_on(self, period: PrimaryPeriod) -> str | None:
+        return show(self.analysis.missing_on(period))
 
 
 def not_replicated(node: str = "b", time_s: int = 10) -> str:
     return (
-        f"not-replicated: trouble; {node} was promoted at {time_s}.000 s; "
+        f"not-replicated: fault; {node} was promoted at {time_s}.000 s; "
         "no eligible replica had them"
     )
 
@@ -88,7 +103,7 @@ def deleted(node: str = "a", time_s: int = 10) -> str:
 def test_a_write_that_no_primary_executed(changes: Changes, expected: str) -> None:
     history = History()
     history.apply(changes)
-    history.trail.clear()
+    history.owners.clear()
     assert history.missing_on(history.first) == expected
     assert show(history.analysis.missing_everywhere()) == expected
     assert history.analysis.deleted() is None
@@ -114,28 +129,28 @@ def test_the_first_event_that_drops_the_write_decides(changes: Changes, expected
     history = History()
     case = history.apply(changes, starts=[], deleted_us=0, excuse=None)
     if case.deleted_us:
-        history.first.deleted[WRITE] = Deletion(case.deleted_us, case.excuse)
+        history.first.writes.deletions[WRITE] = Deletion(case.deleted_us, case.excuse)
     assert history.missing_on(history.chain(*case.starts)) == expected
 
 
 SKIPPED_C = "b was promoted at 10.000 s, although c had them and could be promoted"
 WITHOUT = "b was promoted at 10.000 s without them"
 STILL = "b was promoted at 10.000 s, and a still accepted writes"
-OFFERED = {"c": peer(offered=HAS)}
-OUTRANKED = OFFERED | {"outranked": {"c"}}
-HEALTHY = {"a": peer(trouble="")}
+OFFERED = {"c": peer(electable=HAS)}
+OUTRANKED = OFFERED | {"outranked": frozenset(["c"])}
+HEALTHY = {"a": peer(fault="")}
 LATE = {"acknowledged_us": 10 * S + 1}
 
 
 @table(
     ({}, not_replicated()),
     ({"c": peer()}, not_replicated()),
-    ({"order": ORDER}, not_replicated()),
+    ({"request": ORDER}, not_replicated()),
     (OFFERED, f"violation: {SKIPPED_C}"),
-    (OFFERED | {"order": ORDER}, f"violation: {SKIPPED_C}"),
-    (OFFERED | {"order": ORDER, "is_named": True}, f"{ORDERED}, although c had them"),
+    (OFFERED | {"request": ORDER}, f"violation: {SKIPPED_C}"),
+    (OFFERED | {"request": ORDER, "is_named": True}, f"{ORDERED}, although c had them"),
     (OUTRANKED, f"priority: {SKIPPED_C}: its replica-priority is better"),
-    (OUTRANKED | {"outranked": {"d"}}, f"violation: {SKIPPED_C}"),
+    (OUTRANKED | {"outranked": frozenset(["d"])}, f"violation: {SKIPPED_C}"),
     (OUTRANKED | {"was_synced": False}, f"violation: {SKIPPED_C}"),
     (OUTRANKED | {"is_child": False}, f"violation: {SKIPPED_C}"),
     ({"a": None}, "not-replicated: b was promoted at 10.000 s again; no other replica had them"),
@@ -143,29 +158,32 @@ LATE = {"acknowledged_us": 10 * S + 1}
     ({"is_handover": True, "a": peer(LACKS)}, not_replicated()),
     ({"is_handover": True, "is_child": False}, not_replicated()),
     (HEALTHY, f"violation: {WITHOUT}, although a was healthy"),
-    (HEALTHY | {"order": ORDER}, f"{ORDERED}, and {WITHOUT}"),
-    ({"a": peer(trouble="", demotion=ORDER)}, f"{ORDERED}, and {WITHOUT}"),
+    (HEALTHY | {"request": ORDER}, f"{ORDERED}, and {WITHOUT}"),
+    ({"a": peer(fault="", replicaof=ORDER)}, f"{ORDERED}, and {WITHOUT}"),
     ({"acknowledged_us": 10 * S}, not_replicated()),
-    (LATE, f"two-primaries: trouble; {STILL}"),
-    (LATE | {"order": ORDER}, f"{ORDERED}; {STILL}"),
+    (LATE, f"two-primaries: fault; {STILL}"),
+    (LATE | {"request": ORDER}, f"{ORDERED}; {STILL}"),
     (
-        LATE | {"order": ORDER, "is_handover": True, "a": peer(LACKS)},
-        f"two-primaries: trouble; {STILL}",
+        LATE | {"request": ORDER, "is_handover": True, "a": peer(LACKS)},
+        f"two-primaries: fault; {STILL}",
     ),
 )
 def test_promotion_of_b(changes: Changes, expected: str) -> None:
     history = History()
-    election = {"order": None, "is_named": False, "is_handover": False, "outranked": set()}
+    election = {"request": None, "is_named": False, "is_handover": False, "outranked": set()}
     others = {"a": peer(), "c": None, "was_synced": True, "is_child": True}
     case = history.apply(changes, **election, **others, acknowledged_us=5 * S)
     history.w.acknowledge(3, "a", case.acknowledged_us)
-    parent = history.first if case.is_child else history.tenure("d", BOOT, S, history.first)
-    tenure = history.tenure("b", PROMOTION, 10 * S, parent)
-    tenure.election = ElectionRecord({}, **{name: getattr(case, name) for name in election})
-    tenure.election = tenure.election._replace(outranked=frozenset(case.outranked))
-    tenure.peers = {name: each for name, each in (("a", case.a), ("c", case.c)) if each}
-    tenure.was_synced = case.was_synced
-    assert history.missing_on(tenure) == expected
+    parent = history.first if case.is_child else history.period("d", BOOT, S, history.first)
+    period = history.period("b", PROMOTION, 10 * S, parent)
+    period.start = period.start._replace(
+        election=ElectionRecord({}, **{name: getattr(case, name) for name in election})
+    )
+    period.start = period.start._replace(
+        peers={name: each for name, each in (("a", case.a), ("c", case.c)) if each}
+    )
+    period.start = period.start._replace(was_synced=case.was_synced)
+    assert history.missing_on(period) == expected
 
 
 CAME_BACK = "restart, and came back as the primary of a"
@@ -175,7 +193,7 @@ HANDOVER = ElectionRecord({}, is_handover=True)
 @table(
     ({"holder": None}, "not-persisted: restart"),
     ({}, f"violation: {CAME_BACK}; a had handed over without an operator's command"),
-    ({"election": HANDOVER._replace(order=ORDER)}, f"restarted-primary: {CAME_BACK}"),
+    ({"election": HANDOVER._replace(request=ORDER)}, f"restarted-primary: {CAME_BACK}"),
     ({"election": ElectionRecord({})}, f"restarted-primary: {CAME_BACK}"),
     ({"election": None}, f"restarted-primary: {CAME_BACK}"),
     ({"is_child": False}, f"restarted-primary: {CAME_BACK}"),
@@ -185,33 +203,33 @@ HANDOVER = ElectionRecord({}, is_handover=True)
 def test_restart_of_b_after_its_promotion(changes: Changes, expected: str) -> None:
     history = History()
     case = history.apply(changes, holder="a", election=HANDOVER, is_child=True, follows=True)
-    promoted = history.tenure("b", PROMOTION, 10 * S, history.first if case.is_child else None, HAS)
-    promoted.election = case.election
-    restarted = history.tenure("b", RESTART, 20 * S, promoted)
+    promoted = history.period("b", PROMOTION, 10 * S, history.first if case.is_child else None, HAS)
+    promoted.start = promoted.start._replace(election=case.election)
+    restarted = history.period("b", RESTART, 20 * S, promoted)
     if case.holder:
-        restarted.peers[case.holder] = peer(tenure=promoted if case.follows else None)
+        restarted.start.peers[case.holder] = peer(period=promoted if case.follows else None)
     assert history.missing_on(restarted) == expected
 
 
 @table(
     ({}, "violation: c was promoted at 20.000 s, although d had them and could be promoted"),
     ({"start": PROMOTION}, "not-persisted: restart"),
-    ({"offered": LACKS}, "not-persisted: restart"),
+    ({"electable": LACKS}, "not-persisted: restart"),
 )
 def test_a_restart_does_not_excuse_a_wrong_reelection(changes: Changes, expected: str) -> None:
     history = History()
-    case = history.apply(changes, start=REELECTION, offered=HAS)
+    case = history.apply(changes, start=REELECTION, electable=HAS)
     last = history.chain(RESTART, case.start)
-    last.peers["d"] = peer(offered=case.offered)
+    last.start.peers["d"] = peer(electable=case.electable)
     assert history.missing_on(last) == expected
 
 
 def test_a_promotion_replaces_the_primary_whose_data_it_has() -> None:
     history = History()
-    history.tenure("c", PROMOTION, 5 * S, history.first, HAS)
-    tenure = history.chain(PROMOTION)
-    tenure.peers["c"] = peer(trouble="")
-    assert history.missing_on(tenure) == not_replicated()
+    history.period("c", PROMOTION, 5 * S, history.first, HAS)
+    period = history.chain(PROMOTION)
+    period.start.peers["c"] = peer(fault="")
+    assert history.missing_on(period) == not_replicated()
 
 
 # Primaries that never had the write
@@ -221,12 +239,12 @@ UNCHOSEN = f"violation: {SYNC}, which no failover had chosen"
 
 
 def overwrite(
-    history: History, tenure: Tenure, order: Any = None, is_configured: bool = False
+    history: History, period: PrimaryPeriod, request: Any = None, is_configured: bool = False
 ) -> None:
-    """Make a a replica that has replaced its data with those of ``tenure``."""
-    tenure.overwrote[WRITE] = Overwrite("a", 30 * S, order, is_configured)
+    """Make a a replica that has replaced its data with those of ``period``."""
+    period.writes.overwrites[WRITE] = Overwrite("a", 30 * S, request, is_configured)
     copy = history.copies.of["a"]
-    copy.tenure, copy.held, copy.is_primary = tenure, LACKS, False
+    copy.period, copy.memory.held, copy.is_primary = period, LACKS, False
 
 
 @table(
@@ -235,15 +253,15 @@ def overwrite(
     ({}, f"violation: {SYNC}, which no operator had requested"),
     ({"is_child": True}, f"violation: {SYNC}, which no operator had requested"),
     ({"is_configured": True}, f"ordered: {SYNC}, as configured by the operator"),
-    ({"order": ORDER}, f"{ORDERED}; {SYNC}"),
+    ({"request": ORDER}, f"{ORDERED}; {SYNC}"),
     (AUTOMATIC | {"is_configured": True}, UNCHOSEN),
     # A failover after the write's primary began decides, unless a command came first.
     ({"elected_us": 30 * S}, not_replicated("c", 30)),
-    ({"elected_us": 30 * S, "order": ORDER}, f"{ORDERED}; {SYNC}"),
-    ({"elected_us": 30 * S + 1, "order": ORDER}, not_replicated("c", 30)),
+    ({"elected_us": 30 * S, "request": ORDER}, f"{ORDERED}; {SYNC}"),
+    ({"elected_us": 30 * S + 1, "request": ORDER}, not_replicated("c", 30)),
     ({"elected_us": 30 * S, "replaced": "a"}, not_replicated("c", 30)),
     (AUTOMATIC | {"elected_us": 30 * S, "replaced": "d"}, UNCHOSEN),
-    (AUTOMATIC | {"elected_us": 30 * S, "first.start_us": 30 * S}, UNCHOSEN),
+    (AUTOMATIC | {"elected_us": 30 * S, "first.start": Start(BOOT, 30 * S, {})}, UNCHOSEN),
 )
 def test_a_full_sync_from_b_overwrites_the_write(changes: Changes, expected: str | None) -> None:
     history = History()
@@ -253,17 +271,17 @@ def test_a_full_sync_from_b_overwrites_the_write(changes: Changes, expected: str
         is_child=False,
         shard="",
         is_configured=False,
-        order=None,
+        request=None,
         elected_us=0,
         replaced="",
     )
-    last = history.tenure("b", BOOT, 10 * S, history.first if case.is_child else None)
+    last = history.period("b", BOOT, 10 * S, history.first if case.is_child else None)
     last.shard = case.shard
     if case.is_overwritten:
-        overwrite(history, last, case.order, case.is_configured)
+        overwrite(history, last, case.request, case.is_configured)
     if case.elected_us:
-        last = history.tenure("c", PROMOTION, case.elected_us, last)
-        last.election = ElectionRecord({}, replaced=case.replaced)
+        last = history.period("c", PROMOTION, case.elected_us, last)
+        last.start = last.start._replace(election=ElectionRecord({}, replaced=case.replaced))
     assert history.missing_on(last) == expected
 
 
@@ -280,12 +298,12 @@ def test_which_primary_an_unrelated_one_has_replaced(changes: Changes, expected:
     history = History()
     case = history.apply(changes, c_us=10 * S, held=HAS, replaced="", is_moved=False)
     parent = None if case.is_moved else history.first
-    successor = history.tenure("c", PROMOTION, case.c_us, parent, case.held)
+    successor = history.period("c", PROMOTION, case.c_us, parent, case.held)
     if case.is_moved:
-        history.trail.append(successor)
-    winner = history.tenure("b", PROMOTION, 20 * S, None)
-    winner.election = ElectionRecord({}, replaced=case.replaced)
-    winner.peers = {name: peer(trouble=name) for name in "acd"}
+        history.owners.append(successor)
+    winner = history.period("b", PROMOTION, 20 * S, None)
+    winner.start = winner.start._replace(election=ElectionRecord({}, replaced=case.replaced))
+    winner.start = winner.start._replace(peers={name: peer(fault=name) for name in "acd"})
     overwrite(history, winner)
     found = history.missing_on(winner) or ""
     assert found.startswith(f"not-replicated: {expected};" if expected else "violation")
@@ -294,20 +312,20 @@ def test_which_primary_an_unrelated_one_has_replaced(changes: Changes, expected:
 @table(
     ({}, None),
     ({"held": LACKS}, UNCHOSEN),
-    ({"is_same_tenure": False}, UNCHOSEN),
+    ({"is_same_period": False}, UNCHOSEN),
     ({"is_replaced": True}, UNCHOSEN),
 )
 def test_a_write_is_not_lost_while_its_primary_keeps_it(changes: Changes, expected: str) -> None:
     history = History()
-    case = history.apply(AUTOMATIC | changes, held=HAS, is_same_tenure=True, is_replaced=False)
-    winner = history.tenure("b", BOOT, 10 * S, None)
-    winner.overwrote[WRITE] = Overwrite("a", 30 * S, None, False)
+    case = history.apply(AUTOMATIC | changes, held=HAS, is_same_period=True, is_replaced=False)
+    winner = history.period("b", BOOT, 10 * S, None)
+    winner.writes.overwrites[WRITE] = Overwrite("a", 30 * S, None, False)
     if case.is_replaced:
-        history.tenure("c", PROMOTION, 20 * S, history.first)
-        history.copies.of["c"].held = HAS
-    history.copies.of["a"].held = case.held
-    if not case.is_same_tenure:
-        history.copies.of["a"].tenure = winner
+        history.period("c", PROMOTION, 20 * S, history.first)
+        history.copies.of["c"].memory.held = HAS
+    history.copies.of["a"].memory.held = case.held
+    if not case.is_same_period:
+        history.copies.of["a"].period = winner
     assert history.missing_on(winner) == expected
 
 
@@ -348,23 +366,24 @@ def test_two_primaries_need_a_reason(changes: Changes, expected: str) -> None:
         deposed_us=0,
         deposer=PROMOTION,
     )
-    own = history.tenure("a", case.own, 2 * S, history.tenure(case.ancestor, BOOT, 0, None))
-    writer = history.trail[0] = history.tenure("a", case.writer, 4 * S, own, HAS)
-    other = history.tenure("d", BOOT, 0, None)
-    writer.peers["c"] = peer(tenure={"own": own, "other": other, None: None}[case.follower])
+    own = history.period("a", case.own, 2 * S, history.period(case.ancestor, BOOT, 0, None))
+    writer = history.owners[0] = history.period("a", case.writer, 4 * S, own, HAS)
+    other = history.period("d", BOOT, 0, None)
+    writer.start.peers["c"] = peer(period={"own": own, "other": other, None: None}[case.follower])
     if case.deposed_us:
-        other = history.tenure("c", case.deposer, case.deposed_us, other)
-    chosen = history.tenure("b", case.chosen, case.chosen_us, other)
-    chosen.election = other.election = ElectionRecord({}, replaced="d")
-    winner = history.tenure("b", RESTART, 20 * S, chosen)
+        other = history.period("c", case.deposer, case.deposed_us, other)
+    chosen = history.period("b", case.chosen, case.chosen_us, other)
+    for elected in (chosen, other):
+        elected.start = elected.start._replace(election=ElectionRecord({}, replaced="d"))
+    winner = history.period("b", RESTART, 20 * S, chosen)
     overwrite(history, winner)
     assert history.missing_on(winner) == expected
 
 
 def test_only_an_election_replaces_a_primary() -> None:
     history = History()
-    winner = history.tenure("b", BOOT, 10 * S, None)
-    winner.election = ElectionRecord({}, is_detached=True)
+    winner = history.period("b", BOOT, 10 * S, None)
+    winner.start = winner.start._replace(election=ElectionRecord({}, is_detached=True))
     overwrite(history, winner)
     assert history.missing_on(winner) == f"violation: {SYNC}, which no operator had requested"
 
@@ -378,7 +397,7 @@ LEFT = "violation: b discarded them to follow c of another shard"
 @table(
     ({}, None),
     ({"model.not_serving": "b"}, SERVED_ELSEWHERE),
-    ({"model.not_serving": "b", "model.excuse": EXCUSE}, EXCUSED),
+    ({"model.not_serving": "b", "model.separation": EXCUSE}, EXCUSED),
     ({"model.not_serving": "b", "is_primary": False}, None),
     ({"is_deleted": True}, deleted("b", 20)),
     ({"joined": "of b"}, "two-primaries: b was a second primary"),
@@ -388,17 +407,21 @@ LEFT = "violation: b discarded them to follow c of another shard"
 def test_the_key_has_moved_to_b(changes: Changes, expected: str | None) -> None:
     history = History()
     case = history.apply(MOVES | changes, is_primary=True, is_deleted=False, joined="", excuse=None)
-    history.first.deleted[WRITE] = Deletion(10 * S, None)
-    target, copy = history.tenure("b", BOOT, 0, None, HAS), history.copies.of["b"]
-    history.trail.append(target)
-    target.shard, target.excuses["w"], copy.is_primary = "of b", case.excuse, case.is_primary
+    history.first.writes.deletions[WRITE] = Deletion(10 * S, None)
+    target, copy = history.period("b", BOOT, 0, None, HAS), history.copies.of["b"]
+    history.owners.append(target)
+    target.shard, target.demotion.migration_verdicts["w"], copy.is_primary = (
+        "of b",
+        case.excuse,
+        case.is_primary,
+    )
     if case.is_deleted:
-        target.deleted[WRITE] = Deletion(20 * S, None)
+        target.writes.deletions[WRITE] = Deletion(20 * S, None)
     if case.joined:
-        copy.tenure = target.joined = history.tenure("c", BOOT, 0, None)
-        target.joined.shard = case.joined
+        copy.period = target.demotion.followed = history.period("c", BOOT, 0, None)
+        target.demotion.followed.shard = case.joined
     assert history.missing_on(history.first) == expected
-    assert history.missing_on(history.tenure("d", BOOT, 0, None)) == expected
+    assert history.missing_on(history.period("d", BOOT, 0, None)) == expected
 
 
 # Writes that no primary explains
@@ -409,8 +432,8 @@ UNSAVED = "not-persisted: a went down at 7.000 s (killed), and no file has the w
 
 @table(
     ({}, (KEPT, None)),
-    ({"a.ended_us": 7 * S, "first.start_us": 7 * S + 1}, (KEPT, None)),
-    ({"a.ended_us": 7 * S, "first.start_us": 7 * S}, (UNSAVED, None)),
+    ({"a.ended_us": 7 * S, "first.start": Start(BOOT, 7 * S + 1, {})}, (KEPT, None)),
+    ({"a.ended_us": 7 * S, "first.start": Start(BOOT, 7 * S, {})}, (UNSAVED, None)),
     ({"is_overwritten": True}, (f"{ORDERED}; {SYNC}", None)),
     ({"deleted_us": 10 * S}, (deleted(), deleted())),
     ({"heirs": [(BOOT, 10, LACKS)]}, (KEPT, None)),
@@ -426,12 +449,12 @@ def test_a_write_that_no_server_has(changes: Changes, expected: tuple[str, str |
     history = History()
     case = history.apply(changes, deleted_us=0, heirs=[], is_overwritten=False)
     if case.deleted_us:
-        history.first.deleted[WRITE] = Deletion(case.deleted_us, None)
+        history.first.writes.deletions[WRITE] = Deletion(case.deleted_us, None)
     for name, (start, time_s, held) in zip("bc", case.heirs, strict=False):
-        history.tenure(name, start, time_s * S, history.first, held)
+        history.period(name, start, time_s * S, history.first, held)
     for copy in history.copies.of.values():
-        copy.tenure = None
+        copy.period = None
     if case.is_overwritten:
-        overwrite(history, history.tenure("b", BOOT, 10 * S, None), ORDER)
+        overwrite(history, history.period("b", BOOT, 10 * S, None), ORDER)
     analysis = history.analysis
     assert (show(analysis.missing_everywhere()), show(analysis.deleted())) == expected

@@ -251,8 +251,8 @@ UNAWARE = "moved-write: d was promoted, but does not know that keys of w are on 
     ({"has_key": True}, PASSED),
     (LOSSY, SKIPPED),
     ({"a.cluster.migrating": {}}, SKIPPED),
-    ({"trail": "b"}, SKIPPED),
-    ({"trail": "acb"}, UNAWARE),
+    ({"owners": "b"}, SKIPPED),
+    ({"owners": "acb"}, UNAWARE),
     ({"moved_us": 600 * MS}, SKIPPED),
     ({"moved_us": 600 * MS + 1}, UNAWARE),
     ({"moved_us": NOW - 50 * MS - 1}, UNAWARE),
@@ -262,9 +262,9 @@ def test_a_new_primary_knows_of_moved_keys(changes: Changes, expected: str) -> N
     run = Cluster()
     run.a.state, run.a.ended_us, run.a.cluster.migrating = DOWN, NOW, {SLOT: "B"}
     run.d.me.slots = 1 << SLOT
-    case = run.apply(changes, trail="ab", moved_us=50 * S, has_key=False)
-    run.copies.trails["w", 0] = [Stub(node=name) for name in case.trail]
-    run.copies.of["b"] = Stub(node=run.b, arrived_us={"w": {0: case.moved_us}})
+    case = run.apply(changes, owners="ab", moved_us=50 * S, has_key=False)
+    run.copies.owners["w", 0] = [Stub(node=name) for name in case.owners]
+    run.copies.of["b"] = Stub(node=run.b, memory=Stub(arrived_us={"w": {0: case.moved_us}}))
     if case.has_key:
         run.d.hold(0)
     play(run, "d wins 6")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyredis.cluster.model.nodes import Health, KnownNode
-from pyredis.lab.checks.fault_history import FaultHistory
+from pyredis.lab.checks.fault_timeline import FaultTimeline
 from pyredis.lab.cluster.liveness import ClusterLiveness, bounds_ms
 from tests.lab.checks.clusters import SLOT, SLOTS, Cluster, agreed
 from tests.lab.checks.stubs import DOWN, MS, NOW, PASSED, SKIPPED, UP, Changes, S, Stub, table
@@ -196,7 +196,7 @@ def test_a_replica_has_no_importing_mark(changes: Changes, expected: None) -> No
 def test_an_exemption_ends_when_its_slots_are_claimed(changes: Changes, expected: Any) -> None:
     run = Cluster()
     run.scenario.shards = []
-    liveness = run.liveness = ClusterLiveness(run, FaultHistory(run.servers, run.network))
+    liveness = run.liveness = ClusterLiveness(run, FaultTimeline(run.servers, run.network))
     run.b.me.slots = 0b1111 * changes["is_claimed"]
     check_at(run, NOW - 1, NOW)
     assert liveness.is_settled()

@@ -111,10 +111,6 @@ def test_promotion_of_d(changes: Changes, expected: ElectionRecord) -> None:
     assert model.moves_keys
 
 
-HOPELESS = {"a.state": DOWN, "b.state": DOWN}
-ONE_VOTE = "1 of 3 primaries can vote, and a replica needs 2 votes"
-
-
 # Slot migrations
 
 MIGRATING = {"a.cluster.migrating": {SLOT: Stub(id="B")}}
@@ -153,7 +149,7 @@ def test_who_serves_a_key_and_whether_one_node_has_all(changes: Changes, expecte
 
 
 def excuse(model: ClusterFailoverModel, deleter: Any = None, is_sent: bool = False) -> str | None:
-    verdict = model.migration_verdict(model.run.clients["w"], deleter, is_sent)
+    verdict = model.migration_verdict(model.run.clients["w"], deleter, is_sent=is_sent)
     return verdict and f"{verdict.cause.value}: {verdict.why}"
 
 
@@ -175,7 +171,7 @@ PROMOTED = {"new": "d", "d.engine.role": "master", "a.state": DOWN}
 )
 def test_a_new_tenure_interrupts_a_move(changes: Changes, expected: str | None) -> None:
     run, model, case = prepared(changes, new="a", old="a")
-    model.on_tenure(run.nodes[case.new], run.nodes[case.old])
+    model.on_new_primary(run.nodes[case.new], run.nodes[case.old])
     assert excuse(model) == expected
 
 
@@ -184,12 +180,12 @@ def test_a_restart_that_forgets_a_move_is_excused_once(changes: Changes, expecte
     run, model, _ = prepared(changes)
     model.on_end(run.b)
     run.a.cluster.migrating = run.b.cluster.importing = {}
-    model.on_tenure(run.b, run.b)
+    model.on_new_primary(run.b, run.b)
     assert excuse(model) == expected
     run.world.run(NOW + 200 * MS - 1)
     assert excuse(model) == expected
     run.world.run(NOW + 200 * MS)
-    model.on_tenure(run.b, run.b)
+    model.on_new_primary(run.b, run.b)
     assert excuse(model) is None
     assert model.has_keys_on_one_node(run.w) is (expected is None)
 
@@ -200,8 +196,8 @@ def test_the_first_excuse_lasts_until_the_slot_has_settled(
 ) -> None:
     run, model, _ = prepared(changes)
     run.b.cluster.importing = {SLOT: "A"}
-    model.on_tenure(run.b, run.b)
-    model.on_tenure(run.b, run.c)
+    model.on_new_primary(run.b, run.b)
+    model.on_new_primary(run.b, run.c)
     run.b.cluster.importing = {}
     run.world.run(NOW + S)
     assert excuse(model) == (interrupted("b was restarted") if expected else None)
@@ -220,7 +216,7 @@ def test_the_first_excuse_lasts_until_the_slot_has_settled(
 )
 def test_an_owner_deletes_only_what_it_has_sent(changes: Changes, expected: bool) -> None:
     run, model, case = prepared(IMPORTING | changes, deleter="a", is_sent=False)
-    model.on_tenure(run.b, run.b)
+    model.on_new_primary(run.b, run.b)
     assert bool(excuse(model, run.nodes[case.deleter], case.is_sent)) is expected
 
 

@@ -1,12 +1,14 @@
-"""What ``Copies`` records about tenures, deletions and full syncs, for the rules of the causes."""
+"""What ``Copies`` records about periods, deletions and full syncs, for the rules of the causes."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from pyredis.lab.checks.copies import Copies, Deletion, Overwrite, TenureStart, numbers
-from pyredis.lab.checks.failover_model import ElectionRecord
+from pyredis.lab.checks.copies import Copies
+from pyredis.lab.checks.failover_model import ElectionRecord, Suspect
 from pyredis.lab.checks.losses import Cause, Verdict
+from pyredis.lab.checks.periods import Deletion, Overwrite, StartKind
+from pyredis.lab.checks.write_sets import numbers
 from tests.lab.checks.stubs import (
     DOWN,
     NOW,
@@ -20,7 +22,7 @@ from tests.lab.checks.stubs import (
     table,
 )
 
-BOOT, RESTART, PROMOTION, REELECTION = TenureStart
+BOOT, RESTART, PROMOTION, REELECTION = StartKind
 EXCUSE = Verdict(Cause.INTERRUPTED_MOVE, "excuse")
 ORDER = command("b", NOW, "ORDER")
 MOVES = {"model.moves_keys": True}
@@ -49,7 +51,7 @@ class Group(Run):
         self.world.now_us = 2 * S
         for node in (self.a, self.b, self.c):
             self.hold(node, 0, 1)
-        self.first = self.of["a"].tenure
+        self.first = self.of["a"].period
         self.world.now_us = NOW
         self.written.clear()
         self.model.calls.clear()
@@ -64,7 +66,7 @@ class Group(Run):
     def promote(self, node: Node) -> Any:
         node.promote()
         self.copies.observe(node)
-        return self.of[node.name].tenure
+        return self.of[node.name].period
 
     def follow(self, node: Node, primary: Node, is_synced: bool = True) -> None:
         node.follow(primary, is_synced)
@@ -96,7 +98,7 @@ def test_the_model_sees_each_batch_of_a_running_server() -> None:
     group.copies.on_end(group.a)
     group.hold(group.a, 0, 1, 2)
     assert seen == [group.a]
-    assert group.of["a"].held == {"w": 0b11}
+    assert group.of["a"].memory.held == {"w": 0b11}
 
 
 # Writes
@@ -114,7 +116,7 @@ def test_the_writes_in_a_ledger(changes: Changes, expected: int) -> None:
     group = Group()
     group.d.data[b"ledger:w"] = group.apply(changes, value=None).value
     group.copies.observe(group.d)
-    assert group.of["d"].held == {"w": expected}
+    assert group.of["d"].memory.held == {"w": expected}
 
 
 def test_a_ledger_that_changes_in_place_is_read_again() -> None:
@@ -123,17 +125,21 @@ def test_a_ledger_that_changes_in_place_is_read_again() -> None:
     group.copies.observe(group.a)
     ledger[0], group.world.now_us = 0xF0, NOW + 1
     group.copies.observe(group.a)
-    assert group.of["a"].arrived_us == {"w": {0: 2 * S, 1: 2 * S, 2: NOW, 3: NOW + 1}}
-    assert (group.first.held, group.written) == ({"w": 0b1111}, ["a", "a"])
+    assert group.of["a"].memory.arrived_us == {"w": {0: 2 * S, 1: 2 * S, 2: NOW, 3: NOW + 1}}
+    assert (group.first.writes.ever_held, group.written) == ({"w": 0b1111}, ["a", "a"])
 
 
 def test_a_write_that_moves_leaves_a_trail() -> None:
     group = Group()
     group.model.shards["d"] = "other"
     group.hold(group.d, 0)
-    target = group.of["d"].tenure
-    assert (group.copies.trails["w", 0], target.shard) == ([group.first, target], "other")
-    assert (target.held, target.dropped, group.written) == ({"w": 0b1}, {}, [])
+    target = group.of["d"].period
+    assert (group.copies.owners["w", 0], target.shard) == ([group.first, target], "other")
+    assert (target.writes.ever_held, target.writes.ever_deleted, group.written) == (
+        {"w": 0b1},
+        {},
+        [],
+    )
     assert not group.model.calls
     for writes, is_sent in (((1,), True), ((0, 1), None), ((), False)):
         group.hold(group.a, *writes)
@@ -144,10 +150,16 @@ def test_a_write_that_moves_leaves_a_trail() -> None:
 def test_a_deleted_write_can_come_back() -> None:
     group = Group()
     group.hold(group.a, 0)
-    assert (group.first.dropped, list(group.first.deleted)) == ({"w": 0b10}, [("w", 1)])
+    assert (group.first.writes.ever_deleted, list(group.first.writes.deletions)) == (
+        {"w": 0b10},
+        [("w", 1)],
+    )
     group.hold(group.a, 1)
-    assert (group.first.dropped, list(group.first.deleted)) == ({"w": 0b11}, [("w", 0)])
-    assert group.first.held == {"w": 0b11}
+    assert (group.first.writes.ever_deleted, list(group.first.writes.deletions)) == (
+        {"w": 0b11},
+        [("w", 0)],
+    )
+    assert group.first.writes.ever_held == {"w": 0b11}
 
 
 def ordered(line: str) -> Verdict:
@@ -156,8 +168,8 @@ def ordered(line: str) -> Verdict:
 
 @table(
     ({}, None),
-    ({"model.excuse": EXCUSE}, EXCUSE),
-    ({"now": ["PING", "FLUSHALL SYNC"], "model.excuse": EXCUSE}, ordered("FLUSHALL SYNC")),
+    ({"model.separation": EXCUSE}, EXCUSE),
+    ({"now": ["PING", "FLUSHALL SYNC"], "model.separation": EXCUSE}, ordered("FLUSHALL SYNC")),
     ({"now": ["CLUSTER RESET"]}, ordered("CLUSTER RESET")),
     ({"now": ["DEL ledger:w"]}, ordered("DEL LEDGER:W")),
     ({"now": ["CLUSTER INFO", "DEL other", "GET ledger:w", "MIGRATE b 1 ledger:w"]}, None),
@@ -175,7 +187,7 @@ def test_the_excuse_for_a_deletion(changes: Changes, expected: Verdict | None) -
     for line in case.now:
         group.send(group.a, line)
     group.hold(group.a, 1)
-    assert group.first.deleted == {("w", 0): Deletion(NOW, expected)}
+    assert group.first.writes.deletions == {("w", 0): Deletion(NOW, expected)}
 
 
 DROPPED = ["b deleted write 0 of w, but its primary a did not"]
@@ -202,7 +214,11 @@ def test_a_replica_drops_a_write(changes: Changes, expected: object) -> None:
     group.hold(group.a, *case.a_keeps)
     group.send(group.b, case.command)
     group.hold(group.b, *case.keeps)
-    assert (group.violations, group.of["b"].flushed, group.of["b"].was_synced) == expected
+    assert (
+        group.violations,
+        group.of["b"].replication.flushed,
+        group.of["b"].replication.was_synced,
+    ) == expected
 
 
 def test_a_replica_may_drop_what_an_earlier_primary_deleted() -> None:
@@ -226,7 +242,7 @@ def test_a_replica_of_no_known_primary_is_not_judged() -> None:
     group.hold(group.b, 0)
     group.b.history.replid = "a third"
     group.hold(group.b)
-    assert (group.of["b"].tenure, group.violations) == (None, [])
+    assert (group.of["b"].period, group.violations) == (None, [])
     assert group.promote(group.b).parent is None
 
 
@@ -235,9 +251,9 @@ def test_the_writes_of_one_client_are_enough_to_count_as_data() -> None:
     group.b.follow(group.d, is_synced=False)
     group.b.history.replid = "unknown"
     group.hold(group.b, 1)
-    assert group.of["b"].was_synced
+    assert group.of["b"].replication.was_synced
     group.copies.on_ready(group.b, "")
-    assert group.of["b"].tenure is group.first
+    assert group.of["b"].period is group.first
     group.c.hold(0, client="idle")
     group.copies.observe(group.c)
     group.c.follow(group.d, is_synced=False)
@@ -246,7 +262,7 @@ def test_the_writes_of_one_client_are_enough_to_count_as_data() -> None:
     group.c.hold(0, 1)
     group.c.follow(group.d)
     group.copies.observe(group.c)
-    assert list(group.of["d"].tenure.overwrote) == [("idle", 0)]
+    assert list(group.of["d"].period.writes.overwrites) == [("idle", 0)]
 
 
 # Starts and ends
@@ -266,7 +282,7 @@ def test_a_server_that_is_down_may_have_files(changes: Changes, expected: object
     if case.is_erased:
         group.a.erase()
     group.copies.on_end(group.a)  # it fails to load its files
-    assert (group.of["a"].available, group.model.calls.count(("end", group.a))) == expected
+    assert (group.of["a"].possibly_stored(), group.model.calls.count(("end", group.a))) == expected
 
 
 @table(
@@ -283,11 +299,15 @@ def test_a_server_starts_as_a_primary(changes: Changes, expected: object) -> Non
     node.promote()
     node.hold(*case.keeps)
     group.copies.on_ready(node, "how it ended")
-    tenure = group.of[node.name].tenure
-    assert (tenure.start, tenure.parent and tenure.parent.node, tenure.shard) == expected
-    assert (tenure.restart, tenure.start_us, tenure.was_synced) == ("how it ended", NOW, False)
-    assert group.first.children == ([tenure] if tenure.parent else [])
-    assert group.model.calls == [("tenure", node, group.a)]
+    period = group.of[node.name].period
+    assert (period.start.kind, period.parent and period.parent.node, period.shard) == expected
+    assert (period.start.previous_exit, period.start.time_us, period.start.was_synced) == (
+        "how it ended",
+        NOW,
+        False,
+    )
+    assert group.first.children == ([period] if period.parent else [])
+    assert group.model.calls == [("new primary", node, group.a)]
     assert group.copies.takeovers == 0
 
 
@@ -299,8 +319,12 @@ def test_a_primary_starts_as_a_replica(changes: Changes, expected: bool) -> None
     group.a.history.replid = "unknown"
     group.copies.on_ready(group.a, "")
     copy = group.of["a"]
-    assert (copy.tenure is group.first) is expected
-    assert (copy.is_configured, copy.was_synced, copy.position_us) == (True, False, NOW)
+    assert (copy.period is group.first) is expected
+    assert (
+        copy.replication.is_configured,
+        copy.replication.was_synced,
+        copy.replication.changed_us,
+    ) == (True, False, NOW)
     assert not group.model.calls
 
 
@@ -314,45 +338,52 @@ def test_a_primary_starts_as_a_replica(changes: Changes, expected: bool) -> None
 )
 def test_demotion(changes: Changes, expected: object) -> None:
     group = Group()
-    copy, group.model.excuse = group.of["a"], EXCUSE
+    copy, group.model.separation = group.of["a"], EXCUSE
     for line in group.apply(changes, commands=[]).commands:
         group.send(group.a, line)
     group.follow(group.a, group.d, is_synced=False)
-    assert (copy.is_primary, copy.was_synced, copy.tenure) == (False, True, group.first)
-    assert (group.first.excuses, group.first.joined) == ({"w": EXCUSE}, None)
+    assert (copy.is_primary, copy.replication.was_synced, copy.period) == (False, True, group.first)
+    assert (group.first.demotion.migration_verdicts, group.first.demotion.followed) == (
+        {"w": EXCUSE},
+        None,
+    )
 
-    group.model.excuse, group.a.replication.failover.active = None, False
+    group.model.separation, group.a.replication.failover.active = None, False
     group.world.now_us += 1
     group.follow(group.a, group.d)
-    assert (copy.order, copy.is_configured) == expected
-    assert (copy.role_us, copy.position_us, group.first.excuses) == (NOW, NOW + 1, {"w": EXCUSE})
-    assert copy.tenure is group.first.joined is group.of["d"].tenure
+    assert (copy.replication.replicaof, copy.replication.is_configured) == expected
+    assert (
+        copy.role_since_us,
+        copy.replication.changed_us,
+        group.first.demotion.migration_verdicts,
+    ) == (NOW, NOW + 1, {"w": EXCUSE})
+    assert copy.period is group.first.demotion.followed is group.of["d"].period
 
     group.world.now_us += 1
     group.copies.observe(group.a)
-    assert copy.position_us == NOW + 1
+    assert copy.replication.changed_us == NOW + 1
 
 
-def test_only_its_own_server_makes_a_tenure_join_another() -> None:
+def test_only_its_own_server_makes_a_period_join_another() -> None:
     group = Group()
     group.follow(group.b, group.d)
-    assert group.first.joined is None
+    assert group.first.demotion.followed is None
     group.follow(group.a, group.d)
     second = group.promote(group.c)
     group.follow(group.a, group.c)
-    assert group.first.joined is group.of["d"].tenure
+    assert group.first.demotion.followed is group.of["d"].period
     group.a.history.replid = "a" * 40
     group.copies.observe(group.a)
     group.follow(group.a, group.c)
-    assert (group.first.joined, group.of["a"].tenure) == (group.of["d"].tenure, second)
+    assert (group.first.demotion.followed, group.of["a"].period) == (group.of["d"].period, second)
 
 
-def test_a_primary_that_takes_a_new_replication_id_keeps_its_tenure() -> None:
+def test_a_primary_that_takes_a_new_replication_id_keeps_its_period() -> None:
     group = Group()
     group.d.history.replid = "new"
     group.copies.observe(group.d)
     group.follow(group.b, group.d)
-    assert group.of["b"].tenure is group.of["d"].tenure
+    assert group.of["b"].period is group.of["d"].period
 
 
 @table(
@@ -365,24 +396,38 @@ def test_a_primary_that_takes_a_new_replication_id_keeps_its_tenure() -> None:
 def test_promotion(changes: Changes, expected: object) -> None:
     group = Group()
     group.apply(changes | {"d.incarnation": 0})
-    tenure = group.promote(group.b)
-    assert (tenure.start, tenure.parent and tenure.parent.node, group.copies.takeovers) == expected
-    assert (tenure.held, tenure.was_synced, tenure.election) == (
+    period = group.promote(group.b)
+    assert (
+        period.start.kind,
+        period.parent and period.parent.node,
+        group.copies.takeovers,
+    ) == expected
+    assert (period.writes.ever_held, period.start.was_synced, period.start.election) == (
         {"w": 0b11},
         True,
         group.model.chosen,
     )
-    assert {name: each.is_primary for name, each in tenure.peers.items()} == {"a": True, "c": False}
-    assert group.model.calls == [("election", group.b, group.a, S), ("tenure", group.b, group.a)]
-    assert (group.copies.trails["w", 0], group.written) == ([group.first], [])
-    assert (tenure.shard, group.of["b"].role_us) == (group.model.shard(group.b), NOW)
+    assert {name: each.is_primary for name, each in period.start.peers.items()} == {
+        "a": True,
+        "c": False,
+    }
+    assert group.model.calls == [
+        ("election", group.b, group.a, S),
+        ("new primary", group.b, group.a),
+    ]
+    assert (group.copies.owners["w", 0], group.written) == ([group.first], [])
+    assert (period.shard, group.of["b"].role_since_us) == (group.model.shard(group.b), NOW)
 
 
-def test_a_write_in_the_batch_of_a_promotion_belongs_to_the_new_tenure() -> None:
+def test_a_write_in_the_batch_of_a_promotion_belongs_to_the_new_period() -> None:
     group = Group()
     group.b.hold(0, 1, 2)
-    tenure = group.promote(group.b)
-    assert (group.copies.trails["w", 2], group.written, tenure.dropped) == ([tenure], ["b"], {})
+    period = group.promote(group.b)
+    assert (group.copies.owners["w", 2], group.written, period.writes.ever_deleted) == (
+        [period],
+        ["b"],
+        {},
+    )
 
 
 @table(
@@ -395,8 +440,8 @@ def test_a_deletion_in_the_batch_of_a_promotion(changes: Changes, expected: obje
     group = Group()
     case = group.apply(changes, keeps=(), name="b")
     group.nodes[case.name].hold(*case.keeps)
-    tenure = group.promote(group.nodes[case.name])
-    assert (group.violations, tenure.dropped) == expected
+    period = group.promote(group.nodes[case.name])
+    assert (group.violations, period.writes.ever_deleted) == expected
 
 
 @table(
@@ -408,20 +453,20 @@ def test_a_candidate_offers_the_writes_it_had_in_time(changes: Changes, expected
     group = Group()
     group.hold(group.c, 0, 1, 2)
     group.model.chosen = ElectionRecord(changes["candidates"])
-    snapshot = group.promote(group.b).peers["c"]
-    assert (snapshot.held, snapshot.offered) == ({"w": 0b111}, expected)
+    snapshot = group.promote(group.b).start.peers["c"]
+    assert (snapshot.held, snapshot.electable) == ({"w": 0b111}, expected)
 
 
 def test_a_primary_that_is_down_is_no_primary() -> None:
     group = Group()
     group.copies.on_end(group.a)
-    snapshot = group.promote(group.b).peers["a"]
-    assert (snapshot.is_primary, snapshot.trouble) == (False, "a was restarted at 0.000 s")
+    snapshot = group.promote(group.b).start.peers["a"]
+    assert (snapshot.is_primary, snapshot.fault) == (False, "a was restarted at 0.000 s")
 
 
 CUT_OFF = "a was cut off or stalled"
 DISK = "a had a new address, or a full or slow disk"
-SUSPECT = {"model.chosen": ElectionRecord({}, suspect=("a", 50 * S))}
+SUSPECT = {"model.chosen": ElectionRecord({}, suspect=Suspect("a", 50 * S))}
 STALLED = {"model.is_automatic": True, "a.last_command_us": 60 * S, "command": "DEBUG SLEEP 1"}
 
 
@@ -445,7 +490,7 @@ STALLED = {"model.is_automatic": True, "a.last_command_us": 60 * S, "command": "
     (SUSPECT | {"a.fault_free_us": 50 * S - 1}, ""),
     (SUSPECT | {"a.fault_free_us": 50 * S}, CUT_OFF),
     (
-        {"model.chosen": SUSPECT["model.chosen"]._replace(order=ORDER), "a.fault_free_us": 2 * S},
+        {"model.chosen": SUSPECT["model.chosen"]._replace(request=ORDER), "a.fault_free_us": 2 * S},
         CUT_OFF,
     ),
     ({"is_demoted": True}, "a had become a replica"),
@@ -455,7 +500,7 @@ STALLED = {"model.is_automatic": True, "a.last_command_us": 60 * S, "command": "
     (STALLED | {"command": "GET k"}, ""),
     (STALLED | SUSPECT | {"a.last_command_us": 50 * S}, ""),
 )
-def test_the_trouble_of_a_replaced_primary(changes: Changes, expected: str) -> None:
+def test_the_fault_of_a_replaced_primary(changes: Changes, expected: str) -> None:
     group = Group()
     group.scenario.sentinels.append("d")  # whose resolver works
     case = group.apply(changes, steps={}, is_demoted=False, command="PING")
@@ -464,7 +509,7 @@ def test_the_trouble_of_a_replaced_primary(changes: Changes, expected: str) -> N
     group.send(group.a, case.command)
     if case.is_demoted:
         group.follow(group.a, group.d, is_synced=False)
-    assert group.promote(group.b).peers["a"].trouble == expected
+    assert group.promote(group.b).start.peers["a"].fault == expected
 
 
 # Full syncs
@@ -485,11 +530,11 @@ def test_a_full_sync_overwrites_the_writes_that_it_does_not_bring_back() -> None
     group.send(group.b, "REPLICAOF d 6379")
     full_sync(group, group.b, group.d, 1)
     full_sync(group, group.c, group.d)
-    assert group.of["d"].tenure.overwrote == {
+    assert group.of["d"].period.writes.overwrites == {
         ("w", 0): Overwrite("b", NOW, command("b", NOW, "REPLICAOF D 6379"), False),
         ("w", 1): Overwrite("c", NOW, None, False),
     }
-    assert (group.of["b"].flushed, group.violations) == ({}, [])
+    assert (group.of["b"].replication.flushed, group.violations) == ({}, [])
 
 
 @table(
@@ -499,7 +544,7 @@ def test_a_full_sync_overwrites_the_writes_that_it_does_not_bring_back() -> None
     ({"is_primary": False}, BOOT),
     ({"has_restarted": True}, BOOT),
 )
-def test_a_full_sync_reveals_a_reelection(changes: Changes, expected: TenureStart) -> None:
+def test_a_full_sync_reveals_a_reelection(changes: Changes, expected: StartKind) -> None:
     group = Group()
     group.model.chosen_again = ElectionRecord({"b": NOW})
     case = group.apply(changes, writes=(), is_primary=True, has_restarted=False)
@@ -509,8 +554,11 @@ def test_a_full_sync_reveals_a_reelection(changes: Changes, expected: TenureStar
         group.copies.on_ready(group.d, "")
         group.d.history.replid = "d" * 40  # b still loads the snapshot of the old process
     full_sync(group, group.b, group.d, *case.writes)
-    tenure = group.of["b"].tenure
-    assert tenure.start is expected
+    period = group.of["b"].period
+    assert period.start.kind is expected
     if expected is REELECTION:
-        assert (tenure.peers["b"].offered, group.of["b"].held) == ({"w": 0b11}, {"w": 0})
-        assert len(tenure.overwrote) == 2
+        assert (period.start.peers["b"].electable, group.of["b"].memory.held) == (
+            {"w": 0b11},
+            {"w": 0},
+        )
+        assert len(period.writes.overwrites) == 2

@@ -107,7 +107,7 @@ def test_full_sync_with_the_bytes_11_to_20_in_the_backlog(changes: Changes, expe
     case = run.apply(changes, replica="b", is_open=True, phase=Phase.WAIT_START)
     attach(run, run.a, "c").wire = Stub()  # an operator's connection
     attach(run, run.a, case.replica, case.is_open, case.phase)
-    run.a.on_history(run.a)
+    run.a.on_stream_change(run.a)
     assert run.result("full-sync") == expected
 
 
@@ -116,11 +116,11 @@ def test_each_full_sync_is_checked_once_also_after_a_restart() -> None:
     a, run.b.replication.has_history = run.a, False
     attach(run, a, "b", phase=Phase.WAIT_START)
     for a.primary.full_syncs in (2, 1):
-        a.on_history(a)
+        a.on_stream_change(a)
     assert run.result("full-sync") == PASSED
     a.on_end(a)
     a.incarnation = 2
-    a.on_history(a)
+    a.on_stream_change(a)
     assert run.result("full-sync") == "checks made: 2"
 
 
@@ -236,12 +236,12 @@ def test_the_fsync_policy_ignores_a_ledger_without_a_client() -> None:
 def test_a_restart_is_described(changes: Changes, expected: str) -> None:
     run = checked()
     copy, run.a.ended_us = run.checkers.loss_checker.copies.of["a"], 5 * S
-    assert copy.ending == ""
+    assert copy.period.start.previous_exit == ""
     run.a.on_end(run.a)
     assert not copy.is_ready
     run.apply(changes)
     run.a.on_ready(run.a)
-    assert copy.ending == f"a went down at 5.000 s (killed) {expected}"
+    assert copy.period.start.previous_exit == f"a went down at 5.000 s (killed) {expected}"
 
 
 # wait

@@ -50,10 +50,10 @@ BEHIND = ["b lacks write 0 of w, although its link to a has been healthy since 5
     ({"b.replication.address": None}, []),
     ({"b.replication.address": ("c", 6379)}, []),
     ({"b.disk.room_bytes": 0}, []),
-    ({"copy.position_us": 50 * S + 1}, []),
+    ({"copy.replication.changed_us": 50 * S + 1}, []),
     ({"copy.is_primary": True}, []),
-    ({"copy.is_ready": False}, []),
-    ({"copy.tenure": None}, []),
+    ({"copy.ready_us": None}, []),
+    ({"copy.period": None}, []),
     ({"a>b.late_us": 50 * S - 1, "a.fault_free_us": 50 * S - 1}, BEHIND),
     ({"a>b.late_us": 50 * S}, []),
     ({"a.fault_free_us": 50 * S}, []),
@@ -110,7 +110,7 @@ OLDER = (
 )
 
 
-@table(({}, [OLDER]), ({"model.excuse": EXCUSE}, []))
+@table(({}, [OLDER]), ({"model.separation": EXCUSE}, []))
 def test_a_value_that_goes_back_is_reported_once(changes: Changes, expected: object) -> None:
     group = Group()
     group.apply(changes)
@@ -130,11 +130,11 @@ def summary(group: Group) -> tuple[Any, ...]:
 )
 def test_the_first_excuse_stays_with_a_key_that_moves(changes: Changes, expected: str) -> None:
     group = Group()
-    group.apply(changes | {"model.not_serving": "c", "model.excuse": EXCUSE})
+    group.apply(changes | {"model.not_serving": "c", "model.separation": EXCUSE})
     group.write(group.a, 0)
     group.hold(group.a)
     assert summary(group) == ({(0,): "interrupted-move"}, {}, 0)
-    group.model.excuse = None
+    group.model.separation = None
     group.hold(group.a, 0)
     group.hold(group.a)
     assert summary(group) == ({(0,): expected}, {}, 0)
@@ -143,7 +143,7 @@ def test_the_first_excuse_stays_with_a_key_that_moves(changes: Changes, expected
 def test_a_violation_is_not_remembered_as_an_excuse() -> None:
     group = Group()
     group.apply(MOVES)
-    for group.model.excuse, expected in ((None, "violation"), (EXCUSE, "interrupted-move")):
+    for group.model.separation, expected in ((None, "violation"), (EXCUSE, "interrupted-move")):
         group.write(group.a, 0)
         group.hold(group.a)
         assert summary(group) == ({(0,): expected}, {}, 0)
@@ -171,7 +171,7 @@ def test_kept_lost_and_unavailable_writes(
     changes: Changes, expected: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
-        "pyredis.lab.checks.copies.load_files", lambda n: [n.engine] * n.has_snapshot
+        "pyredis.lab.checks.data_copy.load_files", lambda n: [n.engine] * n.has_snapshot
     )
     group = Group()
     case = group.apply(changes, is_down=False, a_keeps=(0, 1), b_has=(0, 1))
@@ -189,14 +189,14 @@ def test_kept_lost_and_unavailable_writes(
     ({}, ({}, {}, 1)),
     ({"last": "b"}, ({(0,): "ordered"}, {}, 2)),
     ({"model.not_serving": "a"}, ({(0,): "ordered"}, {}, 0)),
-    ({"order": None}, ({(0,): "violation"}, {}, 1)),
+    ({"request": None}, ({(0,): "violation"}, {}, 1)),
 )
 def test_a_write_on_one_of_two_primaries(changes: Changes, expected: object) -> None:
     """b is promoted without the write 0. That is a loss if the client has turned to b."""
     group = Group()
-    case = group.apply(changes, last="a", order=command("b", NOW, "REPLICAOF NO ONE"))
+    case = group.apply(changes, last="a", request=command("b", NOW, "REPLICAOF NO ONE"))
     group.write(group.a, 0)
-    group.model.chosen = group.model.chosen._replace(order=case.order)
+    group.model.chosen = group.model.chosen._replace(request=case.request)
     group.b.promote()
     group.copies.observe(group.b)
     if case.last == "b":
@@ -211,8 +211,8 @@ def test_the_first_of_several_primaries_without_a_write_gives_the_cause() -> Non
     group.write(group.a, 0)
     group.model.not_serving = "a"
     for node in (group.b, group.c):
-        order = command(node.name, NOW, "REPLICAOF NO ONE")
-        group.model.chosen = group.model.chosen._replace(order=order)
+        request = command(node.name, NOW, "REPLICAOF NO ONE")
+        group.model.chosen = group.model.chosen._replace(request=request)
         node.promote()
         group.copies.observe(node)
     assert group.checker.findings(group.w).lost[0].why.startswith("b received")

@@ -14,7 +14,7 @@ from pyredis.sentinel.model.events import (
     ReplicaSelected,
 )
 from tests.lab.checks.sentinels import PRIMARY, Deployment, member
-from tests.lab.checks.stubs import DOWN, NOW, PAUSED, Changes, S, command, event, table
+from tests.lab.checks.stubs import DOWN, NOW, Changes, S, command, event, table
 
 BEGUN = 90 * S
 ELECTED = ElectionRecord({"c": BEGUN}, replaced="a", suspect=("a", 83 * S))
@@ -72,11 +72,14 @@ def configured(line: str) -> Changes:
         ELECTED._replace(replaced="gone:6379", suspect=("gone:6379", 83 * S)),
     ),
     # An operator's command
-    ({"commands": [FORCED]}, ELECTED._replace(order=FORCED)),
-    ({"commands": [FORCED], "last": [selects("b", is_odown=True)]}, ELECTED._replace(order=FORCED)),
+    ({"commands": [FORCED]}, ELECTED._replace(request=FORCED)),
+    (
+        {"commands": [FORCED], "last": [selects("b", is_odown=True)]},
+        ELECTED._replace(request=FORCED),
+    ),
     ({"commands": [FORCED._replace(time_us=BEGUN - 1), FORCED._replace(node="t")]}, ELECTED),
     ({"commands": [command("s", BEGUN, "SENTINEL FAILOVER OTHER")]}, ELECTED),
-    ({"commands": [COORDINATED]}, ELECTED._replace(order=COORDINATED, is_handover=True)),
+    ({"commands": [COORDINATED]}, ELECTED._replace(request=COORDINATED, is_handover=True)),
     ({"commands": [COORDINATED], "last": [selects("b", is_odown=True)]}, ELECTED),
     # c could have been promoted if it has been healthy for 4 s, or since the primary went down.
     ({"c.config.replica_priority": 0}, NO_CHOICE),
@@ -115,6 +118,3 @@ def test_a_reelection_is_a_selection_after_the_start_of_a_tenure() -> None:
     assert model.is_automatic
     assert model.reelection(run.b, 91 * S - 1) == ELECTED
     assert model.reelection(run.b, 91 * S) is None
-
-
-LONELY = {"t.state": DOWN, "u.state": PAUSED}

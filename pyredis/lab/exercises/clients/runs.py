@@ -51,7 +51,7 @@ class ClientRun(Simulation):
         for node in self.nodes.values():
             node.script_divisor = _SCRIPT_DIVISOR
             # The checks of the data take every key for one of the lab's own clients.
-            node.on_history = node.on_copy = node.on_ready = node.on_end = None
+            node.on_stream_change = node.on_copy = node.on_ready = node.on_end = None
             node.on_batch = node.on_request = None
         self.session = Session(trial, modules, self.world, self.network, self._on_end)
         self.history = self._outcome.history = self.session.history

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from pyredis.lab.checks.fault_history import FaultHistory
+from pyredis.lab.checks.fault_timeline import FaultTimeline
 from tests.lab.checks.stubs import DOWN, NOW, PAUSED, Changes, Run, names, table
 
 
-def history(changes: Changes) -> tuple[Run, FaultHistory]:
+def history(changes: Changes) -> tuple[Run, FaultTimeline]:
     run = Run()
     run.apply(changes)
-    return run, FaultHistory(run.servers, run.network)
+    return run, FaultTimeline(run.servers, run.network)
 
 
 @table(
@@ -57,7 +57,10 @@ def test_last_change(changes: Changes, expected: int) -> None:
 )
 def test_fault_free_and_reliable_since(changes: Changes, expected: tuple[int, int]) -> None:
     run, faults = history(changes)
-    assert (faults.since_us(run.a, [run.b]), faults.reliable_since_us(run.a, [run.b])) == expected
+    assert (
+        faults.fault_free_since_us(run.a, [run.b]),
+        faults.reliable_since_us(run.a, [run.b]),
+    ) == expected
 
 
 @table(

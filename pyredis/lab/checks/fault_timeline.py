@@ -1,4 +1,4 @@
-"""The fault history of a run: which nodes and routes were affected by faults, and until when.
+"""Which nodes and routes of a run were affected by faults, and until when.
 
 Liveness checks need this global view, which no server has. An algorithm guarantees progress only to
 nodes that can reach each other, and only some time after the last fault.
@@ -14,7 +14,7 @@ from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.world.network import SLOW_US, Route, SimNetwork
 
 
-class FaultHistory:
+class FaultTimeline:
     """Queries about the current and past faults of a run's hosts and network."""
 
     def __init__(self, servers: Mapping[str, SimNode], network: SimNetwork) -> None:
@@ -42,30 +42,23 @@ class FaultHistory:
             *(route.fault_free_us for route in self._network.routes.values()),
         )
 
-    def since_us(self, node: SimNode, others: Iterable[SimNode]) -> int:
+    def fault_free_since_us(self, node: SimNode, others: Iterable[SimNode]) -> int:
         """Return since when a node and its routes to and from ``others`` have been fault-free."""
         now_us = node.world.now_us
         if node.state is not ProcessState.UP:
             return now_us
-        routes = self._routes(node, others)
-        return max(
-            [
-                node.fault_free_us,
-                *(now_us if each.is_faulty else each.fault_free_us for each in routes),
-            ]
-        )
+        since_us = node.fault_free_us
+        for route in self._routes(node, others):
+            since_us = max(since_us, now_us if route.is_faulty else route.fault_free_us)
+        return since_us
 
     def reliable_since_us(self, node: SimNode, others: Collection[SimNode]) -> int:
-        """Return since when a node and its routes have had no faults and no lost or slow
-        packets.
-        """
+        """Return since when a node and its routes have had no fault, lost packet or delay."""
         late = (each.late_us for each in self._routes(node, others))
-        return max([self.since_us(node, others), *late])
+        return max([self.fault_free_since_us(node, others), *late])
 
     def reached(self, node: SimNode, others: Iterable[SimNode]) -> list[SimNode]:
-        """Return the nodes in ``others`` that are running and can exchange packets with
-        ``node``.
-        """
+        """Return those of ``others`` that run and can exchange packets with ``node``."""
         return [
             each
             for each in others

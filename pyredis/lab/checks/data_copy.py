@@ -1,0 +1,154 @@
+"""One server's copy of the data, as the checker of lost writes last saw it.
+
+``copies.py`` compares this record with the server after each batch, and then updates it.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, NamedTuple
+
+from pyredis.lab.checks.losses import bitmap, ledgers
+from pyredis.lab.checks.write_sets import Writes, add, from_ledger, numbers
+from pyredis.lab.nodes.server import load_files
+
+if TYPE_CHECKING:
+    from pyredis.lab.checks.failover_model import OperatorCommand
+    from pyredis.lab.checks.periods import PrimaryPeriod
+    from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.nodes.server import SimDataNode
+    from pyredis.lab.world.storage import NodeDisk
+
+
+class Change(NamedTuple):
+    """The sets of one client's writes that have appeared on a server, and disappeared from it."""
+
+    gained: int
+    dropped: int
+
+
+class WritesInMemory:
+    """The writes in a server's memory. While it is down or loading, they are those of its exit."""
+
+    def __init__(self, node: SimDataNode) -> None:
+        self.held: Writes = {}
+        self.arrived_us: dict[str, dict[int, int]] = {}  # by client and number; never removed
+        self._node = node
+        self._ledgers: dict[bytes, object] = {}  # by key: the values that ``held`` was read from
+
+    def has_changed(self, client: SimClient) -> bool:
+        """Return whether a client's ledger has changed since the last ``read``."""
+        value: object = self._node.engine.ks.dbs[0].data.get(client.ledger)
+        return value != self._ledgers.get(client.ledger)
+
+    def read(self, client: SimClient) -> Change:
+        """Read a client's ledger from the server, and return the change since the last reading."""
+        value = self._node.engine.ks.dbs[0].data.get(client.ledger)
+        ledger = bitmap(value) if isinstance(value, (bytes, bytearray, int)) else b""
+        # SETBIT changes a bytearray in place, so the next comparison needs a copy.
+        self._ledgers[client.ledger] = ledger if isinstance(value, bytearray) else value
+
+        attempted = (1 << client.attempted) - 1
+        before = self.held.get(client.name, 0)
+        after = from_ledger(ledger) & attempted
+        self.held[client.name] = after
+
+        change = Change(gained=after & ~before, dropped=before & ~after)
+        arrived_us = self.arrived_us.setdefault(client.name, {})
+        for number in numbers(change.gained):
+            arrived_us[number] = self._node.world.now_us
+        return change
+
+
+class WritesInFiles:
+    """The writes in the snapshot and the AOF of a server that is down."""
+
+    def __init__(self, node: SimDataNode) -> None:
+        self._node = node
+        self._disk_with_files: NodeDisk | None = None
+        self._loaded: Writes = {}
+        self._loaded_version: object = None  # the state of the disk from which they were loaded
+
+    def on_exit(self) -> None:
+        """Record whether the process that is ending leaves any files."""
+        disk = self._node.disk
+        config = self._node.engine.config
+        has_files = config.appendonly or disk.exists(config.dbfilename)
+        self._disk_with_files = disk if has_files else None
+
+    @property
+    def exist(self) -> bool:
+        """Whether the last process left files, and the disk has not been erased since."""
+        return self._disk_with_files is self._node.disk
+
+    def load(self) -> Writes:
+        """Return the writes in the files. Loading is slow, so the result is cached."""
+        disk = self._node.disk
+        version = (disk, disk.actions, disk.lives)
+        if version != self._loaded_version:
+            self._loaded_version = version
+            self._loaded = {}
+            for engine in load_files(self._node):
+                for client, ledger in ledgers(engine).items():
+                    add(self._loaded, client, from_ledger(ledger))
+        return self._loaded
+
+
+class ReplicationStatus(NamedTuple):
+    """A server's role and link at one instant."""
+
+    is_primary: bool
+    replid: str
+    primary_address: tuple[str, int] | None
+    link_up: bool
+
+    @classmethod
+    def of(cls, node: SimDataNode) -> ReplicationStatus:
+        """Return the current status of a server."""
+        replication = node.parts.replication
+        is_primary = node.engine.role == "master"
+        return cls(is_primary, replication.history.replid, replication.address, replication.link_up)
+
+
+@dataclass(slots=True)
+class ReplicationRecord:
+    """Whom a process replicates, and why. Each new process gets a new record."""
+
+    status: ReplicationStatus | None = None  # None before its first batch
+    changed_us: int = 0  # when the status last changed
+    replicaof: OperatorCommand | None = None  # the command that chose its primary
+    is_configured: bool = True  # its configuration file or a FAILOVER chose its primary
+    was_synced: bool = False  # it has been in sync with the primary that its data came from
+    flushed: Writes = field(default_factory=dict)  # discarded for a full sync that is in progress
+
+
+class DataCopy:
+    """The writes that one server has, where they came from, and the server's role."""
+
+    def __init__(self, node: SimDataNode) -> None:
+        self.node = node
+        self.memory = WritesInMemory(node)
+        self.files = WritesInFiles(node)
+        self.replication = ReplicationRecord()
+        self.period: PrimaryPeriod | None = None  # a primary's own, or the source of a replica's
+        self.ready_us: int | None = None  # when it had loaded its files; None if down or loading
+        self.is_primary = False  # its last role, also while it is down
+        self.role_since_us = 0
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether the process exists and has loaded its files."""
+        return self.ready_us is not None
+
+    @property
+    def is_ready_primary(self) -> bool:
+        """Whether the server is a primary that has loaded its files."""
+        return self.is_ready and self.is_primary
+
+    def stored(self) -> Writes:
+        """Return the writes that the server has in memory or, if it is down, in its files."""
+        return self.memory.held if self.is_ready else self.files.load()
+
+    def possibly_stored(self) -> Writes:
+        """Estimate ``stored`` without loading files: assume that they have all of the memory."""
+        return self.memory.held if self.is_ready or self.files.exist else {}

@@ -1,0 +1,92 @@
+"""The state of the other servers at the moment when one becomes a primary.
+
+A failover may lose a write only if the old primary had a fault, and no candidate had the write.
+Neither can be established afterwards, so both facts are recorded at once.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pyredis.lab.checks.losses import seconds
+from pyredis.lab.checks.periods import PeerSnapshot
+from pyredis.lab.checks.write_sets import Writes, from_numbers, numbers
+from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.world.network import SLOW_US
+
+if TYPE_CHECKING:
+    from pyredis.lab.checks.checked_run import CheckedRun
+    from pyredis.lab.checks.data_copy import DataCopy
+    from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel
+
+
+def snapshot(model: FailoverModel, peer: DataCopy, election: ElectionRecord | None) -> PeerSnapshot:
+    """Return the state of ``peer`` now, as another server starts or wins ``election``."""
+    electable: Writes = {}
+    if election is not None and peer.node.name in election.candidates:
+        electable = _received_by(peer, election.candidates[peer.node.name])
+    return PeerSnapshot(
+        held=dict(peer.possibly_stored()),
+        electable=electable,
+        period=peer.period,
+        is_primary=peer.is_ready_primary,
+        fault=_describe_fault(model, peer, _faults_count_from_us(peer, election)),
+        replicaof=peer.replication.replicaof,
+    )
+
+
+def _received_by(peer: DataCopy, time_us: int) -> Writes:
+    """Return those of a server's writes that had arrived by ``time_us``."""
+    received: Writes = {}
+    for client, writes in peer.possibly_stored().items():
+        arrived_us = peer.memory.arrived_us[client]
+        late = from_numbers(number for number in numbers(writes) if arrived_us[number] > time_us)
+        received[client] = writes & ~late
+    return received
+
+
+def _faults_count_from_us(peer: DataCopy, election: ElectionRecord | None) -> int:
+    """Return the time of the earliest fault of a server that could explain its replacement."""
+    if election is not None and election.request is None:
+        suspect = election.suspect
+        if suspect is not None and suspect.node == peer.node.name:
+            return max(suspect.since_us, peer.role_since_us)
+    return peer.role_since_us
+
+
+def _describe_fault(model: FailoverModel, peer: DataCopy, since_us: int) -> str:
+    """Describe how a server has failed or been cut off since ``since_us``; "" if it has not."""
+    node = peer.node
+    if node.state is ProcessState.DOWN:
+        return f"{node.name} went down at {seconds(node.ended_us)} ({node.end})"
+    if node.state is ProcessState.PAUSED:
+        return f"{node.name} was paused at {seconds(node.paused_us)}"
+    if not peer.is_ready or (node.incarnation > 1 and since_us == peer.ready_us):
+        return f"{node.name} was restarted at {seconds(node.booted_us)}"
+    if _has_new_address(model.run, peer) or node.disk.room_bytes == 0 or node.sync_us > SLOW_US:
+        return f"{node.name} had a new address, or a full or slow disk"
+
+    faults = model.faults
+    servers = model.run.servers
+    if faults.fault_free_since_us(node, servers.values()) >= max(since_us, peer.role_since_us + 1):
+        return f"{node.name} was cut off or stalled"
+    if faults.reliable_since_us(node, servers.values()) > since_us:
+        return f"the network of {node.name} was unreliable"
+    sentinels = (servers[name] for name in model.run.scenario.sentinels)
+    if any(faults.resolves_since_us(sentinel) > since_us for sentinel in sentinels):
+        return f"a Sentinel could not resolve the name of {node.name}"
+
+    if not peer.is_primary and peer.replication.replicaof is None:
+        return f"{node.name} had become a replica"
+    if model.is_automatic and model.may_be_stalled(node, since_us):
+        return f"{node.name} may have been stalled by a command at {seconds(node.last_command_us)}"
+    return ""
+
+
+def _has_new_address(run: CheckedRun, peer: DataCopy) -> bool:
+    """Return whether a server's address has changed since it took its current role."""
+    return any(
+        step.words == ("new-address", peer.node.name)
+        for step in run.scenario.steps
+        if peer.role_since_us <= step.time_us <= run.world.now_us
+    )

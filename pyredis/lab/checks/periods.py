@@ -1,0 +1,128 @@
+"""The records from which the cause of a lost write is derived.
+
+``copies.py`` writes them and has a worked example; ``causes.py`` reads them.
+
+A *period* is the time for which one process is a primary. It begins when the process starts or is
+promoted. Its *parent* is the period whose data the server had at that moment, so periods form
+trees. Here a was killed, b took over, and a came back as a second primary:
+
+    a, BOOT at 0 s
+    ├── b, PROMOTION at 7 s
+    └── a, RESTART at 9 s
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from pyredis.lab.checks.failover_model import ElectionRecord, OperatorCommand
+    from pyredis.lab.checks.losses import Verdict
+    from pyredis.lab.checks.write_sets import WriteId, Writes
+
+
+class StartKind(enum.Enum):
+    """The kind of event that made a server a primary."""
+
+    BOOT = "boot"
+    """The server replaces nobody: it is new, has restarted after being a replica, or was reset."""
+    RESTART = "restart"
+    """The primary of the parent period has started again."""
+    PROMOTION = "promotion"
+    """A running replica was promoted."""
+    REELECTION = "reelection"
+    """A failover chose a server that was a primary already."""
+
+
+class PeerSnapshot(NamedTuple):
+    """The state of another server at the start of a period."""
+
+    held: Writes  # in its memory or, if it was down, possibly in its files
+    electable: Writes  # what the failover could have kept by choosing it; empty for no candidate
+    period: PrimaryPeriod | None  # the period that its data came from
+    is_primary: bool  # it was running as a primary
+    fault: str  # how it had failed or was cut off; "" if it was healthy
+    replicaof: OperatorCommand | None  # the command that had made it a replica
+
+
+class Start(NamedTuple):
+    """How a period began."""
+
+    kind: StartKind
+    time_us: int
+    peers: dict[str, PeerSnapshot]  # all other data servers that had ever run, by name
+    election: ElectionRecord | None = None  # None at the start of a process
+    was_synced: bool = False  # the process had been in sync with the primary of the parent period
+    previous_exit: str = ""  # after a restart: how the server went down, and which files it left
+
+    @property
+    def is_failover(self) -> bool:
+        """Whether the server was chosen to replace another primary."""
+        return self.kind in (StartKind.PROMOTION, StartKind.REELECTION)
+
+
+class Deletion(NamedTuple):
+    """A running primary has removed a write from its data."""
+
+    time_us: int
+    justification: Verdict | None  # an operator's command or an interrupted migration, if any
+
+
+class Overwrite(NamedTuple):
+    """A full sync has replaced a server's data, and a write was only in the old data."""
+
+    node: str  # the server that received the full sync
+    time_us: int
+    replicaof: OperatorCommand | None  # the command that made it a replica of this primary
+    is_configured: bool  # its configuration file or a FAILOVER made it one
+
+
+@dataclass(slots=True)
+class PeriodWrites:
+    """What a primary did with clients' writes during its period."""
+
+    ever_held: Writes
+    """The writes that it inherited, executed or imported, even if it deleted them later."""
+    ever_deleted: Writes = field(default_factory=dict)
+    """The writes that it deleted, even if they came back. Its replicas may delete these, too."""
+    deletions: dict[WriteId, Deletion] = field(default_factory=dict)
+    """The deleted writes that have not come back."""
+    overwrites: dict[WriteId, Overwrite] = field(default_factory=dict)
+    """The writes that other servers lost by a full sync from this primary."""
+
+
+@dataclass(slots=True)
+class Demotion:
+    """What happened when a primary became a replica. The record is empty until then."""
+
+    migration_verdicts: dict[str, Verdict | None] = field(default_factory=dict)
+    """By client: why its slot may have been separated from its keys at that moment."""
+    followed: PrimaryPeriod | None = None
+    """The first other period whose data the server then had."""
+
+
+@dataclass(eq=False, slots=True)
+class PrimaryPeriod:
+    """The time for which one process is a primary. Periods are compared by identity."""
+
+    node: str
+    start: Start
+    parent: PrimaryPeriod | None
+    writes: PeriodWrites
+    shard: str = ""  # empty outside a cluster
+    children: list[PrimaryPeriod] = field(default_factory=list)  # oldest first
+    demotion: Demotion = field(default_factory=Demotion)
+
+    def lineage(self) -> Iterator[PrimaryPeriod]:
+        """Yield this period, its parent, and so on up to the root."""
+        period: PrimaryPeriod | None = self
+        while period is not None:
+            yield period
+            period = period.parent
+
+    def before_restarts(self) -> PrimaryPeriod:
+        """Return the period in which this server became a primary, ignoring later restarts."""
+        return next(each for each in self.lineage() if each.start.kind is not StartKind.RESTART)
