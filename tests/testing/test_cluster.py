@@ -18,8 +18,8 @@ def cluster() -> Iterator[Cluster]:
 
 
 def test_a_new_cluster_serves_all_slots(cluster: Cluster) -> None:
-    assert [node.name for node in cluster.primaries] == ["node1", "node2", "node3"]
-    assert [node.name for node in cluster.replicas_of("node2")] == ["node5"]
+    assert [node.name for node in cluster.primaries] == ["node-1", "node-2", "node-3"]
+    assert [node.name for node in cluster.replicas_of("node-2")] == ["node-5"]
     client = cluster.client()
     assert len(client.get_replicas()) == 3
     for number in range(30):
@@ -80,15 +80,15 @@ def test_a_paused_primary_is_replaced(cluster: Cluster) -> None:
     cluster.settle()
     old.resume()
     cluster.settle()
-    assert (old.role, cluster.primaries[0].name) == ("replica", "node4")
+    assert (old.role, cluster.primaries[0].name) == ("replica", "node-4")
 
 
 @pytest.mark.slow
 def test_a_shard_without_a_replica_cannot_recover() -> None:
     with Cluster(replicas=0, cluster_node_timeout=5000) as cluster:
-        with pytest.raises(UsageError, match="no replica has replaced node2"):
-            cluster.failover("node2")
-        cluster.node("node2").restart()
+        with pytest.raises(UsageError, match="no replica has replaced node-2"):
+            cluster.failover("node-2")
+        cluster.node("node-2").restart()
         cluster.settle()
         assert cluster.primaries[0].client().set("b", 1)
 
@@ -148,7 +148,7 @@ def test_reset_restores_data_slots_and_roles(cluster: Cluster) -> None:
     client = cluster.client()
     client.set("key", "value")
     cluster.begin_slot_move("key").finish()
-    cluster.switch_primary("node1")
+    cluster.switch_primary("node-1")
     cluster.reset()
     assert cluster.primaries == cluster.nodes[:3]
     assert client.get("key") is None

@@ -65,14 +65,14 @@ def test_a_bad_option_is_refused_and_leaves_nothing(make: Any, options: dict, st
 @both
 def test_bad_calls_are_refused(make: Any) -> None:
     with make() as group:
-        check_sentence(lambda: group.node("node9"), "This group has no node 'node9'; its nodes")
-        check_sentence(lambda: group.partition("node1", 7), "This group has no node 7")
+        check_sentence(lambda: group.node("node-9"), "This group has no node 'node-9'; its nodes")
+        check_sentence(lambda: group.partition("node-1", 7), "This group has no node 7")
         check_sentence(group.partition, "A partition needs")
-        check_sentence(group.nodes[0].lag, "node1 is a primary, and only a replica can lag")
+        check_sentence(group.nodes[0].lag, "node-1 is a primary, and only a replica can lag")
         check_sentence(lambda: group.client(colour=1), "The client of redis-py has no option")
         check_sentence(lambda: group.async_client(port=1), "The option 'port' cannot be given")
         group.nodes[0].kill()
-        check_sentence(group.nodes[0].pause, "node1 is not running")
+        check_sentence(group.nodes[0].pause, "node-1 is not running")
     node = group.nodes[1]
     for call in (group.client, group.settle, group.reset, group.heal, node.pause, node.restart):
         check_sentence(call, "This server has been closed.")
@@ -83,10 +83,10 @@ def test_bad_calls_are_refused(make: Any) -> None:
 def test_bad_cluster_calls_are_refused() -> None:
     with Cluster() as cluster:
         move, switch = cluster.begin_slot_move, cluster.switch_primary
-        check_sentence(lambda: cluster.failover("node4"), "node4 is not a primary")
-        check_sentence(lambda: switch("node1", to="node5"), "node5 is not a running replica of")
+        check_sentence(lambda: cluster.failover("node-4"), "node-4 is not a primary")
+        check_sentence(lambda: switch("node-1", to="node-5"), "node-5 is not a running replica of")
         check_sentence(lambda: move(16384), "16384 is neither a key nor a slot")
-        check_sentence(lambda: move(0, to="node1"), "Slot 0 can only move to a primary other")
+        check_sentence(lambda: move(0, to="node-1"), "Slot 0 can only move to a primary other")
         check_sentence(lambda: move(0, keys=["key"]), "The key 'key' is not in slot 0")
 
 

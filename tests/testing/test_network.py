@@ -47,7 +47,7 @@ def test_lags_add_up_and_heal_ends_them(group: SentinelGroup) -> None:
 def test_a_lag_must_hold_back_a_write(group: SentinelGroup) -> None:
     client = group.primary.client()
     client.set("key", 1)
-    with pytest.raises(MissedFault, match="The lag of node2 never fired"), group.replicas[0].lag():  # noqa: PT012
+    with pytest.raises(MissedFault, match="The lag of node-2 never fired"), group.replicas[0].lag():  # noqa: PT012
         group.time.advance(11)  # for a PING, and the messages of the Sentinel
         client.get("key")
     with group.replicas[0].lag() as lag:
@@ -61,7 +61,7 @@ def test_a_partition_or_a_pause_must_meet_a_client_or_time(group: SentinelGroup)
         begin()
         end()
         client.ping()
-        with pytest.raises(MissedFault, match="of node2 never fired; no client has sent"):
+        with pytest.raises(MissedFault, match="of node-2 never fired; no client has sent"):
             group.faults.check()
         for step in client.ping, lambda: group.time.advance(0.001):
             with begin():
@@ -84,7 +84,7 @@ def test_the_seed_repeats_the_ids_of_a_group(monkeypatch: pytest.MonkeyPatch) ->
 def test_partition_holds_data_back_and_a_kill_loses_it(group: SentinelGroup) -> None:
     primary, replicas = group.primary, group.replicas
     with group.partition(primary, replicas[0]):
-        group.partition("node1", "node3", optional=True).end()
+        group.partition("node-1", "node-3", optional=True).end()
         primary.client().set("delayed", 1)
         assert sizes(replicas) == [1, 0]
     assert sizes(replicas) == [1, 1]
@@ -154,14 +154,14 @@ def test_settle_gives_up_after_two_simulated_minutes(cluster: Cluster) -> None:
 
 def test_names_roles_and_addresses(group: SentinelGroup) -> None:
     assert [(node.name, node.role) for node in group.nodes] == [
-        ("node1", "primary"),
-        ("node2", "replica"),
-        ("node3", "replica"),
-        ("sentinel1", "sentinel"),
+        ("node-1", "primary"),
+        ("node-2", "replica"),
+        ("node-3", "replica"),
+        ("sentinel-1", "sentinel"),
     ]
-    sentinel = group.node("sentinel1")
+    sentinel = group.node("sentinel-1")
     assert (group.name, group.sentinel_addresses) == ("mymaster", [("127.0.0.1", sentinel.port)])
-    assert repr(sentinel) == f"<sentinel1 127.0.0.1:{sentinel.port}>"
+    assert repr(sentinel) == f"<sentinel-1 127.0.0.1:{sentinel.port}>"
     assert repr(group) == "<pyredis.testing.SentinelGroup of 4 nodes>"
     assert group.replica_client().info()["role"] == "slave"
     finder = group.sentinel_client(sentinel_kwargs={"client_name": "finder"})
@@ -172,21 +172,21 @@ def test_names_roles_and_addresses(group: SentinelGroup) -> None:
     assert (options["client_name"], finder.min_other_sentinels) == ("finder", 0)
     group.close()
     assert repr(group) == "<pyredis.testing.SentinelGroup closed>"
-    for call in (lambda: group.sentinel_addresses, lambda: group.node("node1"), group.__enter__):
+    for call in (lambda: group.sentinel_addresses, lambda: group.node("node-1"), group.__enter__):
         check_sentence(call, "This server has been closed.")
 
 
 def test_impossible_operations_of_a_sentinel_group(group: SentinelGroup) -> None:
     check_sentence(lambda: group.partition(*group.nodes), "A partition needs")
-    with group.partition("sentinel1", optional=True):
-        check_sentence(group.switch_primary, "No Sentinel reaches node1")
+    with group.partition("sentinel-1", optional=True):
+        check_sentence(group.switch_primary, "No Sentinel reaches node-1")
     for replica in group.replicas:
         replica.lag()
     group.primary.client().set("key", 1)
-    check_sentence(group.switch_primary, "The switch was aborted; see the log of sentinel1.")
+    check_sentence(group.switch_primary, "The switch was aborted; see the log of sentinel-1.")
     sentinel = group.sentinels[0].client()
     sentinel.sentinel_remove("mymaster")
-    check_sentence(lambda: group.primary, "sentinel1 no longer monitors 'mymaster'.")
+    check_sentence(lambda: group.primary, "sentinel-1 no longer monitors 'mymaster'.")
     sentinel.sentinel_monitor("mymaster", "127.0.0.1", 1, 1)
     check_sentence(lambda: group.primary, "The Sentinels monitor port 1, which is not in")
 
@@ -218,17 +218,17 @@ def test_nodes_log_in_as_the_given_user() -> None:
 
 def test_slots_are_divided_evenly(cluster: Cluster) -> None:
     names = [cluster.primary_of(slot).name for slot in (0, 8191, 8192, 16383)]
-    assert names == ["node1", "node1", "node2", "node2"]
+    assert names == ["node-1", "node-1", "node-2", "node-2"]
     epochs = [node.client().cluster("INFO")["cluster_my_epoch"] for node in cluster.nodes]
     assert epochs == ["1", "2"]
     assert (cluster.slot_of(b"key"), cluster.slot_of("{key}a")) == (12539, 12539)
     for wrong in (-1, True):
         check_sentence(lambda wrong=wrong: cluster.slot_of(wrong), f"{wrong} is neither a key nor")
-    check_sentence(lambda: cluster.switch_primary("node1"), "node1 has no running replica.")
-    cluster.node("node1").client().execute_command("CLUSTER", "DELSLOTS", 7)
+    check_sentence(lambda: cluster.switch_primary("node-1"), "node-1 has no running replica.")
+    cluster.node("node-1").client().execute_command("CLUSTER", "DELSLOTS", 7)
     check_sentence(lambda: cluster.primary_of(7), "No node owns slot 7.")
-    cluster.node("node1").kill()
-    assert cluster.url == cluster.node("node2").url
+    cluster.node("node-1").kill()
+    assert cluster.url == cluster.node("node-2").url
 
 
 def test_slot_move_step_by_step(cluster: Cluster) -> None:
@@ -240,9 +240,9 @@ def test_slot_move_step_by_step(cluster: Cluster) -> None:
     cluster.begin_slot_move("key", to=target, keys="{key}4").move("{key}missing")
     assert source.client().keys() == [b"{key}3"]
     with cluster.partition(target, optional=True):
-        check_sentence(move.finish, "MIGRATE 127.0.0.1 has failed on node2: IOERR")
+        check_sentence(move.finish, "MIGRATE 127.0.0.1 has failed on node-2: IOERR")
     with target.pause(optional=True):
-        check_sentence(move.finish, "node1 is not running.")
+        check_sentence(move.finish, "node-1 is not running.")
     move.finish()
     move.finish()
     assert (sizes([target, source]), cluster.primary_of("key")) == ([5, 0], target)

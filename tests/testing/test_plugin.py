@@ -116,7 +116,7 @@ def test_failures_show_the_last_commands_and_bad_options_one_sentence(
         def test_positional_argument(pyredis_client): ...
     """
     output = run_pytest_here(source).stdout
-    reports = re.findall(r"- Last commands of (\w+) -+\n([^=_]*)", output)
+    reports = re.findall(r"- Last commands of (\S+) -+\n([^=_]*)", output)
     assert reports == [("pyredis_server", "".join(f"SET key{n} value\n" for n in range(10, 30)))]
     assert "\nThere is no option or directive 'maxmemroy'; did you mean 'maxmemory'?\n" in output
     assert "\nThe pyredis marker takes only keyword arguments.\n" in output
@@ -207,7 +207,7 @@ def test_options_of_a_group_reach_only_that_group(run_pytest_here: RunPytest) ->
     """
     output = run_pytest_here(source).stdout
     assert " 1 failed, 2 passed, 1 error in " in output
-    assert re.findall(r"Last commands of (\w+)", output) == ["node1"]
+    assert re.findall(r"Last commands of (\S+)", output) == ["node-1"]
     assert "\nThe option 'shards' is for pyredis_cluster, not for pyredis_server.\n" in output
 
 

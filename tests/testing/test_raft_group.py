@@ -45,7 +45,7 @@ def test_failovers_and_an_erased_disk_lose_nothing(group: RaftGroup) -> None:
     group.settle()
     assert client.get("key") == b"value!"
     group.reset()
-    assert (group.primary.name, client.dbsize()) == ("node1", 0)
+    assert (group.primary.name, client.dbsize()) == ("node-1", 0)
 
 
 @pytest.mark.parametrize("ending", [b"", b"QUIT\r\n"])

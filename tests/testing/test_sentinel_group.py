@@ -19,7 +19,7 @@ def group() -> Iterator[SentinelGroup]:
 
 
 def test_a_new_group_is_complete_and_has_the_default_timeouts(group: SentinelGroup) -> None:
-    assert group.primary.name == "node1"
+    assert group.primary.name == "node-1"
     assert group.primary.client().info("replication")["connected_slaves"] == 2
     for sentinel in group.sentinels:
         state = sentinel.client().sentinel_master("mymaster")
@@ -93,7 +93,7 @@ def test_a_replicated_lock_survives_a_failover(group: SentinelGroup) -> None:
 def test_writes_to_a_primary_that_is_cut_off_are_lost(group: SentinelGroup) -> None:
     old, client = group.primary, group.client()
     client.ping()
-    with group.partition(old, "sentinel1"):
+    with group.partition(old, "sentinel-1"):
         group.settle()
         assert group.primary is not old
         assert client.set("key", "acknowledged")  # it is still connected to the old primary
@@ -105,7 +105,7 @@ def test_min_replicas_to_write_stops_a_primary_that_is_cut_off() -> None:
     with SentinelGroup(min_replicas_to_write=1) as group:
         client = group.primary.client()
         client.set("key", 1)
-        group.partition("node1")
+        group.partition("node-1")
         group.time.advance(seconds=12)
         with pytest.raises(redis.ResponseError, match="NOREPLICAS"):
             client.set("key", 2)
@@ -116,7 +116,7 @@ def test_a_minority_of_sentinels_cannot_fail_over() -> None:
     with SentinelGroup(quorum=1, down_after_milliseconds=1000) as group:
         for node in (*group.sentinels[1:], group.primary):
             node.kill()
-        with pytest.raises(UsageError, match="have not replaced node1"):
+        with pytest.raises(UsageError, match="have not replaced node-1"):
             group.settle()
 
 
@@ -165,7 +165,7 @@ def test_days_pass_without_a_false_alarm(group: SentinelGroup) -> None:
     log = "\n".join(line for node in group.nodes for line in node.log)
     assert not [word for word in ("+sdown", "+tilt", "timeout", "BUG") if word in log]
     assert client.info("stats")["sync_partial_ok"] == 0
-    assert group.failover().name != "node1"
+    assert group.failover().name != "node-1"
 
 
 @pytest.mark.slow
@@ -191,10 +191,10 @@ def test_reset_restores_data_roles_and_network(group: SentinelGroup) -> None:
     client = group.client()
     client.set("key", "value")
     group.failover()
-    group.partition("sentinel2", optional=True)
+    group.partition("sentinel-2", optional=True)
     group.replicas[1].pause(optional=True)
     group.reset()
-    assert (group.primary.name, client.dbsize()) == ("node1", 0)
+    assert (group.primary.name, client.dbsize()) == ("node-1", 0)
     assert client.set("key", "value")
     assert client.wait(2, 0) == 2
 

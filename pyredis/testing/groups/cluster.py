@@ -45,7 +45,7 @@ class Cluster(InProcessGroup):
             cluster.time.advance(seconds=20)  # or cluster.settle()
             assert client.get("key") == b"value"
 
-    The nodes are named ``node1``, ``node2`` and so on, the first primaries first; see
+    The nodes are named ``node-1``, ``node-2`` and so on, the first primaries first; see
     ``GroupNode``. The slots are divided evenly. Unless a fault is in the way, a write has reached
     the replicas before the next command runs. The cluster bus is in memory, so other servers cannot
     join. The nodes use Redis' algorithms, unless ``ha_extensions`` is given.
@@ -56,7 +56,7 @@ class Cluster(InProcessGroup):
         password: The password of all nodes. The nodes, ``client()`` and ``url`` use it.
         users: ACL users, as ``{"reader": "on >secret ~* +@read"}``.
         tls: Serve only TLS on all ports, as for ``Server``.
-        port: The port of ``node1``; the other nodes get the next ones. By default free ports.
+        port: The port of ``node-1``; the other nodes get the next ones. By default free ports.
         speed: How many times faster time passes, at most, while clients wait for a failover.
         config: Directives of redis.conf for all nodes, as ``{"cluster-node-timeout": 5000}``.
         **directives: More directives, with underscores for hyphens.
@@ -92,7 +92,7 @@ class Cluster(InProcessGroup):
         for index, port in enumerate(self._ports):
             bus_port = _FIRST_BUS_PORT + index
             own = common | {"cluster-port": bus_port}
-            node = self._add(f"node{index + 1}", port, own, _InProcessClusterNode)
+            node = self._add(f"node-{index + 1}", port, own, _InProcessClusterNode)
             self._network.bus_ports[bus_port] = node._links
 
     def _form(self) -> None:

@@ -177,7 +177,7 @@ class GroupNode(ServerHandle):
 
     @property
     def name(self) -> str:
-        """``node1``, ``node2`` ... or ``sentinel1`` ...; it stays the same when roles change."""
+        """``node-1``, ``node-2`` ... or ``sentinel-1`` ...; it stays the same when roles change."""
         return self._name
 
     @property
@@ -438,7 +438,7 @@ class InProcessGroup(Closing):
         return list(self._nodes)
 
     def node(self, name: str | GroupNode) -> GroupNode:
-        """Return the node of a name such as ``"node2"``. Raises UsageError if it is unknown."""
+        """Return the node of a name such as ``"node-2"``. Raises UsageError if it is unknown."""
         self._runtime.check_open()
         for node in self._nodes:
             if name is node or name == node.name:

@@ -29,7 +29,7 @@ class RaftGroup(NamedGroup):
             group.failover()
             assert client.get("key") == b"value"
 
-    The members are named ``node1`` (the first leader), ``node2`` and so on; see ``GroupNode``.
+    The members are named ``node-1`` (the first leader), ``node-2`` and so on; see ``GroupNode``.
     None can ``lag``, and one that restarts without its data copies it from the leader.
 
     Args:
@@ -37,7 +37,7 @@ class RaftGroup(NamedGroup):
         password: The password of the members. They and ``client()`` use it.
         users: ACL users, as ``{"reader": "on >secret ~* +@read"}``.
         tls: Serve only TLS on all ports, as for ``Server``.
-        port: The port of ``node1``; the others get the next ones. By default free ports.
+        port: The port of ``node-1``; the others get the next ones. By default free ports.
         speed: How many times faster time passes, at most, while clients wait for a failover.
         config: Directives of redis.conf, such as ``{"raft-election-timeout": 300}``.
         **directives: More of ``config``, with underscores for hyphens.
@@ -70,7 +70,7 @@ class RaftGroup(NamedGroup):
         settings["raft-nodes"] = tuple(f"{HOST}:{each.getsockname()[1]}" for each in sockets)
         for number, sock in enumerate(sockets, 1):
             self._nodes.append(
-                _Member(self, f"node{number}", sock, settings, lambda _: RaftKind(HOST.__eq__))
+                _Member(self, f"node-{number}", sock, settings, lambda _: RaftKind(HOST.__eq__))
             )
 
     def _form(self) -> None:

@@ -42,8 +42,8 @@ class SentinelGroup(NamedGroup):
             group.time.advance(seconds=35)  # or group.settle()
             assert client.get("key") == b"value"
 
-    The data nodes are named ``node1`` (the first primary), ``node2`` and so on, and the Sentinels
-    ``sentinel1`` and so on; see ``GroupNode``. Unless a fault is in the way, a write has reached
+    The data nodes are named ``node-1`` (the first primary), ``node-2`` and so on, and the Sentinels
+    ``sentinel-1`` and so on; see ``GroupNode``. Unless a fault is in the way, a write has reached
     the replicas before the next command runs. The Sentinels never enter TILT mode, so a debugger
     or a patched clock does not disable them, and they run no scripts. All nodes use Redis'
     algorithms, unless ``ha_extensions`` is given.
@@ -57,7 +57,7 @@ class SentinelGroup(NamedGroup):
         sentinel_password: The password of the Sentinels.
         users: ACL users of the data nodes, as ``{"reader": "on >secret ~* +@read"}``.
         tls: Serve only TLS on all ports, as for ``Server``.
-        port: The port of ``node1``; the other data nodes get the next ones. By default free ports.
+        port: The port of ``node-1``; the other data nodes get the next ones. By default free ports.
         sentinel_port: The same for the Sentinels.
         speed: How many times faster time passes, at most, while clients wait for a failover.
         config: Directives of redis.conf for the data nodes, and options of sentinel.conf without
@@ -102,9 +102,9 @@ class SentinelGroup(NamedGroup):
         super().__init__(settings_of(password, users, for_nodes), tls, speed)
 
     def _add_nodes(self, settings: dict[str, Any]) -> None:
-        first = self._add("node1", self._ports[0], settings)
+        first = self._add("node-1", self._ports[0], settings)
         for number, port in enumerate(self._ports[1:], 2):
-            self._add(f"node{number}", port, settings | {"replicaof": (HOST, first.port)})
+            self._add(f"node-{number}", port, settings | {"replicaof": (HOST, first.port)})
         name = quoted(self._name)
         lines = [f"monitor {name} {HOST} {first.port} {self._quorum}"]
         login = dict(zip(("auth-user", "auth-pass"), self._credentials, strict=False))
@@ -115,7 +115,7 @@ class SentinelGroup(NamedGroup):
         shared = {k: v for k, v in settings.items() if k.startswith("tls-") or k in _OF_ALL_NODES}
         for number, port in enumerate(self._sentinel_ports, 1):
             own = shared | self._sentinel_settings | {"sentinel": lines}
-            self._add(f"sentinel{number}", port, own, _InProcessSentinel)
+            self._add(f"sentinel-{number}", port, own, _InProcessSentinel)
 
     def _form(self) -> None:
         """Let the Sentinels' first INFO find the replicas; the next one comes ten seconds later."""
