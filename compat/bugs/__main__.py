@@ -2,8 +2,8 @@
 
     python -m compat.bugs                       the table of verdicts, 20 runs in each cell
     python -m compat.bugs --runs 1 --only counter
-    python -m compat.bugs --search              the search, on the normal case of each program
-    python -m compat.bugs --libraries           the search on other projects, repeated on Redis
+    python -m compat.bugs --search              the fault search, on each program's normal case
+    python -m compat.bugs --libraries           the fault search on other projects, then on Redis
 
 A verdict is "passes", or the class of the exception that fails the test. A fixture must give Redis'
 verdict in every run; for a race, it must fail at least half as often as Redis. On Redis itself each
@@ -105,15 +105,15 @@ def _search(test: str, names: Sequence[str]) -> dict[str, str]:
     os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
     options = ["-c", os.devnull, f"--rootdir={ROOT}", "-ppyredis.testing.plugin"]
     options += ["-pno:cacheprovider", "-qq", "--no-summary", "--tb=short", "-k", " or ".join(names)]
-    pytest.main([f"{Path(__file__).with_name('searched.py')}::{test}", *options], [results])
+    pytest.main([f"{Path(__file__).with_name('normal_cases.py')}::{test}", *options], [results])
     print()
     return results.messages
 
 
 def search_programs(programs: Sequence[Program]) -> bool:
-    """Print what the search finds. Return whether that is enough, with no alarm on a twin.
+    """Print what the fault search finds. Return whether that is enough, with no alarm on a twin.
 
-    A program in which the usual faults show no bug is also searched with late replies.
+    A program in which the usual faults show no bug is also tried with late replies.
     """
     messages = _search("test_program", [each.name for each in programs])
     if missed := [each.name for each in programs if not messages[f"{each.name}-bug"]]:
@@ -134,7 +134,7 @@ def search_programs(programs: Sequence[Program]) -> bool:
 
 
 def search_libraries() -> bool:
-    """Print what the search finds in other projects. Return whether Redis confirms all of it."""
+    """Print what the fault search finds in other projects. Return whether Redis confirms it all."""
     messages = _search("test_library", ["library"])
     is_confirmed = bool(messages)
     with contextlib.ExitStack() as cleanup:

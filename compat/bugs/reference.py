@@ -21,7 +21,7 @@ _READ_BYTES: Final = 1 << 16
 
 
 class _Proxy:
-    """A TCP proxy that applies one fault, named as in the search, to the n-th command of a name."""
+    """A TCP proxy that applies one fault of the fault search to the n-th command of a name."""
 
     def __init__(self, site: RedisServer) -> None:
         self.socket = socket.create_server((local.HOST, 0))

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 class Channel:
     """One connection. The client calls ``write`` and ``close``, and consumes ``output``.
 
-    ``is_client`` is False for a connection from another node, which is exempt from injected faults
-    and from the command history.
+    ``is_client`` is False for a connection from another node. Injected faults do not affect such a
+    connection, and its commands are not recorded.
     """
 
     def __init__(self, node: InProcessNode, address: Address, is_client: bool) -> None:

@@ -480,7 +480,7 @@ class Faults:
         if (where := aim.get("where")) is not None and not callable(where):
             raise UsageError(f"The option where must be a function, not {where!r}.")
         if where is not None and not _is_own(where):
-            aim["where"] = _limited(where)  # the search is spared the cost of a thread
+            aim["where"] = _limited(where)  # the fault search is spared the cost of a thread
         if (command := aim.get("command")) is not None:
             aim["command"] = " ".join(as_text(command).upper().replace("|", " ").split())
         return aim

@@ -86,10 +86,10 @@ class InProcessNode:
     """One node of a ``Runtime``. It is down until ``start`` is called.
 
     ``config_text`` is the content of its configuration file. ``make_kind`` returns the kind of
-    server for each start. With ``records``, the node keeps a history of client commands.
+    server for each start. With ``records``, the node records the commands of its clients.
     """
 
-    on_any_start: ClassVar[list[Callable[[InProcessNode], None]]] = []  # for the search
+    on_any_start: ClassVar[list[Callable[[InProcessNode], None]]] = []  # for the fault search
 
     def __init__(
         self,
@@ -231,7 +231,7 @@ class InProcessNode:
         self._is_installed = False
 
     def reset(self, keep_connections: bool = False) -> None:
-        """Become like a new node: without data, faults, history or log."""
+        """Become like a new node: without data, faults, recorded commands or log."""
         is_kept = keep_connections and self.is_intact()
         if not is_kept:
             self.erase()
@@ -248,7 +248,7 @@ class InProcessNode:
         return self.is_running and not self._is_restarted and used <= {"CONFIG GET", "CLIENT LIST"}
 
     def clear_records(self) -> None:
-        """Forget the statistics, the log and the history, and rewind the random choices."""
+        """Forget the statistics, the log and the recorded commands; rewind the random choices."""
         if self.is_up and self.operate("ACL LOG RESET", "CONFIG RESETSTAT"):
             self.engine.table.entries["CONFIG"].children[b"RESETSTAT"].reset()
             self.engine.started_ms = self.engine.monotonic_ms

@@ -127,29 +127,29 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Load the search if a test needs it."""
-    searched = [item for item in items if item.get_closest_marker("pyredis_fault_search")]
+    """Load the fault search if a test needs it."""
+    marked = [item for item in items if item.get_closest_marker("pyredis_fault_search")]
     if config.getoption("pyredis_url") is not None:
-        for item in searched:
+        for item in marked:
             item.add_marker(
-                pytest.mark.skip("the search cannot run on the server of --pyredis-url")
+                pytest.mark.skip("the fault search cannot run on the server of --pyredis-url")
             )
-    elif searched:
-        config.pluginmanager.register(load("pyredis.testing.fault_search.plugin").Search())
+    elif marked:
+        config.pluginmanager.register(load("pyredis.testing.fault_search.plugin").FaultSearch())
     elif config.getoption("pyredis_fault") is not None:
         raise pytest.UsageError("--pyredis-fault needs a test that is marked pyredis_fault_search.")
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_report_teststatus(report: pytest.TestReport) -> tuple[str, str, Any] | None:
-    """Show an inconclusive search under that name. To other tools, it is a skipped test."""
+    """Show an inconclusive fault search under that name. To other tools, it is a skipped test."""
     if report.skipped and getattr(report, "pyredis_is_inconclusive", False):
         return "inconclusive", "?", ("INCONCLUSIVE", {"yellow": True})
     return None
 
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:
-    """Report the verdict of each search, and how many of its runs have reached the end."""
+    """Report the verdict of each fault search, and how many of its runs have reached the end."""
     lines = [
         f"{report.nodeid}: {value}"
         for outcome in ("passed", "failed", "inconclusive", "xfailed", "xpassed")
@@ -159,7 +159,7 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
     ]
     lines = list(dict.fromkeys(lines))  # each subtest has a report
     if lines:
-        terminalreporter.section("search for faults")
+        terminalreporter.section("fault search")
         terminalreporter.line("\n".join(lines))
 
 
@@ -254,13 +254,15 @@ def pytest_runtest_makereport(
     is_own = isinstance(error, MissedFault | UsageError) or getattr(error, _MISUSE, False)
     if is_own and vars(report).pop("wasxfail", None) is not None:
         report.outcome = "failed"  # the test has not shown the bug that its xfail stands for
-    if report.failed and not hasattr(report, "pyredis_is_of_search"):  # that shows another run
+    if report.failed and not hasattr(
+        report, "pyredis_is_of_fault_search"
+    ):  # that shows another run
         try:
             report.sections.extend(_records(item))
         except Exception as problem:  # an exception of a hook would end the whole run
             report.sections.append(("Records of pyredis", f"They are not available: {problem!r}"))
     if report.when == "teardown":
-        _histories(item).clear()  # pytest keeps all items until the end of the session
+        _reported_servers(item).clear()  # pytest keeps all items until the end of the session
 
 
 def _end_phase(phase: str, has_failed: bool) -> None:
@@ -276,7 +278,7 @@ def _end_phase(phase: str, has_failed: bool) -> None:
 def _records(item: pytest.Item) -> Iterator[tuple[str, str]]:
     """Yield the titles and the texts of the sections for a failure's report."""
     log, has_shuffled = list(current.log), bool(current.shuffled)
-    for name, server in _histories(item).items():
+    for name, server in _reported_servers(item).items():
         if commands := server.commands[-_REPORTED_COMMANDS:]:
             yield f"Last commands of {name}", "\n".join(map(str, commands))
         if server is current.session:
@@ -333,7 +335,7 @@ def _pyredis_server(request: pytest.FixtureRequest) -> Iterator[Any]:
             stack.enter_context(_exclusive(request))
         server: Any = _create(lambda **x: stack.enter_context(kind(**x)), "pyredis_server", request)
         if url is None:
-            _histories(request.node)["pyredis_server"] = server
+            _reported_servers(request.node)["pyredis_server"] = server
         yield server
 
 
@@ -377,14 +379,14 @@ def _group(kind: Callable[..., Any], request: pytest.FixtureRequest) -> Iterator
     if request.config.getoption("pyredis_url") is not None:
         pytest.skip(f"{request.fixturename} cannot run on the single server of --pyredis-url")
     with _create(kind, str(request.fixturename), request) as group:
-        _histories(request.node).update({node.name: node for node in group.nodes})
+        _reported_servers(request.node).update({node.name: node for node in group.nodes})
         yield group
 
 
-def _histories(item: pytest.Item) -> dict[str, Any]:
+def _reported_servers(item: pytest.Item) -> dict[str, Any]:
     """Return a test's servers by name. Each has ``commands``, for the report of a failure."""
-    histories: dict[str, Any] = vars(item).setdefault("_pyredis_histories", {})
-    return histories
+    servers: dict[str, Any] = vars(item).setdefault("_pyredis_reported_servers", {})
+    return servers
 
 
 def _shares_server(item: Any) -> bool:

@@ -99,7 +99,7 @@ class Proxy:
             self._split(data)
 
     def _split(self, data: bytes) -> list[tuple[bytes, list[bytes] | None]]:
-        """Cut input at the ends of requests, and add those to the history."""
+        """Cut input at the ends of requests, and record the requests."""
         reader = self._reader = self._reader or RequestReader()
         recorder, start = self._node.recorder, 0
         pieces: list[tuple[bytes, list[bytes] | None]] = []

@@ -221,7 +221,7 @@ class Server(ServerHandle, Closing):
         """Return to the state of a new server with the same options and port.
 
         Unlike FLUSHALL, this also discards scripts, functions, users, changed settings, statistics,
-        faults, the command history and advanced time. Connections are closed. With
+        faults, the recorded commands and advanced time. Connections are closed. With
         ``keep_connections`` they stay open, with their subscriptions, unless the server has been
         restarted or has executed an administrative command such as CONFIG SET.
 

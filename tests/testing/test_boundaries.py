@@ -222,7 +222,7 @@ def test_command_is_shown_in_one_short_line(args: list[bytes], shown: str) -> No
     assert str(Command(1, tuple(args))) == shown
 
 
-def test_history_joins_pieces_and_outlives_the_server(server: Server) -> None:
+def test_the_recorder_joins_pieces_and_outlives_the_server(server: Server) -> None:
     wire = Wire(server)
     for piece in (b"EC", b"HO a\r\n", b"*x\r\n"):
         wire.sendall(piece)

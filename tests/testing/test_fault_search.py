@@ -1,4 +1,4 @@
-"""The search for a fault that breaks a test, run by a second pytest."""
+"""The fault search, run by a second pytest."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ import asyncio, contextlib, itertools, socket, threading, time, unittest
 from concurrent.futures import ThreadPoolExecutor
 import pytest, redis
 from pyredis.testing import FakeRedis, Server, no_faults, retried
-search = pytest.mark.pyredis_fault_search
+fault_search = pytest.mark.pyredis_fault_search
 """
 COUNTER = """
-@search
+@fault_search
 def test_it(pyredis_client):
     pyredis_client.set("other", 1)
     assert pyredis_client.incr("n") == 1
@@ -70,7 +70,7 @@ def test_one_run_is_repeated(run_pytest_here: RunPytest, option: str, expected: 
 
 FAILING = {
     "`GET key` (command 1) comes late (TimeoutError": """
-        @search(faults="late-reply", delay=60)
+        @fault_search(faults="late-reply", delay=60)
         def test_it(pyredis_server):
             async def get():
                 async with asyncio.timeout(0.5):
@@ -78,41 +78,41 @@ FAILING = {
             asyncio.run(get())
         """,
     "`INCRBY m 1` (command 1) comes late (AssertionError": """
-        @search(faults="late-reply", delay=60)
+        @fault_search(faults="late-reply", delay=60)
         @pytest.mark.pyredis(tls=True)
         def test_it(pyredis_server):
             assert pyredis_server.client(socket_timeout=0.5).incr("m") == 1
         """,
     "`INCRBY n 1` (command 1) comes late": """
-        @search(faults="late-reply")
+        @fault_search(faults="late-reply")
         def test_it():
             assert retried(FakeRedis(socket_timeout=0.05).incr, "n") == 1
         """,
     "`INCRBY own 1` (command 1) is lost (AssertionError": """
-        @search
+        @fault_search
         def test_it(pyredis_server):
             assert retried(pyredis_server.client(retry=None).incr, "own") == 1
         """,
     "`INCRBY awaited 1` (command 1) is lost (AssertionError": """
-        @search
+        @fault_search
         def test_it(pyredis_server):
             client = pyredis_server.async_client(retry=None)
             assert asyncio.run(retried(client.incr, "awaited")) == 1
         """,
     "`INCRBY shared 1` (command 1) is lost (AssertionError": """
-        @search
+        @fault_search
         def test_it(pyredis_session_server):
             assert pyredis_session_server.client().incr("shared") == 1
         """,
     "the server restarts after `SET a 1` (command 1) (NoScriptError": """
-        @search
+        @fault_search
         def test_it(pyredis_session_server, pyredis_client):
             sha = pyredis_client.script_load("return 1")
             pyredis_client.set("a", 1)
             pyredis_client.evalsha(sha, 0)
         """,
     "is lost (TypeError": """
-        @search
+        @fault_search
         def test_it(pyredis_server):
             try:
                 pyredis_server.client(retry=None).get("key")
@@ -121,13 +121,13 @@ FAILING = {
         """,
     "`MULTI; INCRBY n 1; EXEC` (command 1) is lost": """
         class TestIt(unittest.TestCase):
-            @search
+            @fault_search
             def test_it(self):
                 with Server() as server:
                     self.assertEqual(server.client().pipeline().incr("n").execute(), [1])
         """,
     "is lost (Failed: it has not ended after 1 seconds": """
-        @search(timeout=1)
+        @fault_search(timeout=1)
         def test_it(pyredis_server):
             client = pyredis_server.client(socket_timeout=None)
             with no_faults():
@@ -140,19 +140,19 @@ FAILING = {
             yield
             assert int(pyredis_client.get("n") or 0) <= 1, "twice"
 
-        @search(accept=KeyError)
+        @fault_search(accept=KeyError)
         def test_it(pyredis_client, checked):
             {1: None}[pyredis_client.incr("n")]
         """,
     "`SET key 1` (command 1), before that write is replicated": """
-        @search(faults="failover")
+        @fault_search(faults="failover")
         def test_it(pyredis_cluster):
             client = pyredis_cluster.client(socket_timeout=2)  # a retry would write again
             client.set("key", 1)
             assert client.get("key")
         """,
     "is lost (Failed: it has not ended after 1.1 seconds": """
-        @search(timeout=1.1)
+        @fault_search(timeout=1.1)
         def test_it(pyredis_server):
             client = pyredis_server.client(socket_timeout=None)
             with no_faults():
@@ -166,13 +166,13 @@ FAILING = {
             yield
             pyredis_server.client(socket_timeout=None).blpop("jobs")
 
-        @search(timeout=1.2)
+        @fault_search(timeout=1.2)
         def test_it(pyredis_client, worker):
             if pyredis_client.setnx("lock", 1):
                 pyredis_client.rpush("jobs", "a")
         """,
     "is lost (AssertionError: in a thread": """
-        @search
+        @fault_search
         def test_it(pyredis_client):
             def count():
                 assert pyredis_client.incr("n") == 1, "in a thread"
@@ -182,20 +182,20 @@ FAILING = {
     "comes late (AssertionError: slow": """
         from time import monotonic
 
-        @search(faults="late-reply", delay=1.1)
+        @fault_search(faults="late-reply", delay=1.1)
         def test_it(pyredis_server):
             start = monotonic()
             pyredis_server.client(socket_timeout=None).get("key")
             assert monotonic() - start < 1, "slow"
         """,
     "is lost (AssertionError: in a task": """
-        @search(accept=KeyError)
+        @fault_search(accept=KeyError)
         def test_it(pyredis_client):
             if pyredis_client.incr("n") != 1:
                 raise ExceptionGroup("tasks", [KeyError(), AssertionError("in a task")])
         """,
     "is lost (AssertionError: before the cleanup": """
-        @search(accept=KeyError)
+        @fault_search(accept=KeyError)
         def test_it(pyredis_client):
             try:
                 assert (count := pyredis_client.incr("n")) == 1, "before the cleanup"
@@ -203,36 +203,36 @@ FAILING = {
                 {1: None}[count]
         """,
     "is lost (Failed: in a thread": """
-        @search
+        @fault_search
         def test_it(pyredis_client):
             count = lambda: pyredis_client.incr("n") == 1 or pytest.fail("in a thread")
             (thread := threading.Thread(target=count)).start()
             thread.join()
         """,
     "0` (command 3) is lost": """
-        @search(faults="lost-reply", max_runs=2)
+        @fault_search(faults="lost-reply", max_runs=2)
         def test_it(pyredis_client):
             for script in ("return 1", "return 1", "return redis.call('incr','n')"):
                 assert pyredis_client.eval(script, 0) == 1
         """,
-    "Accepting ExceptionGroup would": "@search(accept=ExceptionGroup)\ndef test_it(): pass",
+    "Accepting ExceptionGroup would": "@fault_search(accept=ExceptionGroup)\ndef test_it(): pass",
     "The test fails without a fault": """
         runs = itertools.count()
 
-        @search
+        @fault_search
         def test_it(pyredis_client):
             assert pyredis_client.set("key", 1) and next(runs)
         """,
     "It passed at first, but cannot be repeated": """
         runs = itertools.count()
 
-        @search
+        @fault_search
         def test_it(pyredis_client):
             assert pyredis_client.set("key", 1) and not next(runs)
         """,
-    "takes only the keywords accept, faults": "@search(runs=1)\ndef test_it(): pass",
-    "would accept failed assertions": "@search(accept=Exception)\ndef test_it(): pass",
-    "The option faults takes some of": "@search(faults=['fire'])\ndef test_it(): pass",
+    "takes only the keywords accept, faults": "@fault_search(runs=1)\ndef test_it(): pass",
+    "would accept failed assertions": "@fault_search(accept=Exception)\ndef test_it(): pass",
+    "The option faults takes some of": "@fault_search(faults=['fire'])\ndef test_it(): pass",
 }
 
 
@@ -246,7 +246,7 @@ def test_a_failure_is_explained(run_pytest_here: RunPytest, expected: str) -> No
 
 INCONCLUSIVE = {
     "no run with lost-reply or dropped-connection reached the end; 2 of 6 runs": """
-        @search
+        @fault_search
         def test_it(pyredis_server):
             with redis.from_url(pyredis_server.url) as client:
                 client.incr("n")
@@ -256,7 +256,7 @@ INCONCLUSIVE = {
         class Unavailable(Exception): ...
 
         class TestIt(unittest.TestCase):
-            @search(faults="lost-reply")
+            @fault_search(faults="lost-reply")
             def test_it(self):
                 try:
                     FakeRedis().incr("n")
@@ -264,7 +264,7 @@ INCONCLUSIVE = {
                     raise Unavailable()
         """,
     "no run with dropped-connection reached the end; 0 of 1 runs": """
-        @search(faults="dropped-connection")
+        @fault_search(faults="dropped-connection")
         def test_it(pyredis_server):
             client = pyredis_server.client(retry=None)
             (thread := threading.Thread(target=client.incr, args=["n"])).start()
@@ -275,7 +275,7 @@ INCONCLUSIVE = {
     "the run restart:GET:1 failed once, but not when it was repeated": """
         runs = itertools.count()
 
-        @search(faults="restart")
+        @fault_search(faults="restart")
         def test_it(pyredis_client):
             pyredis_client.get("key")
             assert next(runs) != 1
@@ -283,13 +283,13 @@ INCONCLUSIVE = {
     "no run with restart reached the end; 0 of 1 runs": """
         runs = itertools.count()
 
-        @search(faults="restart")
+        @fault_search(faults="restart")
         def test_it(pyredis_client):
             next(runs) or pyredis_client.get("key")
         """,
-    "the test sent no command": "@search\ndef test_it(pyredis_client): pyredis_client.ping()",
+    "the test sent no command": "@fault_search\ndef test_it(pyredis_client): pyredis_client.ping()",
     "no command of the test can meet failover": """
-        @search(faults="failover")
+        @fault_search(faults="failover")
         def test_it(pyredis_client): pyredis_client.set("key", 1)
         """,
 }
@@ -309,7 +309,7 @@ def test_a_search_that_shows_nothing_is_neither_red_nor_green(
 @pytest.mark.slow
 def test_a_restart_raises_no_alarm_in_asyncio(run_pytest_here: RunPytest) -> None:
     source = """
-        @search(faults="restart")
+        @fault_search(faults="restart")
         def test_it(pyredis_server):
             async def main():
                 async with redis.asyncio.from_url(pyredis_server.url) as client:
@@ -350,7 +350,7 @@ def wide():
 def prepared(pyredis_client):
     assert pyredis_client.incr("n") == 1
 
-@search(accept=KeyError)
+@fault_search(accept=KeyError)
 def test_accepted(pyredis_server, prepared, wide, tmp_path, caplog):
     assert len(starts) == 1 and not list(tmp_path.iterdir())
     (tmp_path / "file").touch()
@@ -358,19 +358,19 @@ def test_accepted(pyredis_server, prepared, wide, tmp_path, caplog):
     {2: None}[client.incr("n")]
     assert client.get("n") == b"2"
 
-@search
+@fault_search
 def test_idempotent(pyredis_server):
     client = pyredis_server.client(retry=None)
     retried(client.sadd, "visits", "id")
     assert client.scard("visits") == 1
 
-@search(max_runs=5)
+@fault_search(max_runs=5)
 def test_bounded(pyredis_client):
     for _ in range(3):
         pyredis_client.set("key", 1)
 
 class TestInstance:
-    @search(faults="restart")
+    @fault_search(faults="restart")
     def test_is_new(self, pyredis_client):
         assert not vars(self)
         self.value = pyredis_client.get("key")
@@ -380,11 +380,11 @@ class TestCase(unittest.TestCase):
         self.client = self.enterContext(Server()).client()
         assert self.client.incr("n") == 1
 
-    @search(faults="lost-reply")
+    @fault_search(faults="lost-reply")
     def test_set_up_is_a_fixture(self):
         self.client.get("n")
 
-@search
+@fault_search
 @pytest.mark.xfail(strict=True)
 def test_known_bug(pyredis_client):
     assert pyredis_client.incr("n") == 1
@@ -408,7 +408,7 @@ def test_the_search_works_with_other_plugins(run_pytest: RunPytest) -> None:
         def anyio_backend():
             return "asyncio"
 
-        @search
+        @fault_search
         @pytest.mark.anyio
         async def test_it(pyredis_async_client):
             await pyredis_async_client.set("other", 1)
@@ -422,7 +422,7 @@ def test_the_search_works_with_other_plugins(run_pytest: RunPytest) -> None:
 
 def test_the_commands_of_an_action_are_not_searched(run_pytest_here: RunPytest) -> None:
     source = """
-        @search(faults="lost-reply")
+        @fault_search(faults="lost-reply")
         def test_it(pyredis_server, pyredis_client):
             rival = pyredis_server.client()
             pyredis_server.faults.before_next(lambda: rival.incr("n"))

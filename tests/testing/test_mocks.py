@@ -74,7 +74,7 @@ def test_a_report_has_the_log_and_survives_an_error_of_its_own(run_pytest_here: 
         def test_log():
             assert FakeRedis().eval("redis.log(redis.LOG_WARNING, 'a' .. 'bc')", 0)
 
-        def test_broken_history(pyredis_server, monkeypatch):
+        def test_broken_recorder(pyredis_server, monkeypatch):
             monkeypatch.setattr(pyredis_server._node, "recorder", "broken")
             assert False
     """

@@ -1,4 +1,4 @@
-"""How a test marks its parts for the search, and which errors are no bug."""
+"""How a test marks its parts for the fault search, and which errors are no bug."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class _Exemption(contextlib.ContextDecorator):
 
 
 def no_faults() -> _Exemption:
-    """Exempt the commands of all clients from the search, for the duration of a ``with`` block.
+    """Exempt the commands of all clients from the fault search during a ``with`` block.
 
     Use it for what a test marked ``pyredis_fault_search`` sends to prepare or to check its data.
     The commands of fixtures are always exempt. Faults that the test injects itself still apply.

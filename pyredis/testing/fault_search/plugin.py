@@ -84,7 +84,7 @@ class _Options:
         if isinstance(error, BaseExceptionGroup):
             for each in error.exceptions:
                 yield from self.failures_in(each)
-        # With a fault of the search, the test may never get to the one that it has aimed itself.
+        # After an injected fault, the test may never reach a fault that it has set up itself.
         elif isinstance(error, (*self.accept, MissedFault, pytest.skip.Exception)):
             pass
         elif not is_connection_error(error):
@@ -102,7 +102,7 @@ class _Attempt:
     run: Run
     timeout_s: float | None = None
     is_reported: bool = False
-    misuse: str = ""  # why there has been no search
+    misuse: str = ""  # why there has been no fault search
     is_cut_short: bool = False  # by an exception that is no bug
     has_lost_a_thread: bool = False  # to a connection error, so that no later failure counts
     failures: list[tuple[BaseException, pytest.TestReport]] = field(default_factory=list)
@@ -114,21 +114,21 @@ class _Attempt:
             raise error
 
 
-class Search:
-    """The hooks of the search. ``pyredis.testing.plugin`` registers them if a test needs them."""
+class FaultSearch:
+    """The hooks of the fault search. ``pyredis.testing.plugin`` registers them when needed."""
 
     def __init__(self) -> None:
         self._attempt: _Attempt | None = None  # None during other tests
         self._options = _Options()
         self._verdict = ""  # the message that fails the test
         self._sections: list[tuple[str, str]] = []  # of the report of the run that has failed
-        self._doubt = ""  # why the search is inconclusive
+        self._doubt = ""  # why the fault search is inconclusive
         self._summary = ""
         self._timeout_settings: object = None
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> None:
-        """Search, and leave the last run to pytest."""
+        """Run the fault search, and leave the last run to pytest."""
         self._attempt, self._verdict, self._sections, self._summary = None, "", [], ""
         self._doubt = ""
         if (marker := item.get_closest_marker("pyredis_fault_search")) is None:
@@ -136,7 +136,8 @@ class Search:
         last = _Attempt(Run())
         try:
             self._options = _Options.of(marker)
-            require("time_machine", "The search")  # or its absence would pass for the program's bug
+            # Otherwise, the missing package would be reported as a bug of the program.
+            require("time_machine", "The fault search")
             if (only := item.config.getoption("pyredis_fault")) is not None:
                 last = _Attempt(Run(Plan.parse(only), self._options.delay), self._options.timeout)
             else:
@@ -298,7 +299,9 @@ class Search:
             if run.hit is not None:
                 report.sections.append(("Fault", f"In this run, {run.describe()}."))
             elif self._summary:
-                report.sections.append(("Search", "It passed at first, but cannot be repeated."))
+                report.sections.append(
+                    ("Fault search", "It passed at first, but cannot be repeated.")
+                )
         elif call.when == "call":
             self._give_verdict(item, call, report)
 
@@ -318,11 +321,11 @@ class Search:
             vars(failed.excinfo.value)["pyredis_is_misuse"] = bool(misuse)
             call.excinfo, report.outcome = failed.excinfo, "failed"
             report.longrepr = item.repr_failure(failed.excinfo)
-            report.sections, report.pyredis_is_of_search = self._sections, True
+            report.sections, report.pyredis_is_of_fault_search = self._sections, True
         elif doubt:
             path, line, _ = item.location
             report.outcome, report.pyredis_is_inconclusive = "skipped", True
-            report.longrepr = path, (line or 0) + 1, f"The search is inconclusive: {doubt}."
+            report.longrepr = path, (line or 0) + 1, f"The fault search is inconclusive: {doubt}."
 
 
 @contextlib.contextmanager

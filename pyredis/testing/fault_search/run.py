@@ -1,4 +1,4 @@
-"""One run of a searched test: it records the commands, and may inject one fault at one of them.
+"""One run of the fault search: it records a test's commands, or injects a fault at one of them.
 
 A command is identified by its name and by how many of that name came before it. Unlike its
 arguments or its position, that stays the same if keys are random or if threads take other turns.

@@ -1,4 +1,4 @@
-"""The tests that ``python -m compat.bugs`` gives to the search: the normal case of each program."""
+"""The normal case of each program, which ``python -m compat.bugs`` gives to the fault search."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def site(request: pytest.FixtureRequest, program: Program) -> Site:
 @pytest.mark.parametrize("fixed", [False, True], ids=["bug", "twin"])
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda each: each.name)
 def test_program(site: Site, program: Program, fixed: bool) -> None:
-    """Search a program or its twin."""
+    """Run the fault search on a program or its twin."""
     program.run(site, fixed)
 
 
@@ -36,7 +36,7 @@ def test_program(site: Site, program: Program, fixed: bool) -> None:
 @pytest.mark.parametrize("fixed", [False, True], ids=["bug", "twin"])
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda each: each.name)
 def test_late_reply(site: Site, program: Program, fixed: bool, delay: float) -> None:
-    """Search a program or its twin with late replies, which have to be asked for."""
+    """Run the fault search with late replies, which have to be asked for."""
     program.run(site, fixed)
 
 
@@ -49,5 +49,5 @@ def test_late_reply(site: Site, program: Program, fixed: bool, delay: float) -> 
 )
 @pytest.mark.parametrize("program", LIBRARIES, ids=lambda each: each.name)
 def test_library(site: Site, program: Program, fault: str) -> None:
-    """Search a library with one fault at a time, since a search ends at its first finding."""
+    """Try one fault at a time on a library, since a fault search ends at its first finding."""
     program.run(site, False)
