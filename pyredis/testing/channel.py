@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Address
@@ -14,6 +14,20 @@ if TYPE_CHECKING:
     from pyredis.testing.proxy import Proxy
 
 
+class DelayedOutput(NamedTuple):
+    """Bytes, or EOF if ``data`` is None, that the client gets at the monotonic time ``due_ms``."""
+
+    due_ms: int
+    data: bytes | None
+
+
+class LateReply(NamedTuple):
+    """A fault that holds all output back until it ends, or until the monotonic time ``due_ms``."""
+
+    fault: NodeFault
+    due_ms: int
+
+
 class Channel:
     """One connection. The client calls ``write`` and ``close``, and consumes ``output``.
 
@@ -21,7 +35,7 @@ class Channel:
     connection, and its commands are not recorded.
     """
 
-    def __init__(self, node: InProcessNode, address: Address, is_client: bool) -> None:
+    def __init__(self, node: InProcessNode, address: Address, *, is_client: bool) -> None:
         self.node = node
         self.address = address
         self.is_client = is_client
@@ -32,8 +46,8 @@ class Channel:
         # The node's side:
         self.session: Session | None = None  # None until accepted, and after closing
         self.proxy: Proxy | None = None  # of a client, while it has a session
-        self.delayed: deque[tuple[int, bytes | None]] = deque()  # (monotonic ms, data or EOF)
-        self.late: tuple[NodeFault, int] | None = None  # it holds output until this monotonic ms
+        self.delayed: deque[DelayedOutput] = deque()
+        self.late: LateReply | None = None
         self.in_flight: list[bytes | None] | None = None  # output that waits for ``release``
         self.sendable_chunks: int | None = None  # the rest of ``session.out`` is a lost reply
 
@@ -87,7 +101,7 @@ class Channel:
             self.deliver(b"".join(filter(None, in_flight)))
 
 
-def joined(address: Any) -> str:
+def format_address(address: tuple[Any, ...]) -> str:
     """Return the address of a TCP socket as CLIENT LIST shows it."""
     host, port = address[:2]
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

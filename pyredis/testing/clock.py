@@ -44,8 +44,9 @@ def _is_list_mock(function: object) -> bool:
 
 
 class _MovedMock:
-    """Takes the place of a mock of ``time.time``, and adds an offset. The end of the patch that
-    has installed the mock removes this, too.
+    """Takes the place of a mock of ``time.time``, and adds an offset.
+
+    The end of the patch that has installed the mock also removes this object.
     """
 
     def __init__(self, mock: Callable[[], float]) -> None:
@@ -70,11 +71,16 @@ class _ProcessClock:
     def move(self, mover: MovableClock, duration: timedelta) -> None:
         shift = self._shift_function()
         shift(duration)
-        self._moves[move := object()] = partial(shift, -duration)
+        move = object()
+        self._moves[move] = partial(shift, -duration)
         if mover not in self._movers:
             self._movers.add(mover)
             current.at_end(mover.rewind)
-        current.at_end(lambda: self._moves.pop(move, lambda: None)())
+        current.at_end(partial(self._take_back, move))
+
+    def _take_back(self, move: object) -> None:
+        if undo := self._moves.pop(move, None):
+            undo()
 
     def _shift_function(self) -> Any:
         """Return the function that moves whatever ``time.time`` reads now."""
@@ -96,7 +102,8 @@ class _ProcessClock:
         self._movers.discard(mover)
         if not self._movers:
             while self._moves:
-                self._moves.popitem()[1]()
+                _, undo = self._moves.popitem()
+                undo()
             travel, self._travel = self._travel, None
             if travel is not None:
                 # ``stop`` ends the innermost journey, and the test may have begun one since.
@@ -109,7 +116,7 @@ _PROCESS_CLOCK: Final = _ProcessClock()
 
 
 class MovableClock:
-    """A ``ports.system.Clock`` that runs in real time and can also be moved forward."""
+    """A ``Clock`` that runs in real time and can also be moved forward."""
 
     def __init__(self) -> None:
         self.wall_offset_us = 0  # only while it is private
@@ -144,9 +151,9 @@ class MovableClock:
             self._lead_us = self.now_us() - self.monotonic_ns() // 1000 + 1_000_000
 
     def while_idle(self, function: Callable[[], object]) -> None:
-        """Call ``function``, during which a patched clock has not leaped since the last activity.
+        """Call ``function``, and hide from it any jump of the wall clock since the last activity.
 
-        So a test can visit the future without losing keys, as long as it sends no command there.
+        A test can thus patch in a later time without losing keys, if it sends no command meanwhile.
         """
         self._is_idle = True
         try:
@@ -181,7 +188,8 @@ class MovableClock:
         try:
             yield
         finally:
-            self.is_private, self.wall_offset_us = False, 0
+            self.is_private = False
+            self.wall_offset_us = 0
 
 
 class Time:

@@ -50,19 +50,21 @@ class Closing(Clients):
         self._check_open()
         return self
 
-    def __exit__(self, error_type: Any, error: Any, traceback: object) -> None:
+    def __exit__(self, error_type: object, error: BaseException | None, traceback: object) -> None:
         with contextlib.closing(self):
             if error is not None:
-                check_faults(self._fault_owner or self, quietly=True)
+                check_faults(self._fault_owner or self, ignore_missed=True)
 
     async def __aenter__(self) -> Self:
         return self.__enter__()
 
-    async def __aexit__(self, *exception: Any) -> None:
+    async def __aexit__(
+        self, error_type: object, error: BaseException | None, traceback: object
+    ) -> None:
         try:
             await self._close_async_clients()
         finally:
-            self.__exit__(*exception)
+            self.__exit__(error_type, error, traceback)
 
 
 class Endpoint(Clients):

@@ -66,7 +66,7 @@ def release_for(version: Version, server_type: str = "redis") -> Release:
         raise UsageError(f"A server type is one of {', '.join(_PRODUCTS)}, not {server_type!r}.")
     wanted = () if version is None else parse_version(version)[:2]
     product = _PRODUCTS[server_type]
-    if product == "stack" and not () < wanted < (8,):
+    if product == "stack" and (not wanted or wanted >= (8,)):
         product = "redis"  # which includes the modules since 8.0
     for release in RELEASES.values():
         if release.product == product and numbers(release.version)[: len(wanted)] <= wanted:
@@ -75,6 +75,7 @@ def release_for(version: Version, server_type: str = "redis") -> Release:
 
 
 def parse_version(version: Version) -> tuple[int, ...]:
+    """Return the numbers of a version. Raises UsageError if it is invalid."""
     try:
         parts = version if isinstance(version, tuple) else str(version).split(".")
         return (int(parts[0]), *map(int, parts[1:]))
@@ -143,7 +144,7 @@ def _check_name(name: str) -> None:
         raise UsageError(f"There is no option or directive {name!r}{hint}")
 
 
-def as_text(value: Any) -> str:
+def as_text(value: object) -> str:
     """Return one word of a directive as text, without quotes."""
     if isinstance(value, bool):
         return "yes" if value else "no"

@@ -2,13 +2,28 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from importlib import import_module
-from typing import Any, Final
+from types import ModuleType
+from typing import Final, Protocol
 
 from pyredis.base.starting import load
 
-UNCHECKED: Final[dict[Any, None]] = {}
-"""Each ``CheckedFault`` of this process that may still fail a test."""
+
+class PendingFault(Protocol):
+    """What the end of a test needs to know of a fault. ``CheckedFault`` implements it."""
+
+    owner: object
+
+    def dismiss(self) -> None:
+        """Remove the fault from ``UNCHECKED``."""
+
+    def error_to_raise(self, *, ignore_missed: bool) -> BaseException | None:
+        """Return the exception with which the fault fails the test, if any."""
+
+
+UNCHECKED: Final[dict[PendingFault, None]] = {}
+"""The faults of this process that may still fail a test, oldest first."""
 
 _EXTRAS: Final = {"time_machine": "testing", "trustme": "tls"}
 """The packages that the server itself needs, and the extra that installs each."""
@@ -22,28 +37,30 @@ class MissedFault(AssertionError):
     """A fault never fired, so the test has not shown how the program copes with it."""
 
 
-def check_faults(owner: object = None, *, quietly: bool = False) -> None:
-    """Raise MissedFault for a fault of this owner, or of any, that has not fired.
-
-    Also raises the exception of an action. Each fault is judged once. ``quietly`` is for a test
-    that has failed already: a missed fault is not the cause of that, but an action may be.
-    """
+def check_faults(owner: object = None, *, ignore_missed: bool = False) -> None:
+    """Check the pending faults of one owner, or by default of all owners; see ``check_each``."""
     __tracebackhide__ = True
-    judge([each for each in list(UNCHECKED) if owner in (None, each.owner)], quietly)
+    faults = [each for each in list(UNCHECKED) if owner is None or each.owner is owner]
+    check_each(faults, ignore_missed=ignore_missed)
 
 
-def judge(faults: list[Any], quietly: bool) -> None:
-    """Do what ``check_faults`` does, for these faults."""
+def check_each(faults: Sequence[PendingFault], *, ignore_missed: bool = False) -> None:
+    """Check some faults for the last time.
+
+    ``ignore_missed`` is for a test that has already failed: an action may be the cause of that
+    failure, but a fault that never fired is not.
+
+    Raises MissedFault for a fault that has not fired, or the exception of its action or ``where``.
+    """
     __tracebackhide__ = True
     for fault in faults:
         fault.dismiss()
     for fault in faults:
-        fault._update()
-        if problem := fault.failure if quietly else fault.problem():
-            raise problem
+        if error := fault.error_to_raise(ignore_missed=ignore_missed):
+            raise error
 
 
-def require(module: str, purpose: str) -> Any:
+def require(module: str, purpose: str) -> ModuleType:
     """Import an optional dependency. If it is missing, raise ImportError with what to install."""
     try:
         return load(module) if module in _EXTRAS else import_module(module)

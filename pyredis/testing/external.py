@@ -40,7 +40,8 @@ def claim(url: str, *, flush: bool) -> None:
             keys = sum(each["keys"] for each in client.info("keyspace").values())
             libraries = info.get("number_of_libraries", 0)
             if (keys or libraries) and not flush:
-                held = f"{keys} key{'s' * (keys > 1)}" if keys else "function libraries"
+                noun = "key" if keys == 1 else "keys"
+                held = f"{keys} {noun}" if keys else "function libraries"
                 raise UsageError(
                     f"The server at --pyredis-url holds {held}, which the tests would delete; "
                     "pass --pyredis-flush to allow that."
@@ -56,15 +57,15 @@ class ExternalServer(Endpoint, Closing):
     ``users`` and the directives are those of ``Server``, and are applied with ACL SETUSER and
     CONFIG SET. What cannot be done to a running server from outside skips the test.
     ``session_lines`` are those of ``pyredis_config``; the URL replaces its address and password.
-    With ``keeps``, the keys that the server holds now return at the end, and so do its scripts.
+    With ``keeps_data``, the keys and scripts that the server holds now are restored at the end.
     """
 
     def __init__(
         self,
         url: str,
         session_lines: Iterable[str] = (),
-        keeps: bool = False,
         *,
+        keeps_data: bool = False,
         users: Mapping[str, str] | None = None,
         config: Mapping[str, Any] | None = None,
         **directives: Any,
@@ -76,12 +77,13 @@ class ExternalServer(Endpoint, Closing):
         shared = parse_lines(session_lines)
         self._users = {name: rules for name, *rules in map(str.split, shared.pop("user", ()))}
         self._users |= rules_by_user(users or {})
-        given = {x: shared[x] for x in shared if x not in _IN_PROCESS_OPTIONS} | given
+        given = {name: shared[name] for name in shared if name not in _IN_PROCESS_OPTIONS} | given
         if "default" in self._users:
             _skip("a change of the default user")  # it could lock the plugin out of the server
         lines = config_text({directive_name(name): value for name, value in given.items()})
         self._url = url
-        self._host, self._port = urlsplit(url).hostname or "", urlsplit(url).port or 6379
+        self._host = urlsplit(url).hostname or ""
+        self._port = urlsplit(url).port or 6379
         # A client from ``from_url`` has other defaults than that of a ``Server``: it never retries.
         self._login = redis.connection.parse_url(url)  # type: ignore[no-untyped-call]
         self._login.pop("connection_class", None)
@@ -91,8 +93,10 @@ class ExternalServer(Endpoint, Closing):
         self._admin = _administrator(url)
         self._original_settings = self._current_settings()
         self._original_users = self._current_users()
-        self._kept = _commands_to_rebuild(url) if keeps else []
-        self._keeps_scripts = keeps and self._admin.info().get("number_of_cached_scripts", 0) > 0
+        self._kept = _commands_to_rebuild(url) if keeps_data else []
+        self._keeps_scripts = (
+            keeps_data and self._admin.info().get("number_of_cached_scripts", 0) > 0
+        )
         try:
             self._configure()
         except BaseException:
@@ -147,7 +151,7 @@ class ExternalServer(Endpoint, Closing):
         for name, rules in self._original_users.items():
             if users.get(name) != rules:
                 self._admin.execute_command("ACL SETUSER", name, "reset", *rules)
-        _flush(self._admin, self._kept, self._keeps_scripts)
+        _flush(self._admin, self._kept, keeps_scripts=self._keeps_scripts)
 
     # Hosted services disable CONFIG and ACL. Tests cannot change anything through them either.
 
@@ -174,7 +178,8 @@ def _commands_to_rebuild(url: str) -> list[tuple[Any, ...]]:
     commands: list[tuple[Any, ...]] = []
     with redis.Redis.from_url(url, single_connection_client=True) as client:
         for database in client.info("keyspace"):
-            commands.append(select := ("SELECT", database.removeprefix("db")))
+            select = ("SELECT", database.removeprefix("db"))
+            commands.append(select)
             client.execute_command(*select)
             for key in client.scan_iter(count=1000):
                 if payload := client.dump(key):
@@ -182,7 +187,9 @@ def _commands_to_rebuild(url: str) -> list[tuple[Any, ...]]:
     return commands
 
 
-def _flush(client: Any, kept: Iterable[tuple[Any, ...]] = (), keeps_scripts: bool = False) -> None:
+def _flush(
+    client: Any, kept: Iterable[tuple[Any, ...]] = (), *, keeps_scripts: bool = False
+) -> None:
     transaction = client.pipeline().flushall()  # so a blocked XREADGROUP never misses its group
     for request in kept:
         transaction.execute_command(*request)

@@ -13,12 +13,12 @@ import sys
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final, Self, TypedDict, Unpack
+from typing import TYPE_CHECKING, Final, NamedTuple, Self, TypedDict, Unpack
 
 from pyredis.testing import current
 from pyredis.testing.clock import milliseconds
 from pyredis.testing.directives import as_text
-from pyredis.testing.errors import UNCHECKED, MissedFault, UsageError, check_faults, judge
+from pyredis.testing.errors import UNCHECKED, MissedFault, UsageError, check_each, check_faults
 from pyredis.testing.originals import Thread, as_greenlet, get_ident, uses_gevent
 
 if TYPE_CHECKING:
@@ -47,6 +47,15 @@ class Kind(enum.Enum):
     DELAY = "delay"
     NO_MEMORY = "out_of_memory"
     PAUSE = "hang"
+
+
+class Effect(NamedTuple):
+    """The parameter of a fault. Each ``Kind`` uses at most one of the fields."""
+
+    error: str = ""  # the reply of ERROR
+    resets: bool = False  # whether DROP and DROP_ALL end a connection with ECONNRESET
+    delay_ms: int = 0  # of DELAY and LATE_REPLY
+    action: Callable[[], object] | None = None  # of BEFORE and AFTER
 
 
 class Aim(TypedDict, total=False):
@@ -113,19 +122,20 @@ class Fault:
 
     def __exit__(self, error_type: object, *exception: object) -> None:
         self.end()
-        if error_type is None:  # otherwise it is judged later, since the test may expect the error
-            judge([each for each in list(UNCHECKED) if each is self], quietly=False)
+        # After an error, the fault is checked only later, since the test may expect that error.
+        if error_type is None and isinstance(self, CheckedFault) and self.is_pending:
+            check_each([self])
 
 
 class CheckedFault(Fault):
-    """A fault that fails the test with the sentence ``complaint``, unless it fires."""
+    """A fault that fails the test with the sentence ``miss_message``, unless it fires."""
 
     def __init__(
-        self, end: Callable[[Fault], None], owner: object, optional: bool, complaint: str = ""
+        self, end: Callable[[Fault], None], owner: object, *, optional: bool, miss_message: str = ""
     ) -> None:
         super().__init__(end)
         self.owner = owner  # the runtime, or the session's server
-        self.complaint = complaint
+        self.miss_message = miss_message
         self.failure: BaseException | None = None  # of ``where`` or of the action
         current.at_end(self.end)
         if not optional:
@@ -143,7 +153,7 @@ class CheckedFault(Fault):
             self.dismiss()
 
     def dismiss(self) -> None:
-        """Let it no longer fail the test."""
+        """Keep the fault from failing the test."""
         UNCHECKED.pop(self, None)
 
     def fail(self, error: BaseException) -> None:
@@ -153,17 +163,19 @@ class CheckedFault(Fault):
 
     def problem(self) -> BaseException | None:
         """Return the exception that fails the test, for a fault that is still pending."""
-        return self.failure or MissedFault(self.complaint)
+        return self.failure or MissedFault(self.miss_message)
+
+    def error_to_raise(self, *, ignore_missed: bool) -> BaseException | None:
+        """Return the current ``problem``; with ``ignore_missed``, only one of the test's code."""
+        self._update()
+        return self.failure if ignore_missed else self.problem()
 
 
 class NodeFault(CheckedFault):
-    """A fault of ``Faults``.
+    """A fault that a method of ``Faults`` has armed on one or more nodes."""
 
-    ``effect`` is its error, its delay in milliseconds, its action, or whether it resets.
-    """
-
-    def __init__(self, faults: Faults, kind: Kind, effect: Any, aim: Aim) -> None:
-        super().__init__(faults._end, faults._owner, aim.get("optional", False))
+    def __init__(self, faults: Faults, kind: Kind, effect: Effect, aim: Aim) -> None:
+        super().__init__(faults._end, faults._owner, optional=aim.get("optional", False))
         self.nodes = faults._nodes
         self.kind = kind
         self.effect = effect
@@ -192,7 +204,9 @@ class NodeFault(CheckedFault):
         return True
 
     def _aims_at(self, call: Call) -> bool:
-        command, key, where = self.aim.get("command"), self.aim.get("key"), self.aim.get("where")
+        command = self.aim.get("command")
+        key = self.aim.get("key")
+        where = self.aim.get("where")
         if current.actors and command is None and key is None and where is None:
             return False
         parts = (call,) if self.kind is Kind.ERROR else (call, *call.queued)
@@ -245,7 +259,7 @@ class NodeFault(CheckedFault):
         return MissedFault(f"The fault {self.kind.value}({options}) {outcome}; {why}.")
 
 
-def _call_plainly(function: Callable[..., object], *args: object) -> object:
+def _call_to_completion(function: Callable[..., object], *args: object) -> object:
     """Call an action or a ``where``. Raises UsageError if the call has not run its body."""
     if isinstance(result := function(*args), Coroutine):
         result.close()
@@ -255,7 +269,7 @@ def _call_plainly(function: Callable[..., object], *args: object) -> object:
     return result
 
 
-def _limited(where: Callable[[Call], object]) -> Callable[[Call], object]:
+def _with_time_limit(where: Callable[[Call], object]) -> Callable[[Call], object]:
     """Return a ``where`` that raises UsageError if it hangs, as it does if it uses a client."""
 
     def limited(call: Call) -> object:
@@ -263,7 +277,7 @@ def _limited(where: Callable[[Call], object]) -> Callable[[Call], object]:
 
         def run() -> None:
             try:
-                outcome.append(bool(_call_plainly(where, call)))
+                outcome.append(bool(_call_to_completion(where, call)))
             except BaseException as error:
                 outcome.append(error)
 
@@ -313,14 +327,14 @@ class Faults:
         """
         if not isinstance(error, str) or not error.strip():
             raise UsageError("The error must be the text of a reply, such as 'ERR out of luck'.")
-        return self._add(Kind.ERROR, error.removeprefix("-"), aim)
+        return self._add(Kind.ERROR, Effect(error=error.removeprefix("-")), aim)
 
     def drop_next(self, *, reset: bool = False, **aim: Unpack[Aim]) -> Fault:
         """Close the connection of the next command, without executing that or any later one.
 
         With ``reset``, the client gets ECONNRESET instead of the end of the stream.
         """
-        return self._add(Kind.DROP, reset, aim)
+        return self._add(Kind.DROP, Effect(resets=reset), aim)
 
     def before_next(self, action: Callable[[], object], **aim: Unpack[Aim]) -> Fault:
         """Call ``action()`` when the next command has arrived, and only then execute that.
@@ -333,7 +347,7 @@ class Faults:
         so the action must not need its connection, or a lock that its caller holds. The test fails
         if the action waits for 15 seconds, or for 3 seconds and until that client gives up.
         """
-        return self._add(Kind.BEFORE, action, aim)
+        return self._add(Kind.BEFORE, Effect(action=action), aim)
 
     # Faults that come after it
 
@@ -348,7 +362,7 @@ class Faults:
         A write is a command that has changed data or published a message. With ``command`` or
         ``where``, any command can be hit. The rest of a pipeline is executed, too.
         """
-        return self._add(Kind.LOST_REPLY, None, aim)
+        return self._add(Kind.LOST_REPLY, Effect(), aim)
 
     def delay_next_reply(
         self, seconds: datetime.timedelta | float | None = None, **aim: Unpack[Aim]
@@ -358,7 +372,7 @@ class Faults:
         The delay passes in real time, or by ``time.advance``. See also ``lose_next_reply``.
         """
         delay_ms = sys.maxsize if seconds is None else _delay_ms(seconds, {})
-        return self._add(Kind.LATE_REPLY, delay_ms, aim)
+        return self._add(Kind.LATE_REPLY, Effect(delay_ms=delay_ms), aim)
 
     def after_next(self, action: Callable[[], object], **aim: Unpack[Aim]) -> Fault:
         """Execute the next write, and call ``action()`` while its reply is on the way.
@@ -369,11 +383,11 @@ class Faults:
 
         See also ``before_next`` and ``lose_next_reply``.
         """
-        return self._add(Kind.AFTER, action, aim)
+        return self._add(Kind.AFTER, Effect(action=action), aim)
 
     def record(self, **aim: Unpack[Aim]) -> Fault:
         """Disturb nothing, but collect all matching commands in ``hits`` as they complete."""
-        return self._add(Kind.RECORD, None, {"times": None, "optional": True, **aim})
+        return self._add(Kind.RECORD, Effect(), {"times": None, "optional": True, **aim})
 
     # Faults of the whole server
 
@@ -382,7 +396,7 @@ class Faults:
 
         With ``reset``, the clients get ECONNRESET instead of the end of the stream.
         """
-        fault = self._add_state(Kind.DROP_ALL, reset, optional)
+        fault = self._add_server_wide(Kind.DROP_ALL, Effect(resets=reset), optional=optional)
         fault.end()
         return fault
 
@@ -393,14 +407,14 @@ class Faults:
         server about the attempts on its port. So only a ``FakeServer`` can find that this fault
         has been missed; otherwise, assert the client's error.
         """
-        return self._add_state(Kind.REFUSE, None, optional)
+        return self._add_server_wide(Kind.REFUSE, Effect(), optional=optional)
 
     def ignore_connections(self, *, optional: bool = False) -> Fault:
         """Let attempts to connect time out, as behind a firewall; see ``refuse_connections``.
 
         This fills the port's queue of connections. Windows then refuses further ones instead.
         """
-        return self._add_state(Kind.IGNORE, None, optional)
+        return self._add_server_wide(Kind.IGNORE, Effect(), optional=optional)
 
     def delay(
         self, duration: datetime.timedelta | float = 0, /, *, optional: bool = False, **units: float
@@ -411,14 +425,15 @@ class Faults:
         delay passes in real time, or by ``time.advance``. Several delays add up. When the fault
         ends, the delayed replies are sent.
         """
-        return self._add_state(Kind.DELAY, _delay_ms(duration, units), optional)
+        effect = Effect(delay_ms=_delay_ms(duration, units))
+        return self._add_server_wide(Kind.DELAY, effect, optional=optional)
 
     def hang(self, *, optional: bool = False) -> Fault:
         """Suspend the server, like SIGSTOP. It accepts connections, but executes nothing.
 
         When the fault ends, the server continues with the commands that have arrived meanwhile.
         """
-        return self._add_state(Kind.PAUSE, None, optional)
+        return self._add_server_wide(Kind.PAUSE, Effect(), optional=optional)
 
     def out_of_memory(self, *, optional: bool = False) -> Fault:
         """Reject commands that could use more memory with Redis' OOM error.
@@ -426,7 +441,7 @@ class Faults:
         Reads and deletions still work, and no key is evicted. This sets ``maxmemory`` to 1 and
         ``maxmemory-policy`` to ``noeviction``, and restores both when the fault ends.
         """
-        return self._add_state(Kind.NO_MEMORY, None, optional)
+        return self._add_server_wide(Kind.NO_MEMORY, Effect(), optional=optional)
 
     def clear(self) -> None:
         """End all faults. One that has not fired still fails the test."""
@@ -435,21 +450,21 @@ class Faults:
                 fault.end()
             for channel in [each for node in self._nodes for each in node.channels]:
                 if channel.late is not None:  # that fault may be used up
-                    channel.late[0].end()
+                    channel.late.fault.end()
 
     def check(self) -> None:
         """Raise MissedFault if a fault has not fired yet, or the exception of an action."""
         check_faults(self._owner)
 
-    def _add_state(self, kind: Kind, effect: Any, optional: bool) -> CheckedFault:
+    def _add_server_wide(self, kind: Kind, effect: Effect, *, optional: bool) -> CheckedFault:
         return self._add(kind, effect, {"optional": True} if optional else {})
 
-    def _add(self, kind: Kind, effect: Any, aim: Aim) -> CheckedFault:
+    def _add(self, kind: Kind, effect: Effect, aim: Aim) -> CheckedFault:
         if kind in (Kind.BEFORE, Kind.AFTER):
-            effect = _checked_action(effect)
+            effect = Effect(action=_checked_action(effect.action))
         return self._arm(kind, effect, self._checked_aim(aim))
 
-    def _arm(self, kind: Kind, effect: Any, aim: Aim) -> CheckedFault:
+    def _arm(self, kind: Kind, effect: Effect, aim: Aim) -> CheckedFault:
         with self._changing():
             if (name := aim.get("command")) is not None:
                 # The entries are created lazily, those of built-in commands first.
@@ -461,7 +476,7 @@ class Faults:
             fault = NodeFault(self, kind, effect, aim)
             for node in self._nodes:
                 node.armed.append(fault)
-                if kind is Kind.DROP_ALL and node.drop_clients(reset=effect):
+                if kind is Kind.DROP_ALL and node.drop_clients(reset=effect.resets):
                     fault.fire()
         return fault
 
@@ -479,8 +494,9 @@ class Faults:
             aim["key"] = key.encode()
         if (where := aim.get("where")) is not None and not callable(where):
             raise UsageError(f"The option where must be a function, not {where!r}.")
+        # A time limit costs a thread for each call, and the fault search needs none.
         if where is not None and not _is_own(where):
-            aim["where"] = _limited(where)  # the fault search is spared the cost of a thread
+            aim["where"] = _with_time_limit(where)
         if (command := aim.get("command")) is not None:
             aim["command"] = " ".join(as_text(command).upper().replace("|", " ").split())
         return aim
@@ -508,14 +524,14 @@ def _delay_ms(duration: datetime.timedelta | float, units: dict[str, float]) -> 
     return delay_ms
 
 
-def _checked_action(action: Callable[[], object]) -> Callable[[], object]:
+def _checked_action(action: Callable[[], object] | None) -> Callable[[], object]:
     if not callable(action):
         raise UsageError("An action is a plain function without arguments, such as server.kill.")
 
     def act() -> None:
         current.actors.append(get_ident())
         try:
-            _call_plainly(action)
+            _call_to_completion(action)
         finally:
             current.actors.remove(get_ident())
 

@@ -36,7 +36,7 @@ from pyredis.base.system import sockets
 from pyredis.engine.host import Line
 from pyredis.protocol.resp import Error
 from pyredis.testing import current
-from pyredis.testing.channel import Channel, joined
+from pyredis.testing.channel import Channel, format_address
 from pyredis.testing.errors import UsageError
 from pyredis.testing.node import HOST, InProcessHost
 from pyredis.testing.originals import Thread, get_ident
@@ -102,7 +102,9 @@ class Listener:
 
     def reschedule(self) -> None:
         """Wake the thread if a timer is now due before the end of its sleep."""
-        for node in self.runtime.nodes if self._wakes_ms else ():
+        if not self._wakes_ms:
+            return
+        for node in self.runtime.nodes:
             if node.due_ms < self._wakes_ms and node.is_running:
                 self._wake()
 
@@ -209,6 +211,7 @@ class Port:
         node: InProcessNode,
         sock: Socket,
         tls: ssl.SSLContext | None = None,
+        *,
         owns_address: bool = True,
     ) -> None:
         self.node = node
@@ -257,7 +260,8 @@ class Port:
         """Listen with a full queue of connections, so that the kernel answers no new one."""
         self._sock.listen(1)
         for _ in range(_FILLERS):
-            self._fillers.append(filler := Socket(self._sock.family))
+            filler = Socket(self._sock.family)
+            self._fillers.append(filler)
             filler.setblocking(False)
             filler.connect_ex(self._address)
 
@@ -301,8 +305,8 @@ class Port:
                 address = Address(f"{self.name}:0", f"{self.name}:0", sock.fileno(), unix=True)
             else:
                 sock.setsockopt(_socket.IPPROTO_TCP, _socket.TCP_NODELAY, 1)
-                own = joined(sock.getsockname())
-                address = Address(joined(peer), own, sock.fileno(), tls=bool(self.tls))
+                own = format_address(sock.getsockname())
+                address = Address(format_address(peer), own, sock.fileno(), tls=bool(self.tls))
             _Bridge(self._listener, sock, self.tls, self.node.connect(address))
         except OSError:
             sock.close()
@@ -313,11 +317,13 @@ class _Bridge:
 
     def __init__(self, listener: Listener, sock: Socket, tls: Any, channel: Channel) -> None:
         self.sock = sock
-        self._recv, self._send = sock.recv, sock.send
+        self._recv = sock.recv
+        self._send = sock.send
         if tls is not None:
             # This is what ``wrap_socket`` uses. The handshake happens inside the first reads.
-            stream = tls._wrap_socket(sock, True)
-            self._recv, self._send = stream.read, stream.write
+            stream = tls._wrap_socket(sock, server_side=True)
+            self._recv = stream.read
+            self._send = stream.write
         self.channel = channel
         self._listener = listener
         self._events = 0
@@ -364,7 +370,8 @@ class _Bridge:
             sockets.send_with_close(self.sock)
         try:
             while channel.output:
-                del channel.output[: self._send(channel.output[:_READ_BYTES])]
+                sent = self._send(channel.output[:_READ_BYTES])
+                del channel.output[:sent]
         except _WOULD_BLOCK:
             pass
         except OSError:
@@ -400,7 +407,8 @@ class SocketLinks(InProcessHost):
         """Open a blocking connection. Raises LookupError for an unknown host, or OSError."""
         if tls:
             raise Error(f"ERR {_NO_TLS}")
-        sock, step_s = _tcp_socket(host), timeout_ms / 1000
+        sock = _tcp_socket(host)
+        step_s = timeout_ms / 1000
         try:
             sock.settimeout(step_s)
             sock.connect((host, port))
@@ -478,10 +486,13 @@ class _Link:
                 if code := sock.getsockopt(_socket.SOL_SOCKET, _socket.SO_ERROR):
                     raise OSError(code, sockets.error_text(code))
                 self._is_connected = True
-                address = Address(joined(sock.getpeername()), joined(sock.getsockname()))
+                address = Address(
+                    format_address(sock.getpeername()), format_address(sock.getsockname())
+                )
                 self._report(Connected(self._number, address))
             elif events & selectors.EVENT_WRITE:
-                del self.output[: sock.send(self.output[:_READ_BYTES])]
+                sent = sock.send(self.output[:_READ_BYTES])
+                del self.output[:sent]
             elif data := sock.recv(_READ_BYTES):
                 self._report(Received(self._number, data))
             else:

@@ -39,7 +39,7 @@ from pyredis.server.inmemory.children import InlineChildren
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.inmemory.files import MemoryFiles
 from pyredis.testing import current
-from pyredis.testing.channel import Channel
+from pyredis.testing.channel import Channel, DelayedOutput
 from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Faults, Kind, NodeFault
 from pyredis.testing.proxy import Proxy
@@ -97,6 +97,7 @@ class InProcessNode:
         config_text: str = "",
         make_kind: Callable[[], NodeKind[Node]] = DataKind,
         host: Host | None = None,
+        *,
         records: bool = True,
     ) -> None:
         self.runtime = runtime
@@ -143,7 +144,21 @@ class InProcessNode:
         self._starts += 1
         self._is_restarted = self._starts > 1
         self._inbox.clear()
-        kind, config = self.make_kind(), Config("/data")
+        self._boot()
+        self.engine.config.subscribe(_OF_THE_PORT, self._refuse_port_change)
+        self._memory_settings = {}
+        self._limit_memory()
+        self.is_up = self.is_running = True
+        self._schedule_cron()
+        self._update_port()
+        self.runtime.ready.append(self)
+        for callback in self.on_any_start:
+            callback(self)
+
+    def _boot(self) -> None:
+        """Read the configuration, build the components and load the data. Raises UsageError."""
+        kind = self.make_kind()
+        config = Config("/data")
         ports = Ports(
             self.runtime.clock,
             Random(self.runtime.seed_of(self, self._starts)),
@@ -180,15 +195,6 @@ class InProcessNode:
             raise UsageError(f"Invalid {what}: {error.reason.rstrip('.')}.") from None
         except StartError as error:
             raise UsageError(f"The server cannot start: {str(error).rstrip('.')}.") from None
-        config.subscribe(_OF_THE_PORT, self._refuse_port_change)
-        self._memory_settings = {}
-        self._limit_memory()
-        self.is_up = self.is_running = True
-        self._schedule_cron()
-        self._update_port()
-        self.runtime.ready.append(self)
-        for callback in self.on_any_start:
-            callback(self)
 
     def kill(self) -> None:
         """Stop at once, like SIGKILL: connections close, and only the files remain."""
@@ -230,7 +236,7 @@ class InProcessNode:
         self.kill()
         self._is_installed = False
 
-    def reset(self, keep_connections: bool = False) -> None:
+    def reset(self, *, keep_connections: bool = False) -> None:
         """Become like a new node: without data, faults, recorded commands or log."""
         is_kept = keep_connections and self.is_intact()
         if not is_kept:
@@ -243,9 +249,14 @@ class InProcessNode:
 
     def is_intact(self) -> bool:
         """Return whether it is running, and only data can have changed since ``clear_records``."""
-        entries = [x for top in self.engine.table.in_use for x in (top, *top.children.values())]
-        used = {each.spec.name for each in entries if each.calls and "admin" in each.spec.flags}
-        return self.is_running and not self._is_restarted and used <= {"CONFIG GET", "CLIENT LIST"}
+        administrative = {
+            entry.spec.name
+            for command in self.engine.table.in_use
+            for entry in (command, *command.children.values())
+            if entry.calls and "admin" in entry.spec.flags
+        }
+        has_only_read = administrative <= {"CONFIG GET", "CLIENT LIST"}
+        return self.is_running and not self._is_restarted and has_only_read
 
     def clear_records(self) -> None:
         """Forget the statistics, the log and the recorded commands; rewind the random choices."""
@@ -263,7 +274,8 @@ class InProcessNode:
         """Execute inline requests with all permissions. Return whether each has replied OK."""
         engine = self.engine
         session = engine.connect(Address(f"{HOST}:0", f"{HOST}:0"))
-        session.user, session.authenticated = None, True
+        session.user = None
+        session.authenticated = True
         engine.refresh(session)
         for request in requests:  # one by one, since a pipeline has only a time slice
             engine.feed(session, f"{request}\n".encode())
@@ -292,10 +304,13 @@ class InProcessNode:
         self._starts = 0
 
     def _update_port(self) -> None:
-        refuses = not self.is_up or bool(self.armed_of(Kind.REFUSE))
-        ignores = bool(self.armed_of(Kind.IGNORE))
         for port in self.ports:
-            port.set_mode("refuse" if refuses else "ignore" if ignores else "accept")
+            if not self.is_up or self.armed_of(Kind.REFUSE):
+                port.set_mode("refuse")
+            elif self.armed_of(Kind.IGNORE):
+                port.set_mode("ignore")
+            else:
+                port.set_mode("accept")
 
     def _refuse_port_change(self) -> None:
         if self.ports:
@@ -313,7 +328,7 @@ class InProcessNode:
 
     # Connections
 
-    def connect(self, address: Address | None = None, is_client: bool = True) -> Channel:
+    def connect(self, address: Address | None = None, *, is_client: bool = True) -> Channel:
         """Open a connection. Raises ConnectionRefusedError or TimeoutError if that fails."""
         obstacles = self.armed_of(Kind.REFUSE, Kind.IGNORE) if is_client else []
         for fault in obstacles:
@@ -327,7 +342,7 @@ class InProcessNode:
             self._connections += 1
             peer = f"{HOST}:{10_000 + self._connections % 20_000}"
             address = Address(peer, f"{HOST}:{self.engine.config.port}")
-        channel = Channel(self, address, is_client)
+        channel = Channel(self, address, is_client=is_client)
         self.channels[channel] = None
         self.later(self._accept, channel)
         return channel
@@ -379,7 +394,7 @@ class InProcessNode:
         else:
             self._drop(channel)
 
-    def drop_clients(self, reset: bool) -> bool:
+    def drop_clients(self, *, reset: bool) -> bool:
         """Close all client connections without their delayed output; return if there were any."""
         clients = [each for each in self.channels if each.is_client]
         for channel in clients:
@@ -391,11 +406,14 @@ class InProcessNode:
     def _drop(self, channel: Channel) -> None:
         self._end_session(channel)
         self._delayed.pop(channel, None)
-        if self.channels.pop(channel, False) is None:
+        if channel in self.channels:
+            del self.channels[channel]
             channel.deliver(None)
 
     def _end_session(self, channel: Channel) -> None:
-        session, channel.session, channel.proxy = channel.session, None, None
+        session = channel.session
+        channel.session = None
+        channel.proxy = None
         if session is not None:
             session.wire = None
             if self.is_up:
@@ -439,8 +457,12 @@ class InProcessNode:
             engine.end_batch()
         except _Killed:
             return
-        if not self.is_up:
-            return
+        if self.is_up:
+            self._finish_batch()
+
+    def _finish_batch(self) -> None:
+        """Deliver the output of a batch, and note when the next batch is due."""
+        engine = self.engine
         if self.blocked:
             waiting, self.blocked = self.blocked, []
             for proxy in waiting:
@@ -456,8 +478,8 @@ class InProcessNode:
         deadline_ms = engine.deadline_ms()
         self.due_ms = self._cron_ms if deadline_ms is None else min(deadline_ms, self._cron_ms)
         for channel in self._delayed:
-            late_ms = 0 if channel.late is None else channel.late[1]
-            self.due_ms = min(self.due_ms, max(channel.delayed[0][0], late_ms))
+            late_ms = 0 if channel.late is None else channel.late.due_ms
+            self.due_ms = min(self.due_ms, max(channel.delayed[0].due_ms, late_ms))
 
     def request_full_expiry(self) -> None:
         """Schedule a batch that deletes all expired keys; a cron tick checks only a sample."""
@@ -474,7 +496,10 @@ class InProcessNode:
         self._update_port()
         if self._is_hung != bool(self.armed_of(Kind.PAUSE)):
             self._is_hung = not self._is_hung
-            self.pause() if self._is_hung else self.resume()
+            if self._is_hung:
+                self.pause()
+            else:
+                self.resume()
             if any(each.blocked or each.kind == "pubsub" for each in self.engine.sessions.values()):
                 self.notice_waiting_client()
         if self.is_up:
@@ -487,12 +512,15 @@ class InProcessNode:
 
     def _apply_faults(self) -> None:
         self._limit_memory()
-        for channel in list(self.channels) if self.armed else ():
+        if not self.armed:
+            return
+        for channel in list(self.channels):
             if channel.proxy is not None:
                 channel.proxy.adopt_blocked()
 
     def _limit_memory(self) -> None:
-        config, is_wanted = self.engine.config, bool(self.armed_of(Kind.NO_MEMORY))
+        config = self.engine.config
+        is_wanted = bool(self.armed_of(Kind.NO_MEMORY))
         if is_wanted and not self._memory_settings:
             self._memory_settings = {name: config.show(name) for name in _NO_MEMORY}
             config.set(list(_NO_MEMORY.items()))
@@ -589,8 +617,8 @@ class InProcessNode:
         if delays or channel.delayed or channel.late:
             for fault in delays:
                 fault.fire()
-            due_ms = self.engine.ks.monotonic_ms + sum(fault.effect for fault in delays)
-            channel.delayed.append((due_ms, data))
+            due_ms = self.engine.ks.monotonic_ms + sum(fault.effect.delay_ms for fault in delays)
+            channel.delayed.append(DelayedOutput(due_ms, data))
             self._delayed[channel] = None
         else:
             self._deliver(channel, data)
@@ -602,12 +630,13 @@ class InProcessNode:
             channel.deliver(data)
 
     def _release_delayed(self) -> None:
-        now_ms, is_delayed = self.engine.ks.monotonic_ms, bool(self.armed_of(Kind.DELAY))
+        now_ms = self.engine.ks.monotonic_ms
+        is_delayed = bool(self.armed_of(Kind.DELAY))
         for channel in list(self._delayed):
-            if channel.late and (channel.late[0].has_ended or channel.late[1] <= now_ms):
+            if channel.late and (channel.late.fault.has_ended or channel.late.due_ms <= now_ms):
                 channel.late = None
             queue = channel.delayed
-            while queue and not channel.late and (queue[0][0] <= now_ms or not is_delayed):
-                self._deliver(channel, queue.popleft()[1])
+            while queue and not channel.late and (queue[0].due_ms <= now_ms or not is_delayed):
+                self._deliver(channel, queue.popleft().data)
             if not queue:
                 self._delayed.pop(channel, None)

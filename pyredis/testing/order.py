@@ -87,9 +87,11 @@ class Order:
 
     def _pick(self, handler: Handler, ctx: Context, *args: bytes) -> Any:
         # The node's own generator also serves timers, which run in real time.
-        seed, self.has_shuffled = self.seed, True
+        seed = self.seed
+        self.has_shuffled = True
         self._picker = self._picker or Random(seed)
-        own, ctx.rng = ctx.rng, self._picker
+        own = ctx.rng
+        ctx.rng = self._picker
         try:
             return handler(ctx, *args)
         finally:

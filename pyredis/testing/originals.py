@@ -88,7 +88,8 @@ def unpatched() -> Iterator[None]:
 
 
 def _by_thread(name: str) -> Callable[..., Any]:
-    real, patch = _NAMESPACES[builtins][name], vars(builtins)[name]
+    real = _NAMESPACES[builtins][name]
+    patch = vars(builtins)[name]
 
     def choose(*args: Any, **options: Any) -> Any:
         return (real if get_ident() in _unpatched_threads else patch)(*args, **options)
@@ -101,7 +102,8 @@ def _replace(names: dict[str, Any], name: str, value: object, undo: contextlib.E
         if names.get(name) is value:  # otherwise another thread has ended the patch meanwhile
             names[name] = patch
 
-    patch, names[name] = names[name], value
+    patch = names[name]
+    names[name] = value
     undo.callback(put_back)
 
 
@@ -132,7 +134,8 @@ def as_greenlet(function: Callable[[], object]) -> Callable[[], None]:
             greenlets[0].rawlink(lambda _: running.release())
 
         greenlets: list[Any] = []
-        (running := _THREAD["allocate_lock"]()).acquire()
+        running = _THREAD["allocate_lock"]()
+        running.acquire()
         loop.run_callback_threadsafe(start)
         running.acquire()
         if greenlets[0].exception is not None:

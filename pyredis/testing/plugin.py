@@ -84,7 +84,8 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
 def pytest_load_initial_conftests(early_config: pytest.Config) -> Iterator[None]:
     """Put the URL of the session's server into the environment, before anything is imported."""
     if lines := early_config.getini("pyredis_env"):
-        early_config.add_cleanup((patches := pytest.MonkeyPatch()).undo)
+        patches = pytest.MonkeyPatch()
+        early_config.add_cleanup(patches.undo)
         try:
             url = early_config.known_args_namespace.pyredis_url or _session_server(early_config).url
         except UsageError as error:
@@ -167,17 +168,10 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
 def pytest_sessionstart(session: pytest.Session) -> None:
     """Refuse options that cannot work, such as the URL of a server that holds data."""
     config = session.config
-    url, flush = config.getoption("pyredis_url"), config.getoption("pyredis_flush")
-    if url is None and (workers := len(config.getoption("tx", None) or ())):
-        # With pyredis_env, the controller of xdist has a server, too.
-        is_shared = workers > 1 or config.getini("pyredis_env")
-        for line in config.getini("pyredis_config") if is_shared else ():
-            name, *values = line.lower().split()
-            if name in ("port", "tls-port", "unixsocket") and values != ["0"]:
-                raise pytest.UsageError(
-                    f"Each process of xdist has its own server, so pyredis_config cannot fix "
-                    f"the {name}."
-                )
+    url = config.getoption("pyredis_url")
+    flush = config.getoption("pyredis_flush")
+    if url is None:
+        _refuse_fixed_address_with_xdist(config)
     if flush and url is None:
         raise pytest.UsageError("--pyredis-flush needs --pyredis-url.")
     # Under xdist only the controller checks, because a worker could see the keys of another.
@@ -192,6 +186,22 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     def delete_what_fixtures_have_left() -> None:
         with contextlib.suppress(UsageError):
             _external().claim(url, flush=True)
+
+
+def _refuse_fixed_address_with_xdist(config: pytest.Config) -> None:
+    """Raise pytest.UsageError if several servers would have to listen at one address."""
+    servers = len(config.getoption("tx", None) or ())  # one for each worker
+    if config.getini("pyredis_env"):
+        servers += 1  # the controller's
+    if servers < 2:
+        return
+    for line in config.getini("pyredis_config"):
+        name, *values = line.lower().split()
+        if name in ("port", "tls-port", "unixsocket") and values != ["0"]:
+            raise pytest.UsageError(
+                "Each process of xdist has its own server, so pyredis_config cannot fix "
+                f"the {name}."
+            )
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -211,7 +221,11 @@ def pytest_runtest_setup(item: Any) -> None:
     if hasattr(item, "_fixtureinfo") and _shares_server(item):
         # An autouse fixture would slow down the tests of all who do not use this plugin.
         names, definitions = item.fixturenames, item._fixtureinfo.name2fixturedefs
-        wide = [x for x in names if x in definitions and definitions[x][-1].scope != "function"]
+        wide = [
+            name
+            for name in names
+            if name in definitions and definitions[name][-1].scope != "function"
+        ]
         names[:] = dict.fromkeys([*wide, "_pyredis_server", *names])
 
 
@@ -221,7 +235,8 @@ def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Ite
     if fixturedef.scope == "function":
         yield
         return
-    start, session = len(current.cleanups), current.session
+    start = len(current.cleanups)
+    session = current.session
     with session.for_wide_fixture() if session else contextlib.nullcontext():
         yield
     while len(current.cleanups) > start:
@@ -254,9 +269,8 @@ def pytest_runtest_makereport(
     is_own = isinstance(error, MissedFault | UsageError) or getattr(error, _MISUSE, False)
     if is_own and vars(report).pop("wasxfail", None) is not None:
         report.outcome = "failed"  # the test has not shown the bug that its xfail stands for
-    if report.failed and not hasattr(
-        report, "pyredis_is_of_fault_search"
-    ):  # that shows another run
+    # A report of the fault search already has the records of the run that has failed.
+    if report.failed and not hasattr(report, "pyredis_is_of_fault_search"):
         try:
             report.sections.extend(_records(item))
         except Exception as problem:  # an exception of a hook would end the whole run
@@ -265,19 +279,20 @@ def pytest_runtest_makereport(
         _reported_servers(item).clear()  # pytest keeps all items until the end of the session
 
 
-def _end_phase(phase: str, has_failed: bool) -> None:
+def _end_phase(phase: str, *, has_failed: bool) -> None:
     __tracebackhide__ = True
     with contextlib.ExitStack() as afterwards:
         if phase == "teardown":
             afterwards.callback(current.clean_up)
             for thread in list(current.actions):  # so that their own test gets their errors
                 thread.join()
-        check_faults(quietly=has_failed)
+        check_faults(ignore_missed=has_failed)
 
 
 def _records(item: pytest.Item) -> Iterator[tuple[str, str]]:
     """Yield the titles and the texts of the sections for a failure's report."""
-    log, has_shuffled = list(current.log), bool(current.shuffled)
+    log = list(current.log)
+    has_shuffled = bool(current.shuffled)
     for name, server in _reported_servers(item).items():
         if commands := server.commands[-_REPORTED_COMMANDS:]:
             yield f"Last commands of {name}", "\n".join(map(str, commands))
@@ -299,10 +314,10 @@ def pyredis_session_server(request: pytest.FixtureRequest) -> Iterator[Any]:
     it. Each such test starts from the state that the fixtures of wider scope have left.
     """
     if (url := request.config.getoption("pyredis_url")) is None:
-        yield _plainly(lambda: _session_server(request.config))
+        yield _without_traceback(lambda: _session_server(request.config))
     else:
         with _exclusive(request):
-            external = _external().ExternalServer(url, keeps=True)
+            external = _external().ExternalServer(url, keeps_data=True)
         yield external
         with _exclusive(request):
             external.close()
@@ -324,16 +339,19 @@ def _pyredis_server(request: pytest.FixtureRequest) -> Iterator[Any]:
     url = request.config.getoption("pyredis_url")
     kind: Callable[..., Any]
     if url is not None:
-        lines, keeps = request.config.getini("pyredis_config"), _shares_server(request.node)
-        kind = functools.partial(_external().ExternalServer, url, lines, keeps)
+        lines = request.config.getini("pyredis_config")
+        keeps_data = _shares_server(request.node)
+        kind = functools.partial(_external().ExternalServer, url, lines, keeps_data=keeps_data)
     elif _shares_server(request.node):
-        kind = _plainly(lambda: _session_server(request.config)).for_test
+        kind = _without_traceback(lambda: _session_server(request.config)).for_test
     else:
         kind = testing.Server
     with contextlib.ExitStack() as stack:
         if url is not None:
             stack.enter_context(_exclusive(request))
-        server: Any = _create(lambda **x: stack.enter_context(kind(**x)), "pyredis_server", request)
+        server: Any = _create(
+            lambda **options: stack.enter_context(kind(**options)), "pyredis_server", request
+        )
         if url is None:
             _reported_servers(request.node)["pyredis_server"] = server
         yield server
@@ -399,7 +417,7 @@ def _session_server(config: pytest.Config) -> SessionServer:
     """Return the session's server, which the first call starts."""
     if "_pyredis_server" not in vars(config):
         kind = load("pyredis.testing.session.parent").SessionServer
-        started = kind(config.getini("pyredis_config"), config.getini("pyredis_reset"))
+        started = kind(config.getini("pyredis_config"), resets=config.getini("pyredis_reset"))
         vars(config)["_pyredis_server"] = current.session = started
         config.add_cleanup(started.stop)
         config.add_cleanup(lambda: setattr(current, "session", None))
@@ -425,11 +443,12 @@ def _create(kind: Callable[..., T], fixture: str, request: pytest.FixtureRequest
         is_own = marker in request.node.own_markers
         for name, value in marker.kwargs.items():
             takers = _fixtures_that_take(name)
-            if fixture in takers or not (takers or fixture.endswith("_client")):
+            applies = fixture in takers if takers else not fixture.endswith("_client")
+            if applies:
                 options[name] = value
-            elif takers and is_own and not set(takers) & {*request.fixturenames}:
+            elif takers and is_own and set(takers).isdisjoint(request.fixturenames):
                 _refuse(f"The option {name!r} is for {' and '.join(takers)}, not for {fixture}.")
-    return _plainly(lambda: kind(**options))
+    return _without_traceback(lambda: kind(**options))
 
 
 def _fixtures_that_take(option: str) -> tuple[str, ...]:
@@ -456,7 +475,7 @@ def _fixtures_that_take(option: str) -> tuple[str, ...]:
     return ()
 
 
-def _plainly(create: Callable[[], T]) -> T:
+def _without_traceback(create: Callable[[], T]) -> T:
     """Return ``create()``, and report bad use as one sentence without a traceback."""
     try:
         return create()

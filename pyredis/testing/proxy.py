@@ -17,6 +17,7 @@ from pyredis.protocol.resp import Error
 from pyredis.protocol.specs.registry import NOT_QUEUED
 from pyredis.protocol.specs.secrets import redacted
 from pyredis.testing import current
+from pyredis.testing.channel import Channel, LateReply
 from pyredis.testing.errors import UsageError
 from pyredis.testing.faults import Kind, NodeFault
 from pyredis.testing.originals import Thread
@@ -24,7 +25,6 @@ from pyredis.testing.recorder import Call, CommandRecorder
 
 if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Session
-    from pyredis.testing.channel import Channel
 
 _SETUP: Final = frozenset(
     "HELLO,AUTH,SELECT,READONLY,READWRITE,ASKING,QUIT,CLIENT,COMMAND,CLUSTER,PING,ECHO,INFO,ROLE,"
@@ -74,9 +74,12 @@ class Proxy:
         """Continue after an action, or after a blocking command has its reply."""
         if self._steps is None or self._channel.session is None:
             return
-        steps, has_ended = self._steps, True
+        has_ended = True  # also if it raises an exception
         try:
-            has_ended = next(steps, True) is True
+            next(self._steps)
+            has_ended = False
+        except StopIteration:
+            pass
         finally:
             if has_ended:
                 self._steps = None
@@ -101,7 +104,8 @@ class Proxy:
     def _split(self, data: bytes) -> list[tuple[bytes, list[bytes] | None]]:
         """Cut input at the ends of requests, and record the requests."""
         reader = self._reader = self._reader or RequestReader()
-        recorder, start = self._node.recorder, 0
+        recorder = self._node.recorder
+        start = 0
         pieces: list[tuple[bytes, list[bytes] | None]] = []
         reader.receive(data)
         try:
@@ -152,8 +156,8 @@ class Proxy:
         )
 
     def _serve_call(self, call: Call, data: bytes) -> Iterator[None]:
+        """Execute one command, with the faults that come before and after it."""
         node, session = self._node, self._session
-        engine = node.engine
         for fault in node.armed:
             if call.is_setup:
                 fault.last_setup = call
@@ -166,20 +170,13 @@ class Proxy:
             if self._start_actions(Kind.BEFORE, call):
                 yield
             if drop := self._first_to_take(call, Kind.DROP):
-                self._channel.resets = drop.effect
-                engine.close(session)
+                self._channel.resets = drop.effect.resets
+                node.engine.close(session)
                 return
-        if rejection := self._first_to_take(call, Kind.ERROR):
-            # As an admission check, the error has the usual effects on a transaction.
-            session.gates = (lambda *request: Error(rejection.effect),)
-        # Counters, unlike the reply, also show what has happened inside a script.
-        start, changes, refusals = len(session.out), self._changes(), engine.stats.errors["OOM"]
-        node.execute(session, data)
-        if engine.stats.errors["OOM"] > refusals:
-            for fault in node.armed_of(Kind.NO_MEMORY):
-                fault.hit(call)
-        if rejection:
-            engine.refresh(session)
+        rejection = self._first_to_take(call, Kind.ERROR)
+        start = len(session.out)
+        changes = self._changes()
+        self._execute(call, data, rejection)
         if session.blocked is not None and not is_queued:
             yield from self._await_reply(call)
             return
@@ -190,10 +187,28 @@ class Proxy:
             if self._conclude(call, start):
                 yield
 
+    def _execute(self, call: Call, data: bytes, rejection: NodeFault | None) -> None:
+        """Give a command to the engine, which answers with the error of ``rejection``, if any."""
+        node, session = self._node, self._session
+        engine = node.engine
+        if rejection:
+            # As an admission check, the error has the usual effects on a transaction.
+            session.gates = (lambda *request: Error(rejection.effect.error),)
+        # The counter, unlike the reply, also shows what has happened inside a script.
+        refusals = engine.stats.errors["OOM"]
+        node.execute(session, data)
+        if engine.stats.errors["OOM"] > refusals:
+            for fault in node.armed_of(Kind.NO_MEMORY):
+                fault.hit(call)
+        if rejection:
+            engine.refresh(session)
+
     def _changes(self) -> int:
         """Return a number that grows with each change of data and each published message."""
         engine = self._node.engine
-        publishers = (x for x in engine.table.in_use if x.spec.name in ("PUBLISH", "SPUBLISH"))
+        publishers = (
+            each for each in engine.table.in_use if each.spec.name in ("PUBLISH", "SPUBLISH")
+        )
         return engine.ks.dirty + sum(each.calls for each in publishers)
 
     def _await_reply(self, call: Call) -> Iterator[None]:
@@ -231,8 +246,9 @@ class Proxy:
                 channel.sendable_chunks = start
             else:
                 # Replies keep their order, so the longest delay in a pipeline decides.
-                late = hit, node.engine.monotonic_ms + hit.effect
-                channel.late = max(late, channel.late or late, key=lambda each: each[1])
+                due_ms = node.engine.monotonic_ms + hit.effect.delay_ms
+                if channel.late is None or due_ms >= channel.late.due_ms:
+                    channel.late = LateReply(hit, due_ms)
         return self._start_actions(Kind.AFTER, call)
 
     def _first_to_take(self, call: Call, *kinds: Kind) -> NodeFault | None:
@@ -272,8 +288,9 @@ class _Actions:
         with self._runtime.lock:
             pass  # the batch of the command has ended
         for fault in self._faults:
+            assert fault.effect.action is not None
             try:
-                fault.effect()
+                fault.effect.action()
             except BaseException as error:  # pytest.fail raises no Exception
                 fault.fail(error)
         self._release()

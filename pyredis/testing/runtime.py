@@ -260,7 +260,7 @@ def _before_fork() -> None:
         runtime.lock.__enter__()
 
 
-def _after_fork(in_child: bool) -> None:
+def _after_fork(*, in_child: bool) -> None:
     for runtime in _forking.pop(get_ident(), ()):
         if in_child:
             runtime._after_fork_in_child()

@@ -229,7 +229,7 @@ class Server(ServerHandle, Closing):
         """
         with self._runtime.changing():
             self._runtime.clock.rewind()
-            self._node.reset(keep_connections)
+            self._node.reset(keep_connections=keep_connections)
         self.faults.check()
 
     def close(self) -> None:
@@ -240,7 +240,7 @@ class Server(ServerHandle, Closing):
         self._cleanup.close()
         self.faults.check()
 
-    def __exit__(self, error_type: Any, error: Any, traceback: object) -> None:
+    def __exit__(self, error_type: object, error: BaseException | None, traceback: object) -> None:
         if isinstance(error, AssertionError) and self._order.has_shuffled and current.seed is None:
             error.add_note(f"Server(seed={self.seed}) repeats the order of unordered replies.")
         super().__exit__(error_type, error, traceback)

@@ -186,7 +186,7 @@ def test_it_dies_with_a_parent_that_is_killed(forks: bool) -> None:
     program = f"""if True:
         import os, sys
         from pyredis.testing.session.parent import SessionServer
-        print((server := SessionServer([], True)).port, flush=True)
+        print((server := SessionServer([], resets=True)).port, flush=True)
         if {forks} and not os.fork():
             sys.stdin.read()  # this process keeps the pipe to the server open
             os._exit(0)

@@ -96,12 +96,15 @@ class AsyncTransport(_Connection):
         if node is None:
             await super()._connect()  # type: ignore[misc]
         else:
-            stream = MemoryStream(self._open_channel(node), self._check_reachable, self.yields)
+            stream = MemoryStream(
+                self._open_channel(node), self._check_reachable, yields=self.yields
+            )
             self._reader = self._writer = stream
 
     async def can_read_destructive(self) -> bool:
         """Return whether there is unread input. Older pools call this before every command."""
-        stream, hiredis = self._reader, getattr(self._parser, "_reader", None)
+        stream = self._reader
+        hiredis = getattr(self._parser, "_reader", None)
         if isinstance(stream, MemoryStream) and hiredis is not None:
             # The library would suspend here while it holds the pool's lock. A second task would
             # then wait for that lock, which binds the lock to the current event loop.
@@ -158,7 +161,8 @@ class ToFakeServer(_Connection):
         self._check_reachable()
         server: Any = self.server
         if not hasattr(server, "_node"):  # it is in another process
-            self.host, self.port = server.host, server.port
+            self.host = server.host
+            self.port = server.port
             return None
         node: InProcessNode = (
             server.started_node() if isinstance(server, FakeServer) else server._node
@@ -229,15 +233,11 @@ class FakeClient:
             own_server, options["host"] = FakeServer.anonymous(
                 options.get("port", 6379), version, server_type
             )
-        options.setdefault("socket_timeout", None)
-        options.setdefault("retry", None)
-        if "maint_notifications_config" in names:
-            # A FakeServer never announces maintenance, and subscribing to it is a third of the
-            # cost of a connection.
-            options.setdefault("maint_notifications_config", _no_maintenance_notifications())
+        _set_defaults(options, names)
         extra = {"server": server, "version": version, "server_type": server_type}
         if not connected:
             extra["connected"] = False
+        # Such a client connects in its constructor, so the pool has to be prepared first.
         single = options.pop("single_connection_client", False)
         _initialize(self, self.library_client, connection_class, options, extra)
         pool = self.connection_pool
@@ -266,6 +266,16 @@ class FakeClient:
         return client
 
 
+def _set_defaults(options: dict[str, Any], parameters: Collection[str]) -> None:
+    """Add the options for which a fake client has other defaults than the library's client."""
+    options.setdefault("socket_timeout", None)
+    options.setdefault("retry", None)
+    if "maint_notifications_config" in parameters:
+        # A FakeServer never announces maintenance, and subscribing to it is a third of the cost of
+        # a connection.
+        options.setdefault("maint_notifications_config", _no_maintenance_notifications())
+
+
 def _initialize(
     client: Any,
     library_client: Any,
@@ -279,16 +289,10 @@ def _initialize(
     """
     options = dict(options)
     _set_default_driver_info(options, client_parameters(library_client), library_client)
-    single = options.pop("single_connection_client", False)
     library_client.__init__(client, **options)
     pool = client.connection_pool
     pool.connection_class = connection_class
     pool.connection_kwargs.update(connection_options)
-    if single:
-        # Such a client connects in its constructor, so the pool had to be prepared first.
-        options |= {"connection_pool": pool, "single_connection_client": True}
-        library_client.__init__(client, **options)
-        client.auto_close_connection_pool = True
 
 
 def _set_default_driver_info(

@@ -120,7 +120,9 @@ class MemoryStream(_Transport):
     lets other tasks run before its reply is read, as a round trip over a network does.
     """
 
-    def __init__(self, channel: Channel, check_reachable: Callable[[], None], yields: bool) -> None:
+    def __init__(
+        self, channel: Channel, check_reachable: Callable[[], None], *, yields: bool
+    ) -> None:
         super().__init__(channel, check_reachable)
         self._yields = yields
 

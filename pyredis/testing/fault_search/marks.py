@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, Final, ParamSpec, TypeVar, cast
 
 from pyredis.testing.errors import UsageError
@@ -92,10 +92,14 @@ def is_connection_error(error: object) -> bool:
             return True
     if isinstance(error, ConnectionError):
         return True
-    lists = [
-        each for each in (*error.args, *vars(error).values()) if isinstance(each, list | tuple)
-    ]
-    if any(x is not error and is_connection_error(x) for each in lists for x in each):
+    if any(map(is_connection_error, _listed_in(error))):
         return True
     is_translation = error.__suppress_context__ or type(error).__module__ != "builtins"
     return is_translation and is_connection_error(error.__cause__ or error.__context__)
+
+
+def _listed_in(error: Exception) -> Iterator[object]:
+    """Yield the items of the lists among an exception's arguments and attributes."""
+    for value in (*error.args, *vars(error).values()):
+        if isinstance(value, list | tuple):
+            yield from (item for item in value if item is not error)

@@ -73,9 +73,11 @@ class _Options:
                 raise UsageError(f"The option {name} must be a positive number of seconds.")
 
     def accepts(self, error: BaseException) -> bool:
+        """Return whether an exception is an acceptable outcome of a run with a fault."""
         return next(self.failures_in(error), None) is None
 
     def failures_in(self, error: BaseException) -> Iterator[BaseException]:
+        """Yield the exceptions in ``error``, its context and its group that indicate a bug."""
         link = error
         while (earlier := link.__context__) is not None:  # a cleanup may have replaced an assertion
             if isinstance(earlier, _ASSERTIONS) and earlier is not link.__cause__:
@@ -114,23 +116,38 @@ class _Attempt:
             raise error
 
 
+@dataclass
+class _Findings:
+    """The result of the unreported runs of a test, for the report of its last run."""
+
+    failure: str = ""  # the message that fails the test
+    sections: list[tuple[str, str]] = field(default_factory=list)  # of the failed run's report
+    why_inconclusive: str = ""
+    summary: str = ""  # the test's line in the terminal summary
+
+    @property
+    def verdict(self) -> str:
+        if self.failure:
+            return "bug"
+        if self.why_inconclusive:
+            return f"inconclusive, since {self.why_inconclusive}"
+        return "passed"
+
+
 class FaultSearch:
     """The hooks of the fault search. ``pyredis.testing.plugin`` registers them when needed."""
 
     def __init__(self) -> None:
         self._attempt: _Attempt | None = None  # None during other tests
         self._options = _Options()
-        self._verdict = ""  # the message that fails the test
-        self._sections: list[tuple[str, str]] = []  # of the report of the run that has failed
-        self._doubt = ""  # why the fault search is inconclusive
-        self._summary = ""
+        self._findings = _Findings()
         self._timeout_settings: object = None
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> None:
         """Run the fault search, and leave the last run to pytest."""
-        self._attempt, self._verdict, self._sections, self._summary = None, "", [], ""
-        self._doubt = ""
+        self._attempt = None
+        self._findings = _Findings()
         if (marker := item.get_closest_marker("pyredis_fault_search")) is None:
             return
         last = _Attempt(Run())
@@ -148,7 +165,9 @@ class FaultSearch:
         self._begin(item, last)
 
     def _search(self, item: pytest.Item) -> None:
-        options, start_ns = self._options, real_ns()
+        """Record the commands of a run without a fault, and try the faults that apply to them."""
+        options, findings = self._options, self._findings
+        start_ns = real_ns()
         normal = self._try(item, _Attempt(Run()))
         if normal.failures:
             self._fail("The test fails without a fault", *normal.failures[0])
@@ -156,32 +175,43 @@ class FaultSearch:
         timeout_s = options.timeout or _TIMEOUT_S + _TIMEOUT_FACTOR * (real_ns() - start_ns) / 1e9
         possible = [each for each in normal.run.plans if each.fault in options.faults]
         if not possible:
-            self._doubt = f"no command of the test can meet {' or '.join(options.faults)}"
-            if not normal.run.commands:
-                self._doubt = "the test sent no command to a server of pyredis.testing"
-            self._summary = f"inconclusive, since {self._doubt}"
+            if normal.run.commands:
+                reason = f"no command of the test can meet {' or '.join(options.faults)}"
+            else:
+                reason = "the test sent no command to a server of pyredis.testing"
+            findings.why_inconclusive = reason
+            findings.summary = findings.verdict
             return
         # If there are too many, the first of each command and script come before the repetitions.
-        chosen = set(sorted(possible, key=normal.run.plans.__getitem__)[: options.max_runs])
-        runs, ended = 0, Counter({plan.fault: 0 for plan in possible if plan in chosen})
-        for plan in filter(chosen.__contains__, possible):
+        by_repetition = sorted(possible, key=lambda plan: normal.run.plans[plan])
+        chosen = set(by_repetition[: options.max_runs])
+        self._try_plans(item, [plan for plan in possible if plan in chosen], timeout_s)
+        if left_out := len(possible) - len(chosen):
+            findings.summary += f", {left_out} left out by max_runs"
+
+    def _try_plans(self, item: pytest.Item, plans: list[Plan], timeout_s: float) -> None:
+        """Run the test with each plan, until one breaks it twice."""
+        findings = self._findings
+        delay_s = self._options.delay
+        runs = 0
+        completed = Counter({plan.fault: 0 for plan in plans})
+        for plan in plans:
             runs += 1
-            attempt = self._try(item, _Attempt(Run(plan, options.delay), timeout_s))
+            attempt = self._try(item, _Attempt(Run(plan, delay_s), timeout_s))
             if not attempt.failures:
-                ended[plan.fault] += attempt.run.hit is not None and not attempt.is_cut_short
-            elif self._try(item, _Attempt(Run(plan, options.delay), timeout_s)).failures:
+                if attempt.run.hit is not None and not attempt.is_cut_short:
+                    completed[plan.fault] += 1
+            elif self._try(item, _Attempt(Run(plan, delay_s), timeout_s)).failures:
                 self._blame(item, attempt.run, *attempt.failures[0])
                 break
             else:
-                self._doubt = f"the run {plan} failed once, but not when it was repeated"
-        if untested := [fault for fault, count in ended.items() if not count]:
-            self._doubt = self._doubt or f"no run with {' or '.join(untested)} reached the end"
-        verdict = f"inconclusive, since {self._doubt}" if self._doubt else "passed"
-        self._summary = (
-            f"{'bug' if self._verdict else verdict}; {ended.total()} of {runs} runs reached the end"
-            + f", {len(possible) - len(chosen)} left out by max_runs"
-            * (len(chosen) < len(possible))
-        )
+                findings.why_inconclusive = (
+                    f"the run {plan} failed once, but not when it was repeated"
+                )
+        untested = [fault for fault, count in completed.items() if not count]
+        if untested and not findings.why_inconclusive:
+            findings.why_inconclusive = f"no run with {' or '.join(untested)} reached the end"
+        findings.summary = f"{findings.verdict}; {completed.total()} of {runs} runs reached the end"
 
     def _try(self, item: pytest.Item, attempt: _Attempt) -> _Attempt:
         self._begin(item, attempt)
@@ -231,8 +261,8 @@ class FaultSearch:
         self, clause: str, error: BaseException, report: pytest.TestReport, advice: str = ""
     ) -> None:
         first_line = f"{type(error).__name__}: {error}".partition("\n")[0].rstrip(".: ")
-        self._verdict = f"{clause} ({first_line}).\n{advice}\n\n{report.longrepr}"
-        self._sections = list(report.sections)
+        self._findings.failure = f"{clause} ({first_line}).\n{advice}\n\n{report.longrepr}"
+        self._findings.sections = list(report.sections)
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
     def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, None]:
@@ -254,9 +284,8 @@ class FaultSearch:
                 report_thread(info)
 
         with contextlib.ExitStack() as stack:
-            stack.enter_context(pytest.MonkeyPatch.context()).setattr(
-                threading, "excepthook", on_thread_error
-            )
+            patches = stack.enter_context(pytest.MonkeyPatch.context())
+            patches.setattr(threading, "excepthook", on_thread_error)
             try:
                 stack.enter_context(attempt.run.watching())
             except UsageError as error:  # the process of the session's server has ended
@@ -298,7 +327,7 @@ class FaultSearch:
         elif error is not None:
             if run.hit is not None:
                 report.sections.append(("Fault", f"In this run, {run.describe()}."))
-            elif self._summary:
+            elif self._findings.summary:
                 report.sections.append(
                     ("Fault search", "It passed at first, but cannot be repeated.")
                 )
@@ -308,24 +337,33 @@ class FaultSearch:
     def _give_verdict(self, item: pytest.Item, call: pytest.CallInfo[None], report: Any) -> None:
         """Change the report of the last run, which has passed."""
         assert self._attempt is not None
-        run, misuse, doubt = self._attempt.run, self._attempt.misuse, self._doubt
+        run = self._attempt.run
+        misuse = self._attempt.misuse
+        why_inconclusive = self._findings.why_inconclusive
         if run.plan is not None and run.hit is None:
             misuse = f"The fault {run.plan} never fired; the test sent no such command."
         if self._attempt.is_cut_short:
-            doubt = "an error that is no bug has cut the run short"
-        if self._summary:
-            report.user_properties.append(("pyredis_fault_search", self._summary))
-        if verdict := misuse or self._verdict:
-            failed = type(call).from_call(lambda: pytest.fail(verdict, False), "call")
+            why_inconclusive = "an error that is no bug has cut the run short"
+        if self._findings.summary:
+            report.user_properties.append(("pyredis_fault_search", self._findings.summary))
+        if message := misuse or self._findings.failure:
+            failed = type(call).from_call(lambda: pytest.fail(message, pytrace=False), "call")
             assert failed.excinfo is not None
             vars(failed.excinfo.value)["pyredis_is_misuse"] = bool(misuse)
-            call.excinfo, report.outcome = failed.excinfo, "failed"
+            call.excinfo = failed.excinfo
+            report.outcome = "failed"
             report.longrepr = item.repr_failure(failed.excinfo)
-            report.sections, report.pyredis_is_of_fault_search = self._sections, True
-        elif doubt:
+            report.sections = self._findings.sections
+            report.pyredis_is_of_fault_search = True
+        elif why_inconclusive:
             path, line, _ = item.location
-            report.outcome, report.pyredis_is_inconclusive = "skipped", True
-            report.longrepr = path, (line or 0) + 1, f"The fault search is inconclusive: {doubt}."
+            report.outcome = "skipped"
+            report.pyredis_is_inconclusive = True
+            report.longrepr = (
+                path,
+                (line or 0) + 1,
+                f"The fault search is inconclusive: {why_inconclusive}.",
+            )
 
 
 @contextlib.contextmanager
@@ -334,7 +372,8 @@ def _time_limit(timeout_s: float | None) -> Iterator[None]:
     if timeout_s is None or threading.current_thread() is not threading.main_thread():
         yield
         return
-    is_over, has_ended = threading.Event(), threading.Event()
+    is_over = threading.Event()
+    has_ended = threading.Event()
 
     def expire() -> None:
         # The test's cleanup may wait, too, as an executor does for its threads.
@@ -342,7 +381,7 @@ def _time_limit(timeout_s: float | None) -> Iterator[None]:
             is_over.set()
             interrupt_main_thread()
 
-    def on_interrupt(*arguments: Any) -> None:
+    def on_interrupt(*arguments: object) -> None:
         __tracebackhide__ = True
         if not is_over.is_set():
             raise KeyboardInterrupt

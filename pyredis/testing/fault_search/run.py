@@ -51,12 +51,12 @@ class Plan(NamedTuple):
     @classmethod
     def parse(cls, text: str) -> Plan:
         """Return the plan that ``str()`` has described. Raises UsageError."""
-        fault, command, nth, *rest = *text.split(":"), "", ""
-        if fault not in FAULTS or not nth.isdecimal() or len(rest) != 2:
-            raise UsageError(
-                f"--pyredis-fault takes a value such as lost-reply:INCRBY:1, not {text!r}."
-            )
-        return cls(fault, command.upper(), int(nth))
+        match text.split(":"):
+            case [fault, command, nth] if fault in FAULTS and nth.isdecimal():
+                return cls(fault, command.upper(), int(nth))
+        raise UsageError(
+            f"--pyredis-fault takes a value such as lost-reply:INCRBY:1, not {text!r}."
+        )
 
     def __str__(self) -> str:
         return f"{self.fault}:{self.command}:{self.nth}"
@@ -167,20 +167,24 @@ class Run:
         return name, self._counts[name]
 
     def _record(self, node: Target, call: Call) -> bool:
+        """Note the plans for a command. This is a ``where`` that never matches."""
         if identity := self._count(call):
-            kind = identity[0], call.args[1] if call.name.startswith(("EVAL", "FCALL")) else b""
-            self._repetitions[kind] += 1
-            plans = (Plan(each, *identity) for each in FAULTS if _applies(each, node, call))
-            self.plans |= dict.fromkeys(plans, self._repetitions[kind])
+            name, nth = identity
+            script = call.args[1] if call.name.startswith(("EVAL", "FCALL")) else b""
+            self._repetitions[name, script] += 1
+            for fault in FAULTS:
+                if _applies(fault, node, call):
+                    self.plans[Plan(fault, name, nth)] = self._repetitions[name, script]
         return False
 
     def _is_target(self, node: Target, call: Call) -> bool:
         assert self.plan is not None
-        if self.hit is not None or self._count(call) != self.plan[1:]:
+        if self.hit is not None or self._count(call) != (self.plan.command, self.plan.nth):
             return False
         if not _is_possible(self.plan.fault, node, call):
             return False
-        self.hit, self._position = call, self.commands
+        self.hit = call
+        self._position = self.commands
         return True
 
     def _action(self, node: Target, act: Callable[[], object]) -> Callable[[], None]:

@@ -83,7 +83,7 @@ class Cluster(InProcessGroup):
         self._shards = shards
         self._ports = ports_from("port", port, shards * (1 + replicas))
         settings = settings_of(password, users, {**(config or {}), **directives})
-        super().__init__(settings, tls, speed)
+        super().__init__(settings, tls=tls, speed=speed)
 
     def _add_nodes(self, settings: dict[str, Any]) -> None:
         # A node without peers would otherwise not know its address.
@@ -99,7 +99,8 @@ class Cluster(InProcessGroup):
         """Create the cluster with the commands that ``redis-cli --cluster create`` sends."""
         nodes, shards = self._nodes, self._shards
         for index, node in enumerate(nodes[:shards]):
-            first, end = (round(each * SLOTS / shards) for each in (index, index + 1))
+            first = round(index * SLOTS / shards)
+            end = round((index + 1) * SLOTS / shards)
             node._call("CLUSTER", "ADDSLOTSRANGE", first, end - 1)
         for index, node in enumerate(nodes):
             node._call("CLUSTER", "SET-CONFIG-EPOCH", index + 1)
@@ -122,7 +123,8 @@ class Cluster(InProcessGroup):
     @property
     def primaries(self) -> list[GroupNode]:
         """The nodes that own slots, in the order of their slots. Some may have been killed."""
-        return [node for node, _ in sorted(self._owners().items(), key=lambda x: x[1] & -x[1])]
+        owners = self._owners()
+        return sorted(owners, key=lambda node: _lowest_slot(owners[node]))
 
     @property
     def replicas(self) -> list[GroupNode]:
@@ -168,7 +170,8 @@ class Cluster(InProcessGroup):
         """Return the slots of each primary, as a bitmap. The claim with the highest epoch wins."""
         with self._runtime.lock:
             self._runtime.check_open()
-            owners, taken = {}, 0
+            owners = {}
+            taken = 0
             for node in sorted(self._nodes, key=lambda each: -_view(each).myself.config_epoch):
                 if slots := _view(node).myself.slots & ~taken:
                     owners[node] = slots
@@ -317,14 +320,7 @@ class Cluster(InProcessGroup):
             if not view.is_ok and not any(each.slots & ignored for each in view.fail_nodes):
                 return f"{node.name} reports that the cluster is down"
             for other in near:
-                seen, actual = view.nodes.get(_id(other)), _view(other).myself
-                if (
-                    seen is None
-                    or seen.health is not Health.OK
-                    or (seen.slots ^ actual.slots) & ~ignored
-                    or seen.shard.id != actual.shard.id
-                    or (other is not node and _view(other).server.offset() and not seen.offset)
-                ):
+                if not _sees_in_role(node, other, ignored):
                     return f"{node.name} does not see {other.name} in its role"
         return ""
 
@@ -350,10 +346,19 @@ class SlotMove:
                 raise UsageError(f"The move of slot {self.slot} has been finished.")
             self._open()
             login = self._cluster._login(self.target)
-            where = (HOST, self.target.port, "", 0, _MIGRATE_TIMEOUT_MS)
             auth = ("AUTH2", *login) if login else ()
             if checked := self._checked(keys):
-                self.source._call("MIGRATE", *where, *auth, "KEYS", *checked)
+                self.source._call(
+                    "MIGRATE",
+                    HOST,
+                    self.target.port,
+                    "",
+                    0,
+                    _MIGRATE_TIMEOUT_MS,
+                    *auth,
+                    "KEYS",
+                    *checked,
+                )
 
     def finish(self) -> None:
         """Move the remaining keys, and give the slot to the target. A second call does nothing."""
@@ -442,6 +447,24 @@ def _close_with_loop(client: Any) -> None:
         return await initialize(*args, **kwargs)
 
     client.initialize = guard_and_initialize
+
+
+def _sees_in_role(node: GroupNode, other: GroupNode, ignored_slots: int) -> bool:
+    """Return whether ``node`` considers ``other`` healthy, and knows its slots and its primary."""
+    actual = _view(other).myself
+    seen = _view(node).nodes.get(actual.id)
+    if seen is None or seen.health is not Health.OK:
+        return False
+    disputed_slots = (seen.slots ^ actual.slots) & ~ignored_slots
+    if disputed_slots or seen.shard.id != actual.shard.id:
+        return False
+    # CLUSTER SLOTS omits a replica until the node has heard of its offset.
+    awaits_offset = other is not node and _view(other).server.offset() and not seen.offset
+    return not awaits_offset
+
+
+def _lowest_slot(bitmap: int) -> int:
+    return (bitmap & -bitmap).bit_length() - 1
 
 
 def _parts(node: GroupNode) -> ClusterNode:

@@ -7,7 +7,6 @@ import contextlib
 import datetime
 import re
 from collections.abc import Callable, Iterator
-from itertools import islice
 from os import urandom
 from typing import Any, Final
 
@@ -37,7 +36,7 @@ _MANAGED: Final = (
 
 _INTERNAL_USER: Final = "pyredis-group"
 _CHECK_MS: Final = 100  # the step between two checks of ``settle``
-_FELT_MS: Final = 1000  # a partition or a pause of this length has held back heartbeats
+_NOTICEABLE_MS: Final = 1000  # a partition or a pause of this length has held back heartbeats
 _SIMULATED_MIN_MS: Final = 60_000  # of a long ``advance``, at its start
 _SIMULATED_END_MS: Final = 3000  # and at its end
 _WHILE_FORMING: Final = {"repl_diskless_sync_delay": 0, "cluster_ping_interval": 2000}
@@ -53,7 +52,7 @@ _Undo = Callable[[CheckedFault], object]
 class GroupRuntime(Runtime):
     """A runtime whose nodes exchange heartbeats, so that its clock cannot simply jump.
 
-    While clients wait for a failover, it hurries: ``poll`` adds simulated time to the real one.
+    While clients wait for a failover, it fast-forwards: ``poll`` adds simulated time to real time.
     """
 
     def __init__(self, group: InProcessGroup, speed: int) -> None:
@@ -61,54 +60,55 @@ class GroupRuntime(Runtime):
         self.group = group
         self._speed = speed
         self._lookups = 0  # of a failed primary, since the test last acted on the group
-        self._hurry: Iterator[None] | None = None  # each item simulates one step
+        self._fast_forward: Iterator[None] | None = None  # each item simulates one step
         self._step_ns = 0  # the real time of its next step
         self.network = Network(self.clock)
         self.horizon_ms = _SIMULATED_MIN_MS  # the time in which the group reacts to any fault
-        self.unfelt: dict[CheckedFault, int] = {}  # partitions and pauses, and when they began
+        self.unfired: dict[CheckedFault, int] = {}  # partitions and pauses, and when they began
 
     def seed_of(self, node: InProcessNode, starts: int) -> bytes:
         """Return a seed that follows from the test's, since IDs decide which replica is chosen."""
         assert self.order is not None
         return f"{self.order.seed} {self.nodes.index(node)} {starts}".encode()
 
-    def _fire_cuts(self, min_age_ms: int = 0) -> None:
-        """Note that the partitions and pauses of this age have met a client, or some time."""
-        for fault, start_ms in list(self.unfelt.items()):
+    def _fire_isolations(self, min_age_ms: int = 0) -> None:
+        """Mark the partitions and pauses of at least this age as fired."""
+        for fault, start_ms in list(self.unfired.items()):
             if self.clock.monotonic_ms() - start_ms >= min_age_ms:
-                del self.unfelt[fault]
+                del self.unfired[fault]
                 fault.fire()
 
     def notice_input(self, node: InProcessNode, data: bytes) -> None:
-        """Begin to hurry if a client looks for a primary again, or waits for a paused one."""
-        self._fire_cuts()
+        """Fast-forward if a client looks for a primary again, or waits for a paused one."""
+        self._fire_isolations()
         is_lookup = node.is_running and _DISCOVERY.search(data)
         if self._speed > 1 and (is_lookup or not node.is_running) and self.group._why_down():
             self._lookups += 1
-            if self._hurry is None and (self._lookups > 1 or not node.is_running):
-                self._hurry = self.group._steps(self.group._why_unsettled)
+            if self._fast_forward is None and (self._lookups > 1 or not node.is_running):
+                self._fast_forward = self.group._steps(self.group._why_unsettled)
 
-    def stop_hurrying(self) -> None:
+    def stop_fast_forward(self) -> None:
         """Leave the clock to the test, until clients wait again."""
-        self._lookups, self._hurry = 0, None
+        self._lookups = 0
+        self._fast_forward = None
 
     def poll(self) -> None:
-        """Deliver lagging data that is due, run queued work and timers, and hurry on."""
+        """Deliver lagging data that is due, run queued work and timers, and fast-forward."""
         if self.network.lags:
             self.network.release()
-        if self.unfelt:
-            self._fire_cuts(_FELT_MS)
+        if self.unfired:
+            self._fire_isolations(_NOTICEABLE_MS)
         super().poll()
-        if self._hurry is not None and not self._running and real_ns() >= self._step_ns:
+        if self._fast_forward is not None and not self._running and real_ns() >= self._step_ns:
             self._step_ns = real_ns() + _CHECK_MS * 1_000_000 // (self._speed - 1)
-            steps, self._hurry = self._hurry, None  # a step polls, too
+            steps, self._fast_forward = self._fast_forward, None  # a step polls, too
             with contextlib.suppress(StopIteration, UsageError):  # recovered, or unable to
                 next(steps)
-                self._hurry = steps
+                self._fast_forward = steps
 
     def idle_s(self) -> float:
         """Return how long a waiting client may sleep before it must call ``poll``, in seconds."""
-        if self._hurry is None:
+        if self._fast_forward is None:
             return super().idle_s()
         return max(0, min(super().idle_s(), (self._step_ns - real_ns()) / 1e9))
 
@@ -121,7 +121,7 @@ class GroupRuntime(Runtime):
 
     def advance(self, duration_ms: int) -> None:
         """Move the clock forward. The middle of a long duration is skipped: it changes nothing."""
-        self.stop_hurrying()
+        self.stop_fast_forward()
         skipped_ms = duration_ms - self.horizon_ms - _SIMULATED_END_MS
         if skipped_ms > 0:
             self.simulate(self.horizon_ms)
@@ -134,7 +134,7 @@ class GroupRuntime(Runtime):
         """Move the clock forward, stopping at every deadline and cron tick of every node."""
         self.poll()
         while duration_ms > 0:
-            self._fire_cuts()
+            self._fire_isolations()
             due_ms = self.due_ms()
             wait_ms = duration_ms if due_ms is None else due_ms - self.clock.monotonic_ms()
             step_ms = max(1, min(wait_ms, duration_ms))
@@ -146,8 +146,9 @@ class GroupRuntime(Runtime):
         # To each node this is a stall of its own process, which it does not blame on its peers.
         # Sentinel and the cluster detect that themselves; replication has to be told.
         for node in self.nodes:
-            for discount in node.engine.on_stall if node.is_running else ():
-                discount(duration_ms)
+            if node.is_running:
+                for discount in node.engine.on_stall:
+                    discount(duration_ms)
         self.clock.advance(duration_ms)
 
 
@@ -170,7 +171,8 @@ class GroupNode(ServerHandle):
         super().__init__(group._runtime, sock, HOST, settings, lambda: make_kind(self._links))
         self._name = name
         self._group = group
-        self._clients, self._async_clients = group._clients, group._async_clients
+        self._clients = group._clients
+        self._async_clients = group._async_clients
         self._pauses: list[Fault] = []
         self._links = Links(group._network, self._node)
         group._network.client_ports[self.port] = self._links
@@ -206,7 +208,9 @@ class GroupNode(ServerHandle):
             if not self._node.is_up:
                 raise UsageError(f"{self.name} is not running, so it cannot be paused.")
             self._node.pause()
-            fault = self._group._cut("pause", [self], lambda _: self._node.resume(), optional)
+            fault = self._group._isolation(
+                "pause", [self], lambda _: self._node.resume(), optional=optional
+            )
             self._pauses.append(fault)
         return fault
 
@@ -240,8 +244,8 @@ class GroupNode(ServerHandle):
         with self._group._changing():
             if self.role != "replica":
                 raise UsageError(f"{self.name} is a {self.role}, and only a replica can lag.")
-            complaint = f"The lag of {self.name} never fired; it has held back no write."
-            fault = self._group._fault(lags.pop, optional, complaint)
+            miss_message = f"The lag of {self.name} never fired; it has held back no write."
+            fault = self._group._fault(lags.pop, miss_message, optional=optional)
             lags[fault] = Lag(self._node, primary_address(self._node), lag_ms)
         return fault
 
@@ -285,14 +289,16 @@ class GroupNode(ServerHandle):
             raise UsageError(f"{self.name} is not running.")
         login = self._group._login(self)
         channel = self._node.connect(is_client=False)
-        for request in [*([("AUTH", *login)] if login else []), words]:
+        requests = [("AUTH", *login), words] if login else [words]
+        for request in requests:
             argv = [each if isinstance(each, bytes) else encode(str(each)) for each in request]
             channel.write(encode_command(argv))
         self._runtime.run()
         channel.close()
         reader = ReplyReader()
         reader.receive(bytes(channel.output))
-        reply = next(islice(reader.replies(), 1 if login else 0, None), Failure("no reply"))
+        replies = list(reader.replies())
+        reply = replies[-1] if len(replies) == len(requests) else Failure("no reply")
         if isinstance(reply, Failure):
             command = " ".join(map(str, words[:2]))
             raise UsageError(f"{command} has failed on {self.name}: {reply.rstrip('.')}.")
@@ -305,7 +311,7 @@ class GroupNode(ServerHandle):
 class InProcessGroup(Closing):
     """Nodes in the process of the test, with one clock and a network between them."""
 
-    def __init__(self, settings: dict[str, Any], tls: bool, speed: int) -> None:
+    def __init__(self, settings: dict[str, Any], *, tls: bool, speed: int) -> None:
         """Build and form the group. ``settings`` are the directives for every data node."""
         check_directives(settings)
         check_count("speed", speed, 1)
@@ -406,28 +412,31 @@ class InProcessGroup(Closing):
     def _changing(self) -> Iterator[None]:
         """Hold the lock while nodes or faults change, then run the work that this has queued."""
         with self._runtime.changing():
-            self._runtime.stop_hurrying()
+            self._runtime.stop_fast_forward()
             yield
             self._network.release()
 
-    def _fault(self, undo: _Undo, optional: bool, complaint: str) -> CheckedFault:
+    def _fault(self, undo: _Undo, miss_message: str, *, optional: bool) -> CheckedFault:
         def end(_: Fault) -> None:
             with self._runtime.lock:
                 if fault in self._faults and not self._runtime.closed:
                     with self._changing():
                         self._faults.discard(fault)
-                        self._runtime.unfelt.pop(fault, None)
+                        self._runtime.unfired.pop(fault, None)
                         undo(fault)
 
-        self._faults.add(fault := CheckedFault(end, self._runtime, optional, complaint))
+        fault = CheckedFault(end, self._runtime, optional=optional, miss_message=miss_message)
+        self._faults.add(fault)
         return fault
 
-    def _cut(self, what: str, nodes: list[GroupNode], undo: _Undo, optional: bool) -> CheckedFault:
+    def _isolation(
+        self, what: str, nodes: list[GroupNode], undo: _Undo, *, optional: bool
+    ) -> CheckedFault:
         """Return the fault of a partition or a pause."""
         names = ", ".join(each.name for each in nodes)
         why = "no client has sent anything meanwhile, and no time has passed"
-        fault = self._fault(undo, optional, f"The {what} of {names} never fired; {why}.")
-        self._runtime.unfelt[fault] = self._runtime.clock.monotonic_ms()
+        fault = self._fault(undo, f"The {what} of {names} never fired; {why}.", optional=optional)
+        self._runtime.unfired[fault] = self._runtime.clock.monotonic_ms()
         return fault
 
     # Nodes
@@ -513,7 +522,7 @@ class InProcessGroup(Closing):
             side = frozenset(each._node for each in members)
             if not 0 < len(side) < len(self._nodes):
                 raise UsageError("A partition needs at least one node on each side.")
-            fault = self._cut("partition", members, partitions.pop, optional)
+            fault = self._isolation("partition", members, partitions.pop, optional=optional)
             partitions[fault] = side
         return fault
 
@@ -536,7 +545,7 @@ class InProcessGroup(Closing):
                 node._node.kill()
             self.heal()
             self._faults.clear()
-            self._runtime.unfelt.clear()
+            self._runtime.unfired.clear()
             for node in self._nodes:
                 node._node.reset()
             self._begin()
@@ -572,7 +581,7 @@ def ports_from(name: str, first: object, count: int) -> list[int]:
     """Return consecutive ports for an option; all 0, for free ones, if it is 0."""
     check_count(name, first, 0)
     assert isinstance(first, int)
-    return [first and first + index for index in range(count)]
+    return list(range(first, first + count)) if first else [0] * count
 
 
 def check_directives(settings: dict[str, Any]) -> None:

@@ -18,8 +18,8 @@ class NamedGroup(InProcessGroup):
 
     _name: str
 
-    def _guides(self) -> list[GroupNode]:
-        """Return the nodes that answer those commands."""
+    def _discovery_nodes(self) -> list[GroupNode]:
+        """Return the nodes that tell clients where the primary is."""
         raise NotImplementedError
 
     @property
@@ -36,7 +36,7 @@ class NamedGroup(InProcessGroup):
     def sentinel_addresses(self) -> list[tuple[str, int]]:
         """The ``(host, port)`` of each Sentinel or Raft member, for a program's own client."""
         self._runtime.check_open()
-        return [(node.host, node.port) for node in self._guides()]
+        return [(node.host, node.port) for node in self._discovery_nodes()]
 
     @property
     def url(self) -> str:
@@ -109,7 +109,7 @@ class NamedGroup(InProcessGroup):
         # Without ``sentinel_kwargs``, redis-py gives the options of sockets to Sentinels, too.
         of_sockets = {name: value for name, value in options.items() if name.startswith("socket_")}
         given = options.get("sentinel_kwargs")
-        options["sentinel_kwargs"] = self._guides()[0]._client_options(
+        options["sentinel_kwargs"] = self._discovery_nodes()[0]._client_options(
             [library.Redis], of_sockets if given is None else given
         )
         options = self._nodes[0]._client_options([library.Sentinel, *pool], options)

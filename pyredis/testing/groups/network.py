@@ -55,11 +55,18 @@ class Lag(NamedTuple):
     """A delay of the replication stream from the primary at one address to one replica."""
 
     replica: InProcessNode
-    primary: object
+    primary: tuple[str, int] | None
     delay_ms: int
 
 
-def primary_address(node: InProcessNode) -> object:
+class _Packet(NamedTuple):
+    """Bytes that a fault holds back, or the end of the connection if ``data`` is None."""
+
+    sent_ms: int
+    data: bytes | None
+
+
+def primary_address(node: InProcessNode) -> tuple[str, int] | None:
     """Return the (host, port) that a node replicates, or None."""
     return node.parts.replication.address if isinstance(node.parts, DataNode) else None
 
@@ -89,7 +96,7 @@ class Network:
         lags = (lag for lag in self.lags.values() if lag.replica is replica)
         return sum(lag.delay_ms for lag in lags if lag.primary == primary_address(replica))
 
-    def new_address(self, port: int, tls: bool) -> Address:
+    def new_address(self, port: int, *, tls: bool) -> Address:
         """Return the addresses of a new connection to ``port``, as its target sees them."""
         return Address(f"{HOST}:{next(self._local_ports)}", f"{HOST}:{port}", tls=tls)
 
@@ -98,13 +105,13 @@ class Network:
         if self.reaches(end.node, target.node):
             target.accept(end)
         else:
-            self._connecting = [each for each in self._connecting if each[0].is_open]
+            self._connecting = [(origin, to) for origin, to in self._connecting if origin.is_open]
             self._connecting.append((end, target))
 
     def transmit(self, to: _End, data: bytes | None) -> None:
         """Send bytes, or the end of the connection if ``data`` is None."""
         if to.in_flight or self._delay_ms(to):
-            to.in_flight.append((self._clock.monotonic_ms(), data))
+            to.in_flight.append(_Packet(self._clock.monotonic_ms(), data))
             self._backlogged[to] = None
             is_lagged = to.is_from_primary and self.lag_ms(to.node)
             if is_lagged and data and not _HOUSEKEEPING.fullmatch(data):
@@ -115,7 +122,7 @@ class Network:
 
     def due_ms(self) -> int:
         """Return the monotonic time at which ``release`` has something to deliver."""
-        times = (end.in_flight[0][0] + self._delay_ms(end) for end in self._backlogged)
+        times = (end.in_flight[0].sent_ms + self._delay_ms(end) for end in self._backlogged)
         return min(times, default=FOREVER_MS)
 
     def release(self) -> None:
@@ -126,8 +133,8 @@ class Network:
                 self.connect(origin, target)
         for end in list(self._backlogged):
             sent_by_ms = self._clock.monotonic_ms() - self._delay_ms(end)
-            while end.in_flight and end.in_flight[0][0] <= sent_by_ms:
-                end.receive(end.in_flight.popleft()[1])
+            while end.in_flight and end.in_flight[0].sent_ms <= sent_by_ms:
+                end.receive(end.in_flight.popleft().data)
             if not (end.in_flight and end.is_open):
                 del self._backlogged[end]
 
@@ -135,7 +142,8 @@ class Network:
         """Discard what a killed node still has in flight, except the end of each connection."""
         for end in self._backlogged:
             if end.peer is not None and end.peer.node is sender:
-                end.in_flight = deque([(-FOREVER_MS // 2, None)])
+                # The packet is so old that only a partition or an endless lag still delays it.
+                end.in_flight = deque([_Packet(sent_ms=-FOREVER_MS // 2, data=None)])
         self.release()
 
     def _delay_ms(self, to: _End) -> int:
@@ -155,7 +163,7 @@ class _End:
         self.node = node
         self.peer: _End | None = None  # None until the connection is established
         self.is_open = True
-        self.in_flight: deque[tuple[int, bytes | None]] = deque()  # to this end: time sent, data
+        self.in_flight: deque[_Packet] = deque()  # on their way to this end
 
     def receive(self, data: bytes | None) -> None:
         """Queue bytes, or the end of the connection, for the node's next batch."""
@@ -255,14 +263,15 @@ class Links:
         if not self.node.is_up:
             origin.report(Lost(origin.number, "Connection refused", is_refused=True))
             return
-        address = self.network.new_address(origin.request.port, origin.request.tls)
+        address = self.network.new_address(origin.request.port, tls=origin.request.tls)
         own: _End
         if origin.is_bus and self.bus is not None:
             own = _LinkEnd(self, self.bus, next(self._inbound_numbers), origin.request)
             own.report(Accepted(own.number, address))
         else:
             own = _SessionEnd(self.network, self.node.connect(address, is_client=False))
-        own.peer, origin.peer = origin, own
+        own.peer = origin
+        origin.peer = own
         origin.report(Connected(origin.number, Address(address.local, address.peer)))
 
     def unsent_bytes(self, link: int) -> int:
@@ -329,7 +338,7 @@ class _GroupHost(InProcessHost):
         target = network.client_ports[port].node
         if not network.reaches(self._links.node, target):
             raise TimeoutError
-        channel = target.connect(network.new_address(port, tls), is_client=False)
+        channel = target.connect(network.new_address(port, tls=tls), is_client=False)
         return _BlockingCall(channel, lambda: self._run(target))
 
     def _run(self, target: InProcessNode) -> None:

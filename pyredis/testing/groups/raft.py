@@ -63,7 +63,8 @@ class RaftGroup(NamedGroup):
         if type(members) is not int or members not in (1, 3, 5, 7):
             raise UsageError(f"The option members must be 1, 3, 5 or 7, not {members!r}.")
         self._ports = ports_from("port", port, members)
-        super().__init__(settings_of(password, users, {**(config or {}), **directives}), tls, speed)
+        settings = settings_of(password, users, {**(config or {}), **directives})
+        super().__init__(settings, tls=tls, speed=speed)
 
     def _add_nodes(self, settings: dict[str, Any]) -> None:
         sockets = [self._cleanup.enter_context(bind(HOST, port)) for port in self._ports]
@@ -106,7 +107,7 @@ class RaftGroup(NamedGroup):
                 raise UsageError(f"The switch was aborted; see the log of {old.name}.")
             return self.primary
 
-    def _guides(self) -> list[GroupNode]:
+    def _discovery_nodes(self) -> list[GroupNode]:
         # The first leader comes last, since redis-py retries a dead address for seconds.
         return self._nodes[::-1]
 
@@ -131,8 +132,9 @@ class RaftGroup(NamedGroup):
         if not own.is_serving or own.machine.transfer.is_active:
             return f"{leader.name} does not serve clients"
         for node in filter(leader._reaches, self._nodes):
-            state = _service(node).raft.leader_id, _service(node).dataset.applied_index
-            if state != (own.raft.me, own.raft.log.last_index) or not _may_vote(node):
+            follows = _service(node).raft.leader_id == own.raft.me
+            has_applied_all = _service(node).dataset.applied_index == own.raft.log.last_index
+            if not (follows and has_applied_all and _may_vote(node)):
                 return f"{node.name} has not caught up with {leader.name}"
         return ""
 
@@ -140,7 +142,7 @@ class RaftGroup(NamedGroup):
 class _Member(GroupNode):
     """A member of a ``RaftGroup``."""
 
-    def lag(self, *duration: Any, **options: Any) -> NoReturn:
+    def lag(self, *duration: object, **options: object) -> NoReturn:
         raise UsageError("A member of a Raft group cannot lag; pause it, or use a partition.")
 
     def restart(self, *, keep_data: bool = True) -> None:

@@ -99,7 +99,7 @@ class SentinelGroup(NamedGroup):
         self._options = _take_sentinel_options(for_nodes) | _take_sentinel_options(for_sentinels)
         self._sentinel_settings = settings_of(sentinel_password, None, for_sentinels)
         check_directives(self._sentinel_settings)
-        super().__init__(settings_of(password, users, for_nodes), tls, speed)
+        super().__init__(settings_of(password, users, for_nodes), tls=tls, speed=speed)
 
     def _add_nodes(self, settings: dict[str, Any]) -> None:
         first = self._add("node-1", self._ports[0], settings)
@@ -181,7 +181,7 @@ class SentinelGroup(NamedGroup):
 
     # The state of the group
 
-    def _guides(self) -> list[GroupNode]:
+    def _discovery_nodes(self) -> list[GroupNode]:
         return self.sentinels
 
     def _view(self, sentinel: GroupNode) -> View:

@@ -19,13 +19,13 @@ from pyredis.node.reload import reload_snapshot
 from pyredis.protocol.resp import Error
 from pyredis.testing.directives import parse_lines
 from pyredis.testing.errors import MissedFault, UsageError
-from pyredis.testing.faults import Aim, CheckedFault, Kind
+from pyredis.testing.faults import Aim, CheckedFault, Effect, Kind
 from pyredis.testing.node import CONFIG_PATH, HOST
 from pyredis.testing.originals import Thread
 from pyredis.testing.recorder import Call
 from pyredis.testing.runtime import await_actions
 from pyredis.testing.server import Server
-from pyredis.testing.session.wire import SECRET_BYTES, Wire, pack
+from pyredis.testing.session.wire import SECRET_BYTES, FaultState, Wire, pack
 
 _WHERE_LIMIT_S: Final = 10
 
@@ -71,7 +71,8 @@ class Child(Server):
 
         Connections stay open, unless that takes a restart.
         """
-        node, text = self._node, self._config_text + more_config
+        node = self._node
+        text = self._config_text + more_config
         with self._runtime.changing():
             if text != node.config_text or not node.is_intact():
                 node.config_text = text
@@ -97,13 +98,14 @@ class Child(Server):
             for text in self._scripts.values():
                 parts.scripting.cache(text, keep=True)
 
-    def begin_test(self, seed: int, more_config: str, resets: bool) -> None:
+    def begin_test(self, seed: int, more_config: str, *, resets: bool) -> None:
         """Set the seed, and undo what has happened since the last test if ``resets`` is true."""
-        self._order.given_seed, self._order.has_shuffled = seed, False
+        self._order.given_seed = seed
+        self._order.has_shuffled = False
         if resets and (more_config or self.changes() != self._saved_changes):
             self.restore_state(more_config)
 
-    def end_test(self, resets: bool) -> None:
+    def end_test(self, *, resets: bool) -> None:
         """Leave a running server for the fixtures that outlive the test."""
         if resets:
             self.restore_state()
@@ -112,17 +114,17 @@ class Child(Server):
 
     # Faults
 
-    def add_fault(self, number: int, kind: str, effect: Any, aim: Aim) -> None:
+    def add_fault(self, number: int, kind: str, effect: dict[str, Any], aim: Aim) -> None:
         """Add a fault. Its ``where`` and its action run in the parent, through ``callbacks``."""
         if where := self.callbacks.pop((number, "where"), None):
             where.sock.settimeout(_WHERE_LIMIT_S)  # all clients wait meanwhile
             aim["where"] = _Callback(where)
         if action := self.callbacks.pop((number, "action"), None):
-            effect = _Callback(action)
-        self._faults[number] = self.faults._add(Kind(kind), effect, aim)
+            effect["action"] = _Callback(action)
+        self._faults[number] = self.faults._add(Kind(kind), Effect(**effect), aim)
 
-    def fault_state(self, number: int, ends: bool) -> tuple[Any, ...]:
-        """Return ``fired``, ``hits``, and the text of a failure and of a miss or "" for each."""
+    def fault_state(self, number: int, *, ends: bool) -> FaultState:
+        """Return the state of a fault. With ``ends``, end the fault first, and then forget it."""
         fault = self._faults.pop(number) if ends else self._faults[number]
         if ends:
             fault.end()
@@ -131,7 +133,12 @@ class Child(Server):
             miss = str(problem) if isinstance(problem, MissedFault) else ""
             if ends:
                 fault.dismiss()
-            return fault.fired, list(map(pack, fault.hits)), str(fault.failure or ""), miss
+            return FaultState(
+                fired=fault.fired,
+                hits=list(map(pack, fault.hits)),
+                failure=str(fault.failure or ""),
+                miss_message=miss,
+            )
 
     def await_actions(self) -> None:
         """Wait until the actions of all faults have ended."""
@@ -139,13 +146,15 @@ class Child(Server):
 
     # Time and records
 
-    def shift(self, duration_ms: int) -> None:
-        """Move the clock forward, or take such a move back."""
+    def advance_clock(self, duration_ms: int) -> None:
+        """Move the clocks forward, and run everything that becomes due."""
         with self._runtime.changing():
-            if duration_ms < 0:
-                self._runtime.clock.wall_offset_us += duration_ms * 1000
-            else:
-                self._runtime.advance(duration_ms)
+            self._runtime.advance(duration_ms)
+
+    def rewind_clock(self, duration_ms: int) -> None:
+        """Move the wall clock back."""
+        with self._runtime.changing():
+            self._runtime.clock.wall_offset_us -= duration_ms * 1000
 
     def describe(self, name: str) -> Any:
         """Return what the parent needs for one of its properties."""
@@ -174,8 +183,9 @@ class _Callback:
 
 def _serve(child: Child, wire: Wire, secret: bytes) -> None:
     with contextlib.suppress(OSError):
-        while not secret or wire.read(SECRET_BYTES) == secret:
-            secret = b""
+        if wire.read(SECRET_BYTES) != secret:
+            return
+        while True:
             name, args, options = wire.receive()
             if name == "callback":  # from now on, the requests go in the other direction
                 child.callbacks[args] = wire

@@ -20,11 +20,11 @@ from pyredis.testing.clock import MovableClock, Time, milliseconds
 from pyredis.testing.connections import Closing, Endpoint
 from pyredis.testing.directives import check_seed, config_text, settings_of
 from pyredis.testing.errors import MissedFault, UsageError
-from pyredis.testing.faults import Aim, CheckedFault, Fault, Faults, Kind
+from pyredis.testing.faults import Aim, CheckedFault, Effect, Fault, Faults, Kind
 from pyredis.testing.originals import Thread, uses_gevent
 from pyredis.testing.recorder import Command
 from pyredis.testing.runtime import Lock
-from pyredis.testing.session.wire import SECRET_BYTES, Wire, unpack
+from pyredis.testing.session.wire import SECRET_BYTES, FaultState, Wire, unpack
 
 _OF_THE_URL: Final = frozenset("requirepass tls host bind port unixsocket".split())
 _PROGRAM: Final = (
@@ -39,7 +39,7 @@ class SessionServer(Endpoint, Closing):
     state that the fixtures of wider scope have left. Raises UsageError if the server cannot start.
     """
 
-    def __init__(self, lines: list[str], resets: bool) -> None:
+    def __init__(self, lines: list[str], *, resets: bool) -> None:
         super().__init__()
         self._resets = resets
         self._secret = urandom(SECRET_BYTES)
@@ -81,26 +81,31 @@ class SessionServer(Endpoint, Closing):
     def call(self, method: str, *args: Any, **options: Any) -> Any:
         """Call a method of ``Child``. Raises its UsageError, or one if the process has ended."""
         idle = self._idle.setdefault(getpid(), [])
-        try:
-            wire = idle.pop()
-        except IndexError:
-            wire = None
-        result, error, wire = self._request(wire, method, *args, **options)
+        with _reporting_exit():
+            try:
+                wire = idle.pop()
+            except IndexError:
+                wire = self._connect()
+            wire.send((method, args, options))
+            result, error = wire.receive()
         idle.append(wire)  # not after an interruption, since the reply may still come
         if error:
             raise UsageError(error)
         return result
 
-    def _request(self, wire: Wire | None, method: str, *args: Any, **options: Any) -> Any:
-        try:
-            if wire is None:
-                wire = Wire(socket())
-                wire.sock.connect(("127.0.0.1", self._control_port))
-                wire.sock.sendall(self._secret)
-            wire.send((method, args, options))
-            return *wire.receive(), wire
-        except OSError:
-            raise UsageError("The process of the session's server has ended.") from None
+    def _open_callback(self, fault_number: int, role: str) -> Wire:
+        """Return a connection on which the child will call a fault's ``where`` or its action."""
+        with _reporting_exit():
+            wire = self._connect()
+            wire.send(("callback", (fault_number, role), {}))
+            wire.receive()
+        return wire
+
+    def _connect(self) -> Wire:
+        wire = Wire(socket())
+        wire.sock.connect(("127.0.0.1", self._control_port))
+        wire.sock.sendall(self._secret)
+        return wire
 
     @contextlib.contextmanager
     def for_test(
@@ -114,9 +119,11 @@ class SessionServer(Endpoint, Closing):
     ) -> Iterator[Self]:
         """Prepare the server with the options of a test's markers, and undo the test afterwards."""
         given = {**(config or {}), **directives}
-        if fixed := given.keys() & _OF_THE_URL or (password and {"password"}):
+        fixed = given.keys() & _OF_THE_URL
+        if fixed or password:
+            name = min(fixed, default="password")
             raise UsageError(
-                f"A test cannot set {min(fixed)!r} of the session's server; use pyredis_config."
+                f"A test cannot set {name!r} of the session's server; use pyredis_config."
             )
         self._more_config = config_text(settings_of(None, users, given))
         if self._more_config and not self._resets:
@@ -127,18 +134,19 @@ class SessionServer(Endpoint, Closing):
         try:
             seed = current.seed if seed is None else check_seed(seed)
             self.seed = current.random_seed() if seed is None else seed
-            self.call("begin_test", self.seed, self._more_config, self._resets)
+            self.call("begin_test", self.seed, self._more_config, resets=self._resets)
             yield self
         finally:
-            self.is_in_test, self._more_config = False, ""
+            self.is_in_test = False
+            self._more_config = ""
             self.call("await_actions")
             current.clean_up()
-            self.call("end_test", self._resets)
+            self.call("end_test", resets=self._resets)
 
     @contextlib.contextmanager
     def for_wide_fixture(self) -> Iterator[None]:
         """Let what a fixture of wider scope does in this block outlast the tests."""
-        before = self.is_in_test and self.call("changes")
+        before = self.call("changes") if self.is_in_test else None
         yield
         self.is_saved = False
         if before and before != self.call("changes"):  # a test has asked for the fixture late
@@ -185,21 +193,34 @@ class SessionServer(Endpoint, Closing):
         self.faults.check()
 
 
+@contextlib.contextmanager
+def _reporting_exit() -> Iterator[None]:
+    """Turn the failure of a control connection into a UsageError."""
+    try:
+        yield
+    except OSError:
+        raise UsageError("The process of the session's server has ended.") from None
+
+
 class _RemoteTime(Time):
+    """Moves the clock of the child together with that of this process."""
+
     def __init__(self, server: SessionServer) -> None:
         self._call = server.call
         self._own = MovableClock()  # of this process, which moves along
         self._moves_ms: dict[object, int] = {}
 
     def advance(self, duration: datetime.timedelta | float = 0, /, **units: float) -> None:
-        self._own.advance(duration_ms := milliseconds(duration, units))
-        self._call("shift", duration_ms)
-        self._moves_ms[move := object()] = duration_ms
+        duration_ms = milliseconds(duration, units)
+        self._own.advance(duration_ms)
+        self._call("advance_clock", duration_ms)
+        move = object()
+        self._moves_ms[move] = duration_ms
         current.at_end(partial(self._take_back, move))
 
     def _take_back(self, move: object) -> None:
         if duration_ms := self._moves_ms.pop(move, 0):
-            self._call("shift", -duration_ms)
+            self._call("rewind_clock", duration_ms)
 
     def rewind(self) -> None:
         self._own.rewind()
@@ -211,22 +232,24 @@ class _RemoteTime(Time):
 
 
 class _RemoteFaults(Faults):
+    """Arms faults in the child. Their functions stay in this process, and are called back."""
+
     def __init__(self, server: SessionServer) -> None:
         self._owner = self._server = server
         self._numbers = itertools.count()
         self._active: dict[Fault, None] = {}
 
-    def _arm(self, kind: Kind, effect: Any, aim: Aim) -> CheckedFault:
+    def _arm(self, kind: Kind, effect: Effect, aim: Aim) -> CheckedFault:
         fault = _RemoteFault(self, next(self._numbers))
         plain: dict[str, Any] = dict(aim)
         if where := plain.get("where"):
             fault.offer("where", where)
             plain["where"] = None
-        if callable(effect):
-            fault.offer("action", effect)
-            effect = None
+        if effect.action is not None:
+            fault.offer("action", effect.action)
+            effect = effect._replace(action=None)
         try:
-            self._server.call("add_fault", fault.number, kind.value, effect, plain)
+            self._server.call("add_fault", fault.number, kind.value, effect._asdict(), plain)
         except UsageError:
             fault.dismiss()
             raise
@@ -246,31 +269,35 @@ class _RemoteFault(CheckedFault):
     """A copy of a fault of the child, which is brought up to date whenever it is read."""
 
     def __init__(self, faults: _RemoteFaults, number: int) -> None:
-        super().__init__(faults._end, faults._server, optional=False)  # the child knows better
+        # The copy is always checked. For an optional fault, the child reports no miss.
+        super().__init__(faults._end, faults._server, optional=False)
         self.number = number
         self._faults = faults
 
-    def _update(self, ends: bool = False) -> None:
+    def _update(self, *, ends: bool = False) -> None:
         if self in self._faults._active:
             if ends:
                 del self._faults._active[self]
-            state = self._faults._server.call("fault_state", self.number, ends)
-            self._has_fired, hits, failure, self.complaint = state
-            self._hits[:] = map(unpack, hits)
-            if failure:
-                self.failure = self.failure or UsageError(failure)
+            state: FaultState = self._faults._server.call("fault_state", self.number, ends=ends)
+            self._has_fired = state["fired"]
+            self._hits[:] = map(unpack, state["hits"])
+            self.miss_message = state["miss_message"]
+            if state["failure"]:
+                self.failure = self.failure or UsageError(state["failure"])
 
     def problem(self) -> BaseException | None:
-        return self.failure or (MissedFault(self.complaint) if self.complaint else None)
+        return self.failure or (MissedFault(self.miss_message) if self.miss_message else None)
 
     def offer(self, role: str, function: Callable[..., object]) -> None:
         """Let the child call a function of the test, in a thread that ends with the fault."""
-        *_, wire = self._faults._server._request(None, "callback", self.number, role)
+        wire = self._faults._server._open_callback(self.number, role)
         if role == "where":
             Lock.stop_collector()  # until the new thread waits for its first call
-        Thread(self._answer_all, wire, function, role == "where")
+        Thread(partial(self._answer_all, wire, function, blocks_server=role == "where"))
 
-    def _answer_all(self, wire: Wire, function: Callable[..., object], blocks_server: bool) -> None:
+    def _answer_all(
+        self, wire: Wire, function: Callable[..., object], *, blocks_server: bool
+    ) -> None:
         # The server waits for a ``where``. A finalizer that sent a command from this thread would
         # wait for the server, so the collector may start only while this thread sleeps.
         with contextlib.suppress(OSError):

@@ -4,12 +4,21 @@ from __future__ import annotations
 
 from _socket import IPPROTO_TCP, TCP_NODELAY, socket
 from marshal import dumps, loads
-from typing import Any, Final
+from typing import Any, Final, TypedDict
 
 from pyredis.testing.recorder import Call
 
 SECRET_BYTES: Final = 16
 """A connection begins with a secret of this size, since other users of the host can connect."""
+
+
+class FaultState(TypedDict):
+    """What the child reports about a fault. A message that does not apply is empty."""
+
+    fired: bool
+    hits: list[dict[str, Any]]  # as ``pack`` returns them
+    failure: str  # the message of an exception of the action or of ``where``
+    miss_message: str
 
 
 class Wire:
