@@ -34,10 +34,10 @@ _CONNECTION_OPTIONS = frozenset(
     "host port path username password credential_provider client_name connection_pool "
     "socket_connect_timeout".split()
 )
-_SLICES = 10  # of a timeout
-_PATIENCE = 10  # timeouts; the limit of a probe, and of a wait that is not due to Redis
-_UNDER_WAY = 16  # commands with the same script and node
-_BATCH = 100  # keys in one command
+_SLICES = 10  # A timeout is waited for in this many parts.
+_TIMEOUTS_MAX = 10  # the limit of a probe, and of a wait that is not due to Redis
+_IN_FLIGHT_MAX = 16  # commands with the same script and node
+_BATCH_MAX = 100  # keys in one command
 
 _Attempt = Callable[[str], Steps[Any]]  # sends a command to the node of this name
 
@@ -61,7 +61,7 @@ class _Queue:
     def leave(self, turn: Call) -> None:
         if len(self._turns) > self._width:
             # Slowly: each step opens a connection, and with TLS that takes much CPU time.
-            self._width = min(self._width + 1 / 8, _UNDER_WAY)
+            self._width = min(self._width + 1 / 8, _IN_FLIGHT_MAX)
         del self._turns[turn]
         for each in itertools.islice(self._turns, int(self._width)):
             if not each.done():
@@ -76,12 +76,14 @@ class Backend:
 
     def __init__(self, client: Any, driver: Driver, timeout: float, retry_after: float) -> None:
         self.retry_after = retry_after
-        self._client, self._driver, self._timeout = client, driver, timeout
+        self._client = client
+        self._driver = driver
+        self._timeout = timeout
         self.is_cluster = hasattr(client, "get_node_from_key")
         self._outages: dict[str, str] = {}  # the error, by node
         self._probes = Scheduler(driver)
         self._interrupted: set[Call] = set()  # commands whose callers were cancelled
-        self._knocks: dict[str, tuple[Call, float]] = {}  # the last one and its time, by node
+        self._quick_checks: dict[str, tuple[Call, float]] = {}  # the last and its time, by node
         self._replied_at: dict[str, float] = {}  # by node
         self._last_failures: dict[str, Exception] = {}  # by node
         # Also by script, so that a lease is not renewed only after thousands of reads.
@@ -96,14 +98,15 @@ class Backend:
 
         A vital command has no alternative: it ignores the breaker, and only the client gives it up.
         """
-        attempt = partial(self._evaluate, script, keys, arguments, 0 if is_vital else 1)
+        attempt = partial(self._evaluate, script, keys, arguments, None if is_vital else 1)
         if is_vital:  # it may hang for ever, so nobody must queue behind it
-            return self._send(attempt, keys[0], is_vital)
+            return self._send(attempt, keys[0], is_vital=True)
         return self._in_turn(script, attempt, keys[0])
 
     def _in_turn(self, script: Script, attempt: _Attempt, key: bytes) -> Steps[Any]:
         """Queue for ``_send``. That needs no deadline, since the commands under way have one."""
-        node, turn = self.node_of(key), self._driver.new_future()
+        node = self.node_of(key)
+        turn = self._driver.new_future()
         failure = self._last_failures.get(node)
         with self._lock:
             queue = self._queues[node, script]
@@ -111,24 +114,25 @@ class Backend:
         try:
             if not turn.done():
                 yield partial(self._driver.wait, turn, None)
-                if self._last_failures.get(node) is not failure:  # or each would fail in its turn
+                # After a failure, the queued callers must not each wait for their own timeout.
+                if self._last_failures.get(node) is not failure:
                     raise NotSentError(f"Redis is unavailable: {self._last_failures[node]}")
             return (yield from self._send(attempt, key, is_vital=False))
         finally:
             with self._lock:
                 queue.leave(turn)
 
-    def _send(self, attempt: _Attempt, key: bytes, is_vital: bool) -> Steps[Any]:
+    def _send(self, attempt: _Attempt, key: bytes, *, is_vital: bool) -> Steps[Any]:
         """Return ``attempt(node)`` for a key's node, once the client has a free connection."""
-        node, started = self.node_of(key), time.monotonic()
+        node = self.node_of(key)
+        started = time.monotonic()
         while is_vital or node not in self._outages:
             try:
                 return (yield from attempt(node))
             except _ERRORS as error:
                 now = time.monotonic()
                 silence = now - max(started, self._replied_at.get(node, 0))
-                is_full = isinstance(error, exceptions.MaxConnectionsError)
-                if not (is_full or str(error) in _FULL_POOL) or silence > _PATIENCE * self._timeout:
+                if not _is_pool_full(error) or silence > _TIMEOUTS_MAX * self._timeout:
                     raise self._failure(error, key) from error
             delay = min(0.005 + (now - started) / 2, POLL) * random.uniform(0.5, 1)
             yield partial(self._driver.sleep, delay)
@@ -150,18 +154,21 @@ class Backend:
             if hasattr(target, "execute_pipeline"):
                 return _execute_on_node(target, commands)
             pipeline = self._client.pipeline(transaction=False)
+            routing = {"target_nodes": target} if target else {}
             for command in commands:
-                pipeline.execute_command(*command, **({"target_nodes": target} if target else {}))
+                pipeline.execute_command(*command, **routing)
             return pipeline.execute()
 
-        return self._send(lambda node: self._call(node, 0, partial(execute, node)), key, True)
+        return self._send(
+            lambda node: self._call(node, None, partial(execute, node)), key, is_vital=True
+        )
 
     def _evaluate(
         self,
         script: Script,
         keys: Sequence[bytes],
         arguments: Sequence[object],
-        timeouts: int,
+        timeouts: int | None,
         node: str,
     ) -> Steps[Any]:
         call = partial(self._call, node, timeouts)
@@ -173,11 +180,11 @@ class Backend:
             return (yield from call(partial(send, "EVAL", script.source, *rest)))
 
     def _call(
-        self, node: str, timeouts: int, command: Callable[[], Any], repeats: int = 3
+        self, node: str, timeouts: int | None, command: Callable[[], Any], repeats: int = 3
     ) -> Steps[Any]:
-        """Return what a method of the client returns within so many timeouts; 0 is no limit."""
+        """Call a method of the client, and wait for so many timeouts, or with None for ever."""
         if timeouts and self._must_wait_in_pool(node):
-            timeouts = _PATIENCE  # if Redis is frozen, a command that has a connection notices
+            timeouts = _TIMEOUTS_MAX  # if Redis is frozen, a command that has a connection notices
         call = self._driver.start(command)
         try:
             yield from self._wait(call, timeouts, node)
@@ -186,10 +193,11 @@ class Backend:
             call.add_done_callback(self._interrupted.discard)
             raise
         if not call.done():
+            assert timeouts is not None
             call.cancel()
             # The client may be repeating a login or a connection that was refused at once.
-            knock = yield from self._knock(node, "PING")
-            if knock.done() and isinstance(refusal := knock.exception(), _REFUSALS):
+            check = yield from self._quick_check(node, "PING")
+            if check.done() and isinstance(refusal := check.exception(), _REFUSALS):
                 raise refusal
             raise exceptions.TimeoutError(f"no reply in {timeouts * self._timeout:g} s")
         try:
@@ -205,16 +213,19 @@ class Backend:
         self._replied_at[node] = time.monotonic()
         return reply
 
-    def _wait(self, call: Call, timeouts: int, node: str = "") -> Steps[None]:
+    def _wait(self, call: Call, timeouts: int | None, node: str = "") -> Steps[None]:
         """Wait for a command until its node has been silent for so many timeouts, or has failed."""
-        if not timeouts:
+        if timeouts is None:
             yield partial(self._driver.wait, call, None)
-        length, silence = self._timeout / _SLICES, 0.0
+            return
+        length = self._timeout / _SLICES
+        silence = 0.0
         failure = self._last_failures.get(node)
-        for _ in range(_PATIENCE * _SLICES):
+        for _ in range(_TIMEOUTS_MAX * _SLICES):
             if call.done() or silence >= timeouts * self._timeout:
                 return
-            started, used = time.monotonic(), time.process_time()
+            started = time.monotonic()
+            used = time.process_time()
             yield partial(self._driver.wait, call, length)
             if self._last_failures.get(node) is not failure:
                 timeouts = 1
@@ -237,10 +248,12 @@ class Backend:
         """Log an error, and skip its node if that has failed. Return what to raise."""
         is_login = isinstance(error, exceptions.AuthenticationError)
         state = "refuses the login" if is_login else "is unavailable"
-        message, node = f"Redis {state}: {error}", self.node_of(key)
+        message = f"Redis {state}: {error}"
+        node = self.node_of(key)
         if _affects_node(error):
             self._last_failures[node] = error
-            if self.retry_after and self._outages.setdefault(node, message) is message:  # the first
+            # Of several threads that fail at once, only the first starts a probe.
+            if self.retry_after and self._outages.setdefault(node, message) is message:
                 self._probes.later(self.retry_after, partial(self._probe, node, key))
         if time.monotonic() >= self._quiet_until:
             self._quiet_until = time.monotonic() + self.retry_after
@@ -249,7 +262,7 @@ class Backend:
 
     def _probe(self, node: str, key: bytes) -> Steps[None]:
         try:
-            yield from self._evaluate(PROBE, [key], (), _PATIENCE, node)
+            yield from self._evaluate(PROBE, [key], (), _TIMEOUTS_MAX, node)
         except _ERRORS as error:
             if _affects_node(error):
                 self._probes.later(self.retry_after, partial(self._probe, node, key))
@@ -259,14 +272,14 @@ class Backend:
     def retry_now(self, key: bytes) -> Steps[None]:
         """End the outage of a key's node, without waiting for the probe, if it answers at once."""
         if (node := self.node_of(key)) in self._outages:
-            knock = yield from self._knock(node, "EVAL", PROBE.source, 1, key)
-            if knock.done() and not knock.cancelled() and knock.exception() is None:
+            check = yield from self._quick_check(node, "EVAL", PROBE.source, 1, key)
+            if check.done() and not check.cancelled() and check.exception() is None:
                 self._outages.pop(node, None)
 
-    def _knock(self, node: str, *command: object) -> Steps[Call]:
+    def _quick_check(self, node: str, *command: object) -> Steps[Call]:
         """Send a command on a new connection, without retries, and wait for a tenth of a timeout.
 
-        Callers share an unanswered knock, so a frozen node delays them only once in each timeout.
+        Callers share an unanswered check, so a frozen node delays them only once in each timeout.
         """
 
         def send() -> Steps[None]:
@@ -280,13 +293,14 @@ class Backend:
                 raise
             yield connection.disconnect
 
-        knock, started = self._knocks.get(node, (None, 0))
-        if knock is None or knock.done():
-            knock, started = self._driver.start(partial(self._driver.run, send())), time.monotonic()
-            self._knocks[node] = knock, started
+        check, started = self._quick_checks.get(node, (None, 0))
+        if check is None or check.done():
+            check = self._driver.start(partial(self._driver.run, send()))
+            started = time.monotonic()
+            self._quick_checks[node] = check, started
         if (left := started + self._timeout / _SLICES - time.monotonic()) > 0:
-            yield partial(self._driver.wait, knock, left)
-        return knock
+            yield partial(self._driver.wait, check, left)
+        return check
 
     def close(self) -> None:
         """End the probes, so that all nodes are tried again, and none is skipped from now on."""
@@ -313,7 +327,7 @@ class Backend:
         for key in keys:
             by_slot.setdefault(key_slot(key) if self.is_cluster else 0, []).append(key)
         for group in by_slot.values():
-            yield from (group[at : at + _BATCH] for at in range(0, len(group), _BATCH))
+            yield from (group[at : at + _BATCH_MAX] for at in range(0, len(group), _BATCH_MAX))
 
     def scan(self, prefix: bytes) -> Steps[set[bytes]]:
         """Return the keys of all primaries that begin with a prefix. Raises UnavailableError."""
@@ -373,6 +387,10 @@ async def _execute_on_node(node: Any, commands: Sequence[Sequence[object]]) -> l
         if isinstance(each.result, Exception):
             raise each.result
     return [each.result for each in sent]
+
+
+def _is_pool_full(error: Exception) -> bool:
+    return isinstance(error, exceptions.MaxConnectionsError) or str(error) in _FULL_POOL
 
 
 def _affects_node(error: Exception) -> bool:

@@ -1,9 +1,10 @@
 """``Cache`` and ``AsyncCache``: the blocking and the asyncio interface to ``logic.py``."""
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Self, TypeVar, overload
+from typing import Any, Self, TypeVar, Unpack, overload
 
 from pyredis.caching.logic import Loader, Logic, Writer
+from pyredis.caching.policy import Options
 from pyredis.caching.steps import TaskDriver, ThreadDriver
 
 T = TypeVar("T")
@@ -19,13 +20,18 @@ class Cache(Logic[ThreadDriver]):
     _is_async = False
 
     @overload
-    def get(self, key: str, loader: Callable[[], T], **options: Any) -> T: ...
+    def get(self, key: str, loader: Callable[[], T], **options: Unpack[Options]) -> T: ...
 
     @overload
     def get(self, key: str, *, default: Any = None) -> Any: ...
 
     def get(
-        self, key: str, loader: Loader | None = None, *, default: Any = None, **options: Any
+        self,
+        key: str,
+        loader: Loader | None = None,
+        *,
+        default: Any = None,
+        **options: Unpack[Options],
     ) -> Any:
         """Return a key's value. On a miss, one caller runs ``loader()`` while the others wait.
 
@@ -35,7 +41,7 @@ class Cache(Logic[ThreadDriver]):
         return self._driver.run(self._get(key, loader, default, options))
 
     def get_many(
-        self, keys: Iterable[str], loader: BulkLoader | None = None, **options: Any
+        self, keys: Iterable[str], loader: BulkLoader | None = None, **options: Unpack[Options]
     ) -> dict[str, Any]:
         """Return the values of several keys, by key. Without a loader, misses are left out.
 
@@ -44,7 +50,7 @@ class Cache(Logic[ThreadDriver]):
         """
         return self._driver.run(self._get_many(keys, loader, options))
 
-    def set(self, key: str, value: Any, **options: Any) -> bool:
+    def set(self, key: str, value: Any, **options: Unpack[Options]) -> bool:
         """Cache a value. Return False if Redis did not confirm; the key is then deleted later."""
         return self._driver.run(self._write(key, value, None, options))
 
@@ -66,11 +72,13 @@ class Cache(Logic[ThreadDriver]):
         """
         return self._driver.run(self._clear(prefix))
 
-    def write_through(self, key: str, value: Any, writer: Writer, **options: Any) -> None:
+    def write_through(
+        self, key: str, value: Any, writer: Writer, **options: Unpack[Options]
+    ) -> None:
         """Call ``writer(key, value)``, and cache the value if it succeeds. Works without Redis."""
         self._driver.run(self._write_through(key, value, writer, options))
 
-    def write_behind(self, key: str, value: Any, **options: Any) -> None:
+    def write_behind(self, key: str, value: Any, **options: Unpack[Options]) -> None:
         """Queue a write for ``drain``, and cache the value. ``DELETED`` queues a deletion.
 
         Raises EvictableQueueError if the server could evict the queue, and UnavailableError if it
@@ -115,27 +123,34 @@ class AsyncCache(Logic[TaskDriver]):
     _is_async = True
 
     @overload
-    async def get(self, key: str, loader: Callable[[], Awaitable[T]], **options: Any) -> T: ...
+    async def get(
+        self, key: str, loader: Callable[[], Awaitable[T]], **options: Unpack[Options]
+    ) -> T: ...
 
     @overload
-    async def get(self, key: str, loader: Callable[[], T], **options: Any) -> T: ...
+    async def get(self, key: str, loader: Callable[[], T], **options: Unpack[Options]) -> T: ...
 
     @overload
     async def get(self, key: str, *, default: Any = None) -> Any: ...
 
     async def get(
-        self, key: str, loader: Loader | None = None, *, default: Any = None, **options: Any
+        self,
+        key: str,
+        loader: Loader | None = None,
+        *,
+        default: Any = None,
+        **options: Unpack[Options],
     ) -> Any:
         """See ``Cache.get``. If the loading caller is cancelled, a waiting one takes over."""
         return await self._driver.run(self._get(key, loader, default, options))
 
     async def get_many(
-        self, keys: Iterable[str], loader: BulkLoader | None = None, **options: Any
+        self, keys: Iterable[str], loader: BulkLoader | None = None, **options: Unpack[Options]
     ) -> dict[str, Any]:
         """See ``Cache.get_many``."""
         return await self._driver.run(self._get_many(keys, loader, options))
 
-    async def set(self, key: str, value: Any, **options: Any) -> bool:
+    async def set(self, key: str, value: Any, **options: Unpack[Options]) -> bool:
         """See ``Cache.set``."""
         return await self._driver.run(self._write(key, value, None, options))
 
@@ -151,11 +166,13 @@ class AsyncCache(Logic[TaskDriver]):
         """See ``Cache.clear``."""
         return await self._driver.run(self._clear(prefix))
 
-    async def write_through(self, key: str, value: Any, writer: Writer, **options: Any) -> None:
+    async def write_through(
+        self, key: str, value: Any, writer: Writer, **options: Unpack[Options]
+    ) -> None:
         """See ``Cache.write_through``."""
         await self._driver.run(self._write_through(key, value, writer, options))
 
-    async def write_behind(self, key: str, value: Any, **options: Any) -> None:
+    async def write_behind(self, key: str, value: Any, **options: Unpack[Options]) -> None:
         """See ``Cache.write_behind``."""
         await self._driver.run(self._write_behind(key, value, options))
 

@@ -7,6 +7,7 @@ one that Redis has confirmed is checked again later.
 
 import threading
 from collections import OrderedDict
+from collections.abc import Callable
 from functools import partial
 
 from pyredis.caching import scripts
@@ -21,13 +22,21 @@ _MAX_PENDING = 100_000  # keys; limits the memory that a long outage takes
 _CHECK_AFTER = (1, 8, 16, 24, 64)
 
 
+class _FailedDeletion:
+    """A deletion to repeat. Each is a new object, so that a later one can be told apart."""
+
+
+_Pending = _FailedDeletion | int
+"""What a key awaits: a deletion, or the check of one that Redis confirmed at this time, in µs."""
+
+
 class Changes:
     """Deletes entries, and does in the background what could not be done at once."""
 
     def __init__(self, backend: Backend, driver: Driver, tier: LocalTier) -> None:
-        # Keys still to be deleted. A number is the time of a deletion that is still to be checked.
-        self.outdated: OrderedDict[bytes, object] = OrderedDict()
-        self._backend, self._tier = backend, tier
+        self.outdated: OrderedDict[bytes, _Pending] = OrderedDict()
+        self._backend = backend
+        self._tier = tier
         self._scheduler = Scheduler(driver)
         self._lock = threading.Lock()
         self._leases: dict[str, bytes] = {}  # the keys of leases still to be released, by owner
@@ -61,7 +70,7 @@ class Changes:
                 self._scheduler.later(seconds, partial(self._check, key, deleted_at))
         return True
 
-    def _forget(self, key: bytes, mark: object) -> None:
+    def _forget(self, key: bytes, mark: _Pending | None) -> None:
         with self._lock:
             if self.outdated.get(key) is mark:  # no other change has failed in the meantime
                 self.outdated.pop(key, None)
@@ -71,13 +80,17 @@ class Changes:
             yield from self._backend.run(scripts.DELETE_OLDER, [key], deleted_at)
         except UnavailableError:  # perhaps the very failover that has lost the deletion
             with self._lock:
-                if isinstance(mark := self.outdated.get(key, 0), int):
+                mark = self.outdated.get(key, 0)
+                if not isinstance(mark, _FailedDeletion):
                     self.outdated[key] = max(mark, deleted_at)
             self._repair_after(0)
 
     def _catch_up(self, key: bytes) -> Steps[bool]:
         """Make the deletion or the check that a key awaits. Return whether Redis confirmed it."""
-        if not isinstance(mark := self.outdated.get(key, 0), int):
+        mark = self.outdated.get(key)
+        if mark is None:
+            return True
+        if isinstance(mark, _FailedDeletion):
             return (yield from self._delete(key))
         try:
             yield from self._backend.run(scripts.DELETE_OLDER, [key], mark)
@@ -96,12 +109,13 @@ class Changes:
     def delete_later(self, key: bytes) -> None:
         """Delete an entry as soon as possible. Until then, this process does not read it."""
         with self._lock:
-            self.outdated[key] = object()
+            self.outdated[key] = _FailedDeletion()
             self.outdated.move_to_end(key)
             overflows = len(self.outdated) > _MAX_PENDING
             if overflows:
                 self.outdated.popitem(last=False)  # the most likely one to have expired
-            is_first, self._has_overflowed = overflows and not self._has_overflowed, overflows
+            is_first = overflows and not self._has_overflowed
+            self._has_overflowed = overflows
         if is_first:
             log.warning("Too many keys await deletion. The oldest stay until they expire.")
         self._tier.discard([key])
@@ -111,7 +125,7 @@ class Changes:
         """Call ``delete_later`` after a time."""
 
         def delete() -> Steps[None]:
-            yield from ()
+            yield from ()  # A job must be a generator.
             self.delete_later(key)
 
         if len(self._scheduler) < _MAX_PENDING:
@@ -131,23 +145,26 @@ class Changes:
                 self._scheduler.later(seconds, self._repair)
 
     def _repair(self) -> Steps[None]:
+        """Try all pending releases and deletions, but skip a node after its first failure."""
+        tasks: list[tuple[bytes, Callable[[bytes], Steps[bool]]]]
         with self._lock:
-            tasks = [(key, owner) for owner, key in self._leases.items()]
-            tasks += [(key, "") for key in self.outdated]
+            tasks = [
+                (key, partial(self._release, owner=owner)) for owner, key in self._leases.items()
+            ]
+            tasks += [(key, self._catch_up) for key in self.outdated]
         failed_nodes = set()
         try:
             yield from self._backend.settle()
-            for key, owner in tasks:
+            for key, attempt in tasks:
                 node = self._backend.node_of(key)
-                if node not in failed_nodes and not (yield from self._attempt(key, owner)):
+                if node not in failed_nodes and not (yield from attempt(key)):
                     failed_nodes.add(node)
         finally:
             self._is_repairing = False
         self._repair_after(max(self._backend.retry_after, POLL) if failed_nodes else 0)
 
-    def _attempt(self, key: bytes, owner: str) -> Steps[bool]:
-        if not owner:
-            return key not in self.outdated or (yield from self._catch_up(key))
+    def _release(self, key: bytes, owner: str) -> Steps[bool]:
+        """Release a lease. Return whether Redis confirmed it."""
         try:
             yield from self._backend.run(scripts.RELEASE, [key], owner, "interrupted", 0)
         except UnavailableError:

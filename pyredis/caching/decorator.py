@@ -1,7 +1,6 @@
 """The ``cached`` decorator, and the keys that it derives from arguments."""
 
 import copy
-import dataclasses
 import datetime
 import decimal
 import functools
@@ -10,10 +9,12 @@ import inspect
 import sys
 import types
 import uuid
-from collections.abc import Callable, Sequence
-from typing import Any, ParamSpec, Protocol, TypeVar, cast
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, ParamSpec, Protocol, TypeVar, Unpack, cast
 
 from pyredis.caching.cache import AsyncCache, Cache
+from pyredis.caching.logic import Loader
+from pyredis.caching.policy import Options, UntaggedOptions, override
 from pyredis.caching.values import state_of
 
 P = ParamSpec("P")
@@ -23,7 +24,7 @@ R_co = TypeVar("R_co", covariant=True)
 _SCALARS = (type(None), bool, int, str, bytes, uuid.UUID)
 _TIMES = (datetime.date, datetime.time, datetime.datetime, datetime.timedelta)
 _MAX_ARGUMENTS_LENGTH = 200
-_MAX_DIGITS = 4300  # Python prints no longer integer
+_MAX_DIGITS = 4300  # Python refuses to convert a longer integer to text.
 
 
 class CachedFunction(Protocol[P, R_co]):
@@ -51,7 +52,7 @@ def cached(
     name: str | None = None,
     key: Callable[..., object] | None = None,
     tags: Sequence[str] | Callable[..., Sequence[str]] | None = None,
-    **options: Any,
+    **options: Unpack[UntaggedOptions],
 ) -> Callable[[Callable[P, R]], CachedFunction[P, R]]:
     """Cache a function's results by its name and arguments. ``options`` are fields of ``Policy``.
 
@@ -62,9 +63,10 @@ def cached(
     """
     if not isinstance(cache, Cache | AsyncCache):
         raise TypeError("cached needs a cache, as in @cached(cache).")
+    fixed_options = cast(Options, options)
     if tags is not None and not callable(tags):
-        options["tags"] = tags
-    policy = dataclasses.replace(cache.policy, **options)  # reports a bad option before any call
+        fixed_options["tags"] = tags
+    policy = override(cache.policy, fixed_options)  # reports a bad option before any call
     # A background refresh outlives the call, after which the caller may change its arguments.
     copies_arguments = key is None and bool(policy.early or policy.stale_while_revalidate)
 
@@ -72,58 +74,78 @@ def cached(
         is_async = inspect.iscoroutinefunction(function)
         if is_async != isinstance(cache, AsyncCache):
             raise TypeError("Use an AsyncCache for a coroutine function, and a Cache otherwise.")
-        prefix = name or _unique_name(function, "name")
-        if "(" in prefix:
-            raise ValueError("The name of a function must not contain a parenthesis.")
-        signature = inspect.signature(function)
-        owner = _class_name(function)
-        is_method = owner and next(iter(signature.parameters), "") in ("self", "cls")
+        keys = _Keys(function, name, key)
 
-        def key_of(*args: Any, **kwargs: Any) -> str:
-            if is_method and not (args and _belongs_to(args[0], owner)):
-                # Another decorator has hidden the binding, so the arguments would be shifted.
-                raise TypeError(f"Pass the {owner}, or the class, as the first argument.")
-            bound = signature.bind(*args, **kwargs)
-            bound.apply_defaults()
-            parts = [key(*bound.args, **bound.kwargs)] if key else bound.arguments.values()
-            text = ",".join(map(_canonical, parts))
-            if len(text) > _MAX_ARGUMENTS_LENGTH:
-                text = "#" + hashlib.sha256(text.encode()).hexdigest()
-            return f"{prefix}({text})"
-
-        def call(*args: Any, **kwargs: Any) -> Any:
-            entry = key_of(*args, **kwargs)
-            own = {**options, "tags": tags(*args, **kwargs)} if callable(tags) else options
+        def call(*args: P.args, **kwargs: P.kwargs) -> object:
+            entry = keys.of_call(*args, **kwargs)
+            call_options = fixed_options.copy()
+            if callable(tags):
+                call_options["tags"] = tags(*args, **kwargs)
             if copies_arguments:
                 args, kwargs = copy.deepcopy((args, kwargs))
-            return cache.get(entry, functools.partial(function, *args, **kwargs), **own)
+            loader: Loader = functools.partial(function, *args, **kwargs)
+            return cache.get(entry, loader, **call_options)
 
-        async def call_async(*args: Any, **kwargs: Any) -> Any:
-            return await call(*args, **kwargs)
+        async def call_async(*args: P.args, **kwargs: P.kwargs) -> object:
+            return await cast("Awaitable[object]", call(*args, **kwargs))
 
-        wrapper: Any = functools.wraps(function)(call_async if is_async else call)
-        wrapper.key = key_of
-        wrapper.invalidate = lambda *args, **kwargs: cache.invalidate(key_of(*args, **kwargs))
-        wrapper.clear = lambda: cache.clear(f"{prefix}(")
-        return cast("CachedFunction[P, R]", _Method(wrapper) if owner else wrapper)
+        wrapper = functools.wraps(function)(call_async if is_async else call)
+        vars(wrapper).update(
+            key=keys.of_call,
+            invalidate=lambda *args, **kwargs: cache.invalidate(keys.of_call(*args, **kwargs)),
+            clear=lambda: cache.clear(keys.prefix),
+        )
+        return cast("CachedFunction[P, R]", _Method(wrapper) if _class_name(function) else wrapper)
 
     return decorate
 
 
-class _Method:
-    """A cached method, whose ``key`` and ``invalidate`` are bound to an instance as it is."""
+class _Keys:
+    """The cache keys of one function. They have the form ``name(arguments)``."""
 
-    def __init__(self, function: Any) -> None:
+    def __init__(
+        self, function: Callable[..., object], name: str | None, key: Callable[..., object] | None
+    ) -> None:
+        name = name or _unique_name(function, "name")
+        if "(" in name:
+            raise ValueError("The name of a function must not contain a parenthesis.")
+        self.prefix = f"{name}("
+        self._identify = key
+        self._signature = inspect.signature(function)
+        self._class_name = _class_name(function)
+        first_parameter = next(iter(self._signature.parameters), "")
+        self._is_method = bool(self._class_name) and first_parameter in ("self", "cls")
+
+    def of_call(self, /, *args: object, **kwargs: object) -> str:
+        """Return the key for these arguments. Raises TypeError if they cannot be part of one."""
+        if self._is_method and not (args and _belongs_to(args[0], self._class_name)):
+            # Another decorator has hidden the binding, so the arguments would be shifted.
+            raise TypeError(f"Pass the {self._class_name}, or the class, as the first argument.")
+        bound = self._signature.bind(*args, **kwargs)
+        bound.apply_defaults()
+        if self._identify is None:
+            text = ",".join(map(_canonical, bound.arguments.values()))
+        else:
+            text = _canonical(self._identify(*bound.args, **bound.kwargs))
+        if len(text) > _MAX_ARGUMENTS_LENGTH:
+            text = "#" + hashlib.sha256(text.encode()).hexdigest()
+        return f"{self.prefix}{text})"
+
+
+class _Method:
+    """A cached method, whose ``key`` and ``invalidate`` are bound along with the method itself."""
+
+    def __init__(self, function: Callable[..., object]) -> None:
         self.__dict__.update(function.__dict__, __doc__=function.__doc__)  # for functools.wraps
         self._function = function
 
-    def __getattr__(self, name: str) -> Any:
+    def __getattr__(self, name: str) -> object:
         return getattr(self.__dict__.get("_function"), name)
 
-    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+    def __call__(self, *args: object, **kwargs: object) -> object:
         return self._function(*args, **kwargs)
 
-    def __get__(self, instance: object, owner: type | None = None) -> Any:
+    def __get__(self, instance: object, owner: type | None = None) -> Callable[..., object]:
         if instance is None:
             return self._function
         bound = _Method(types.MethodType(self._function, instance))
@@ -135,8 +157,8 @@ class _Method:
 
 def _class_name(function: Callable[..., object]) -> str:
     """Return the name of the class in whose body a function is defined, or else ""."""
-    outer = str(getattr(function, "__qualname__", "")).rpartition(".")[0].rpartition(".")[2]
-    return outer if outer != "<locals>" else ""
+    *scopes, _ = str(getattr(function, "__qualname__", "")).split(".")
+    return scopes[-1] if scopes and scopes[-1] != "<locals>" else ""
 
 
 def _belongs_to(first: object, class_name: str) -> bool:
@@ -146,7 +168,8 @@ def _belongs_to(first: object, class_name: str) -> bool:
 
 def _unique_name(named: Callable[..., object], option: str) -> str:
     """Return the name that a function or class has in every process. Raises TypeError."""
-    module, name = getattr(named, "__module__", ""), getattr(named, "__qualname__", "<unnamed>")
+    module = getattr(named, "__module__", "")
+    name = getattr(named, "__qualname__", "<unnamed>")
     # Closures, lambdas and bound methods share a name although their results differ.
     if "<" in name or inspect.ismethod(named):
         raise TypeError(f"{name} has no unique name; pass {option}= to cached.")

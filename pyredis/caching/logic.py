@@ -1,6 +1,7 @@
 """The caching patterns, as generators that run under threads or asyncio (see ``steps.py``)."""
 
 import dataclasses
+import enum
 import os
 import random
 import re
@@ -14,18 +15,21 @@ from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 from datetime import timedelta
 from functools import partial
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar, Unpack
 
 from pyredis.caching import scripts, values
 from pyredis.caching.backend import Backend, NotSentError
 from pyredis.caching.changes import Changes
 from pyredis.caching.errors import OverloadError, SerializationError, UnavailableError
 from pyredis.caching.policy import (
+    Lifetimes,
+    Options,
     Policy,
     TokenBucket,
     check_number,
     check_writer,
     milliseconds,
+    override,
     seconds,
 )
 from pyredis.caching.stats import Stats
@@ -37,7 +41,6 @@ from pyredis.caching.write_queue import WriteQueue
 D = TypeVar("D", bound=Driver)
 Loader = Callable[[], Any]
 Writer = Callable[[str, Any], Any]
-Options = dict[str, Any]
 Outcome = Future[bytes | None]
 """The result of a load for those who wait for it in this process; None if it was interrupted."""
 
@@ -52,11 +55,23 @@ DELETED: Final = _Deleted()
 
 _RESERVED = "{#"  # begins the library's own keys within a namespace
 _WRITTEN = -1  # the cost of a value that no loader produced
-_HUNG = 600  # seconds after which a loader no longer keeps others from loading
+_HUNG_S = 600  # seconds after which a loader no longer keeps others from loading
 _REFRESHES_MAX = 8  # loaders that run in the background at a time
 _FOREIGN_LOGGED_MAX = 1000  # keys
 _callers = ContextVar("callers", default=frozenset[Outcome]())
 """The outcomes of the loads and writes that have called the running code."""
+
+
+class _Verdict(enum.Enum):
+    """What the reader of a key does next. ``scripts.READ`` replies with all but the last."""
+
+    HIT = b"hit"  # Return the value, which is fresh.
+    STALE = b"stale"  # Return the value, although it has expired.
+    REFRESH = b"refresh"  # Return the value, and load a new one in the background.
+    LOAD = b"load"  # Load the value and store it: the reader has the lease.
+    WAIT = b"wait"  # Read again later: another caller has the lease.
+    PASS = b"pass"  # Load the value, or share a load in this process, but do not store it.
+    NESTED = b"nested"  # Only call the loader: the owner of the lease is waiting for this read.
 
 
 @dataclasses.dataclass(slots=True)
@@ -101,7 +116,7 @@ class Logic(Generic[D]):
         timeout: float | timedelta = 1,
         retry_after: float | timedelta = 1,
         metrics: bool = False,
-        **policy: Any,
+        **policy: Unpack[Options],
     ) -> None:
         """Create a cache on a redis-py client, which remains the caller's to close.
 
@@ -128,12 +143,17 @@ class Logic(Generic[D]):
         if max_misses is not None:
             check_number("max_misses", max_misses, 0.001)
         check_number("local_size", local_size, 0)
-        self.policy = Policy(**policy)
-        self._client, self._serializer = client, serializer
-        self._namespace, self._prefix = namespace, f"{namespace}:".encode()
-        self._max_misses, self._metrics = max_misses, metrics
-        self._local_limits = local_size, seconds("local_ttl", local_ttl)
-        self._timeouts = seconds("timeout", timeout, 0.001), seconds("retry_after", retry_after)
+        self.policy = override(Policy(), policy)
+        self._client = client
+        self._serializer = serializer
+        self._namespace = namespace
+        self._prefix = f"{namespace}:".encode()
+        self._max_misses = max_misses
+        self._metrics = metrics
+        self._local_size = local_size
+        self._local_ttl = seconds("local_ttl", local_ttl)
+        self._timeout = seconds("timeout", timeout, 0.001)
+        self._retry_after = seconds("retry_after", retry_after)
         self._start()
         _instances.add(self)
 
@@ -141,13 +161,13 @@ class Logic(Generic[D]):
         """Create the state that belongs to one process. A forked child starts afresh."""
         own_keys = self._prefix + _RESERVED.encode()
         self._driver = driver = type(self)._new_driver()
-        self._backend = backend = Backend(self._client, driver, *self._timeouts)
-        self._tier = LocalTier(backend, driver, self._prefix, *self._local_limits)
+        self._backend = backend = Backend(self._client, driver, self._timeout, self._retry_after)
+        self._tier = LocalTier(backend, driver, self._prefix, self._local_size, self._local_ttl)
         self._changes = Changes(backend, driver, self._tier)
         self._tags = Tags(backend, self._changes, own_keys)
         self._renewals = Scheduler(driver)
         self._queue = WriteQueue(backend, self._renewals, own_keys + self._prefix + b"writes}")
-        self._stats = Stats(self._namespace, self._metrics)
+        self._stats = Stats(self._namespace, is_exported=self._metrics)
         self._misses = TokenBucket(self._max_misses) if self._max_misses else None
         self._leased_loads = weakref.WeakValueDictionary[bytes, Outcome]()  # by the lease's owner
         self._local_loads: dict[bytes, Outcome] = {}  # those without a lease, by key
@@ -179,7 +199,8 @@ class Logic(Generic[D]):
             return self._decode(data)
         except SerializationError:  # for example, stored by another version of the program
             yield from self._delete(request.key)
-            request.awaited, request.fallback = b"", None
+            request.awaited = b""
+            request.fallback = None
             return self._decode((yield from self._fetch(request)))
 
     def _fetch(self, request: _Request) -> Steps[bytes]:
@@ -190,64 +211,78 @@ class Logic(Generic[D]):
         try:
             while True:
                 verdict, data = yield from self._read(request)
-                if verdict == b"load":
-                    return (yield from self._load_and_store(request))
-                if verdict == b"pass":
-                    return (yield from self._load_locally(request))
-                if verdict == b"nested":
-                    return self._encode((yield from self._load(request.loader)))
-                if verdict == b"refresh":
-                    self._refresh_in_background(request)
-                if verdict != b"wait":
-                    return data
-                yield from self._pause(request)
+                match verdict:
+                    case _Verdict.HIT | _Verdict.STALE:
+                        return data
+                    case _Verdict.REFRESH:
+                        self._refresh_in_background(request)
+                        return data
+                    case _Verdict.LOAD:
+                        return (yield from self._load_and_store(request))
+                    case _Verdict.PASS:
+                        return (yield from self._load_locally(request))
+                    case _Verdict.NESTED:
+                        return self._encode((yield from self._load(request.loader)))
+                    case _Verdict.WAIT:
+                        yield from self._pause(request)
         except Exception as error:
-            if request.fallback is None or not _is_excused(error, request.policy):
+            if request.fallback is None or not _allows_stale(error, request.policy):
                 raise
             log.warning("Serving a stale value for %r: %r", request.key.decode(), error)
             self._stats.count("fallbacks")
             return request.fallback
 
-    def _read(self, request: _Request) -> Steps[tuple[bytes, bytes]]:
-        """Return the verdict of ``scripts.READ`` and the data.
-
-        Without Redis, or for a foreign key, it is "pass". It is "nested" for a read by the key's
-        own loader or writer.
-        """
+    def _read(self, request: _Request) -> Steps[tuple[_Verdict, bytes]]:
+        """Return what to do next, and the data. Without Redis, or for a foreign key, it is PASS."""
         key, policy = request.key, request.policy
         if_error = milliseconds(policy.stale_if_error)
-        arguments = request.token, request.awaited, milliseconds(policy.lease), policy.head_start()
-        stale_times = milliseconds(policy.stale_while_revalidate), if_error
-        verdict, slot = b"", self._tier.reserve(key)
+        head_start = policy.head_start()
+        slot = self._tier.reserve(key)
+        verdict = None
         # Another caller can learn of this read's lease before the reply has arrived here.
         request.own_outcome = self._leased_loads[request.token.encode()] = Outcome()
         try:
             yield from self._changes.before_read(key)
             while True:
-                reply = yield from self._backend.run(scripts.READ, [key], *arguments, *stale_times)
+                reply = yield from self._backend.run(
+                    scripts.READ,
+                    [key],
+                    request.token,
+                    request.awaited,
+                    milliseconds(policy.lease),
+                    head_start,
+                    milliseconds(policy.stale_while_revalidate),
+                    if_error,
+                )
                 if reply == scripts.FOREIGN:
                     self._log_foreign(key)
                     raise NotSentError  # it has had no effect, and the caller loads without Redis
-                verdict, data, left_ms, tags, name = reply
+                word, data, left_ms, tags, name = reply
+                verdict = _Verdict(word)
                 if (yield from self._tags.check(key, tags)):
                     break
-        except (UnavailableError, *INTERRUPTIONS) as error:
+        except INTERRUPTIONS:
+            self._changes.release_later(key, request.token)
+            raise
+        except UnavailableError as error:
             if verdict or not isinstance(error, NotSentError):  # the read may have taken a lease
                 self._changes.release_later(key, request.token)
-            if not isinstance(error, UnavailableError):
-                raise
             self._count(request, "misses")
             self._stats.count("bypassed")
-            return b"pass", b""
+            return _Verdict.PASS, b""
         request.fallback = data if left_ms + if_error > 0 else None
-        request.awaited, request.generation = (name, b"") if verdict == b"wait" else (b"", name)
+        request.awaited = name if verdict is _Verdict.WAIT else b""
+        request.generation = b"" if verdict is _Verdict.WAIT else name
         request.outcome = self._leased_loads.get(request.awaited, request.outcome)
         if request.outcome in _callers.get():  # that loader or writer waits for this very read
-            verdict, request.outcome = b"nested", None
-        if verdict == b"hit" and not tags:
+            verdict = _Verdict.NESTED
+            request.outcome = None
+        if verdict is _Verdict.HIT and not tags:
             self._tier.fill(slot, data, left_ms / 1000)
-        is_miss = verdict in (b"load", b"wait", b"pass", b"nested")
-        self._count(request, "misses" if is_miss else "hits" if left_ms > 0 else "stale_hits")
+        if verdict in (_Verdict.HIT, _Verdict.STALE, _Verdict.REFRESH):
+            self._count(request, "hits" if left_ms > 0 else "stale_hits")
+        else:
+            self._count(request, "misses")
         return verdict, data
 
     def _pause(self, request: _Request) -> Steps[None]:
@@ -274,11 +309,14 @@ class Logic(Generic[D]):
         started = time.monotonic()
         with self._leased(request) as outcome:
             try:
-                queued = yield from self._prepare(request)
-                value = queued[0] if queued else (yield from self._load(request.loader))
-                data, lifetimes = self._encode(value), request.policy.lifetimes_ms(value)
+                if queued := (yield from self._prepare(request)):
+                    (value,) = queued.values()
+                else:
+                    value = yield from self._load(request.loader)
+                data = self._encode(value)
+                lifetimes = request.policy.lifetimes_ms(value)
             except Exception as error:
-                pause = self._backend.retry_after if _is_excused(error, request.policy) else 0
+                pause = self._backend.retry_after if _allows_stale(error, request.policy) else 0
                 outcome.set_exception(error)
                 yield from self._release(request, "failed", pause)
                 raise
@@ -303,13 +341,15 @@ class Logic(Generic[D]):
             self._leased_loads.pop(request.token.encode(), None)
 
     def _renew(self, request: _Request) -> Steps[None]:
-        is_hung = time.monotonic() - request.started > _HUNG
-        arguments = request.token, milliseconds(request.policy.lease), int(is_hung)
+        is_hung = time.monotonic() - request.started > _HUNG_S
+        lease_ms = milliseconds(request.policy.lease)
         with suppress(UnavailableError):
-            yield from self._backend.run(scripts.RENEW, [request.key], *arguments)
+            yield from self._backend.run(
+                scripts.RENEW, [request.key], request.token, lease_ms, int(is_hung)
+            )
 
-    def _prepare(self, request: _Request) -> Steps[list[Any]]:
-        """Note the versions of the tags. Return a list with the value of a queued write, if any.
+    def _prepare(self, request: _Request) -> Steps[dict[str, Any]]:
+        """Note the versions of the tags. Return the key's queued write, as ``_queued`` does.
 
         The source does not have such a value yet, so the loader would return an older one.
         """
@@ -318,33 +358,41 @@ class Logic(Generic[D]):
         except UnavailableError:
             request.generation = b""  # the value could not be invalidated, so it is not stored
         with suppress(UnavailableError):  # ``drain`` removes what is loaded in the meantime
-            return [*(yield from self._queued([request.key.removeprefix(self._prefix)])).values()]
-        return []
+            return (yield from self._queued([request.key.removeprefix(self._prefix)]))
+        return {}
 
     def _queued(self, keys: list[bytes]) -> Steps[dict[str, Any]]:
         """Return the values of the last queued writes of these keys; None for a deletion."""
         writes = yield from self._queue.latest(*keys)
         return {
             key.decode(): None if data is None else self._decode(data)
-            for key, write in zip(keys, writes, strict=True)
-            for data in write
+            for key, data in writes.items()
         }
 
     def _store(
-        self, request: _Request, data: bytes, cost: float, lifetimes: tuple[int, int]
+        self, request: _Request, data: bytes, cost: float, lifetimes: Lifetimes
     ) -> Steps[None]:
         """Store a loaded value if it should and can be, and end the lease."""
-        if request.generation and lifetimes[0]:
-            arguments = request.generation, data, request.tags, milliseconds(cost), *lifetimes
+        if request.generation and lifetimes.fresh_ms:
             with suppress(UnavailableError):
-                yield from self._backend.run(scripts.STORE, [request.key], "loader", *arguments)
+                yield from self._backend.run(
+                    scripts.STORE,
+                    [request.key],
+                    "loader",
+                    request.generation,
+                    data,
+                    request.tags,
+                    milliseconds(cost),
+                    *lifetimes,
+                )
                 return
         yield from self._release(request, "uncached", 0)
 
     def _release(self, request: _Request, reason: str, pause: float) -> Steps[None]:
-        arguments = request.token, reason, milliseconds(pause)
         try:
-            yield from self._backend.run(scripts.RELEASE, [request.key], *arguments)
+            yield from self._backend.run(
+                scripts.RELEASE, [request.key], request.token, reason, milliseconds(pause)
+            )
         except UnavailableError:
             self._changes.release_later(request.key, request.token)
 
@@ -380,7 +428,8 @@ class Logic(Generic[D]):
                 return shared
         _callers.set(_callers.get() | {own})
         try:
-            own.set_result(data := self._encode((yield from self._load(request.loader))))
+            data = self._encode((yield from self._load(request.loader)))
+            own.set_result(data)
             return data
         except Exception as error:
             own.set_exception(error)
@@ -442,33 +491,35 @@ class Logic(Generic[D]):
     ) -> Steps[dict[str, Any]]:
         """Return the values of the keys that nobody else is loading, by one call of the loader."""
         found: dict[str, Any] = {}
-        own, outcomes, needed = {}, {}, []
+        leased: dict[str, _Request] = {}  # the keys whose values this caller must store
+        outcomes: dict[str, Outcome] = {}  # of the same keys
+        needed: list[str] = []  # the keys for the loader
         with ExitStack() as leases:
             try:
                 for key, request in requests.items():
                     verdict, data = yield from self._read(request)
-                    if verdict in (b"load", b"refresh"):
-                        own[key] = request
+                    if verdict in (_Verdict.LOAD, _Verdict.REFRESH):
+                        leased[key] = request
                         outcomes[key] = leases.enter_context(self._leased(request))
-                        if queued := (yield from self._prepare(request)):
-                            found[key] = queued[0]
-                    elif verdict in (b"hit", b"stale"):
+                        found |= yield from self._prepare(request)
+                    elif verdict in (_Verdict.HIT, _Verdict.STALE):
                         found[key] = self._decode(data)
-                    if verdict != b"wait" and key not in found:
-                        needed.append(key)
-                        if verdict == b"pass" and (shared := request.shared()) is not None:
-                            found[needed.pop()] = self._decode(shared)
+                    if verdict is not _Verdict.WAIT and key not in found:
+                        needed.append(key)  # If the shared load has failed, it needs a fallback.
+                        if verdict is _Verdict.PASS and (shared := request.shared()) is not None:
+                            found[key] = self._decode(shared)
+                            needed.pop()
                 started = time.monotonic()
                 found |= yield from self._load_together(needed, loader, outcomes)
                 cost = time.monotonic() - started
-                for key, request in own.items():
+                for key, request in leased.items():
                     lifetimes = request.policy.lifetimes_ms(found[key])
                     yield from self._store(request, self._encode(found[key]), cost, lifetimes)
             except Exception as error:
-                for request in own.values():
+                for request in leased.values():
                     yield from self._release(request, "failed", 0)
                 stale = {key: requests[key].fallback for key in needed}
-                if not needed or None in stale.values() or not _is_excused(error, request.policy):
+                if not needed or None in stale.values() or not _allows_stale(error, request.policy):
                     raise
                 found |= {key: self._decode(data or b"") for key, data in stale.items()}
         return found
@@ -525,9 +576,11 @@ class Logic(Generic[D]):
         self, key: str, value: Any, write: Callable[[bytes], Steps[None]] | None, options: Options
     ) -> Steps[bool]:
         """Remove a key's value, pass the new data to ``write``, if given, and then cache it."""
-        request, data = self._request(key, lambda: None, options), self._encode(value)
+        request = self._request(key, lambda: None, options)
+        data = self._encode(value)
         entry, policy = request.key, request.policy
-        lifetimes, lease = policy.lifetimes_ms(value), milliseconds(policy.lease)
+        lifetimes = policy.lifetimes_ms(value)
+        lease = milliseconds(policy.lease)
         try:
             with self._leased(request):
                 has_lease = yield from self._delete(
@@ -537,12 +590,19 @@ class Logic(Generic[D]):
                     request.tags = yield from self._tags.versions(policy.tags)
                 if write is not None:
                     yield from write(data)
-                arguments = request.token, data, request.tags, _WRITTEN, *lifetimes
-                if has_lease and bool(request.tags) == bool(policy.tags):
+                lacks_tag_versions = policy.tags and not request.tags
+                if has_lease and not lacks_tag_versions:
                     role = "loader" if write is None else "writer"
                     with suppress(UnavailableError):
                         reply = yield from self._backend.run(
-                            scripts.STORE, [entry], role, *arguments
+                            scripts.STORE,
+                            [entry],
+                            role,
+                            request.token,
+                            data,
+                            request.tags,
+                            _WRITTEN,
+                            *lifetimes,
                         )
                         if reply == scripts.FOREIGN:
                             self._log_foreign(entry)
@@ -563,7 +623,7 @@ class Logic(Generic[D]):
             except FAILURES:
                 # The source may still commit, as after a timeout, or in the thread of a cancelled
                 # task. What others load until then is the old value.
-                lease = dataclasses.replace(self.policy, **options).lease
+                lease = override(self.policy, options).lease
                 for delay in (lease, 10 * lease):
                     self._changes.delete_again(self._key(key), delay)
                 raise
@@ -604,8 +664,9 @@ class Logic(Generic[D]):
                 self._changes.delete_later(self._key(key))
 
     def _close(self) -> Steps[None]:
-        for end in (self._renewals.close, self._changes.stop, self._backend.close):
-            end()
+        self._renewals.close()
+        self._changes.stop()
+        self._backend.close()
         yield from self._tier.close()
         yield self._driver.join
         yield from self._changes.flush()
@@ -620,7 +681,7 @@ class Logic(Generic[D]):
         return self._prefix + key.encode()
 
     def _request(self, key: str, loader: Loader, options: Options) -> _Request:
-        policy = dataclasses.replace(self.policy, **options) if options else self.policy
+        policy = override(self.policy, options)
         return _Request(self._key(key), loader, policy, time.monotonic())
 
     def _log_foreign(self, key: bytes) -> None:
@@ -651,10 +712,10 @@ class Logic(Generic[D]):
             raise SerializationError(f"The value cannot be deserialized: {error}", data) from error
 
 
-def _is_excused(error: Exception, policy: Policy) -> bool:
+def _allows_stale(error: Exception, policy: Policy) -> bool:
     """Return whether a stale value may replace an error. An unserializable value is a bug."""
-    excused = isinstance(error, (OverloadError, policy.stale_on))
-    return excused and not isinstance(error, SerializationError)
+    is_covered = isinstance(error, (OverloadError, policy.stale_on))
+    return is_covered and not isinstance(error, SerializationError)
 
 
 _instances: weakref.WeakSet[Logic[Any]] = weakref.WeakSet()

@@ -5,10 +5,10 @@ import math
 import random
 import threading
 import time
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Any
+from typing import Any, NamedTuple, TypedDict
 
 
 def check_number(name: str, value: object, minimum: float, maximum: float = 1e9) -> None:
@@ -34,6 +34,35 @@ def seconds(name: str, value: object, minimum: float = 0) -> float:
 
 def milliseconds(seconds: float) -> int:
     return math.ceil(seconds * 1000)
+
+
+class UntaggedOptions(TypedDict, total=False):
+    """The fields of ``Policy`` as keywords, except ``tags``, which ``cached`` defines itself."""
+
+    ttl: float | timedelta | Callable[[Any], float | timedelta]
+    condition: Callable[[Any], object] | None
+    negative_ttl: float | timedelta
+    jitter: float
+    early: float
+    stale_while_revalidate: float | timedelta
+    stale_if_error: float | timedelta
+    stale_on: type[Exception] | tuple[type[Exception], ...]
+    lease: float | timedelta
+    wait: float | timedelta
+    replicas: int
+
+
+class Options(UntaggedOptions, total=False):
+    """The fields of ``Policy`` as keywords."""
+
+    tags: Sequence[str]
+
+
+class Lifetimes(NamedTuple):
+    """How long a value is fresh, and how long Redis keeps it. Both are 0 if it is not cached."""
+
+    fresh_ms: int
+    kept_ms: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,17 +98,11 @@ class Policy:
     """How many replicas must confirm a ``write_behind``, if the server has as many."""
 
     def __post_init__(self) -> None:
-        for name in (
-            "ttl",
-            "lease",
-            "negative_ttl",
-            "stale_while_revalidate",
-            "stale_if_error",
-            "wait",
-        ):
-            if name != "ttl" or not callable(self.ttl):
-                minimum = 0.001 if name in ("ttl", "lease") else 0
-                object.__setattr__(self, name, seconds(name, getattr(self, name), minimum))
+        if not callable(self.ttl):
+            self._convert_to_seconds("ttl", minimum=0.001)
+        self._convert_to_seconds("lease", minimum=0.001)
+        for name in ("negative_ttl", "stale_while_revalidate", "stale_if_error", "wait"):
+            self._convert_to_seconds(name, minimum=0)
         check_number("early", self.early, 0)
         if type(self.replicas) is not int or self.replicas < 0:
             raise ValueError(f"replicas must be an integer of 0 or more, not {self.replicas!r}.")
@@ -92,16 +115,19 @@ class Policy:
             raise TypeError("tags must be a list of strings.")
         isinstance(None, self.stale_on)  # raises TypeError unless these are classes
 
-    def lifetimes_ms(self, value: object) -> tuple[int, int]:
+    def _convert_to_seconds(self, field: str, minimum: float) -> None:
+        object.__setattr__(self, field, seconds(field, getattr(self, field), minimum))
+
+    def lifetimes_ms(self, value: object) -> Lifetimes:
         """Return how long a value is fresh (with jitter), and how long Redis keeps it."""
         if self.condition is not None and not self.condition(value):
-            return 0, 0
-        # A value whose own end has passed is not cached.
+            return Lifetimes(0, 0)
+        # The function may return a negative time for a value that has expired. It is not cached.
         ttl = max(seconds("ttl", self.ttl(value), -1e9), 0) if callable(self.ttl) else self.ttl
         ttl = min(ttl, self.negative_ttl) if value is None else ttl
         fresh = milliseconds(ttl * (1 - self.jitter * random.random()))
         stale = milliseconds(max(self.stale_while_revalidate, self.stale_if_error))
-        return fresh, fresh + stale if fresh else 0
+        return Lifetimes(fresh, fresh + stale if fresh else 0)
 
     def head_start(self) -> float:
         """Return a random lead time for a refresh, as a multiple of the last load's duration.
@@ -110,6 +136,11 @@ class Policy:
         Probabilistic Cache Stampede Prevention" (VLDB 2015).
         """
         return self.early * random.expovariate(1)
+
+
+def override(policy: Policy, options: Mapping[str, Any]) -> Policy:
+    """Return a policy with some fields replaced. Raises TypeError or ValueError."""
+    return replace(policy, **options) if options else policy
 
 
 class TokenBucket:

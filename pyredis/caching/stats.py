@@ -25,7 +25,7 @@ EVENTS = (
 class Stats:
     """The events of one cache in this process."""
 
-    def __init__(self, namespace: str, is_exported: bool) -> None:
+    def __init__(self, namespace: str, *, is_exported: bool) -> None:
         self._counts: Counter[str] = Counter()
         self._lock = threading.Lock()
         self._exported = {each: _metric().labels(namespace, each) for each in EVENTS if is_exported}

@@ -18,7 +18,7 @@ import time
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from functools import partial
-from typing import Any, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 T = TypeVar("T")
 Steps = Generator[Callable[[], Any], Any, T]
@@ -27,7 +27,7 @@ Call = concurrent.futures.Future[Any] | asyncio.Future[Any]
 log = logging.getLogger("pyredis.caching")
 
 POLL = 0.1  # seconds; the longest sleep
-_IDLE = 5  # seconds after which an unused thread ends
+_IDLE_S = 5  # seconds after which an unused thread ends
 
 
 class Interruption(BaseException):
@@ -101,14 +101,18 @@ class ThreadDriver:
                     raise stop from None  # a loader's, which a generator wraps (PEP 479)
                 raise
             try:
-                resume, outcome = steps.send, step()
+                resume = steps.send
+                outcome = step()
                 if inspect.iscoroutine(outcome):  # otherwise a write would be silently skipped
                     outcome.close()
                     raise TypeError("An async loader or writer needs an AsyncCache.")
             except StopIteration as error:
-                resume, outcome, stop = steps.throw, error, error
+                resume = steps.throw
+                outcome = error
+                stop = error
             except BaseException as error:
-                resume, outcome = steps.throw, _catchable(error)
+                resume = steps.throw
+                outcome = _catchable(error)
 
     def sleep(self, seconds: float) -> None:
         threading.Event().wait(seconds)
@@ -130,7 +134,7 @@ class ThreadDriver:
     def _serve(self, inbox: queue.SimpleQueue[Any]) -> None:
         while True:
             try:
-                call, function = inbox.get(timeout=_IDLE)
+                call, function = inbox.get(timeout=_IDLE_S)
             except queue.Empty:
                 with suppress(ValueError):  # ``start`` has just taken the inbox
                     return self._idle.remove(inbox)
@@ -178,11 +182,13 @@ class TaskDriver:
             except Interruption as carrier:
                 raise carrier.args[0] from None
             try:
-                resume, outcome = steps.send, step()
+                resume = steps.send
+                outcome = step()
                 if inspect.isawaitable(outcome):
                     outcome = await outcome
             except BaseException as error:
-                resume, outcome = steps.throw, _catchable(error)
+                resume = steps.throw
+                outcome = _catchable(error)
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -192,7 +198,8 @@ class TaskDriver:
 
     def start(self, function: Callable[[], Any]) -> Call:
         call: asyncio.Future[Any] = asyncio.ensure_future(function())
-        call.add_done_callback(lambda _: call.cancelled() or call.exception())  # nobody may ask
+        # The caller may stop waiting, and asyncio logs an exception that nobody has retrieved.
+        call.add_done_callback(lambda _: call.cancelled() or call.exception())
         return call
 
     def new_future(self) -> Call:
@@ -211,12 +218,20 @@ class TaskDriver:
             await asyncio.wait(self._tasks)
 
 
+class _Entry(NamedTuple):
+    """A scheduled job. ``number`` keeps the jobs of one time in order."""
+
+    due_at: float
+    number: int
+    job: Callable[[], Steps[None]]
+
+
 class Scheduler:
     """Runs jobs at their times, one after the other, in a thread or task that ends when idle."""
 
     def __init__(self, driver: Driver) -> None:
         self._driver = driver
-        self._jobs: list[tuple[float, int, Callable[[], Steps[None]]]] = []  # a heap
+        self._jobs: list[_Entry] = []  # a heap
         self._numbers = itertools.count()
         self._lock = threading.Lock()
         self._alarm: Call | None = None  # ends the wait for the first job
@@ -229,8 +244,10 @@ class Scheduler:
         """Run a job after ``seconds``."""
         with self._lock:
             if not self._is_closed:
-                heapq.heappush(self._jobs, (time.monotonic() + seconds, next(self._numbers), job))
-                if self._jobs[0][2] is job:
+                heapq.heappush(
+                    self._jobs, _Entry(time.monotonic() + seconds, next(self._numbers), job)
+                )
+                if self._jobs[0].job is job:
                     self._wake()
         self.resume()
 
@@ -243,20 +260,25 @@ class Scheduler:
 
     def every(self, seconds: float, job: Callable[[], Steps[None]]) -> Callable[[], None]:
         """Run a job after each period of ``seconds``, until the returned function is called."""
-        active = [job]
+        active_job: Callable[[], Steps[None]] | None = job
 
         def repeat() -> Steps[None]:
-            for each in active[:]:
+            if current := active_job:
                 self.later(seconds, repeat)
-                yield from each()
+                yield from current()
+
+        def cancel() -> None:
+            nonlocal active_job
+            active_job = None  # This frees the job at once, although ``repeat`` stays scheduled.
 
         self.later(seconds, repeat)
-        return active.clear
+        return cancel
 
     def close(self) -> None:
         """Drop the jobs that have not begun, and accept no others."""
         with self._lock:
-            self._is_closed, self._jobs = True, []
+            self._is_closed = True
+            self._jobs = []
             self._wake()
 
     def _wake(self) -> None:
@@ -270,16 +292,18 @@ class Scheduler:
                 if not self._jobs:
                     self._is_running = False
                     return
-                left = self._jobs[0][0] - time.monotonic()
-                job = heapq.heappop(self._jobs)[2] if left <= 0 else None
+                left = self._jobs[0].due_at - time.monotonic()
+                job = heapq.heappop(self._jobs).job if left <= 0 else None
                 self._alarm = alarm = self._driver.new_future()
             try:
                 yield partial(self._driver.wait, alarm, max(left, 0))  # also lets other tasks run
-                yield from job() if job else ()
+                if job:
+                    yield from job()
             except asyncio.CancelledError:  # the event loop ends, and another may follow
                 if job:
-                    heapq.heappush(self._jobs, (0, next(self._numbers), job))
-                self._is_running, self._alarm = False, None
+                    heapq.heappush(self._jobs, _Entry(0, next(self._numbers), job))
+                self._is_running = False
+                self._alarm = None
                 raise
             except Exception:  # the later jobs must still run
                 log.exception("A background job has failed.")

@@ -30,7 +30,9 @@ class Tags:
     """The tags of one namespace. Methods that use Redis raise UnavailableError."""
 
     def __init__(self, backend: Backend, changes: Changes, prefix: bytes) -> None:
-        self._backend, self._changes, self._prefix = backend, changes, prefix
+        self._backend = backend
+        self._changes = changes
+        self._prefix = prefix
 
     def key(self, tag: str) -> bytes:
         if not isinstance(tag, str):
@@ -41,7 +43,8 @@ class Tags:
         """Return the current versions as an entry records them; "" if there are no tags."""
         found = {}
         for tag in tags:
-            key, proposal = self.key(tag), uuid.uuid4().hex
+            key = self.key(tag)
+            proposal = uuid.uuid4().hex
             yield from self._changes.before_read(key)
             version = yield from self._backend.run(scripts.TAG_VERSION, [key], proposal, _UNUSED_MS)
             found[tag] = version.decode()

@@ -23,7 +23,7 @@ _HEARTBEAT = 1.0
 
 @dataclass(slots=True)
 class Slot:
-    """An entry of the local tier. It is reserved before Redis is read, and filled afterwards.
+    """An entry of the second tier. It is reserved before Redis is read, and filled afterwards.
 
     An invalidation that overtakes the reply removes the slot, so the old value is never served.
     """
@@ -39,8 +39,11 @@ class LocalTier:
     def __init__(
         self, backend: Backend, driver: Driver, prefix: bytes, size: int, ttl: float
     ) -> None:
-        self._backend, self._driver = backend, driver
-        self._prefix, self._size, self._ttl = prefix, size, ttl
+        self._backend = backend
+        self._driver = driver
+        self._prefix = prefix
+        self._size = size
+        self._ttl = ttl
         self._slots: OrderedDict[bytes, Slot] = OrderedDict()
         self._lock = threading.Lock()
         self._subscribed: dict[str, Any] = {}  # connections, by node
@@ -82,7 +85,8 @@ class LocalTier:
         # After a redirection, the value came from another node than the client's slot map names.
         nodes = self._backend.primaries()
         with self._lock:
-            slot.data, slot.expires_at = data, slot.reserved_at + min(fresh_for, self._ttl)
+            slot.data = data
+            slot.expires_at = slot.reserved_at + min(fresh_for, self._ttl)
             for node in nodes:
                 if not self._closed and time.monotonic() >= self._start_at.get(node, 0):
                     self._start_at[node] = float("inf")
@@ -131,8 +135,9 @@ class LocalTier:
 
         yield connection.connect
         own_id = yield from call("CLIENT", "ID")
-        options = "REDIRECT", own_id, "BCAST", "PREFIX", self._prefix
-        yield from call("CLIENT", "TRACKING", "ON", *options)
+        yield from call(
+            "CLIENT", "TRACKING", "ON", "REDIRECT", own_id, "BCAST", "PREFIX", self._prefix
+        )
         yield from call("SUBSCRIBE", "__redis__:invalidate")
 
     def _receive(self, connection: Any) -> Steps[None]:

@@ -27,8 +27,12 @@ def _split_time(value: datetime | time) -> list[Any]:
     return [value.replace(tzinfo=None).isoformat(), value.tzinfo, value.fold]
 
 
-def _join_time(kind: Any) -> Callable[[Any], Any]:
-    return lambda parts: kind.fromisoformat(parts[0]).replace(tzinfo=parts[1], fold=parts[2])
+def _join_time(kind: type[datetime | time]) -> Callable[[list[Any]], datetime | time]:
+    def join(parts: list[Any]) -> datetime | time:
+        text, zone, fold = parts
+        return kind.fromisoformat(text).replace(tzinfo=zone, fold=fold)
+
+    return join
 
 
 _CONVERSIONS: dict[type, tuple[Callable[[Any], Any], Callable[[Any], Any]]] = {
@@ -77,7 +81,8 @@ class Json:
         if kind is dict and _TYPE not in value and all(type(name) is str for name in value):
             return {name: self._plain(item) for name, item in value.items()}
         if kind in _CONVERSIONS:
-            return {_TYPE: kind.__name__, "value": self._plain(_CONVERSIONS[kind][0](value))}
+            simplify, _ = _CONVERSIONS[kind]
+            return {_TYPE: kind.__name__, "value": self._plain(simplify(value))}
         if (state := state_of(value)) is None:
             raise TypeError(
                 f"a {kind.__qualname__} is neither plain data nor a dataclass, named tuple or "
@@ -90,7 +95,8 @@ class Json:
     def _restore(self, fields: dict[str, Any]) -> Any:
         if _TYPE not in fields:
             return fields
-        name, state = fields[_TYPE], fields["value"]
+        name = fields[_TYPE]
+        state = fields["value"]
         if name in _BY_NAME:
             return _BY_NAME[name](state)
         kind: Any = self._classes.get(name)

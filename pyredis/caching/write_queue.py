@@ -107,7 +107,9 @@ class WriteQueue:
     """The queue of one namespace. Its methods raise UnavailableError."""
 
     def __init__(self, backend: Backend, renewals: Scheduler, key: bytes) -> None:
-        self._backend, self._renewals, self._key = backend, renewals, key
+        self._backend = backend
+        self._renewals = renewals
+        self._key = key
         self._replicas = 0  # that the server is expected to have
 
     def _run(self, script: Script, *arguments: object) -> Steps[Any]:
@@ -122,12 +124,15 @@ class WriteQueue:
         # A cluster's pipeline follows no redirection, so a plain command finds the node first.
         online = 0 if self._backend.is_cluster else self._replicas
         while True:
-            arguments = replicas, (needed := min(replicas, online)), *write
+            needed = min(replicas, online)
+            arguments = [replicas, needed, *write]
             if needed:
-                replies = yield from self._backend.replicate(ENQUEUE, self._key, arguments, needed)
+                online, confirmed = yield from self._backend.replicate(
+                    ENQUEUE, self._key, arguments, needed
+                )
             else:
-                replies = [(yield from self._run(ENQUEUE, *arguments)), 0]
-            online, confirmed = replies
+                online = yield from self._run(ENQUEUE, *arguments)
+                confirmed = 0
             if not isinstance(online, int):
                 reason = online.decode() if isinstance(online, bytes) else online
                 raise EvictableQueueError(f"Queued writes could be lost: Redis {reason}.")
@@ -137,9 +142,10 @@ class WriteQueue:
         if confirmed < needed:
             raise UnavailableError(f"{confirmed} of {needed} replicas have confirmed the write.")
 
-    def latest(self, *keys: bytes) -> Steps[list[list[bytes | None]]]:
-        """Return for each key a list with the data of its last queued write, or an empty one."""
-        return self._backend.run(LATEST, [self._key], *keys)
+    def latest(self, *keys: bytes) -> Steps[dict[bytes, bytes | None]]:
+        """Return the data of the last queued write of each key with one; None for a deletion."""
+        writes = yield from self._backend.run(LATEST, [self._key], *keys)
+        return {key: write[0] for key, write in zip(keys, writes, strict=True) if write}
 
     def size(self) -> Steps[int]:
         return self._run(SIZE)
@@ -148,13 +154,18 @@ class WriteQueue:
         self, apply: Callable[[str, bytes | None, int], Steps[None]], limit: int, lease: float
     ) -> Steps[int]:
         """Apply up to ``limit`` writes in order, and return their number. Raises LostLeaseError."""
-        worker, lease_ms = uuid.uuid4().hex, milliseconds(lease)
-        key, token, count = b"", 0, 0
+        worker = uuid.uuid4().hex
+        lease_ms = milliseconds(lease)
+        key = b""
+        token = None  # of the write that has just been applied
+        count = 0
         end = self._renewals.every(lease / 3, partial(self._renew, worker, lease_ms))
         try:
-            while write := (
-                yield from self._run(NEXT, worker, lease_ms * (count < limit), token or "")
-            ):
+            while True:
+                next_lease_ms = lease_ms if count < limit else 0
+                write = yield from self._run(NEXT, worker, next_lease_ms, token or "")
+                if not write:
+                    break
                 if write == b"lost":
                     raise LostLeaseError(f"The lease ended during the write of {key.decode()!r}.")
                 key, data, token = write

@@ -17,6 +17,8 @@ def blocking(cache: Cache) -> None:
     assert_type(price("tea"), int | None)
     assert_type(price.key("tea"), str)
     cache.get("price", price)  # type: ignore[arg-type]
+    cache.set("price", 1, ttl="5")  # type: ignore[arg-type]
+    cached(cache, tll=5)  # type: ignore[call-arg]
     price(1)  # type: ignore[arg-type]
     price.invalidate(1)  # type: ignore[arg-type]
 

@@ -127,7 +127,7 @@ def silent(clock, client, on_slice=lambda: None):
         return calls[-1]
 
     def wait(call, seconds):
-        if call is calls[0]:  # not the knock that follows it
+        if call is calls[0]:  # not the quick check that follows it
             clock.now += seconds
             on_slice()
 

@@ -17,7 +17,7 @@ import pytest
 import redis
 
 from pyredis.caching import AsyncCache, Cache, Policy, cached
-from pyredis.caching.policy import TokenBucket
+from pyredis.caching.policy import Options, TokenBucket
 from tests.support import ROOT
 
 CLIENT = redis.Redis()  # it never connects
@@ -182,3 +182,7 @@ def test_decorated_coroutine_function(stopped_server):
 
     assert (stock.__name__, inspect.iscoroutinefunction(stock)) == ("stock", True)
     asyncio.run(main())
+
+
+def test_the_typed_keywords_are_the_fields_of_a_policy():
+    assert Options.__annotations__.keys() == Policy.__annotations__.keys()
