@@ -160,9 +160,9 @@ class ClusterServer(DataServer):
                 config.bind,
                 port,
                 config.tcp_backlog,
-                config.tls_cluster,
-                config.socket_mark_id,
-                lambda reason: self.log("warning", reason),
+                tls=config.tls_cluster,
+                mark=config.socket_mark_id,
+                on_skipped=lambda reason: self.log("warning", reason),
             )
         except (ListenError, TLSError) as error:
             self.log("warning", str(error))

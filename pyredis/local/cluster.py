@@ -48,7 +48,8 @@ class Shard:
                     replica.call("SET", self.key, "written")
                 except ResponseError:
                     continue  # MOVED or CLUSTERDOWN
-                self.primary, self.replicas[index] = replica, old
+                self.primary = replica
+                self.replicas[index] = old
                 return True
             return False
 
@@ -123,8 +124,10 @@ def is_converged(nodes: Sequence[Process | Client]) -> bool:
     no two primaries share a config epoch, which one of them would be about to change.
     """
     try:
-        view, *others = {_view(node, len(nodes)) for node in nodes}
-        return not others and view is not None and all(is_served(n) and is_synced(n) for n in nodes)
+        views = {_view(node, len(nodes)) for node in nodes}
+        if len(views) != 1 or None in views:
+            return False
+        return all(is_served(node) and is_synced(node) for node in nodes)
     except ResponseError as error:
         if error.reply.startswith("LOADING"):  # a replica is loading a full synchronization
             return False
@@ -134,8 +137,14 @@ def is_converged(nodes: Sequence[Process | Client]) -> bool:
 def _view(node: Process | Client, size: int) -> frozenset[tuple[object, ...]] | None:
     """Return ID, host name, primary, slots and epoch of each known node; None if in flux."""
     lines = [read_line(line) for line in node.call("CLUSTER", "NODES").decode().splitlines()]
-    healthy = [e for e in lines if e.is_linked and e.is_member and not e.flags & {"fail", "fail?"}]
-    epochs = {each.id: each.config_epoch for each in lines if each.is_primary}
-    if not len(healthy) == len(lines) == size or len(set(epochs.values())) < len(epochs):
+    are_healthy = all(
+        line.is_linked and line.is_member and not line.flags & {"fail", "fail?"} for line in lines
+    )
+    epochs = {line.id: line.config_epoch for line in lines if line.is_primary}
+    epochs_collide = len(set(epochs.values())) < len(epochs)
+    if len(lines) != size or not are_healthy or epochs_collide:
         return None
-    return frozenset((e.id, e.hostname, e.primary_id, e.slots, epochs.get(e.id, 0)) for e in lines)
+    return frozenset(
+        (line.id, line.hostname, line.primary_id, line.slots, epochs.get(line.id, 0))
+        for line in lines
+    )

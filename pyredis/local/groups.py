@@ -28,7 +28,7 @@ class LocalGroup:
     """The processes of a deployment. Subclasses define its nodes, and when it is stable."""
 
     member_type: type[Member] = Member
-    """The class of the processes; a subclass of Group may choose a subclass of Member."""
+    """The class of the processes. A subclass may replace it by a subclass of ``Member``."""
 
     def __init__(self, nodes: Iterable[NodeSpec], folder: Path | None = None) -> None:
         """Write each node's files into a subdirectory of ``folder``, or of a temporary one."""
@@ -203,8 +203,7 @@ class LocalRaftGroup(LocalGroup):
     def is_stable(self) -> bool:
         """Return whether all running members follow one leader, may vote, and have its data."""
         states = [each.info("raft") for each in self.servers if each.can_answer]
-        views = {(s["raft_leader"], s["raft_may_vote"], s["raft_applied_index"]) for s in states}
-        return any(views == {(s["raft_id"], "1", s["raft_last_index"])} for s in states)
+        return any(all(_has_caught_up(each, leader) for each in states) for leader in states)
 
     def primary(self, timeout_s: float = STABLE_S) -> Member:
         """Wait until a running member leads, and return it."""
@@ -222,6 +221,15 @@ def follows(replica: Member, primary: Member) -> bool:
     """Return whether ``replica`` has finished its synchronization with ``primary``."""
     role = replica.call("ROLE")
     return bool(role[:4] == [b"slave", primary.host.encode(), primary.port, b"connected"])
+
+
+def _has_caught_up(member: dict[str, str], leader: dict[str, str]) -> bool:
+    """Return whether a Raft member may vote and has a leader's data, by their INFO fields."""
+    return (
+        member["raft_leader"] == leader["raft_id"]
+        and member["raft_may_vote"] == "1"
+        and member["raft_applied_index"] == leader["raft_last_index"]
+    )
 
 
 def _is_primary(server: Member) -> bool:

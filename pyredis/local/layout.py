@@ -30,6 +30,11 @@ GROUP_NAME: Final = "mymaster"  # the name that Redis' documentation uses
 _DATA_DIRECTIVES: Final = ('save ""', "repl-diskless-sync-delay 0")
 _ANONYMOUS: Final = Target()
 
+# The stages in which the nodes of a layout start.
+_PRIMARIES: Final = 0
+_REPLICAS: Final = 1
+_SENTINELS: Final = 2
+
 
 class NodeSpec(NamedTuple):
     """The description of one process of a deployment: a data server or a Sentinel."""
@@ -58,7 +63,8 @@ class NodeSpec(NamedTuple):
 
 def replicated(servers: Sequence[NodeSpec], directives: Iterable[str] = ()) -> list[NodeSpec]:
     """Return the layout of a primary, which is the first server, and its replicas."""
-    common, primary = (*_DATA_DIRECTIVES, *directives), servers[0]
+    common = (*_DATA_DIRECTIVES, *directives)
+    primary = servers[0]
     nodes = []
     for index, node in enumerate(servers):
         lines = [f"replica-announce-ip {node.host}", *common]
@@ -66,7 +72,8 @@ def replicated(servers: Sequence[NodeSpec], directives: Iterable[str] = ()) -> l
             lines.append(f"replicaof {primary.host} {primary.port}")
         lines += node.directives
         name = f"node-{index + 1}"
-        nodes.append(node._replace(name=name, stage=min(index, 1), directives=tuple(lines)))
+        stage = _REPLICAS if index else _PRIMARIES
+        nodes.append(node._replace(name=name, stage=stage, directives=tuple(lines)))
     return nodes
 
 
@@ -104,7 +111,7 @@ def monitoring(
             node._replace(
                 name=f"sentinel-{index + 1}",
                 is_sentinel=True,
-                stage=2,
+                stage=_SENTINELS,
                 run_id=_run_id(node),
                 directives=(*(f"sentinel {line}" for line in lines), *node.directives),
             )
@@ -131,7 +138,7 @@ def clustered(
     return [
         node._replace(
             name=f"node-{index + 1}",
-            stage=int(index >= len(shards)),
+            stage=_PRIMARIES if index < len(shards) else _REPLICAS,
             run_id=_run_id(node),
             directives=(f"cluster-announce-ip {node.host}", *common, *node.directives),
             # Without shard IDs, which Redis 7.0 would take for a host name.

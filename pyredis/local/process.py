@@ -182,7 +182,8 @@ class Process:
         except OSError as error:
             raise StartError(f"cannot run {program}: {error.strerror}") from error
         self._disconnect()
-        self._state, self.is_stopping = State.STARTING, False
+        self._state = State.STARTING
+        self.is_stopping = False
 
     def is_ready(self) -> bool:
         """Return whether the server answers and has loaded its data.

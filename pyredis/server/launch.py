@@ -161,7 +161,8 @@ def open_log(config: Config) -> Log:
 
     def apply() -> None:
         log.level = config.loglevel
-        log.format, log.timestamp_format = config.log_format, config.log_timestamp_format
+        log.format = config.log_format
+        log.timestamp_format = config.log_timestamp_format
 
     apply()
     config.subscribe(("loglevel", "log-format", "log-timestamp-format"), apply)

@@ -61,9 +61,9 @@ class Program:
             log,
             home,
             partial(wrap_client, config),
-            supervisor.kind,
-            lambda: config.use_exit_on_panic,
-            supervisor.notify,
+            supervised=supervisor.kind,
+            exit_on_panic=lambda: config.use_exit_on_panic,
+            notify_supervisor=supervisor.notify,
         )
         ports = Ports(
             SystemClock(),
@@ -71,10 +71,10 @@ class Program:
             Directory(),  # as in Redis, ``dir`` is the working directory
             self._new_children(),
             DiskFiles(),
-            self.host,
-            log,
-            path,
-            os.urandom,
+            host=self.host,
+            log=log,
+            config_path=path,
+            random_bytes=os.urandom,
         )
         self.node = build_node(self.make_kind(), config, ports)
         self.engine = self.node.engine
@@ -267,7 +267,8 @@ class Program:
 
     def _report_defect(self, context: dict[str, Any]) -> None:
         """Log an unhandled exception from an event loop callback as a bug report."""
-        message, error = context.get("message", ""), context.get("exception")
+        message = context.get("message", "")
+        error = context.get("exception")
         if isinstance(error, Exception):
             self.engine.jobs.defects.report("an event loop callback", f": {message}", error)
         else:

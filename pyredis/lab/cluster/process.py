@@ -121,7 +121,7 @@ class ClusterProgram(DataProgram):
 
     def save(self, text: str, is_synced: bool) -> None:
         """Write ``nodes.conf``, and sync it if ``is_synced``. Raises OSError."""
-        self._host_node.files.replace(NODES_CONF, encode(text), is_synced)
+        self._host_node.files.replace(NODES_CONF, encode(text), is_durable=is_synced)
         if is_synced:
             cluster = self.parts.service.cluster
             self._host_node.vote = cluster.last_vote_epoch, cluster.voted_for

@@ -57,7 +57,8 @@ class _File:
 
     def after_power_cut(self, rng: Rng) -> bytes:
         """Return a random content that a power cut could leave."""
-        data, safe = bytes(self.data), self.safe
+        data = bytes(self.data)
+        safe = self.safe
         if self.stale:
             if rng.random() < 0.5:
                 return safe
@@ -165,7 +166,7 @@ class SimDisk:
 
     def __init__(self, folder: str = "/data") -> None:
         self.folder = folder
-        self.lives = 0  # power cuts so far
+        self.lives = 0  # power cuts and kills so far; each invalidates the open files
         self.faults: dict[str, int] = {}
         self.room_bytes: int | None = None
         self.cut_in: int | None = None
@@ -176,6 +177,7 @@ class SimDisk:
         self._safe_names: _Names = {}
         self._folders: set[str] = set()
         self._safe_folders: set[str] = set()
+        # The changes that are not durable yet, each with the directories that it affects.
         self._journal: list[tuple[tuple[str, ...], Callable[[_Names, set[str]], None]]] = []
 
     # Faults
@@ -199,17 +201,14 @@ class SimDisk:
         for _, change in self._journal[:kept]:
             change(self._safe_names, self._safe_folders)
         self._journal.clear()
-        lost: dict[int, _File] = {}
+        remains: dict[_File, _File] = {}
         for name, file in self._safe_names.items():
-            if id(file) not in lost:
-                lost[id(file)] = _File(file.after_power_cut(rng))
-            self._safe_names[name] = lost[id(file)]
+            if file not in remains:
+                remains[file] = _File(file.after_power_cut(rng))
+            self._safe_names[name] = remains[file]
         self._names = dict(self._safe_names)
         self._folders = set(self._safe_folders)
-        self.pending.clear()
-        self.lives += 1
-        self.cut_in = None
-        self._dead = False
+        self.kill()
 
     def kill(self) -> None:
         """Invalidate the open files of a killed process. No written data is lost."""

@@ -36,11 +36,10 @@ class MemoryFiles:
     def open_log(self, path: str) -> None:
         """Do nothing: a node without a process logs through a callback."""
 
-    def replace(self, path: str, content: bytes, is_safe: bool = True) -> None:
+    def replace(self, path: str, content: bytes, *, is_durable: bool = True) -> None:
         """Replace a file's content atomically. Raises OSError.
 
-        With ``is_safe`` the change is durable on return; without it, a power cut may bring back the
-        old content.
+        Without ``is_durable``, a power cut may bring back the old content.
         """
         name = _name(path)
         temporary = f"{name}.tmp"
@@ -53,7 +52,7 @@ class MemoryFiles:
         except OSError:
             self.disk.remove(temporary)
             raise
-        if is_safe:
+        if is_durable:
             self.disk.sync_directory(name.rpartition("/")[0])
 
 

@@ -89,7 +89,8 @@ class MetricsEndpoint:
 
     def respond(self, request: bytes, peer_ip: str) -> tuple[HTTPStatus, bytes]:
         """Return the status and the body of the response to a request."""
-        server, words = self.server, request.partition(b"\r\n")[0].split()
+        server = self.server
+        words = request.partition(b"\r\n")[0].split()
         is_protected = server.config.protected_mode and server.node.acl.default.nopass
         if is_protected and not ip_address(peer_ip).is_loopback:
             return HTTPStatus.FORBIDDEN, b"The server is in protected mode.\n"
@@ -99,9 +100,10 @@ class MetricsEndpoint:
             return HTTPStatus.FORBIDDEN, b"Name this server by its address, or as localhost.\n"
         if len(words) != 3:
             return HTTPStatus.BAD_REQUEST, b"This port serves HTTP.\n"
-        if words[1].partition(b"?")[0] != b"/metrics":
+        method, target, _ = words
+        if target.partition(b"?")[0] != b"/metrics":
             return HTTPStatus.NOT_FOUND, b"The metrics are at /metrics.\n"
-        if words[0] != b"GET":
+        if method != b"GET":
             return HTTPStatus.NOT_IMPLEMENTED, b"Only GET is supported.\n"
         bodies: list[bytes] = []
         server.batch(

@@ -55,12 +55,15 @@ class FailoverStats:
             yield Sample("pyredis_failover_aborts_total", text, count, labels | {"reason": reason})
         if (last := self.last) is None:
             return
-        details = {name: getattr(last, name) for name in ("reason", "old_primary", "new_primary")}
-        for name, text, value, more in (
-            ("info", "The reason and the servers of the last failover.", 1, details),
-            ("timestamp_seconds", "When it ended, as Unix time.", last.unix_ms / 1000, {}),
-        ):
-            yield Sample(f"pyredis_last_failover_{name}", text, value, labels | more)
+        details = {
+            "reason": last.reason,
+            "old_primary": last.old_primary,
+            "new_primary": last.new_primary,
+        }
+        text = "The reason and the servers of the last failover."
+        yield Sample("pyredis_last_failover_info", text, 1, labels | details)
+        text = "When it ended, as Unix time."
+        yield Sample("pyredis_last_failover_timestamp_seconds", text, last.unix_ms / 1000, labels)
         if last.duration_ms is not None:
             text = "From the primary's first missed reply, or the command, to the new primary."
             seconds = last.duration_ms / 1000

@@ -145,7 +145,8 @@ def node_samples(node: Node) -> Iterator[Sample]:
 
 def _parse_record(text: str) -> dict[str, str]:
     """Parse a field of the form ``keys=3,expires=1``."""
-    return dict(pair.partition("=")[::2] for pair in text.split(","))
+    pairs = (pair.partition("=") for pair in text.split(","))
+    return {name: value for name, _, value in pairs}
 
 
 def _data_samples(node: Node, fields: Mapping[str, str]) -> Iterator[Sample]:
@@ -188,7 +189,8 @@ def _replication_samples(fields: Mapping[str, str]) -> Iterator[Sample]:
 
 
 def _command_samples(command: str, fields: Mapping[str, str]) -> Iterator[Sample]:
-    stats, labels = _parse_record(fields[f"cmdstat_{command}"]), {"cmd": command}
+    stats = _parse_record(fields[f"cmdstat_{command}"])
+    labels = {"cmd": command}
     for name, text, value in (
         ("total", "Calls.", float(stats["calls"])),
         ("duration_seconds_total", "Time spent in calls.", float(stats["usec"]) / 1e6),
@@ -197,7 +199,8 @@ def _command_samples(command: str, fields: Mapping[str, str]) -> Iterator[Sample
     ):
         yield Sample(f"redis_commands_{name}", text, value, labels)
     if percentiles := fields.get(f"latency_percentiles_usec_{command}"):
-        name, text = "redis_latency_percentiles_usec", "The duration of calls, in microseconds."
+        name = "redis_latency_percentiles_usec"
+        text = "The duration of calls, in microseconds."
         for percentile, duration in _parse_record(percentiles).items():
             yield Sample(name, text, float(duration), labels | {"quantile": percentile[1:]})
         yield Sample(f"{name}_sum", text, float(stats["usec"]), labels)

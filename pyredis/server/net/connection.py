@@ -67,7 +67,7 @@ class Connection:
         except OSError:
             return data  # the next read reports it again
 
-    def flush(self, writable: bool = False) -> int:
+    def flush(self, *, writable: bool = False) -> int:
         """Write as much output as possible without blocking, and return the number of bytes.
 
         While earlier output is waiting for the socket, new output is only queued, unless
@@ -171,11 +171,10 @@ class TLSConnection(Connection):
             raise
         except OSError:
             data = b""
-        if self._is_new:
-            self._is_new = False
-            if has_given_up(self.sock):
-                self.error = "Error accepting a client connection: closed before the handshake"
-                return b""
+        if self._is_new and has_given_up(self.sock):
+            self.error = "Error accepting a client connection: closed before the handshake"
+            return b""
+        self._is_new = False
         if data:
             self._incoming.write(data)
         else:
@@ -183,10 +182,7 @@ class TLSConnection(Connection):
         pieces: list[bytes] = []
         try:
             if not self._ready:
-                self._tls.do_handshake()
-                self._ready = True
-                if certificate := self._tls.getpeercert():
-                    self._on_certificate(self.session, certificate)
+                self._handshake()
             # Reading until that fails would cost an exception for each request.
             while not (pieces and data) or self._incoming.pending or self._tls.pending():
                 piece = self._tls.read(_TLS_RECORD_BYTES)
@@ -208,11 +204,18 @@ class TLSConnection(Connection):
             raise BlockingIOError
         return b"".join(pieces)
 
+    def _handshake(self) -> None:
+        """Continue the handshake. Raises SSLWantReadError until it is complete, or SSLError."""
+        self._tls.do_handshake()
+        self._ready = True
+        if certificate := self._tls.getpeercert():
+            self._on_certificate(self.session, certificate)
+
     def read_more(self, data: bytes) -> bytes:
         """Return the input unchanged, because ``read`` has already taken several records."""
         return data
 
-    def flush(self, writable: bool = False) -> int:
+    def flush(self, *, writable: bool = False) -> int:
         """Encrypt the output, write as much as possible, and return the bytes written."""
         out = self.session.out
         if out and self._ready:
@@ -224,7 +227,7 @@ class TLSConnection(Connection):
                 self.error = error.reason or str(error)
                 self.broken = True
                 return 0
-        return self._push(writable)
+        return self._push(writable=writable)
 
     def close(self) -> None:
         """Close the socket, after sending TLS ``close_notify`` unless output is being discarded."""
@@ -233,7 +236,7 @@ class TLSConnection(Connection):
                 self.sock.send(close_notify(self._tls, self._outgoing))
         super().close()
 
-    def _push(self, writable: bool = False) -> int:
+    def _push(self, *, writable: bool = False) -> int:
         """Write what OpenSSL has produced. Output that is not yet encrypted stays in ``out``."""
         if not (self._outgoing.pending or self.unsent):
             return 0
@@ -241,7 +244,7 @@ class TLSConnection(Connection):
         held = session.out
         session.out = [self._outgoing.read()] if self._outgoing.pending else []
         try:
-            return super().flush(writable)
+            return super().flush(writable=writable)
         finally:
             session.out = held
 

@@ -100,7 +100,7 @@ class Driver:
         self._listeners: list[Listener] = []
         self._is_drained = True  # the last batch had room for all links that were ready
         self._unserved = 0  # events to serve until every link has had a turn; see ``has_caught_up``
-        self._accepted = 0
+        self._last_inbound_number = 0
         self._log_again_s = 0.0  # when an accept error may be logged again
 
     def listen(self, listeners: Iterable[Listener]) -> None:
@@ -118,15 +118,19 @@ class Driver:
             except OSError as error:
                 self._not_accepted(error.strerror or str(error))
                 return
-            self._accepted -= 1
-            action = Connect(self._accepted, "", 0, listener.tls)
+            self._last_inbound_number -= 1
+            action = Connect(self._last_inbound_number, "", 0, tls=listener.tls)
             try:  # a new context for each link, so that a new certificate applies at once
                 context = server_context(self.config, for_nodes=True) if listener.tls else None
             except TLSError as error:
                 self._not_accepted(str(error))
                 sock.close()
                 continue
-            link = Link(self, action) if context is None else TLSLink(self, action, context, True)
+            link = (
+                Link(self, action)
+                if context is None
+                else TLSLink(self, action, context, is_server=True)
+            )
             self._links[link.number] = link
             link.adopt(sock)
             if (old := self._links.get(link.number + UNPROVEN_MAX)) and old.awaits_handshake:
@@ -201,9 +205,9 @@ class Driver:
         self._watched[link.fd] = link
         self._poller.add(link.fd)
 
-    def want_write(self, link: Link, wanted: bool) -> None:
+    def want_write(self, link: Link, *, wanted: bool) -> None:
         """Start or stop calling ``link.on_ready`` when the link's socket is writable."""
-        self._poller.want_write(link.fd, wanted)
+        self._poller.want_write(link.fd, wanted=wanted)
 
     def unwatch(self, link: Link) -> None:
         """Stop watching a link's socket. Does nothing if it is not watched."""
@@ -252,10 +256,12 @@ class Link:
 
     def __init__(self, driver: Driver, action: Connect) -> None:
         self.number = action.link
+        self._is_inbound = action.link < 0
         self.fd = -1
         self._driver = driver
         self._loop = driver.loop
-        self._host, self._port = action.host, action.port
+        self._host = action.host
+        self._port = action.port
         self._is_resolving = False
         self._addresses: deque[AddressInfo] = deque()
         self._sock: socket.socket | None = None
@@ -300,7 +306,9 @@ class Link:
             self._driver.late_answers[self._host] = addresses
             self._loop.call_later(LATE_ANSWER_S, self._driver.late_answers.pop, self._host, ())
 
-    def _try_next(self, reason: str = "the host has no address", is_refused: bool = False) -> None:
+    def _try_next(
+        self, reason: str = "the host has no address", *, is_refused: bool = False
+    ) -> None:
         """Connect to the next address, or report the link lost with ``reason`` if none is left."""
         while self._addresses:
             family, kind, protocol, _, address = self._addresses.popleft()
@@ -309,8 +317,9 @@ class Link:
                 return
             except OSError as error:
                 self._forget_socket()
-                reason, is_refused = _reason(error), isinstance(error, ConnectionRefusedError)
-        self.report_lost(reason, is_refused)
+                reason = _reason(error)
+                is_refused = isinstance(error, ConnectionRefusedError)
+        self.report_lost(reason, is_refused=is_refused)
 
     def _begin(self, sock: socket.socket, address: Any) -> None:
         """Start a non-blocking connect on ``sock``. Raises OSError."""
@@ -324,11 +333,12 @@ class Link:
             pass
         self.fd = sock.fileno()
         self._driver.watch(self)
-        self._driver.want_write(self, True)
+        self._driver.want_write(self, wanted=True)
 
     def adopt(self, sock: socket.socket) -> None:
         """Adopt the accepted socket of an inbound link."""
-        self._sock, self.fd = sock, sock.fileno()
+        self._sock = sock
+        self.fd = sock.fileno()
         sock.setblocking(False)
         self._driver.watch(self)
         try:
@@ -339,7 +349,7 @@ class Link:
     @property
     def awaits_handshake(self) -> bool:
         """Whether this is an inbound link whose peer has not completed TLS."""
-        return self.number < 0 and not self._is_open
+        return self._is_inbound and not self._is_open
 
     @property
     def unsent_bytes(self) -> int:
@@ -362,10 +372,10 @@ class Link:
         code = self._sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
         if code:
             self._forget_socket()
-            self._try_next(error_text(code), code == errno.ECONNREFUSED)
+            self._try_next(error_text(code), is_refused=code == errno.ECONNREFUSED)
             return
         self._is_connected = True
-        self._driver.want_write(self, False)
+        self._driver.want_write(self, wanted=False)
         self._sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         keep_alive(self._sock, self._driver.config.tcp_keepalive)
         self._start_protocol()
@@ -378,12 +388,13 @@ class Link:
         assert self._sock is not None
         self._is_open = True
         try:
-            peer, local = self._sock.getpeername(), self._sock.getsockname()
+            peer = self._sock.getpeername()
+            local = self._sock.getsockname()
         except OSError as error:  # the peer has already disconnected
             self.report_lost(_reason(error))
             return
         ends = Address(format_address(*peer[:2]), format_address(*local[:2]), self.fd)
-        opened = Accepted if self.number < 0 else Connected
+        opened = Accepted if self._is_inbound else Connected
         self._driver.report(opened(self.number, ends))
 
     # Open
@@ -439,7 +450,7 @@ class Link:
         if bool(unsent) != self._waits_for_writable:
             self._waits_for_writable = bool(unsent)
             if not self._is_held:
-                self._driver.want_write(self, self._waits_for_writable)
+                self._driver.want_write(self, wanted=self._waits_for_writable)
 
     def hold(self) -> None:
         """Stop reading from the socket, so that TCP flow control holds back the peer."""
@@ -452,16 +463,18 @@ class Link:
         if self._is_held and not self._is_lost:
             self._is_held = False
             self._driver.watch(self)
-            self._driver.want_write(self, self._waits_for_writable)
+            self._driver.want_write(self, wanted=self._waits_for_writable)
 
     # Ending
 
-    def report_lost(self, reason: str, is_refused: bool = False) -> None:
+    def report_lost(self, reason: str, *, is_refused: bool = False) -> None:
         """Report the link as ``Lost``, once, from a separate event loop callback."""
         if not self._is_lost:
             self._is_lost = True
             self._stop_watching()
-            self._loop.call_soon(self._driver.report, Lost(self.number, reason, is_refused))
+            self._loop.call_soon(
+                self._driver.report, Lost(self.number, reason, is_refused=is_refused)
+            )
 
     def close(self) -> None:
         """Close the socket. Output that the kernel has not accepted yet is discarded."""
@@ -484,7 +497,7 @@ class TLSLink(Link):
     """A link to another node that is encrypted with TLS."""
 
     def __init__(
-        self, driver: Driver, action: Connect, context: ssl.SSLContext, is_server: bool = False
+        self, driver: Driver, action: Connect, context: ssl.SSLContext, *, is_server: bool = False
     ) -> None:
         super().__init__(driver, action)
         self._incoming = ssl.MemoryBIO()

@@ -66,6 +66,7 @@ def listen_tcp(
     hosts: tuple[str, ...],
     port: int,
     backlog: int,
+    *,
     tls: bool = False,
     mark: int = 0,
     on_skipped: Callable[[str], None] = lambda reason: None,

@@ -12,8 +12,9 @@ from collections.abc import Callable
 
 from pyredis.base.system.sockets import ready_now
 
-READABLE, WRITABLE = 1, 2
-"""The bits of an event. An error or a closed connection counts as readable."""
+# The bits of an event. An error or a closed connection counts as readable.
+READABLE = 1
+WRITABLE = 2
 
 Ready = list[tuple[int, int]]
 """Descriptors with their events."""
@@ -86,7 +87,7 @@ class Poller:
             self._loop.remove_reader(fd)
             self._loop.add_reader(fd, self._mark, fd, READABLE)
 
-    def want_write(self, fd: int, wanted: bool) -> None:
+    def want_write(self, fd: int, *, wanted: bool) -> None:
         """Start or stop watching a descriptor for writability as well."""
         if wanted:
             self._writers.add(fd)
@@ -99,7 +100,7 @@ class Poller:
         """Stop watching a descriptor. Call this before closing it."""
         self._readers.discard(fd)
         self._loop.remove_reader(fd)
-        self.want_write(fd, False)
+        self.want_write(fd, wanted=False)
         self._ready.pop(fd, None)
 
     def ready(self) -> Ready:

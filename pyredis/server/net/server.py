@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 
 from pyredis.base.interfaces.machine import Address
 from pyredis.base.system.sockets import keep_alive
+from pyredis.config.config import TABLE, Config, ConfigError
 from pyredis.engine.hotpath import serve
 from pyredis.engine.limits import PROTECTED_MODE, TOO_MANY_CLIENTS, check_output
 from pyredis.engine.sessions.session import Session
@@ -32,7 +33,6 @@ from pyredis.server.net.tls import TLSError, client_context, server_context, use
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Event, LinkUser
-    from pyredis.config.config import Config
     from pyredis.engine.engine import LogFn
     from pyredis.node.node import Node
 
@@ -98,7 +98,7 @@ class Server:
             ("bind", "Failed to bind to specified addresses."),
         ):
             config.subscribe((name,), partial(self._relisten_tcp, problem))
-        tls_names = [name for name in config_names(config) if name.startswith("tls-")]
+        tls_names = [row.name for row in TABLE if row.name.startswith("tls-")]
         config.subscribe(tls_names, self._relisten_tls)
         self._cron = self.loop.call_later(1 / config.hz, self._on_cron)
         self.engine.poll_clients = self._serve_while_busy
@@ -141,15 +141,15 @@ class Server:
         """Schedule the end-of-batch work (output, link actions, timers) without client input."""
         self.loop.call_soon(self._finish)
 
-    def _open_tcp(self, port: int, tls: bool = False) -> list[Listener]:
+    def _open_tcp(self, port: int, *, tls: bool = False) -> list[Listener]:
         config = self.config
         return listen_tcp(
             config.bind,
             port,
             config.tcp_backlog,
-            tls,
-            config.socket_mark_id,
-            partial(self.log, "warning"),
+            tls=tls,
+            mark=config.socket_mark_id,
+            on_skipped=partial(self.log, "warning"),
         )
 
     def _listen(self, listeners: list[Listener]) -> None:
@@ -173,8 +173,6 @@ class Server:
         Raises ConfigError with the text ``problem``. If the port is unchanged, the old listeners
         have already been closed by then.
         """
-        from pyredis.config.config import ConfigError
-
         config = self.config
         if self._tcp_bound == (config.bind, config.port):
             return  # a failed CONFIG SET was rolled back; the listeners already match
@@ -206,8 +204,6 @@ class Server:
 
     def _relisten_tls(self) -> None:
         """Rebuild the TLS context after CONFIG SET ``tls-*``; reopen listeners on a new port."""
-        from pyredis.config.config import ConfigError
-
         config = self.config
         try:
             self._load_tls()
@@ -450,9 +446,8 @@ class Server:
             if each.session.wire is each:
                 engine.run_for_client(each.session, self._send_rest, each)
         # As in Redis, a killed connection is closed by the time CLIENT KILL replies.
-        for session in engine.to_close.copy() if engine.to_close else ():
-            if session.closing == "now" and session.wire is not None and session is not running:
-                engine.run_for_client(session, self._drop, session.wire)
+        if engine.to_close:
+            self._drop_killed(running)
         writes = sent = 0
         for session in engine.take_output():
             connection: Connection | None = session.wire
@@ -470,14 +465,25 @@ class Server:
         engine.stats.writes += writes
         engine.stats.output_bytes += sent
         if engine.to_close:
-            for session in engine.take_closing():
-                wire = session.wire
-                if session is running:
-                    engine.to_close.append(session)
-                elif wire is not None and (session.closing == "now" or wire.drained):
-                    engine.run_for_client(session, self._drop, wire)
+            self._drop_closing(running)
         if engine.jobs.exit_status is not None:
             self.on_exit(engine.jobs.exit_status)
+
+    def _drop_killed(self, running: Session | None) -> None:
+        """Close the clients that get no more output, except ``running``."""
+        for session in self.engine.to_close.copy():
+            if session.closing == "now" and session.wire is not None and session is not running:
+                self.engine.run_for_client(session, self._drop, session.wire)
+
+    def _drop_closing(self, running: Session | None) -> None:
+        """Close the marked clients that have nothing left to receive. ``running`` stays marked."""
+        engine = self.engine
+        for session in engine.take_closing():
+            wire = session.wire
+            if session is running:
+                engine.to_close.append(session)
+            elif wire is not None and (session.closing == "now" or wire.drained):
+                engine.run_for_client(session, self._drop, wire)
 
     def _continue_batch(self) -> None:
         self._batch_scheduled = False
@@ -501,7 +507,7 @@ class Server:
             return
         if bool(connection.unsent) != connection.want_write:
             connection.want_write = not connection.want_write
-            self._poller.want_write(connection.fd, connection.want_write)
+            self._poller.want_write(connection.fd, wanted=connection.want_write)
         if session.refill is not None and connection.drained:
             self.engine.refill(session)
         if session.closing == "reply" and connection.drained:
@@ -550,7 +556,8 @@ class Server:
 
     def _check_client(self, session: Session) -> None:
         """Close a client that exceeds its output buffer limit or the idle ``timeout``."""
-        engine, timeout_ms = self.engine, self.config.timeout * 1000
+        engine = self.engine
+        timeout_ms = self.config.timeout * 1000
         if session.unsent_bytes:
             check_output(engine, session)
         if (
@@ -568,13 +575,6 @@ def _may_time_out(session: Session) -> bool:
     return session.kind == "normal" and not session.monitor
 
 
-def config_names(config: Config) -> list[str]:
-    """Return the names of all configuration directives."""
-    from pyredis.config.config import TABLE
-
-    return [row.name for row in TABLE]
-
-
 def enable_nagle(session: Session) -> None:
     """Enable Nagle's algorithm on a session's TCP socket: fewer packets, but more latency."""
     if session.wire is not None and not session.address.unix:
@@ -589,7 +589,8 @@ def _address(sock: socket.socket, peer: object, listener: Listener) -> Address:
     try:
         local_host, local_port = sock.getsockname()[:2]
     except OSError:
-        local_host, local_port = "?", 0
+        local_host = "?"
+        local_port = 0
     return Address(
         format_address(host, port),
         format_address(local_host, local_port),

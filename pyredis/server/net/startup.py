@@ -27,7 +27,7 @@ def load_data(
     log: LogFn,
     on_ready: Callable[[], None],
 ) -> None:
-    """Start loading of the AOF or RDB file, if any, followed by ``on_ready``.
+    """Start loading the AOF or RDB file, if any, followed by ``on_ready``.
 
     If loading fails, the server exits with status 1.
     """
@@ -66,16 +66,20 @@ def load_data(
 
     def fail(error: Exception) -> None:
         """Log the error and exit: a server that cannot load its data must not start empty."""
-        lines = str(error).split("\n")
-        if not isinstance(error, LoadError):
-            hidden = engine.config.hide_user_data_from_log
-            lines = ["=== BUG REPORT: loading failed", *traceback_lines(hidden, error)]
-        for line in lines:
-            log("warning", line)
-        if not isinstance(error, AofError):
-            log("warning", "Terminating server after rdb file reading failure.")
-            log("warning", "Fatal error loading the DB, check server logs. Exiting.")
+        _log_failure(log, error, hides_data=engine.config.hide_user_data_from_log)
         engine.end(1)
         server.wake()
 
     begin()  # not in a later turn of the loop, before which clients would find an empty server
+
+
+def _log_failure(log: LogFn, error: Exception, *, hides_data: bool) -> None:
+    if isinstance(error, LoadError):
+        lines = str(error).split("\n")
+    else:
+        lines = ["=== BUG REPORT: loading failed", *traceback_lines(hides_data, error)]
+    for line in lines:
+        log("warning", line)
+    if not isinstance(error, AofError):
+        log("warning", "Terminating server after rdb file reading failure.")
+        log("warning", "Fatal error loading the DB, check server logs. Exiting.")

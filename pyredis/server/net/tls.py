@@ -35,7 +35,7 @@ _CA_MISSING = (
 )
 
 
-def server_context(config: Config, for_nodes: bool = False) -> ssl.SSLContext:
+def server_context(config: Config, *, for_nodes: bool = False) -> ssl.SSLContext:
     """Return the TLS context for incoming connections. Raises TLSError for invalid settings.
 
     ``for_nodes`` selects the cluster bus. The bus has no passwords, so it always requires a client
@@ -116,7 +116,8 @@ def _restrict(context: ssl.SSLContext, config: Config) -> None:
     if any(word not in _VERSIONS for word in wanted):
         raise TLSError(f"Invalid tls-protocols specified: {config.tls_protocols}")
     versions = [_VERSIONS[word][0] for word in wanted]
-    context.minimum_version, context.maximum_version = min(versions), max(versions)
+    context.minimum_version = min(versions)
+    context.maximum_version = max(versions)
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DeprecationWarning)  # a range cannot have gaps
         for word, (_, left_out) in _VERSIONS.items():

@@ -102,13 +102,15 @@ class ForkedChildren:
         if process_id == 0:
             os.close(reading)
             reporter = _Reporter(server, writing, self._log)
-            _run(job, title, reporter, self._on_child, self._log, self._hides())
+            _run(job, title, reporter, self._on_child, self._log, hides=self._hides())
         if was_enabled:
             gc.enable()
         os.close(writing)
         os.set_blocking(reading, False)
-        self._process_id, self._pipe = process_id, reading
-        self._unread, self._report = b"", ChildReport()
+        self._process_id = process_id
+        self._pipe = reading
+        self._unread = b""
+        self._report = ChildReport()
         return process_id
 
     def poll(self) -> ChildEnd | None:
@@ -118,14 +120,19 @@ class ForkedChildren:
         try:
             process_id, status = os.waitpid(self._process_id, os.WNOHANG)
         except ChildProcessError:
-            process_id, status = self._process_id, 1 << 8  # already reaped: count it as a failure
+            # The child has already been reaped. Its result is unknown, so it counts as exit code 1.
+            process_id = self._process_id
+            status = 1 << 8
         self._read()
         if not process_id:
             return None
         os.close(self._pipe)
-        self._process_id, self._pipe = 0, -1
-        code = os.waitstatus_to_exitcode(status)
-        return ChildEnd(0, -code, -code == signal.SIGUSR1) if code < 0 else ChildEnd(code)
+        self._process_id = 0
+        self._pipe = -1
+        if os.WIFSIGNALED(status):
+            number = os.WTERMSIG(status)
+            return ChildEnd(0, signal=number, was_killed=number == signal.SIGUSR1)
+        return ChildEnd(os.WEXITSTATUS(status))
 
     def kill(self) -> None:
         """Terminate the child, if there is one, with SIGUSR1."""
@@ -208,10 +215,13 @@ class _Reporter:
         self._server = server
         self._pipe = pipe
         self._log = log
-        self._next = 0.0
+        self._next_report_s = 0.0
         self._keys = 0
-        self._cow = self._peak = self._sum = self._count = 0
-        self._measure_next = 0.0
+        self._cow_bytes = 0  # the memory that has been copied on write
+        self._peak_bytes = 0
+        self._sum_bytes = 0  # of all measurements, for their average
+        self._measurements = 0
+        self._next_measurement_s = 0.0
 
     def __call__(self, keys: int) -> None:
         """Report progress, at most once a second. Raises ServerGone if the server has exited."""
@@ -219,35 +229,35 @@ class _Reporter:
         if os.getppid() != self._server:
             raise ServerGone
         now = time.monotonic()
-        if now >= self._next:
-            self._next = now + _INTERVAL_S
-            if now >= self._measure_next:
+        if now >= self._next_report_s:
+            self._next_report_s = now + _INTERVAL_S
+            if now >= self._next_measurement_s:
                 self._measure()
                 spent = time.monotonic() - now
-                self._measure_next = now + spent * _MEMORY_SHARE
+                self._next_measurement_s = now + spent * _MEMORY_SHARE
             self._send()
 
     def finish(self, kind: str) -> None:
         """Send the final report, and log the copy-on-write statistics."""
         self._measure()
         self._send()
-        current, peak, average = (
-            size // _MEGABYTE for size in (self._cow, self._peak, self._sum // self._count)
-        )
+        current = self._cow_bytes // _MEGABYTE
+        peak = self._peak_bytes // _MEGABYTE
+        average = self._sum_bytes // self._measurements // _MEGABYTE
         self._log(
             "notice",
             f"Fork CoW for {kind}: current {current} MB, peak {peak} MB, average {average} MB",
         )
 
     def _measure(self) -> None:
-        self._cow = linux.private_dirty_bytes()
-        self._peak = max(self._peak, self._cow)
-        self._sum += self._cow
-        self._count += 1
+        self._cow_bytes = linux.private_dirty_bytes()
+        self._peak_bytes = max(self._peak_bytes, self._cow_bytes)
+        self._sum_bytes += self._cow_bytes
+        self._measurements += 1
 
     def _send(self) -> None:
         try:
-            os.write(self._pipe, _RECORD.pack(self._keys, self._cow, self._peak))
+            os.write(self._pipe, _RECORD.pack(self._keys, self._cow_bytes, self._peak_bytes))
         except BrokenPipeError:
             raise ServerGone from None
 
@@ -258,6 +268,7 @@ def _run(
     reporter: _Reporter,
     on_child: Callable[[str], None],
     log: Callable[[str, str], None],
+    *,
     hides: bool,
 ) -> NoReturn:
     """Run ``job`` in the child process, and exit with status 0 on success or 1 on failure."""

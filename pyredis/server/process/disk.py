@@ -10,6 +10,7 @@ a duplicate of the descriptor, so the file may be closed meanwhile.
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import threading
 
@@ -19,7 +20,7 @@ from pyredis.base.system import files
 class FileOutput:
     """A file open for writing. It is unbuffered, because callers write large chunks."""
 
-    def __init__(self, name: str, append: bool = False) -> None:
+    def __init__(self, name: str, *, append: bool = False) -> None:
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND
         self._fd = files.open_descriptor(name, flags if append else flags | os.O_TRUNC, 0o666)
         self.size = os.fstat(self._fd).st_size
@@ -128,7 +129,7 @@ class Directory:
             try:
                 os.mkdir(self._root, 0o755)
             except FileExistsError as error:
-                raise NotADirectoryError(20, os.strerror(20)) from error
+                raise NotADirectoryError(errno.ENOTDIR, os.strerror(errno.ENOTDIR)) from error
 
     def names(self) -> list[str]:
         """Return the sorted names of the directory's entries; empty if it does not exist."""

@@ -55,7 +55,8 @@ class Log:
             )
 
     def _line(self, level: str, text: str) -> str:
-        pid, stamp = os.getpid(), self._timestamp()
+        pid = os.getpid()
+        stamp = self._timestamp()
         if self.format == "legacy":
             return f"{pid}:{self.role} {stamp} {_MARKS[level]} {text.translate(_ESCAPED)}"
         import json  # most servers never need it

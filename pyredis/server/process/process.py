@@ -134,17 +134,19 @@ def prepare(config: Config, log: Log) -> None:
     """Set up the process: open files limit, crash reports, allocator and huge pages."""
     raise_open_files_limit(config, log)
     config.subscribe(("maxclients",), lambda: check_maxclients(config))
-    report_crashes(config.crash_log_enabled, log)
-    config.subscribe(("crash-log-enabled",), lambda: report_crashes(config.crash_log_enabled, log))
+    report_crashes(log, enabled=config.crash_log_enabled)
+    config.subscribe(
+        ("crash-log-enabled",), lambda: report_crashes(log, enabled=config.crash_log_enabled)
+    )
     show_stacks_on_alarm(log)
     linux.fix_allocator_thresholds()
     if config.disable_thp:
         linux.disable_huge_pages()
 
 
-def report_crashes(wanted: bool, log: Log) -> None:
+def report_crashes(log: Log, *, enabled: bool) -> None:
     """Enable or disable logging the stack traces of all threads on a fatal signal."""
-    if not wanted:
+    if not enabled:
         faulthandler.disable()
         return
     target = sys.stderr
@@ -178,7 +180,10 @@ class OomScore:
     setting is disabled.
     """
 
-    PRIMARY, REPLICA, CHILD = 0, 1, 2
+    # The positions in ``oom-score-adj-values``.
+    PRIMARY = 0
+    REPLICA = 1
+    CHILD = 2
 
     def __init__(self, config: Config, log: LogFn, path: str = linux.OOM_SCORE_PATH) -> None:
         """Subscribe to changes of the settings, without writing a score yet."""

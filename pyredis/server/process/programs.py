@@ -48,4 +48,7 @@ class Programs:
         if self._running:
             self._loop.call_later(_POLL_INTERVAL_S, self._poll)
         for job, code in ended.items():
-            self._on_end(job, max(0, code), max(0, -code))
+            if code < 0:  # This is how Popen reports a signal.
+                self._on_end(job, 0, -code)
+            else:
+                self._on_end(job, code, 0)

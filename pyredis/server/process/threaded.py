@@ -72,7 +72,9 @@ class ThreadedChildren:
     def start(self, title: str, job: Job) -> int:
         """Start a thread that runs ``job``, and return its ID. Raises OSError."""
         assert self._thread is None, "only one job can run at a time"
-        self.report, self._end, self._is_killed = ChildReport(), None, False
+        self.report = ChildReport()
+        self._end = None
+        self._is_killed = False
         thread = threading.Thread(target=self._run, args=(job,), name=title, daemon=True)
         try:
             thread.start()
@@ -99,7 +101,9 @@ class ThreadedChildren:
     def start_stream(self, title: str, job: StreamJob) -> int:
         """Start a thread whose output ``read_stream`` returns; return its ID. Raises OSError."""
         self.close_stream()
-        self._stream, self._unread_bytes, self._is_writing = deque(), 0, True
+        self._stream = deque()
+        self._unread_bytes = 0
+        self._is_writing = True
         return self.start(title, lambda number, report: job(number, report, self._write))
 
     def read_stream(self, size: int) -> bytes | None:
@@ -109,7 +113,8 @@ class ThreadedChildren:
                 return None if self._stream is not None and self._is_writing else b""
             data = bytearray()
             while self._stream and len(data) < size:
-                piece, room = self._stream.popleft(), size - len(data)
+                piece = self._stream.popleft()
+                room = size - len(data)
                 data += piece[:room]
                 if len(piece) > room:
                     self._stream.appendleft(piece[room:])
@@ -119,7 +124,8 @@ class ThreadedChildren:
 
     def watch_stream(self, on_readable: Callback | None) -> None:
         """Call ``on_readable`` whenever the job's output is readable; None stops this."""
-        was_watched, self._on_readable = self._on_readable is not None, on_readable
+        was_watched = self._on_readable is not None
+        self._on_readable = on_readable
         if on_readable is not None and not was_watched:
             self._loop.call_soon(self._announce)
 
@@ -162,7 +168,8 @@ class ThreadedChildren:
                 self._log("warning", line)
         finally:
             with self._changed:
-                self._is_writing, self._end = False, end
+                self._is_writing = False
+                self._end = end
             self._call_in_loop(self._announce)
 
     def _report(self, keys: int) -> None:

@@ -268,7 +268,7 @@ def test_accepts_per_loop_iteration_are_limited() -> None:
     loop = asyncio.SelectorEventLoop()
     server = Server(node, engine.config, loop, engine.log)
     port = free_port()
-    (listener,) = listen_tcp(("127.0.0.1",), port, 511, False, 0)
+    (listener,) = listen_tcp(("127.0.0.1",), port, 511)
     peers = [socket.create_connection(("127.0.0.1", port)) for _ in range(5)]
     for expected in (3, 5, 5):
         server._accept(listener)
