@@ -27,6 +27,7 @@ _INHERITING = (
     "local.process.LocalServer",
     "server.Server",
     "sentinel.SentinelGroup",
+    "raft.RaftGroup",
     "cluster.Cluster",
 )
 

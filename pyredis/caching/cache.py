@@ -14,7 +14,7 @@ ErrorHandler = Callable[[str, Any, Exception], Any]
 
 
 class Cache(Logic[ThreadDriver]):
-    """A cache in Redis, which threads may share. ``options`` override fields of its ``Policy``."""
+    """A cache in Redis, which threads may share."""
 
     _new_driver = ThreadDriver
     _is_async = False
@@ -35,8 +35,21 @@ class Cache(Logic[ThreadDriver]):
     ) -> Any:
         """Return a key's value. On a miss, one caller runs ``loader()`` while the others wait.
 
-        Without a loader, a miss returns ``default``. The result is always a deserialized copy.
-        Works without Redis. Raises what the loader raises, OverloadError, or SerializationError.
+        The result is always a deserialized copy. If Redis is unavailable, the loader is called.
+
+        Args:
+            key: The key, without the namespace.
+            loader: A function without arguments that returns the value from its source.
+            default: What a miss returns if there is no loader.
+            **options: Fields of ``Policy`` for this call.
+
+        Raises:
+            OverloadError: ``max_misses`` is reached, or another caller's loader takes longer than
+                ``wait``.
+            SerializationError: The loaded value cannot be serialized and read back.
+            TypeError: An argument has the wrong type, or an option is unknown.
+            ValueError: The key begins with ``{#``, which is reserved, or an option is out of range.
+            Exception: Whatever the loader raises, unless ``stale_if_error`` supplies a value.
         """
         return self._driver.run(self._get(key, loader, default, options))
 
@@ -45,64 +58,148 @@ class Cache(Logic[ThreadDriver]):
     ) -> dict[str, Any]:
         """Return the values of several keys, by key. Without a loader, misses are left out.
 
-        ``loader`` gets a list of the missing keys that nobody else is loading, and returns a dict.
-        A key that it leaves out has the value None.
+        Args:
+            keys: The keys, without the namespace.
+            loader: A function that gets a list of the missing keys that nobody else is loading, and
+                returns a dict. A key that it leaves out has the value None.
+            **options: Fields of ``Policy`` for this call.
+
+        Raises:
+            OverloadError: ``max_misses`` is reached, or another caller's loader takes longer than
+                ``wait``.
+            SerializationError: A loaded value cannot be serialized and read back.
+            TypeError: An argument has the wrong type, an option is unknown, or the loader returns a
+                key that is not a string.
+            ValueError: A key begins with ``{#``, which is reserved, or an option is out of range.
+            Exception: Whatever the loader raises, unless ``stale_if_error`` supplies all values.
         """
         return self._driver.run(self._get_many(keys, loader, options))
 
     def set(self, key: str, value: Any, **options: Unpack[Options]) -> bool:
-        """Cache a value. Return False if Redis did not confirm; the key is then deleted later."""
+        """Cache a value. Return False if Redis did not confirm; the key is then deleted later.
+
+        Args:
+            key: The key, without the namespace.
+            value: The new value.
+            **options: Fields of ``Policy`` for this call.
+
+        Raises:
+            SerializationError: The value cannot be serialized. Nothing has been changed.
+            TypeError: An argument has the wrong type, or an option is unknown.
+            ValueError: The key begins with ``{#``, which is reserved, or an option is out of range.
+        """
         return self._driver.run(self._write(key, value, None, options))
 
     def invalidate(self, key: str) -> bool:
         """Delete a value, and keep running loaders from storing theirs.
 
         Return False if Redis did not confirm; the deletion is then retried in the background.
+
+        Args:
+            key: The key, without the namespace.
+
+        Raises:
+            TypeError: The key is not a string.
+            ValueError: The key begins with ``{#``, which is reserved.
         """
         return self._driver.run(self._invalidate(key))
 
     def invalidate_tag(self, tag: str) -> bool:
-        """Like ``invalidate``, for all values with this tag. It takes one command."""
+        """Like ``invalidate``, for all values with this tag. It takes one command.
+
+        Args:
+            tag: A name that was given in ``tags``.
+
+        Raises:
+            TypeError: The tag is not a string.
+        """
         return self._driver.run(self._invalidate_tag(tag))
 
     def clear(self, prefix: str = "") -> bool:
         """Like ``invalidate``, for all keys that begin with ``prefix``. Queued writes stay.
 
-        It scans all keys of the server, and raises UnavailableError if it cannot.
+        It scans all keys of the server.
+
+        Args:
+            prefix: The start of the keys, without the namespace. By default all keys match.
+
+        Raises:
+            UnavailableError: The scan has failed. Nothing has been deleted.
+            TypeError: The prefix is not a string.
+            ValueError: The prefix begins with ``{#``, which is reserved.
         """
         return self._driver.run(self._clear(prefix))
 
     def write_through(
         self, key: str, value: Any, writer: Writer, **options: Unpack[Options]
     ) -> None:
-        """Call ``writer(key, value)``, and cache the value if it succeeds. Works without Redis."""
+        """Write a value to its source, and cache it if that succeeds. Works without Redis.
+
+        Args:
+            key: The key, without the namespace.
+            value: The new value.
+            writer: The function that changes the source. It is called as ``writer(key, value)``.
+            **options: Fields of ``Policy`` for this call.
+
+        Raises:
+            SerializationError: The value cannot be serialized. Nothing has been changed.
+            TypeError: An argument has the wrong type, or an option is unknown.
+            ValueError: The key begins with ``{#``, which is reserved, or an option is out of range.
+            Exception: Whatever the writer raises. The key is then invalidated.
+        """
         self._driver.run(self._write_through(key, value, writer, options))
 
     def write_behind(self, key: str, value: Any, **options: Unpack[Options]) -> None:
-        """Queue a write for ``drain``, and cache the value. ``DELETED`` queues a deletion.
+        """Queue a write for ``drain``, and cache the value.
 
-        Raises EvictableQueueError if the server could evict the queue, and UnavailableError if it
-        or its replicas did not confirm; the write may then be queued or not.
+        Args:
+            key: The key, without the namespace.
+            value: The new value, or ``DELETED`` to queue a deletion.
+            **options: Fields of ``Policy`` for this call.
+
+        Raises:
+            EvictableQueueError: The server could evict the queue, so the write was not queued.
+            UnavailableError: The server or its replicas did not confirm. The write may be queued or
+                not.
+            SerializationError: The value cannot be serialized. Nothing has been changed.
+            TypeError: An argument has the wrong type, or an option is unknown.
+            ValueError: The key begins with ``{#``, which is reserved, or an option is out of range.
         """
         self._driver.run(self._write_behind(key, value, options))
 
     def drain(
         self, writer: QueueWriter, limit: int = 1000, on_error: ErrorHandler | None = None
     ) -> int:
-        """Call ``writer(key, value, token)`` for up to ``limit`` queued writes; return how many.
+        """Apply queued writes to the source, and return how many have left the queue.
 
         Writes are applied in order, each at least once. Later writes have greater tokens, and the
         source should refuse one with a smaller token than it has seen. Returns 0 while another
         worker is active.
 
-        If the writer raises, the write stays first in the queue, and ``drain`` raises too. With
-        ``on_error``, ``on_error(key, value, error)`` is called instead, and the write is dropped
-        unless that raises. Also raises UnavailableError and LostLeaseError.
+        Args:
+            writer: The function that changes the source. It is called as
+                ``writer(key, value, token)``; for a deletion, the value is ``DELETED``.
+            limit: The most writes to apply.
+            on_error: Is called as ``on_error(key, value, error)`` if a write fails. The write is
+                then dropped, unless this function raises an exception.
+
+        Raises:
+            UnavailableError: Redis has failed. The last write may be applied again.
+            LostLeaseError: Another worker has taken over during a write.
+            SerializationError: A queued value cannot be deserialized, and there is no ``on_error``.
+            TypeError: The writer is not callable, or a call would not run its body.
+            ValueError: ``limit`` is out of range.
+            Exception: Whatever ``on_error`` raises, or without it the writer. The write stays first
+                in the queue.
         """
         return self._driver.run(self._drain(writer, limit, on_error))
 
     def backlog(self) -> int:
-        """Return the number of queued writes. Raises UnavailableError."""
+        """Return the number of queued writes.
+
+        Raises:
+            UnavailableError: Redis cannot be reached, or replies with an error.
+        """
         return self._driver.run(self._queue.size())
 
     def close(self) -> None:

@@ -37,13 +37,33 @@ class CachedFunction(Protocol[P, R_co]):
     ) -> "CachedFunction[..., R_co]": ...
 
     def key(self, *args: P.args, **kwargs: P.kwargs) -> str:
-        """Return the cache key of a call."""
+        """Return the cache key of a call.
+
+        Args:
+            *args: The positional arguments of the call.
+            **kwargs: Its keyword arguments.
+
+        Raises:
+            TypeError: The arguments do not fit the function, or cannot be part of a key.
+        """
 
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> Any:
-        """Invalidate the result of a call. With an ``AsyncCache``, this must be awaited."""
+        """Invalidate the result of a call. With an ``AsyncCache``, this must be awaited.
+
+        Args:
+            *args: The positional arguments of the call.
+            **kwargs: Its keyword arguments.
+
+        Raises:
+            TypeError: The arguments do not fit the function, or cannot be part of a key.
+        """
 
     def clear(self) -> Any:
-        """Invalidate the results of all calls, by ``Cache.clear``."""
+        """Invalidate the results of all calls, by ``Cache.clear``.
+
+        Raises:
+            UnavailableError: The scan of the server's keys has failed.
+        """
 
 
 def cached(
@@ -54,12 +74,24 @@ def cached(
     tags: Sequence[str] | Callable[..., Sequence[str]] | None = None,
     **options: Unpack[UntaggedOptions],
 ) -> Callable[[Callable[P, R]], CachedFunction[P, R]]:
-    """Cache a function's results by its name and arguments. ``options`` are fields of ``Policy``.
+    """Return a decorator that caches a function's results by its name and arguments.
 
-    ``name`` replaces the function's module and qualified name. ``key`` receives the arguments and
-    returns what identifies the call; it is needed for arguments other than plain data, such as most
-    objects that are a method's ``self``. ``tags`` may be a function of the arguments too. A
-    coroutine function needs an ``AsyncCache``.
+    A call of the decorated function can raise the errors of ``Cache.get``. The function also gets
+    the methods ``key`` and ``invalidate``, which take the arguments of a call, and ``clear``.
+
+    Args:
+        cache: An ``AsyncCache`` for a coroutine function, and a ``Cache`` for any other.
+        name: The start of the keys; by default the function's module and qualified name. It is
+            needed for a closure, a lambda, a bound method, or a function in a script.
+        key: A function that receives the arguments, and returns what identifies the call. It is
+            needed for arguments other than plain data, such as the ``self`` of most methods.
+        tags: The tags of each result, or a function of the arguments that returns them.
+        **options: The other fields of ``Policy``.
+
+    Raises:
+        TypeError: The cache does not suit the function, ``name`` is needed, or an option is unknown
+            or has the wrong type. A call raises it if ``key`` is needed.
+        ValueError: ``name`` contains ``(``, or an option is out of range.
     """
     if not isinstance(cache, Cache | AsyncCache):
         raise TypeError("cached needs a cache, as in @cached(cache).")

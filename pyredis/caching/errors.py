@@ -22,7 +22,12 @@ class OverloadError(CacheError):
 
 
 class SerializationError(CacheError):
-    """A value cannot be serialized, or bytes cannot be deserialized. ``value`` holds the input."""
+    """A value cannot be serialized, or bytes cannot be deserialized.
+
+    Args:
+        message: The reason.
+        value: The value or the bytes. It is kept in the attribute of the same name.
+    """
 
     def __init__(self, message: str, value: object = None) -> None:
         super().__init__(message)

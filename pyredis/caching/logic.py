@@ -118,15 +118,28 @@ class Logic(Generic[D]):
         metrics: bool = False,
         **policy: Unpack[Options],
     ) -> None:
-        """Create a cache on a redis-py client, which remains the caller's to close.
+        """Create a cache. Each time may also be given as a ``timedelta``.
 
-        ``namespace`` is the prefix of all keys. ``classes`` are the dataclasses, named tuples and
-        enums that values may contain, unless a ``serializer`` with ``dumps`` and ``loads`` is used.
-        ``max_misses`` limits this object's loader calls per second. The second tier holds up to
-        ``local_size`` values for ``local_ttl`` seconds. A node that does not reply in ``timeout``
-        seconds has failed. A failed node, or a failed loader whose stale value can be served, is
-        retried after ``retry_after`` seconds. ``metrics`` adds ``stats`` to the default registry
-        of prometheus-client. The other options are the fields of ``Policy``.
+        Args:
+            client: A ``Redis`` or ``RedisCluster`` of redis-py; for an ``AsyncCache``, of
+                ``redis.asyncio``. The cache does not close it.
+            namespace: The prefix of all keys: letters, digits, ``.``, ``-`` and ``_``.
+            classes: The dataclasses, named tuples and enums that values may contain.
+            serializer: An object with ``dumps`` and ``loads``, in place of JSON and ``classes``.
+            max_misses: The most loader calls of this object per second; by default no limit.
+            local_size: How many values the second tier, in this process, holds. 0 disables it.
+            local_ttl: How many seconds a value may stay in the second tier.
+            timeout: The seconds without a reply after which a node counts as failed.
+            retry_after: The seconds after which a failed node is tried again, and so is a failed
+                loader whose stale value can be served.
+            metrics: Add ``stats`` to the default registry of prometheus-client.
+            **policy: Fields of ``Policy``, as the defaults for all calls.
+
+        Raises:
+            TypeError: The client or the serializer is of the wrong kind, or an option is unknown or
+                has the wrong type.
+            ValueError: The namespace is invalid, or a number or a time is out of range.
+            ImportError: ``metrics`` needs prometheus-client, which is not installed.
         """
         if not hasattr(client, "execute_command") or (
             hasattr(client, "__aenter__") != self._is_async

@@ -69,33 +69,44 @@ class Lifetimes(NamedTuple):
 class Policy:
     """Options that a cache sets for all keys and that a call may override.
 
-    A time is given in seconds or as a ``timedelta``, and is kept in seconds.
+    A time may also be given as a ``timedelta``, and is kept in seconds.
+
+    Attributes:
+        ttl: How many seconds a value is fresh, or a function of the value that says so.
+        condition: A function of a value that says whether to cache it.
+        tags: Names by which ``invalidate_tag`` finds the value. Each costs a command at every read.
+        negative_ttl: How many seconds ``None`` is fresh, but at most ``ttl``. With 0, ``None`` is
+            not cached.
+        jitter: Each TTL is shortened by a random fraction up to this one, from 0 to 1.
+        early: How eagerly a fresh value is recomputed in the background. 0 is never; 1 is usual.
+        stale_while_revalidate: For how many seconds after its TTL a value is served while it is
+            reloaded in the background.
+        stale_if_error: For how many seconds after its TTL a value is served if no new one can be
+            loaded.
+        stale_on: The exceptions that ``stale_if_error`` applies to.
+        lease: How many seconds after its last sign of life a loader or writer is presumed dead, and
+            is replaced.
+        wait: How many seconds a caller waits for other callers' loaders.
+        replicas: How many replicas must confirm a ``write_behind``, if the server has as many.
+
+    Raises:
+        ValueError: A number or a time is invalid or out of range. ``ttl`` and ``lease`` must be at
+            least a millisecond.
+        TypeError: ``condition``, ``tags`` or ``stale_on`` has the wrong type.
     """
 
     ttl: float | Callable[[Any], float | timedelta] = 300
-    """How long a value is fresh, or a function of the value that says so."""
     condition: Callable[[Any], object] | None = None
-    """A function of a value that says whether to cache it."""
     tags: Sequence[str] = ()
-    """Names by which ``invalidate_tag`` finds the value. Each costs a command at every read."""
     negative_ttl: float = 30
-    """How long ``None`` is fresh, but at most ``ttl``. With 0, ``None`` is not cached."""
     jitter: float = 0.1
-    """Each TTL is shortened by a random fraction up to this one."""
     early: float = 0
-    """How eagerly a fresh value is recomputed in the background. 0 is never; 1 is usual."""
     stale_while_revalidate: float = 0
-    """How long after its TTL a value is served while it is reloaded in the background."""
     stale_if_error: float = 0
-    """How long after its TTL a value is served if no new one can be loaded."""
     stale_on: type[Exception] | tuple[type[Exception], ...] = Exception
-    """The exceptions that ``stale_if_error`` applies to."""
     lease: float = 3
-    """How long after its last sign of life a loader or writer is presumed dead, and replaced."""
     wait: float = 300
-    """How long a caller waits for other callers' loaders."""
     replicas: int = 1
-    """How many replicas must confirm a ``write_behind``, if the server has as many."""
 
     def __post_init__(self) -> None:
         if not callable(self.ttl):
@@ -119,7 +130,14 @@ class Policy:
         object.__setattr__(self, field, seconds(field, getattr(self, field), minimum))
 
     def lifetimes_ms(self, value: object) -> Lifetimes:
-        """Return how long a value is fresh (with jitter), and how long Redis keeps it."""
+        """Return the milliseconds for which a value is fresh (with jitter), and is kept in Redis.
+
+        Args:
+            value: The value, which ``condition`` and a function in ``ttl`` receive.
+
+        Raises:
+            ValueError: The function in ``ttl`` has returned no valid time.
+        """
         if self.condition is not None and not self.condition(value):
             return Lifetimes(0, 0)
         # The function may return a negative time for a value that has expired. It is not cached.

@@ -43,6 +43,7 @@ from pyredis.local.layout import (
 from pyredis.local.ports import HOST, free_cluster_port, free_port
 from pyredis.local.process import LocalServer, Member, Process, StartError, State
 from pyredis.local.waiting import WaitTimeoutError, wait_until
+from pyredis.protocol.client.blocking import ClientError
 
 __all__ = [
     "GROUP_NAME",
@@ -51,6 +52,7 @@ __all__ = [
     "PYREDIS_SENTINEL",
     "REDIS",
     "REDIS_SENTINEL",
+    "ClientError",
     "LocalCluster",
     "LocalGroup",
     "LocalRaftGroup",

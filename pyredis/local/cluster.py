@@ -24,21 +24,38 @@ _WRITE_POLL_S: Final = 0.002
 
 @dataclass
 class Shard:
-    """A primary and its replicas. Only ``fail_over`` updates the roles that are recorded here."""
+    """A primary and its replicas. Only ``fail_over`` updates the roles that are recorded here.
+
+    Attributes:
+        primary: The node that owns the shard's slots.
+        replicas: The other nodes of the shard.
+        key: A key, or a hash tag, in one of the shard's initial slots.
+    """
 
     primary: Member
     replicas: list[Member]
-    key: str  # a key, or a hash tag, in one of the shard's initial slots
+    key: str
 
     @property
     def replica(self) -> Member:
-        """The first replica."""
+        """The first replica.
+
+        Raises:
+            IndexError: The shard has no replica.
+        """
         return self.replicas[0]
 
     def fail_over(self, timeout_s: float = STABLE_S) -> float:
         """Kill the primary, and return the seconds until a replica acknowledges a write to ``key``.
 
         The killed node takes the place of that replica in ``replicas``; ``restore`` restarts it.
+
+        Args:
+            timeout_s: How long to wait, in seconds.
+
+        Raises:
+            WaitTimeoutError: No replica accepts the write within ``timeout_s``.
+            ClientError: A replica cannot be reached.
         """
         old = self.primary
 
@@ -59,7 +76,13 @@ class Shard:
         return time.perf_counter() - started_s
 
     def restore(self) -> None:
-        """Start the replicas that are down, and wait until all have the primary's data."""
+        """Start the replicas that are down, and wait until all have the primary's data.
+
+        Raises:
+            StartError: A replica cannot be run, or has exited.
+            WaitTimeoutError: A replica is not ready, or is not in sync, after 60 seconds.
+            ClientError: A replica cannot be reached, or replies with an error.
+        """
         for each in self.replicas:
             if not each.is_up:
                 each.launch()
@@ -83,9 +106,18 @@ class LocalCluster(LocalGroup):
         directives: Iterable[str] = (),
         folder: Path | None = None,
     ) -> None:
-        """Prepare one node per program; the first of each shard is its primary.
+        """Prepare the nodes, without starting them.
 
-        ``directives`` are lines of redis.conf for all nodes.
+        Args:
+            shards: For each shard, the program or the ``NodeSpec`` of each node; the first is its
+                primary.
+            node_timeout_ms: The directive ``cluster-node-timeout``, in milliseconds.
+            directives: Lines of redis.conf for all nodes.
+            folder: Where each node gets a subdirectory. By default a temporary directory, which
+                ``close`` removes.
+
+        Raises:
+            OSError: No port is free, or the files cannot be written.
         """
         placed = [
             [
@@ -102,7 +134,11 @@ class LocalCluster(LocalGroup):
             self.shards.append(Shard(primary, replicas, tag_of((first + last) // 2).decode()))
 
     def is_stable(self) -> bool:
-        """Return whether all nodes are running and agree on the state of the cluster."""
+        """Return whether all nodes are running and agree on the state of the cluster.
+
+        Raises:
+            ClientError: A running member cannot be reached, or replies with an error.
+        """
         return all(each.can_answer for each in self.members) and is_converged(self.members)
 
 

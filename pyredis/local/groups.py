@@ -31,7 +31,16 @@ class LocalGroup:
     """The class of the processes. A subclass may replace it by a subclass of ``Member``."""
 
     def __init__(self, nodes: Iterable[NodeSpec], folder: Path | None = None) -> None:
-        """Write each node's files into a subdirectory of ``folder``, or of a temporary one."""
+        """Write the files of all nodes, without starting them.
+
+        Args:
+            nodes: The program, address and configuration of each process.
+            folder: Where each node gets a subdirectory. By default a temporary directory, which
+                ``close`` removes.
+
+        Raises:
+            OSError: The files cannot be written.
+        """
         self.folder = folder or Path(tempfile.mkdtemp(prefix="pyredis-group-"))
         self._owns_folder = folder is None
         self.members = [
@@ -55,7 +64,13 @@ class LocalGroup:
         self.close()
 
     def start(self) -> None:
-        """Start the processes stage by stage, and wait until the deployment is stable."""
+        """Start the processes stage by stage, and wait until the deployment is stable.
+
+        Raises:
+            StartError: A program cannot be run, or has exited.
+            WaitTimeoutError: A member is not ready, or the group is not stable, after 60 seconds.
+            ClientError: A running member cannot be reached, or replies with an error.
+        """
         for stage in sorted({each.node.stage for each in self.members}):
             members = [each for each in self.members if each.node.stage == stage]
             for each in members:
@@ -69,7 +84,15 @@ class LocalGroup:
         return True
 
     def wait_until_stable(self, timeout_s: float = STABLE_S) -> None:
-        """Wait until the running members have their roles, and agree about them."""
+        """Wait until the running members have their roles, and agree about them.
+
+        Args:
+            timeout_s: How long to wait, in seconds.
+
+        Raises:
+            WaitTimeoutError: The group is not stable after ``timeout_s``.
+            ClientError: A running member cannot be reached, or replies with an error.
+        """
         wait_until(self.is_stable, timeout_s, "the deployment is stable")
 
     def close(self) -> None:
@@ -89,15 +112,26 @@ class LocalReplicationGroup(LocalGroup):
         directives: Iterable[str] = (),
         folder: Path | None = None,
     ) -> None:
-        """Prepare one server per program; the first is the primary.
+        """Prepare the servers, without starting them.
 
-        ``directives`` are lines of redis.conf for all of them. A ``NodeSpec`` in place of a program
-        also sets the address, and directives for that server alone.
+        Args:
+            servers: The program of each server; the first is the primary. A ``NodeSpec`` in place
+                of a program also sets the address, and directives for that server alone.
+            directives: Lines of redis.conf for all servers.
+            folder: Where each node gets a subdirectory. By default a temporary directory, which
+                ``close`` removes.
+
+        Raises:
+            OSError: No port is free, or the files cannot be written.
         """
         super().__init__(layout.replicated(_placed(servers), directives), folder)
 
     def is_stable(self) -> bool:
-        """Return whether one running server is a primary, and all others are in sync with it."""
+        """Return whether one running server is a primary, and all others are in sync with it.
+
+        Raises:
+            ClientError: A running member cannot be reached, or replies with an error.
+        """
         servers = [each for each in self.servers if each.can_answer]
         return any(_is_followed(each, servers) for each in servers)
 
@@ -118,10 +152,24 @@ class LocalSentinelGroup(LocalGroup):
         hostname: str = "",
         folder: Path | None = None,
     ) -> None:
-        """Prepare one process per program. The default quorum is a majority of the Sentinels.
+        """Prepare the servers and the Sentinels, without starting them.
 
-        ``directives`` are for the servers, as in ``LocalReplicationGroup``. For ``options`` and
-        ``hostname`` see ``layout.monitoring``.
+        Args:
+            servers: The program or the ``NodeSpec`` of each server; the first is the primary.
+            sentinels: The same for each Sentinel.
+            quorum: How many Sentinels must see the primary down; by default a majority.
+            down_after_ms: The milliseconds without a reply after which a server counts as down.
+            failover_timeout_ms: Sentinel's ``failover-timeout``, in milliseconds.
+            directives: Lines of redis.conf for all servers.
+            options: Lines of sentinel.conf without the leading word ``sentinel``, such as
+                ``"parallel-syncs mymaster 2"``.
+            hostname: A name by which the Sentinels know all servers, instead of their IP addresses.
+                It needs ``"resolve-hostnames yes"`` among the ``options``.
+            folder: Where each node gets a subdirectory. By default a temporary directory, which
+                ``close`` removes.
+
+        Raises:
+            OSError: No port is free, or the files cannot be written.
         """
         data = layout.replicated(_placed(servers), directives)
         quorum = len(sentinels) // 2 + 1 if quorum is None else quorum
@@ -135,26 +183,64 @@ class LocalSentinelGroup(LocalGroup):
         return [each for each in self.sentinels if each.can_answer]
 
     def primary_address(self, sentinel: Member) -> tuple[str, int]:
-        """Return the (host, port) that a Sentinel reports for the primary."""
+        """Return the (host, port) that a Sentinel reports for the primary.
+
+        Args:
+            sentinel: The Sentinel to ask.
+
+        Raises:
+            ClientError: The Sentinel cannot be reached, or replies with an error.
+        """
         host, port = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP_NAME)
         return host.decode(), int(port)
 
     def primary(self, sentinel: Member | None = None) -> Member:
-        """Return the server that a Sentinel reports as the primary; by default the first live."""
+        """Return the server that a Sentinel reports as the primary.
+
+        Args:
+            sentinel: The Sentinel to ask; by default the first of ``live_sentinels``.
+
+        Raises:
+            ClientError: The Sentinel cannot be reached, or replies with an error.
+        """
         host, port = self.primary_address(sentinel or self.live_sentinels()[0])
         address = socket.gethostbyname(host), port
         return next(each for each in self.servers if each.address == address)
 
     def primary_state(self, sentinel: Member) -> dict[str, str]:
-        """Return the fields of a Sentinel's reply to SENTINEL MASTER."""
+        """Return the fields of a Sentinel's reply to SENTINEL MASTER.
+
+        Args:
+            sentinel: The Sentinel to ask.
+
+        Raises:
+            ClientError: The Sentinel cannot be reached, or replies with an error.
+        """
         return parse_pairs(sentinel.call("SENTINEL", "MASTER", GROUP_NAME))
 
     def member_states(self, sentinel: Member, kind: str) -> list[dict[str, str]]:
-        """Return the fields of each entry of SENTINEL ``kind``: REPLICAS or SENTINELS."""
+        """Return the fields that a Sentinel reports for each replica, or for each other Sentinel.
+
+        Args:
+            sentinel: The Sentinel to ask.
+            kind: The subcommand of SENTINEL: ``"REPLICAS"`` or ``"SENTINELS"``.
+
+        Raises:
+            ClientError: The Sentinel cannot be reached, or replies with an error.
+        """
         return [parse_pairs(each) for each in sentinel.call("SENTINEL", kind, GROUP_NAME)]
 
     def wait_for_failover(self, old: Member, timeout_s: float = STABLE_S) -> Member:
-        """Wait until all live Sentinels report the same new primary, and return that server."""
+        """Wait until all live Sentinels report the same new primary, and return that server.
+
+        Args:
+            old: The primary that is to be replaced.
+            timeout_s: How long to wait, in seconds.
+
+        Raises:
+            WaitTimeoutError: They do not agree on a new primary after ``timeout_s``.
+            ClientError: A running member cannot be reached, or replies with an error.
+        """
 
         def is_replaced() -> bool:
             new, *others = {self.primary(each) for each in self.live_sentinels()}
@@ -164,7 +250,11 @@ class LocalSentinelGroup(LocalGroup):
         return self.primary()
 
     def is_stable(self) -> bool:
-        """Return whether all running servers follow one primary, and all Sentinels see that."""
+        """Return whether all running servers follow one primary, and all Sentinels see that.
+
+        Raises:
+            ClientError: A running member cannot be reached, or replies with an error.
+        """
         primary = self.primary()
         servers = [each for each in self.servers if each.can_answer]
         return (
@@ -196,17 +286,40 @@ class LocalRaftGroup(LocalGroup):
         directives: Iterable[str] = (),
         folder: Path | None = None,
     ) -> None:
-        """Prepare one server per program. ``directives`` are as in ``LocalReplicationGroup``."""
+        """Prepare the members, without starting them.
+
+        Args:
+            members: The program or the ``NodeSpec`` of each member.
+            election_timeout_ms: The directive ``raft-election-timeout``, in milliseconds.
+            directives: Lines of redis.conf for all members.
+            folder: Where each node gets a subdirectory. By default a temporary directory, which
+                ``close`` removes.
+
+        Raises:
+            OSError: No port is free, or the files cannot be written.
+        """
         nodes = layout.raft_group(_placed(members), election_timeout_ms, directives)
         super().__init__(nodes, folder)
 
     def is_stable(self) -> bool:
-        """Return whether all running members follow one leader, may vote, and have its data."""
+        """Return whether all running members follow one leader, may vote, and have its data.
+
+        Raises:
+            ClientError: A running member cannot be reached, or replies with an error.
+        """
         states = [each.info("raft") for each in self.servers if each.can_answer]
         return any(all(_has_caught_up(each, leader) for each in states) for leader in states)
 
     def primary(self, timeout_s: float = STABLE_S) -> Member:
-        """Wait until a running member leads, and return it."""
+        """Wait until a running member leads, and return it.
+
+        Args:
+            timeout_s: How long to wait, in seconds.
+
+        Raises:
+            WaitTimeoutError: There is not exactly one leader after ``timeout_s``.
+            ClientError: A running member cannot be reached, or replies with an error.
+        """
         leaders: list[Member] = []
 
         def has_leader() -> bool:

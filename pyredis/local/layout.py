@@ -37,18 +37,31 @@ _SENTINELS: Final = 2
 
 
 class NodeSpec(NamedTuple):
-    """The description of one process of a deployment: a data server or a Sentinel."""
+    """The description of one process of a deployment: a data server or a Sentinel.
+
+    Attributes:
+        program: The start of its command line, such as ``PYREDIS`` or ``REDIS``.
+        port: The port that it listens on.
+        host: The IP address that it listens on.
+        directives: The lines of its configuration file that follow ``port``, ``bind`` and ``dir``.
+        login: The credentials and TLS options for connecting to it.
+        name: Its name, such as ``node-1``, which is also that of its directory in a group.
+        is_sentinel: Whether it is a Sentinel.
+        stage: It is started once all nodes of lower stages are ready.
+        run_id: The ID of a Sentinel or a cluster node.
+        nodes_conf: The initial contents of nodes.conf, for a cluster node.
+    """
 
     program: Program
     port: int
     host: str = HOST
-    directives: tuple[str, ...] = ()  # lines of its configuration file, after port, bind and dir
-    login: Target = _ANONYMOUS  # the credentials and TLS options for connecting to it
+    directives: tuple[str, ...] = ()
+    login: Target = _ANONYMOUS
     name: str = ""
     is_sentinel: bool = False
-    stage: int = 0  # a node is started once all nodes of lower stages are ready
-    run_id: str = ""  # the ID of a Sentinel or a cluster node
-    nodes_conf: str = ""  # the initial contents of nodes.conf
+    stage: int = 0
+    run_id: str = ""
+    nodes_conf: str = ""
 
     @property
     def endpoint(self) -> str:

@@ -22,12 +22,26 @@ _recent: Final[deque[int]] = deque(maxlen=4000)  # handed out, but perhaps not b
 
 
 def free_port(hosts: Collection[str] = (HOST,)) -> int:
-    """Return a port that is free on all of these addresses. Raises OSError if there is none."""
+    """Return a free TCP port. It is not reserved, so another process may still take it.
+
+    Args:
+        hosts: The IPv4 addresses on which it must be free.
+
+    Raises:
+        OSError: No free port was found.
+    """
     return _draw(hosts, (0,))
 
 
 def free_cluster_port(host: str = HOST) -> int:
-    """Return a free port whose cluster bus port is free as well. Raises OSError."""
+    """Return a free port whose cluster bus port is free as well.
+
+    Args:
+        host: The IPv4 address on which both must be free.
+
+    Raises:
+        OSError: No such port was found.
+    """
     return _draw((host,), (0, BUS_PORT_OFFSET))
 
 

@@ -63,11 +63,18 @@ class Process:
         name: str = "",
         **popen_options: Any,
     ) -> None:
-        """Prepare to run ``command``, a server that will listen at ``target``. Raises OSError.
+        """Prepare a process, without starting it. Its output goes to ``log`` in its directory.
 
-        Without ``folder``, a temporary directory is used, which ``close`` removes. The output goes
-        to the file ``log`` in it. ``popen_options`` override the arguments of ``subprocess.Popen``,
-        except that ``env`` is added to the current environment.
+        Args:
+            command: The program and its arguments.
+            target: The address at which the server will listen, and the credentials for it.
+            folder: The working directory. By default a temporary one, which ``close`` removes.
+            name: What messages call the process; by default its address.
+            **popen_options: Arguments of ``subprocess.Popen``. Unlike there, ``env`` is added to
+                the current environment.
+
+        Raises:
+            OSError: The directory cannot be created.
         """
         self.command = list(command)
         self.target = target
@@ -117,7 +124,11 @@ class Process:
 
     @property
     def popen(self) -> subprocess.Popen[bytes]:
-        """The current or most recent operating system process. Raises StartError if none."""
+        """The current or most recent operating system process.
+
+        Raises:
+            StartError: The process has never been started.
+        """
         if self._popen is None:
             raise StartError(f"{self.name} has not been started")
         return self._popen
@@ -153,20 +164,30 @@ class Process:
             return ""
 
     def log_tail(self, lines: int = _LOG_LINES_SHOWN) -> str:
-        """Return the last lines of the output."""
+        """Return the last lines of the output.
+
+        Args:
+            lines: How many lines; at least 1.
+        """
         return "\n".join(self.read_log().splitlines()[-lines:])
 
     # Starting
 
     def start(self) -> None:
-        """Start the process and wait until it is ready. Raises StartError or WaitTimeoutError."""
+        """Start the process, and wait until it is ready.
+
+        Raises:
+            StartError: The program cannot be run, or has exited.
+            WaitTimeoutError: It is not ready after 60 seconds.
+        """
         self.launch()
         self.wait_until_ready()
 
     def launch(self) -> None:
         """Start the process without waiting, so that several can start at once.
 
-        Raises StartError if the program cannot be run.
+        Raises:
+            StartError: The program cannot be run.
         """
         program, *arguments = self.command
         if os.path.dirname(program):
@@ -188,7 +209,8 @@ class Process:
     def is_ready(self) -> bool:
         """Return whether the server answers and has loaded its data.
 
-        Raises StartError if the process has exited.
+        Raises:
+            StartError: The process has exited, or has never been started.
         """
         if not self.is_up:
             raise self.start_error()
@@ -211,7 +233,16 @@ class Process:
         return StartError(f"{self.name} cannot start. The end of its log:\n{self.log_tail()}")
 
     def wait_until_ready(self, timeout_s: float = START_S, poll_s: float = 0.005) -> None:
-        """Wait until the server has loaded its data. Raises StartError or WaitTimeoutError."""
+        """Wait until the server answers and has loaded its data.
+
+        Args:
+            timeout_s: How long to wait, in seconds.
+            poll_s: The pause between two attempts, in seconds.
+
+        Raises:
+            StartError: The process has exited, or has never been started.
+            WaitTimeoutError: It is not ready after ``timeout_s``.
+        """
         wait_until(self.is_ready, timeout_s, f"{self.name} is ready", poll_s)
 
     def mark_running(self) -> None:
@@ -222,14 +253,28 @@ class Process:
     # Commands
 
     def connect(self, timeout_s: float | None = REPLY_S) -> Client:
-        """Return a new connection, which the caller must close. Raises ClientError."""
+        """Return a new connection, which the caller must close.
+
+        Args:
+            timeout_s: The limit for each operation on its socket, in seconds. None means no limit.
+
+        Raises:
+            ClientError: The server cannot be reached, or refuses the login.
+        """
         return Client(self.target, timeout_s)
 
     def call(self, *arguments: object) -> Reply:
-        """Send a command on a shared connection and return its reply. Raises ClientError.
+        """Send a command on a shared connection, and return its reply.
 
         If the connection is closed, the command is sent again on a new one, so it may run twice:
         Sentinel disconnects all clients of a server whose role it changes. Not thread-safe.
+
+        Args:
+            *arguments: The command's name and arguments. All but bytes are converted with ``str``.
+
+        Raises:
+            ClientError: The server cannot be reached, is silent for 60 seconds, or replies with an
+                error.
         """
         attempts = _CALL_ATTEMPTS
         while True:
@@ -243,7 +288,14 @@ class Process:
                     raise
 
     def info(self, *sections: str) -> dict[str, str]:
-        """Return the fields of INFO by name. Raises ClientError."""
+        """Return the fields of INFO by name.
+
+        Args:
+            *sections: Names such as ``"replication"``. Without any, the default sections are read.
+
+        Raises:
+            ClientError: The command has failed; see ``call``.
+        """
         return parse_info(self.call("INFO", *sections))
 
     # Faults and shutdown
@@ -282,6 +334,12 @@ class Process:
         """Wait for the process to exit, and kill it after ``timeout_s``.
 
         Return the exit status, or the negated number of the signal that ended the process.
+
+        Args:
+            timeout_s: How long to wait, in seconds.
+
+        Raises:
+            StartError: The process has never been started.
         """
         with contextlib.suppress(subprocess.TimeoutExpired):
             self.popen.wait(timeout_s)
@@ -289,7 +347,13 @@ class Process:
         return self.popen.returncode
 
     def stop(self) -> int:
-        """Shut the server down in an orderly way, and return its exit status."""
+        """Shut the server down in an orderly way, and return its exit status.
+
+        It is killed if it has not exited after 20 seconds.
+
+        Raises:
+            StartError: The process has never been started.
+        """
         self.terminate()
         return self.wait()
 
@@ -321,9 +385,18 @@ class LocalServer(Process):
         name: str = "",
         **popen_options: Any,
     ) -> None:
-        """Prepare a server with options as for redis-server, such as ``"--appendonly", "yes"``.
+        """Prepare a server, without starting it.
 
-        The first option may be the path of a configuration file.
+        Args:
+            *options: Arguments as for redis-server, such as ``"--appendonly", "yes"``. The first
+                may be the path of a configuration file.
+            program: The start of the command line, such as ``REDIS``.
+            folder: The working directory. By default a temporary one, which ``close`` removes.
+            name: What messages call the process; by default its address.
+            **popen_options: Arguments of ``subprocess.Popen``, as for ``Process``.
+
+        Raises:
+            OSError: No port is free, or the directory cannot be created.
         """
         super().__init__((), Target(HOST, free_port()), folder, name, **popen_options)
         files = 1 if options and not options[0].startswith("-") else 0
@@ -335,7 +408,16 @@ class Member(Process):
     """The process of one node of a deployment, with a configuration file."""
 
     def __init__(self, node: NodeSpec, folder: Path | None = None, **popen_options: Any) -> None:
-        """Write the node's files, unless ``folder`` has them from an earlier run."""
+        """Write the node's files, unless ``folder`` has them from an earlier run.
+
+        Args:
+            node: Its program, address and configuration.
+            folder: The working directory. By default a temporary one, which ``close`` removes.
+            **popen_options: Arguments of ``subprocess.Popen``, as for ``Process``.
+
+        Raises:
+            OSError: The files cannot be written.
+        """
         super().__init__((), node.target, folder, node.name, **popen_options)
         self.node = node
         self.config_path = self.folder / ("sentinel.conf" if node.is_sentinel else "redis.conf")
@@ -346,12 +428,20 @@ class Member(Process):
             self.write_config()
 
     def write_config(self) -> None:
-        """Write the node's initial configuration file. Raises OSError."""
+        """Write the node's initial configuration file.
+
+        Raises:
+            OSError: The file cannot be written.
+        """
         own = (f"port {self.port}", f"bind {self.host}", f"dir {quoted(str(self.folder))}")
         self.config_path.write_bytes(encode("\n".join([*own, *self.node.directives, ""])))
 
     def use(self, program: Program) -> None:
-        """Run ``program`` on the same files from the next start on, as in an upgrade."""
+        """Run another program on the same files from the next start on, as in an upgrade.
+
+        Args:
+            program: The start of the new command line, such as ``REDIS``.
+        """
         self.node = self.node._replace(program=program)
         self.command = [*program, str(self.config_path)]
 

@@ -19,9 +19,16 @@ class WaitTimeoutError(Exception):
 def wait_until(
     condition: Callable[[], object], timeout_s: float = 20, what: str = "", poll_s: float = POLL_S
 ) -> None:
-    """Call ``condition`` every ``poll_s`` seconds until it returns a true value.
+    """Call a function repeatedly until it returns a true value.
 
-    Raises WaitTimeoutError after ``timeout_s``. ``what`` states the condition for its message.
+    Args:
+        condition: A function without arguments. Its exceptions are not caught.
+        timeout_s: How long to wait, in seconds.
+        what: The condition in words, for the error message; by default the function's name.
+        poll_s: The pause between two calls, in seconds.
+
+    Raises:
+        WaitTimeoutError: The condition is still false after ``timeout_s``.
     """
     deadline_s = time.monotonic() + timeout_s
     while not condition():

@@ -213,7 +213,14 @@ class Time:
         and other processes do not. This needs the package time-machine. A clock that the test has
         frozen or mocked is moved.
 
-        The resolution is one millisecond. Raises UsageError for a negative duration.
+        Args:
+            duration: A ``timedelta`` or a number of seconds. The resolution is one millisecond.
+            **units: Keywords of ``timedelta``, such as ``milliseconds=200``. They are added to
+                ``duration``.
+
+        Raises:
+            UsageError: The duration is negative or invalid, or the server has been closed.
+            ImportError: time-machine is needed, but is not installed.
         """
         duration_ms = milliseconds(duration, units)
         with self._runtime.changing():

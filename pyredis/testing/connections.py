@@ -90,6 +90,9 @@ class Endpoint(Clients):
         """The URL, such as ``redis://default:password@127.0.0.1:41234/0``.
 
         With TLS it starts with ``rediss://``, and a client also needs ``ca_file``.
+
+        Raises:
+            UsageError: The server has been closed.
         """
         self._check_open()
         return self._url
@@ -100,13 +103,18 @@ class Endpoint(Clients):
         return self._login.get("ssl_ca_certs")
 
     def client(self, **options: Any) -> redis.Redis:
-        """Return a new ``redis.Redis`` for this server. ``options`` are those of that class.
+        """Return a new ``redis.Redis`` for this server.
 
         It is a plain client on the server's port, with redis-py's defaults, including its timeouts
         and retries. It logs in with the server's password unless ``username`` or ``password`` is
         given, and is closed with the server.
 
-        Raises UsageError for an unknown option, and ImportError if redis-py is not installed.
+        Args:
+            **options: Arguments of ``redis.Redis``, such as ``decode_responses=True``.
+
+        Raises:
+            UsageError: An option is unknown or sets the address, or the server has been closed.
+            ImportError: redis-py is not installed.
         """
         client: redis.Redis = self._new_client("redis.client", options)
         self._clients.add(client)
@@ -116,6 +124,13 @@ class Endpoint(Clients):
         """Return a new ``redis.asyncio.Redis`` for this server; see ``client``.
 
         Its sockets close when their event loop ends, so it needs no closing.
+
+        Args:
+            **options: Arguments of ``redis.asyncio.Redis``.
+
+        Raises:
+            UsageError: An option is unknown or sets the address, or the server has been closed.
+            ImportError: redis-py is not installed.
         """
         client: redis.asyncio.Redis = self._new_client("redis.asyncio.client", options)
         self._async_clients.append(close_with_loop(client))

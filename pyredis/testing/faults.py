@@ -86,7 +86,11 @@ class Aim(TypedDict, total=False):
 
 
 class Fault:
-    """A fault that is in effect until it is used up, until ``end``, or until its ``with`` ends."""
+    """A fault that is in effect until it is used up, until ``end``, or until its ``with`` ends.
+
+    A test gets one from a method of ``Faults`` or of a group. The end of its ``with`` block checks
+    it, as ``Faults.check`` does.
+    """
 
     def __init__(self, end: Callable[[Fault], None]) -> None:
         self._end = end
@@ -317,13 +321,19 @@ class Faults:
     def fail_next(self, error: str = "ERR injected failure", **aim: Unpack[Aim]) -> Fault:
         """Reject the next command with an error reply, without executing it.
 
-        ``error`` is the reply as Redis would send it. Its first word is the error code, from which
-        a client chooses the exception::
+        As in Redis, a command that is rejected inside a transaction makes EXEC fail. Examples::
 
             server.faults.fail_next("READONLY You can't write against a read only replica.")
             server.faults.fail_next("ERR no luck", key="cart:7", times=None)  # until it ends
 
-        As in Redis, a command that is rejected inside a transaction makes EXEC fail.
+        Args:
+            error: The reply as Redis would send it. Its first word is the error code, from which a
+                client chooses the exception.
+            **aim: The keywords of ``Aim``, which choose the command.
+
+        Raises:
+            UsageError: ``error`` is empty or not a string, a keyword of ``Aim`` is unknown or
+                invalid, or the server has been closed.
         """
         if not isinstance(error, str) or not error.strip():
             raise UsageError("The error must be the text of a reply, such as 'ERR out of luck'.")
@@ -332,7 +342,12 @@ class Faults:
     def drop_next(self, *, reset: bool = False, **aim: Unpack[Aim]) -> Fault:
         """Close the connection of the next command, without executing that or any later one.
 
-        With ``reset``, the client gets ECONNRESET instead of the end of the stream.
+        Args:
+            reset: Give the client ECONNRESET instead of the end of the stream.
+            **aim: The keywords of ``Aim``, which choose the command.
+
+        Raises:
+            UsageError: A keyword of ``Aim`` is unknown or invalid, or the server has been closed.
         """
         return self._add(Kind.DROP, Effect(resets=reset), aim)
 
@@ -346,6 +361,14 @@ class Faults:
         If it raises an exception, the test fails with that. The command's client waits meanwhile,
         so the action must not need its connection, or a lock that its caller holds. The test fails
         if the action waits for 15 seconds, or for 3 seconds and until that client gives up.
+
+        Args:
+            action: A function without arguments. A coroutine or a generator fails the test.
+            **aim: The keywords of ``Aim``, which choose the command.
+
+        Raises:
+            UsageError: ``action`` is not callable, a keyword of ``Aim`` is unknown or invalid, or
+                the server has been closed.
         """
         return self._add(Kind.BEFORE, Effect(action=action), aim)
 
@@ -361,6 +384,12 @@ class Faults:
 
         A write is a command that has changed data or published a message. With ``command`` or
         ``where``, any command can be hit. The rest of a pipeline is executed, too.
+
+        Args:
+            **aim: The keywords of ``Aim``, which choose the command.
+
+        Raises:
+            UsageError: A keyword of ``Aim`` is unknown or invalid, or the server has been closed.
         """
         return self._add(Kind.LOST_REPLY, Effect(), aim)
 
@@ -370,6 +399,14 @@ class Faults:
         """Execute the next write, and hold its reply back; by default until the fault ends.
 
         The delay passes in real time, or by ``time.advance``. See also ``lose_next_reply``.
+
+        Args:
+            seconds: The delay, as a number of seconds or a ``timedelta``.
+            **aim: The keywords of ``Aim``, which choose the command.
+
+        Raises:
+            UsageError: The delay is invalid or rounds to 0 milliseconds, a keyword of ``Aim`` is
+                unknown or invalid, or the server has been closed.
         """
         delay_ms = sys.maxsize if seconds is None else _delay_ms(seconds, {})
         return self._add(Kind.LATE_REPLY, Effect(delay_ms=delay_ms), aim)
@@ -382,11 +419,27 @@ class Faults:
             server.faults.after_next(server.kill, command="SET")
 
         See also ``before_next`` and ``lose_next_reply``.
+
+        Args:
+            action: A function without arguments, as for ``before_next``.
+            **aim: The keywords of ``Aim``, which choose the command.
+
+        Raises:
+            UsageError: ``action`` is not callable, a keyword of ``Aim`` is unknown or invalid, or
+                the server has been closed.
         """
         return self._add(Kind.AFTER, Effect(action=action), aim)
 
     def record(self, **aim: Unpack[Aim]) -> Fault:
-        """Disturb nothing, but collect all matching commands in ``hits`` as they complete."""
+        """Disturb nothing, but collect all matching commands in ``hits`` as they complete.
+
+        Args:
+            **aim: The keywords of ``Aim``. Here, ``times`` defaults to None and ``optional`` to
+                True.
+
+        Raises:
+            UsageError: A keyword of ``Aim`` is unknown or invalid, or the server has been closed.
+        """
         return self._add(Kind.RECORD, Effect(), {"times": None, "optional": True, **aim})
 
     # Faults of the whole server
@@ -394,7 +447,12 @@ class Faults:
     def drop_connections(self, *, reset: bool = False, optional: bool = False) -> Fault:
         """Close all client connections, including blocked and subscribed ones, once.
 
-        With ``reset``, the clients get ECONNRESET instead of the end of the stream.
+        Args:
+            reset: Give the clients ECONNRESET instead of the end of the stream.
+            optional: Do not fail the test if no client is connected.
+
+        Raises:
+            UsageError: The server has been closed.
         """
         fault = self._add_server_wide(Kind.DROP_ALL, Effect(resets=reset), optional=optional)
         fault.end()
@@ -406,6 +464,12 @@ class Faults:
         To make the server unreachable, also call ``drop_connections``. The kernel does not tell a
         server about the attempts on its port. So only a ``FakeServer`` can find that this fault
         has been missed; otherwise, assert the client's error.
+
+        Args:
+            optional: Do not fail the test if no client tries to connect.
+
+        Raises:
+            UsageError: The server has been closed.
         """
         return self._add_server_wide(Kind.REFUSE, Effect(), optional=optional)
 
@@ -413,6 +477,12 @@ class Faults:
         """Let attempts to connect time out, as behind a firewall; see ``refuse_connections``.
 
         This fills the port's queue of connections. Windows then refuses further ones instead.
+
+        Args:
+            optional: Do not fail the test if no client tries to connect.
+
+        Raises:
+            UsageError: The server has been closed.
         """
         return self._add_server_wide(Kind.IGNORE, Effect(), optional=optional)
 
@@ -424,6 +494,16 @@ class Faults:
         Commands are still executed at once, so a client that times out has had its effect. The
         delay passes in real time, or by ``time.advance``. Several delays add up. When the fault
         ends, the delayed replies are sent.
+
+        Args:
+            duration: A ``timedelta`` or a number of seconds.
+            **units: Keywords of ``timedelta``, such as ``milliseconds=200``. They are added to
+                ``duration``.
+            optional: Do not fail the test if the server sends nothing meanwhile.
+
+        Raises:
+            UsageError: The delay is invalid or rounds to 0 milliseconds, or the server has been
+                closed.
         """
         effect = Effect(delay_ms=_delay_ms(duration, units))
         return self._add_server_wide(Kind.DELAY, effect, optional=optional)
@@ -432,6 +512,12 @@ class Faults:
         """Suspend the server, like SIGSTOP. It accepts connections, but executes nothing.
 
         When the fault ends, the server continues with the commands that have arrived meanwhile.
+
+        Args:
+            optional: Do not fail the test if no client has to wait for the server.
+
+        Raises:
+            UsageError: The server has been killed or closed.
         """
         return self._add_server_wide(Kind.PAUSE, Effect(), optional=optional)
 
@@ -440,6 +526,12 @@ class Faults:
 
         Reads and deletions still work, and no key is evicted. This sets ``maxmemory`` to 1 and
         ``maxmemory-policy`` to ``noeviction``, and restores both when the fault ends.
+
+        Args:
+            optional: Do not fail the test if no command is rejected.
+
+        Raises:
+            UsageError: The server has been closed.
         """
         return self._add_server_wide(Kind.NO_MEMORY, Effect(), optional=optional)
 
@@ -453,7 +545,12 @@ class Faults:
                     channel.late.fault.end()
 
     def check(self) -> None:
-        """Raise MissedFault if a fault has not fired yet, or the exception of an action."""
+        """Check now that the faults of this server or group have fired. Each is checked once.
+
+        Raises:
+            MissedFault: A fault has never fired. If a fault's action or ``where`` has raised an
+                exception, that is raised instead.
+        """
         check_faults(self._owner)
 
     def _add_server_wide(self, kind: Kind, effect: Effect, *, optional: bool) -> CheckedFault:

@@ -312,6 +312,11 @@ def pyredis_session_server(request: pytest.FixtureRequest) -> Iterator[Any]:
 
     It has the interface of ``Server``, and is the ``pyredis_server`` of each test that depends on
     it. Each such test starts from the state that the fixtures of wider scope have left.
+
+    The option ``pyredis_config`` configures it. If its process ends, its methods raise UsageError.
+
+    Raises:
+        pytest.fail.Exception: A line of ``pyredis_config`` is invalid, or the server cannot start.
     """
     if (url := request.config.getoption("pyredis_url")) is None:
         yield _without_traceback(lambda: _session_server(request.config))
@@ -327,8 +332,13 @@ def pyredis_session_server(request: pytest.FixtureRequest) -> Iterator[Any]:
 def pyredis_server(_pyredis_server: Server) -> Server:
     """A new ``pyredis.testing.Server``, configured by the ``pyredis`` marker.
 
-    With ``--pyredis-url`` it stands for that server instead, and a test that moves time or injects
-    faults is skipped.
+    The marker takes the arguments of ``Server``. With ``--pyredis-url``, the fixture stands for the
+    server at that URL instead, and a test that moves time or injects faults is skipped.
+
+    Raises:
+        pytest.fail.Exception: An option of the marker is unknown or invalid, or a package that it
+            needs is not installed.
+        pytest.skip.Exception: An option cannot be applied to the server at ``--pyredis-url``.
     """
     return _pyredis_server
 
@@ -359,7 +369,14 @@ def _pyredis_server(request: pytest.FixtureRequest) -> Iterator[Any]:
 
 @pytest.fixture
 def pyredis_client(request: pytest.FixtureRequest, pyredis_server: Server) -> Iterator[redis.Redis]:
-    """A ``redis.Redis`` connected to ``pyredis_server``."""
+    """A ``redis.Redis`` connected to ``pyredis_server``.
+
+    The ``pyredis`` marker can set ``decode_responses``, ``db``, ``protocol``, ``retry``, and
+    ``socket_timeout`` in seconds.
+
+    Raises:
+        pytest.fail.Exception: redis-py is not installed, or does not have an option of the marker.
+    """
     with _create(pyredis_server.client, "pyredis_client", request) as client:
         yield client
 
@@ -371,25 +388,48 @@ def pyredis_async_client(
     """A ``redis.asyncio.Redis`` connected to ``pyredis_server``.
 
     The fixture itself is synchronous, so it works with pytest-asyncio, anyio and ``asyncio.run``.
+
+    The ``pyredis`` marker configures it like ``pyredis_client``.
+
+    Raises:
+        pytest.fail.Exception: redis-py is not installed, or does not have an option of the marker.
     """
     return _create(pyredis_server.async_client, "pyredis_async_client", request)
 
 
 @pytest.fixture
 def pyredis_sentinel(request: pytest.FixtureRequest) -> Iterator[SentinelGroup]:
-    """A new ``pyredis.testing.SentinelGroup``, configured by the ``pyredis`` marker."""
+    """A new ``pyredis.testing.SentinelGroup``, with the arguments of the ``pyredis`` marker.
+
+    Raises:
+        pytest.fail.Exception: An option of the marker is unknown or invalid, or a package that it
+            needs is not installed.
+        pytest.skip.Exception: pytest runs with ``--pyredis-url``.
+    """
     yield from _group(testing.SentinelGroup, request)
 
 
 @pytest.fixture
 def pyredis_raft(request: pytest.FixtureRequest) -> Iterator[RaftGroup]:
-    """A new ``pyredis.testing.RaftGroup``, configured by the ``pyredis`` marker."""
+    """A new ``pyredis.testing.RaftGroup``, with the arguments of the ``pyredis`` marker.
+
+    Raises:
+        pytest.fail.Exception: An option of the marker is unknown or invalid, or a package that it
+            needs is not installed.
+        pytest.skip.Exception: pytest runs with ``--pyredis-url``.
+    """
     yield from _group(testing.RaftGroup, request)
 
 
 @pytest.fixture
 def pyredis_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
-    """A new ``pyredis.testing.Cluster``, configured by the ``pyredis`` marker."""
+    """A new ``pyredis.testing.Cluster``, with the arguments of the ``pyredis`` marker.
+
+    Raises:
+        pytest.fail.Exception: An option of the marker is unknown or invalid, or a package that it
+            needs is not installed.
+        pytest.skip.Exception: pytest runs with ``--pyredis-url``.
+    """
     yield from _group(testing.Cluster, request)
 
 

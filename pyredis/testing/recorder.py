@@ -20,8 +20,10 @@ _SHOWN_BYTES: Final = 60
 class Command:
     """A command that the server received. ``str()`` gives one short line, for reports.
 
-    ``client_id`` is the connection's CLIENT ID. ``args`` starts with the command name as the client
-    spelled it. Passwords are replaced by ``b"(redacted)"``.
+    Attributes:
+        client_id: The CLIENT ID of its connection.
+        args: The name as the client spelled it, and the arguments. Passwords are replaced by
+            ``b"(redacted)"``.
     """
 
     client_id: int

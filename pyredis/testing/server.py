@@ -108,9 +108,14 @@ class ServerHandle(Endpoint):
         """Stop the server if it is running, and start it again on the same port.
 
         As in a real restart, connections close, and cached scripts, users added by ACL SETUSER and
-        settings changed by CONFIG SET are lost. With ``keep_data``, the data is saved first and
-        loaded again; without, the server comes back empty. After SHUTDOWN or ``kill``, it loads
-        what is on its disk.
+        settings changed by CONFIG SET are lost.
+
+        Args:
+            keep_data: If true, a running server saves its data and loads it again; after SHUTDOWN
+                or ``kill``, it loads what is on its disk. If false, it comes back empty.
+
+        Raises:
+            UsageError: The server cannot save its data or cannot start, or it has been closed.
         """
         with self._runtime.changing():
             if not keep_data:
@@ -121,6 +126,9 @@ class ServerHandle(Endpoint):
         """Crash the server. It refuses connections until ``restart``.
 
         Only what the server has persisted survives: the last snapshot, or the append-only file.
+
+        Raises:
+            UsageError: The server has been closed.
         """
         with self._runtime.changing():
             self._node.kill()
@@ -157,6 +165,7 @@ class Server(ServerHandle, Closing):
 
     Raises:
         UsageError: An option or a directive is unknown or invalid, or the port is taken.
+        ImportError: ``tls`` needs trustme, which is not installed.
     """
 
     def __init__(
@@ -209,7 +218,14 @@ class Server(ServerHandle, Closing):
         return self._order.seed
 
     def pause(self, *, optional: bool = False) -> Fault:
-        """Make the server hang until ``resume``; the same as ``faults.hang``."""
+        """Make the server hang until ``resume``; the same as ``faults.hang``.
+
+        Args:
+            optional: Do not fail the test if no client has to wait for the server.
+
+        Raises:
+            UsageError: The server has been killed or closed.
+        """
         return self.faults.hang(optional=optional)
 
     def resume(self) -> None:
@@ -221,11 +237,17 @@ class Server(ServerHandle, Closing):
         """Return to the state of a new server with the same options and port.
 
         Unlike FLUSHALL, this also discards scripts, functions, users, changed settings, statistics,
-        faults, the recorded commands and advanced time. Connections are closed. With
-        ``keep_connections`` they stay open, with their subscriptions, unless the server has been
-        restarted or has executed an administrative command such as CONFIG SET.
+        faults, the recorded commands and advanced time. The faults are checked after the reset.
 
-        Raises MissedFault afterwards if a fault has never fired.
+        Args:
+            keep_connections: Leave the connections open, with their subscriptions. They are closed
+                nevertheless if the server has been restarted, or has executed an administrative
+                command such as CONFIG SET.
+
+        Raises:
+            UsageError: The server has been closed.
+            MissedFault: A fault has never fired. If a fault's action or ``where`` has raised an
+                exception, that is raised instead.
         """
         with self._runtime.changing():
             self._runtime.clock.rewind()
@@ -235,7 +257,11 @@ class Server(ServerHandle, Closing):
     def close(self) -> None:
         """Stop the server and release its port, thread and files. A second call does nothing.
 
-        Raises MissedFault afterwards if a fault has never fired.
+        The faults are checked after the server has stopped.
+
+        Raises:
+            MissedFault: A fault has never fired. If a fault's action or ``where`` has raised an
+                exception, that is raised instead.
         """
         self._cleanup.close()
         self.faults.check()

@@ -62,12 +62,30 @@ class SyncTransport(_Connection):
         return MemorySocket(self._open_channel(node), self._check_reachable, self.socket_timeout)
 
     def connect(self, *args: Any, **kwargs: Any) -> None:
-        """Connect if necessary. A pool calls this before every command."""
+        """Connect if necessary. A pool calls this before every command.
+
+        Args:
+            *args: Passed to the library's method.
+            **kwargs: Passed to the library's method.
+
+        Raises:
+            redis.ConnectionError: The server is not ``connected``, is down, or refuses connections.
+            redis.TimeoutError: The server ignores connections.
+            UsageError: The server has been closed.
+        """
         if self._sock is None:
             super().connect(*args, **kwargs)  # type: ignore[misc]
 
     def can_read(self, timeout: float | None = 0) -> bool:
-        """Return whether a reply can be read within ``timeout`` seconds."""
+        """Return whether a reply can be read. Connect first if necessary; see ``connect``.
+
+        Args:
+            timeout: How long to wait for one, in seconds. None means no limit.
+
+        Raises:
+            UsageError: A finalizer or a signal handler has interrupted the server, and would wait
+                for it.
+        """
         if self._sock is None:
             self.connect()
         sock, parser = self._sock, self._parser
@@ -138,9 +156,21 @@ class ToFakeServer(_Connection):
         connected: bool = True,
         **options: Any,
     ) -> None:
-        """Use ``server``, or else the ``Server`` or ``FakeServer`` at this host and port, or path.
+        """Choose the server, without connecting yet.
 
-        Options that the library's connection does not know, such as those for TLS, are ignored.
+        Args:
+            *args: Positional arguments of the library's connection.
+            server: A ``FakeServer`` or a ``Server``. By default the one at this host and port, or
+                path; if there is none, a ``FakeServer`` is created.
+            version: The release to announce; see ``FakeServer``.
+            server_type: The product to announce; see ``FakeServer``.
+            connected: The new value of ``FakeServer.connected``. Like ``version`` and
+                ``server_type``, it applies only to a ``FakeServer`` that the address selects.
+            **options: Keyword arguments of the library's connection. Unknown ones, such as those
+                for TLS, are ignored.
+
+        Raises:
+            UsageError: The version or the server type is invalid.
         """
         path = options.get("path")
         options.setdefault("socket_timeout", None)  # as in fakeredis, a BLPOP may take any time
@@ -206,12 +236,23 @@ class FakeClient:
         Without ``server``, ``host`` or ``unix_socket_path``, the client gets a new, empty server.
         All clients in the process with the same host and port, or path, share one.
 
-        All arguments of the library's client are accepted, also by position, and unknown ones are
-        ignored. Unlike there, ``socket_timeout`` and ``retry`` default to None, and
-        ``connection_class`` and ``connection_pool_class`` can be given. ``version``,
-        ``server_type`` and ``connected`` apply only without ``server``; see ``FakeServer``.
-        ``lua_modules`` is not needed: cjson, cmsgpack, struct and bit are always available, and as
-        in Redis no others can be loaded.
+        Args:
+            *args: Positional arguments of the library's client.
+            server: The ``FakeServer`` or ``Server`` to use. With it, ``version``, ``server_type``
+                and ``connected`` are ignored.
+            version: The release to announce; see ``FakeServer``.
+            server_type: The product to announce; see ``FakeServer``.
+            lua_modules: Ignored. cjson, cmsgpack, struct and bit are always available, and as in
+                Redis no others can be loaded.
+            connected: If false, all commands raise ``ConnectionError``.
+            **options: Keyword arguments of the library's client; unknown ones are ignored. Unlike
+                there, ``socket_timeout`` and ``retry`` default to None, and ``connection_class``
+                and ``connection_pool_class`` can be given.
+
+        Raises:
+            UsageError: ``server``, ``version`` or ``server_type`` is invalid. A client with an
+                address reports the last two only when it connects.
+            TypeError: There are too many positional arguments, or one is also given by keyword.
         """
         if not isinstance(server, FakeServer | Endpoint | None):
             raise UsageError(f"The option server must be a FakeServer or a Server, not {server!r}.")
@@ -255,7 +296,16 @@ class FakeClient:
 
     @classmethod
     def from_url(cls, url: str, **options: Any) -> Self:
-        """Return a client of the process-wide server at a redis://, rediss:// or unix:// URL."""
+        """Return a client of the process-wide server at a URL.
+
+        Args:
+            url: A redis://, rediss:// or unix:// URL.
+            **options: Arguments of the library's ``from_url``, and ``server``, ``version``,
+                ``server_type`` and ``connected`` as for the constructor.
+
+        Raises:
+            ValueError: The URL is invalid.
+        """
         single = options.pop("single_connection_client", False)
         closes_pool = options.pop("auto_close_connection_pool", None)
         connection_class = options.pop("connection_class", cls.fake_connection)

@@ -37,10 +37,16 @@ class FakeServer:
 
     This is the complete server, without a port or a thread. It boots at the first command.
 
-    ``config`` maps redis.conf directives to values, as ``str`` or ``bytes``; an invalid one raises
-    UsageError. ``version`` (7, "7.2" or (7, 2); by default the newest) and ``server_type``
-    ("redis", "redis-stack" or "valkey") select the release that the server announces, and so its
-    commands. As in fakeredis, they also tell apart servers with the same address.
+    Args:
+        version: The release that the server announces, which decides its commands: 7, "7.2" or (7,
+            2). By default the newest.
+        server_type: "redis", "redis-stack" or "valkey". As in fakeredis, the type and the major
+            version also tell apart servers with the same address.
+        config: Directives of redis.conf and their values, as ``str`` or ``bytes``.
+
+    Raises:
+        UsageError: The version is invalid or too old, the type is unknown, or a directive is
+            unknown or invalid.
     """
 
     # The servers that clients have selected by address. Tests clear this by fakeredis' name for it.
@@ -117,21 +123,46 @@ class FakeServer:
     ) -> FakeServer:
         """Return the process-wide server for ``key``, creating it if necessary.
 
-        The key of a client with an address looks like ``"localhost:6379:redis:v7"``.
+        Args:
+            key: Any name. That of a client with an address looks like
+                ``"localhost:6379:redis:v7"``.
+            version: The release to announce; see ``FakeServer``.
+            server_type: The product to announce; see ``FakeServer``.
+
+        Raises:
+            UsageError: The version or the server type is invalid.
         """
         servers = cls._servers_map
         return servers.get(key) or servers.setdefault(key, cls(version, server_type))
 
     @classmethod
     def at(cls, address: str, version: Version, server_type: str) -> FakeServer:
-        """Return the server at ``"host:port"`` or at a path, creating it if necessary."""
+        """Return the server that clients with this address use, creating it if necessary.
+
+        Args:
+            address: ``"host:port"``, or the path of a Unix socket.
+            version: The release to announce; see ``FakeServer``.
+            server_type: The product to announce; see ``FakeServer``.
+
+        Raises:
+            UsageError: The version or the server type is invalid.
+        """
         major = _KEY_VERSION if version is None else parse_version(version)[0]
         key = f"{address}:{server_type}:v{major}"
         return _ANONYMOUS.get(address) or cls.get_server(key, version, server_type)
 
     @classmethod
     def anonymous(cls, port: int, version: Version, server_type: str) -> tuple[FakeServer, str]:
-        """Return a new server, and a unique host name under which ``at`` finds it."""
+        """Return a new server, and a unique host name under which ``at`` finds it.
+
+        Args:
+            port: The port of its address. Nothing listens on it.
+            version: The release to announce; see ``FakeServer``.
+            server_type: The product to announce; see ``FakeServer``.
+
+        Raises:
+            UsageError: The version or the server type is invalid.
+        """
         host = urandom(16).hex()
         server = _ANONYMOUS[f"{host}:{port}"] = cls(version, server_type)
         return server, host
@@ -149,6 +180,16 @@ class TcpFakeServer(socketserver.TCPServer):
 
     ``FakeRedis(server=server.fake_server)`` sees the same data. New code is simpler with
     ``Server``, which needs no thread from the test.
+
+    Args:
+        server_address: The host and the port to listen on. Port 0 selects a free one.
+        bind_and_activate: Listen at once. Otherwise, call ``server_bind`` and ``server_activate``.
+        server_type: The product to announce; see ``FakeServer``.
+        server_version: The release to announce; see ``FakeServer``.
+
+    Raises:
+        UsageError: The version or the server type is invalid.
+        OSError: The address cannot be bound.
     """
 
     allow_reuse_address = NEEDS_REUSE_ADDRESS
@@ -166,7 +207,12 @@ class TcpFakeServer(socketserver.TCPServer):
         super().__init__(server_address, socketserver.BaseRequestHandler, bind_and_activate)
 
     def serve_forever(self, poll_interval: float = 0.5) -> None:
-        """Serve clients until ``shutdown``. It takes effect at once, whatever ``poll_interval``."""
+        """Serve clients until ``shutdown``.
+
+        Args:
+            poll_interval: Ignored. In ``socketserver``, it is the seconds between two checks for a
+                shutdown; here, a shutdown takes effect at once.
+        """
         node = self.fake_server.started_node()
         try:
             with node.runtime.lock:

@@ -37,6 +37,11 @@ def no_faults() -> _Exemption:
 
     Use it for what a test marked ``pyredis_fault_search`` sends to prepare or to check its data.
     The commands of fixtures are always exempt. Faults that the test injects itself still apply.
+
+    It also works as the decorator of a plain function.
+
+    Raises:
+        UsageError: It decorates a coroutine function or a generator function.
     """
     return _Exemption()
 
@@ -51,7 +56,13 @@ def retried(operation: Callable[P, T], /, *args: P.args, **options: P.kwargs) ->
         retried(shop.charge, order)
         await retried(shop.async_charge, order)
 
-    The error of the fifth call is raised, and so is any error that is not about a connection.
+    Args:
+        operation: A function or a coroutine function. It is called at most five times.
+        *args: Its positional arguments.
+        **options: Its keyword arguments.
+
+    Raises:
+        Exception: The connection error of the fifth call, or any other error of ``operation``.
     """
 
     def attempt(repetitions: int) -> Any:

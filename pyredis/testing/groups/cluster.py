@@ -62,7 +62,8 @@ class Cluster(InProcessGroup):
         **directives: More directives, with underscores for hyphens.
 
     Raises:
-        UsageError: An option or a directive is unknown or invalid.
+        UsageError: An option or a directive is unknown or invalid, or a port is taken.
+        ImportError: ``tls`` needs trustme, which is not installed.
     """
 
     def __init__(
@@ -122,24 +123,43 @@ class Cluster(InProcessGroup):
 
     @property
     def primaries(self) -> list[GroupNode]:
-        """The nodes that own slots, in the order of their slots. Some may have been killed."""
+        """The nodes that own slots, in the order of their slots. Some may have been killed.
+
+        Raises:
+            UsageError: The cluster has been closed.
+        """
         owners = self._owners()
         return sorted(owners, key=lambda node: _lowest_slot(owners[node]))
 
     @property
     def replicas(self) -> list[GroupNode]:
-        """All nodes except ``primaries``, whether they are running or not."""
+        """All nodes except ``primaries``, whether they are running or not.
+
+        Raises:
+            UsageError: The cluster has been closed.
+        """
         owners = self._owners()
         return [node for node in self._nodes if node not in owners]
 
     @property
     def url(self) -> str:
-        """The URL of a running node, for ``RedisCluster.from_url`` or ``redis-cli -c -u``."""
+        """The URL of a running node, for ``RedisCluster.from_url`` or ``redis-cli -c -u``.
+
+        Raises:
+            UsageError: The cluster has been closed.
+        """
         return next((node for node in self._nodes if node.is_running), self._nodes[0]).url
 
     @staticmethod
     def slot_of(key: Key | int) -> int:
-        """Return the hash slot of a key. An integer is a slot already, and is only checked."""
+        """Return the hash slot of a key.
+
+        Args:
+            key: A key. An integer is a slot already, and is only checked.
+
+        Raises:
+            UsageError: ``key`` is neither a key nor a slot from 0 to 16383.
+        """
         if isinstance(key, (str, bytes)):
             return slot_of(_bytes(key))
         if type(key) is not int or not 0 <= key < SLOTS:
@@ -147,7 +167,15 @@ class Cluster(InProcessGroup):
         return key
 
     def primary_of(self, key: Key | int) -> GroupNode:
-        """Return the node that owns a key, or a slot given as an integer."""
+        """Return the node that owns a key or a slot.
+
+        Args:
+            key: A key, or a slot as an integer.
+
+        Raises:
+            UsageError: ``key`` is neither a key nor a slot, no node owns the slot, or the cluster
+                has been closed.
+        """
         slot = self.slot_of(key)
         for node, slots in self._owners().items():
             if slots >> slot & 1:
@@ -155,7 +183,14 @@ class Cluster(InProcessGroup):
         raise UsageError(f"No node owns slot {slot}.")
 
     def replicas_of(self, primary: GroupNode | str) -> list[GroupNode]:
-        """Return the other nodes of a primary's shard, whether they are running or not."""
+        """Return the other nodes of a primary's shard, whether they are running or not.
+
+        Args:
+            primary: A node or its name.
+
+        Raises:
+            UsageError: The node is unknown or is not a primary, or the cluster has been closed.
+        """
         with self._runtime.lock:
             shard_id = _view(self._primary(primary)).myself.shard_id
             return [node for node in self.replicas if _view(node).myself.shard_id == shard_id]
@@ -184,6 +219,14 @@ class Cluster(InProcessGroup):
         """Kill a primary, and advance time until it has been replaced. Return the new primary.
 
         This is ``primary.kill()`` and ``settle()``: about 16 simulated seconds by default.
+
+        Args:
+            primary: The node to kill, or its name.
+
+        Raises:
+            UsageError: The node is unknown or is not a primary, no replica replaces it, or the
+                cluster has been closed.
+            ImportError: Time has to pass, and time-machine is not installed.
         """
         with self._changing():
             slot = self._kill_primary(primary)
@@ -191,7 +234,16 @@ class Cluster(InProcessGroup):
             return self.primary_of(slot)
 
     async def async_failover(self, primary: GroupNode | str) -> GroupNode:
-        """Like ``failover``, but the event loop runs meanwhile, as it does in production."""
+        """Like ``failover``, but the event loop runs meanwhile, as it does in production.
+
+        Args:
+            primary: The node to kill, or its name.
+
+        Raises:
+            UsageError: The node is unknown or is not a primary, no replica replaces it, or the
+                cluster has been closed.
+            ImportError: Time has to pass, and time-machine is not installed.
+        """
         slot = self._kill_primary(primary)
         await self.async_settle()
         return self.primary_of(slot)
@@ -207,8 +259,15 @@ class Cluster(InProcessGroup):
     ) -> GroupNode:
         """Make a replica the primary as for maintenance, without losing writes, and return it.
 
-        This is CLUSTER FAILOVER on ``to``, by default the first running replica of the shard.
-        Raises UsageError if there is none, or if the switch is refused or times out.
+        Args:
+            primary: The current primary, or its name.
+            to: The replica that gets CLUSTER FAILOVER, or its name. By default the first running
+                replica of the shard.
+
+        Raises:
+            UsageError: ``primary`` is not a primary, it has no such running replica, the switch is
+                refused or times out, or the cluster has been closed.
+            ImportError: Time has to pass, and time-machine is not installed.
         """
         with self._changing():
             old = self._primary(primary)
@@ -228,15 +287,23 @@ class Cluster(InProcessGroup):
     def begin_slot_move(
         self, key: Key | int, to: GroupNode | str | None = None, keys: Iterable[Key] | None = None
     ) -> SlotMove:
-        """Start to move the slot of a key (or a slot given as an integer), and stop halfway.
+        """Start to move a slot to another primary, and stop halfway.
 
-        ``to`` is the target, by default another primary. ``keys`` are the keys to move now, by
-        default half of those in the slot, rounded up. Until ``finish``, the source answers ASK for
-        moved and missing keys, and TRYAGAIN for a command with keys on both nodes::
+        Until ``finish``, the source answers ASK for moved and missing keys, and TRYAGAIN for a
+        command with keys on both nodes::
 
             client.mset({"{user}a": 1, "{user}b": 2})
             with cluster.begin_slot_move("{user}", keys=["{user}a"]):
                 assert client.get("{user}a") == b"1"  # redis-py follows the ASK
+
+        Args:
+            key: A key in the slot, or the slot as an integer.
+            to: The target, or its name. By default another primary.
+            keys: The keys to move now. By default half of those in the slot, rounded up.
+
+        Raises:
+            UsageError: The slot is invalid or has no owner, the target is not another primary, or
+                ``SlotMove.move`` fails for ``keys``.
         """
         with self._changing():
             slot = self.slot_of(key)
@@ -260,8 +327,14 @@ class Cluster(InProcessGroup):
     def client(self, **options: Any) -> redis.RedisCluster:
         """Return a new ``redis.RedisCluster``, with the cluster's password and TLS settings.
 
-        ``options`` are those of that class. Raises UsageError for an unknown option, and
-        ImportError if redis-py is not installed.
+        Args:
+            **options: Arguments of ``redis.RedisCluster``.
+
+        Raises:
+            UsageError: An option is unknown or sets the address, or the cluster has been closed.
+            ImportError: redis-py is not installed.
+            RedisClusterException: The client, which connects at once, cannot learn the slots from
+                any node.
         """
         library = require("redis", "A client")
         options = self._client_options(library.cluster, [library.Redis], options)
@@ -273,6 +346,13 @@ class Cluster(InProcessGroup):
         """Return a new ``redis.asyncio.RedisCluster``; see ``client``.
 
         Its sockets close at the end of ``async with``, or when their event loop ends.
+
+        Args:
+            **options: Arguments of ``redis.asyncio.RedisCluster``.
+
+        Raises:
+            UsageError: An option is unknown or sets the address, or the cluster has been closed.
+            ImportError: redis-py is not installed.
         """
         library = require("redis.asyncio.cluster", "A client")
         client: redis.asyncio.RedisCluster = library.RedisCluster(
@@ -330,6 +410,11 @@ class SlotMove:
 
     ``Cluster.begin_slot_move`` returns one. A ``with`` block finishes the move at its end. After
     a failover of either side, ``move`` and ``finish`` continue with the new primary.
+
+    Attributes:
+        slot: The number of the slot.
+        source: The primary that gives it up.
+        target: The primary that receives it.
     """
 
     def __init__(self, cluster: Cluster, slot: int, source: GroupNode, target: GroupNode) -> None:
@@ -340,7 +425,15 @@ class SlotMove:
         self._is_finished = False
 
     def move(self, *keys: Key) -> None:
-        """Move more keys of the slot to the target (MIGRATE). Missing keys are ignored."""
+        """Move more keys of the slot to the target (MIGRATE).
+
+        Args:
+            *keys: The keys. Those that the source does not have are ignored.
+
+        Raises:
+            UsageError: A key is in another slot, the move has been finished, the two nodes are not
+                both running and connected, or the cluster has been closed.
+        """
         with self._cluster._changing():
             if self._is_finished:
                 raise UsageError(f"The move of slot {self.slot} has been finished.")
@@ -361,7 +454,12 @@ class SlotMove:
                 )
 
     def finish(self) -> None:
-        """Move the remaining keys, and give the slot to the target. A second call does nothing."""
+        """Move the remaining keys, and give the slot to the target. A second call does nothing.
+
+        Raises:
+            UsageError: The two nodes are not both running and connected, or the cluster has been
+                closed.
+        """
         with self._cluster._changing():
             if not self._is_finished:
                 self._open()

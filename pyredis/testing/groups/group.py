@@ -202,7 +202,13 @@ class GroupNode(ServerHandle):
         """Suspend the node, like SIGSTOP, until ``resume`` or the end of the returned fault.
 
         Its port accepts connections, but nothing is answered: give clients a ``socket_timeout``.
-        The fault fires under the same conditions as a ``partition``.
+
+        Args:
+            optional: Do not fail the test if the fault never fires. It fires under the same
+                conditions as a ``partition``.
+
+        Raises:
+            UsageError: The node has been killed, or the group has been closed.
         """
         with self._group._changing():
             if not self._node.is_up:
@@ -215,7 +221,11 @@ class GroupNode(ServerHandle):
         return fault
 
     def resume(self) -> None:
-        """Continue after ``pause``, starting with the input that has arrived meanwhile."""
+        """Continue after ``pause``, starting with the input that has arrived meanwhile.
+
+        Raises:
+            UsageError: The group has been closed.
+        """
         with self._group._changing():
             while self._pauses:
                 self._pauses.pop().end()
@@ -236,7 +246,15 @@ class GroupNode(ServerHandle):
         writes that are still on their way are lost. The stream from a new primary is not delayed.
         As on a real network, a lag beyond ``repl-timeout`` (60 seconds) breaks the link.
 
-        Unless it is ``optional``, the test fails if no lag holds back a write while this one lasts.
+        Args:
+            duration: A ``timedelta`` or a number of seconds.
+            **units: Keywords of ``timedelta``, such as ``milliseconds=200``. They are added to
+                ``duration``.
+            optional: Do not fail the test if no lag holds back a write while this one lasts.
+
+        Raises:
+            UsageError: The node is not a replica or belongs to a Raft group, the duration is
+                negative or invalid, or the group has been closed.
         """
         is_endless = duration is None and not units
         lag_ms = FOREVER_MS if is_endless else milliseconds(duration or 0, units)
@@ -252,9 +270,15 @@ class GroupNode(ServerHandle):
     def restart(self, *, keep_data: bool = True) -> None:
         """Stop the node if it is running, and start it again on the same port.
 
-        With ``keep_data``, a running node saves its data first, and a killed one loads what it had
-        persisted. Without, it comes back empty. It keeps its configuration files in both cases, and
-        so its identity and its last role. Call the group's ``settle`` to let it rejoin.
+        It keeps its configuration files, and so its identity and its last role. Call the group's
+        ``settle`` to let it rejoin.
+
+        Args:
+            keep_data: If true, a running node saves its data first, and a killed one loads what it
+                had persisted. If false, it comes back empty.
+
+        Raises:
+            UsageError: The node cannot save its data or cannot start, or the group has been closed.
         """
         with self._group._changing():
             if keep_data:
@@ -447,7 +471,14 @@ class InProcessGroup(Closing):
         return list(self._nodes)
 
     def node(self, name: str | GroupNode) -> GroupNode:
-        """Return the node of a name such as ``"node-2"``. Raises UsageError if it is unknown."""
+        """Return a node by its name.
+
+        Args:
+            name: A name such as ``"node-2"``, or the node itself.
+
+        Raises:
+            UsageError: The group has no such node, or has been closed.
+        """
         self._runtime.check_open()
         for node in self._nodes:
             if name is node or name == node.name:
@@ -479,14 +510,21 @@ class InProcessGroup(Closing):
         agree on them and replicate them. Returns at once if that is so already. A failover takes a
         little more simulated time than the failure timeout, and keys expire meanwhile.
 
-        Raises UsageError, with the reason, if the group cannot recover, for example without a
-        majority. Use ``time.advance`` to test such a state.
+        Raises:
+            UsageError: The group has been closed, or cannot recover, for example without a
+                majority. The message gives the reason. Use ``time.advance`` to test such a state.
+            ImportError: Time has to pass, and time-machine is not installed.
         """
         with self._changing():
             self._simulate_until(self._why_unsettled)
 
     async def async_settle(self) -> None:
-        """Like ``settle``, but other tasks run meanwhile, and so meet the gap of a failover."""
+        """Like ``settle``, but other tasks run meanwhile, and so meet the gap of a failover.
+
+        Raises:
+            UsageError: The group has been closed, or cannot recover.
+            ImportError: Time has to pass, and time-machine is not installed.
+        """
         steps = self._steps(self._why_unsettled)
         while True:
             with self._changing():
@@ -513,8 +551,13 @@ class InProcessGroup(Closing):
         a primary that has been replaced; ``node.faults`` can cut clients off, too. Several
         partitions can be in effect at once.
 
-        Unless it is ``optional``, the test fails if no client sends anything to the group during
-        the partition, the test does not advance time, and less than a second passes.
+        Args:
+            *nodes: The nodes on one side, or their names.
+            optional: Do not fail the test if the fault never fires. It fires when a client sends
+                anything to the group, when the test advances time, or after a second.
+
+        Raises:
+            UsageError: A node is unknown, one side would be empty, or the group has been closed.
         """
         partitions = self._network.partitions
         with self._changing():
@@ -527,7 +570,11 @@ class InProcessGroup(Closing):
         return fault
 
     def heal(self) -> None:
-        """End all partitions and lags. Call ``settle`` to let the group recover."""
+        """End all partitions and lags. Call ``settle`` to let the group recover.
+
+        Raises:
+            UsageError: The group has been closed.
+        """
         with self._changing():
             for fault in [*self._network.partitions, *self._network.lags]:
                 fault.end()
@@ -537,8 +584,13 @@ class InProcessGroup(Closing):
     def reset(self) -> None:
         """Return to the state of a new group with the same options and ports.
 
-        Data, roles, faults and advanced time are discarded. Existing clients reconnect. Raises
-        MissedFault afterwards if a fault has never fired.
+        Data, roles, faults and advanced time are discarded. Existing clients reconnect. The faults
+        are checked after the reset.
+
+        Raises:
+            UsageError: The group has been closed.
+            MissedFault: A fault has never fired. If a fault's action or ``where`` has raised an
+                exception, that is raised instead.
         """
         with self._changing():
             for node in self._nodes:
@@ -554,7 +606,11 @@ class InProcessGroup(Closing):
     def close(self) -> None:
         """Stop all nodes, and release ports, thread and files. A second call does nothing.
 
-        Raises MissedFault afterwards if a fault has never fired.
+        The faults are checked after the nodes have stopped.
+
+        Raises:
+            MissedFault: A fault has never fired. If a fault's action or ``where`` has raised an
+                exception, that is raised instead.
         """
         with self._cleanup:
             self._runtime.close()

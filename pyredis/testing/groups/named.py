@@ -34,13 +34,21 @@ class NamedGroup(InProcessGroup):
 
     @property
     def sentinel_addresses(self) -> list[tuple[str, int]]:
-        """The ``(host, port)`` of each Sentinel or Raft member, for a program's own client."""
+        """The ``(host, port)`` of each Sentinel or Raft member, for a program's own client.
+
+        Raises:
+            UsageError: The group has been closed.
+        """
         self._runtime.check_open()
         return [(node.host, node.port) for node in self._discovery_nodes()]
 
     @property
     def url(self) -> str:
-        """The URL of the current primary. To follow failovers, use ``sentinel_addresses``."""
+        """The URL of the current primary. To follow failovers, use ``sentinel_addresses``.
+
+        Raises:
+            UsageError: The group has no ``primary``, or has been closed.
+        """
         return self.primary.url
 
     # Failovers
@@ -50,6 +58,10 @@ class NamedGroup(InProcessGroup):
 
         This is ``primary.kill()`` and ``settle()``. By default it takes about 31 simulated
         seconds with Sentinels, and one or two with Raft.
+
+        Raises:
+            UsageError: The group has no ``primary``, cannot replace it, or has been closed.
+            ImportError: Time has to pass, and time-machine is not installed.
         """
         with self._changing():
             self.primary.kill()
@@ -57,7 +69,12 @@ class NamedGroup(InProcessGroup):
             return self.primary
 
     async def async_failover(self) -> GroupNode:
-        """Like ``failover``, but the event loop runs meanwhile, as it does in production."""
+        """Like ``failover``, but the event loop runs meanwhile, as it does in production.
+
+        Raises:
+            UsageError: The group has no ``primary``, cannot replace it, or has been closed.
+            ImportError: Time has to pass, and time-machine is not installed.
+        """
         self.primary.kill()
         await self.async_settle()
         return self.primary
@@ -67,7 +84,12 @@ class NamedGroup(InProcessGroup):
     def client(self, **options: Any) -> redis.Redis:
         """Return a new client of the primary, which follows failovers: ``Sentinel.master_for``.
 
-        ``options`` are those of ``sentinel_client``.
+        Args:
+            **options: As for ``sentinel_client``.
+
+        Raises:
+            UsageError: An option is unknown or sets the address, or the group has been closed.
+            ImportError: redis-py is not installed.
         """
         sentinel: Any = self.sentinel_client(**options)
         return self._remember(sentinel.master_for(self._name))
@@ -75,10 +97,14 @@ class NamedGroup(InProcessGroup):
     def sentinel_client(self, **options: Any) -> redis.Sentinel:
         """Return a new ``redis.Sentinel`` for this group, with its passwords and TLS settings.
 
-        ``options`` are those of that class: ``min_other_sentinels``, ``sentinel_kwargs``, and the
-        options of a connection to a data node. All defaults are redis-py's.
+        Args:
+            **options: Arguments of ``redis.Sentinel``: ``min_other_sentinels``,
+                ``sentinel_kwargs``, and the options of a connection to a data node. All defaults
+                are redis-py's.
 
-        Raises UsageError for an unknown option, and ImportError if redis-py is not installed.
+        Raises:
+            UsageError: An option is unknown or sets the address, or the group has been closed.
+            ImportError: redis-py is not installed.
         """
         client: redis.Sentinel = self._new_sentinel_client("redis", options)
         self._clients.update(client.sentinels)
@@ -88,13 +114,28 @@ class NamedGroup(InProcessGroup):
         """Return the ``redis.asyncio`` counterpart of ``client``.
 
         Its sockets close at the end of ``async with``, or when their event loop ends.
+
+        Args:
+            **options: As for ``sentinel_client``.
+
+        Raises:
+            UsageError: An option is unknown or sets the address, or the group has been closed.
+            ImportError: redis-py is not installed.
         """
         client: redis.asyncio.Redis = self.async_sentinel_client(**options).master_for(self._name)
         self._async_clients.append(close_with_loop(client))
         return client
 
     def async_sentinel_client(self, **options: Any) -> redis.asyncio.Sentinel:
-        """Return the ``redis.asyncio`` counterpart of ``sentinel_client``."""
+        """Return the ``redis.asyncio`` counterpart of ``sentinel_client``.
+
+        Args:
+            **options: As for ``sentinel_client``.
+
+        Raises:
+            UsageError: An option is unknown or sets the address, or the group has been closed.
+            ImportError: redis-py is not installed.
+        """
         client: redis.asyncio.Sentinel = self._new_sentinel_client("redis.asyncio", options)
         self._async_clients.extend(map(close_with_loop, client.sentinels))
         return client

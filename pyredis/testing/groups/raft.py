@@ -43,7 +43,8 @@ class RaftGroup(NamedGroup):
         **directives: More of ``config``, with underscores for hyphens.
 
     Raises:
-        UsageError: An option or a directive is unknown or invalid.
+        UsageError: An option or a directive is unknown or invalid, or a port is taken.
+        ImportError: ``tls`` needs trustme, which is not installed.
     """
 
     _name = GROUP_NAME
@@ -84,7 +85,11 @@ class RaftGroup(NamedGroup):
 
     @property
     def primary(self) -> GroupNode:
-        """The leader, which may have been killed or cut off. Raises UsageError if none leads."""
+        """The leader, which may have been killed or cut off.
+
+        Raises:
+            UsageError: No member leads, or the group has been closed.
+        """
         with self._runtime.lock:
             self._runtime.check_open()
             if (leader := self._leader()) is None:
@@ -93,12 +98,22 @@ class RaftGroup(NamedGroup):
 
     @property
     def replicas(self) -> list[GroupNode]:
-        """All members except ``primary``, whether they are running or not."""
+        """All members except ``primary``, whether they are running or not.
+
+        Raises:
+            UsageError: No member leads, or the group has been closed.
+        """
         primary = self.primary
         return [node for node in self._nodes if node is not primary]
 
     def switch_primary(self) -> GroupNode:
-        """Let the leader hand over to a follower (FAILOVER), and return that. Raises UsageError."""
+        """Let the leader hand over to a follower (FAILOVER), and return the new leader.
+
+        Raises:
+            UsageError: No leader is running, the switch is refused or aborted, or the group has
+                been closed.
+            ImportError: Time has to pass, and time-machine is not installed.
+        """
         with self._changing():
             old = self.primary
             old._call("FAILOVER")

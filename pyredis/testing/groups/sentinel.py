@@ -66,7 +66,8 @@ class SentinelGroup(NamedGroup):
         **directives: More of ``config``, with underscores for hyphens.
 
     Raises:
-        UsageError: An option or a directive is unknown or invalid.
+        UsageError: An option or a directive is unknown or invalid, or a port is taken.
+        ImportError: ``tls`` needs trustme, which is not installed.
     """
 
     def __init__(
@@ -132,7 +133,11 @@ class SentinelGroup(NamedGroup):
 
     @property
     def primary(self) -> GroupNode:
-        """The primary that the Sentinels have chosen last. It may have been killed since."""
+        """The primary that the Sentinels have chosen last. It may have been killed since.
+
+        Raises:
+            UsageError: A Sentinel no longer monitors this group, or the group has been closed.
+        """
         with self._runtime.lock:
             self._runtime.check_open()
             views = map(self._view, self.sentinels)
@@ -144,7 +149,11 @@ class SentinelGroup(NamedGroup):
 
     @property
     def replicas(self) -> list[GroupNode]:
-        """All data nodes except ``primary``, whether they are running or not."""
+        """All data nodes except ``primary``, whether they are running or not.
+
+        Raises:
+            UsageError: A Sentinel no longer monitors this group, or the group has been closed.
+        """
         primary = self.primary
         return [node for node in self._nodes[: len(self._ports)] if node is not primary]
 
@@ -159,7 +168,12 @@ class SentinelGroup(NamedGroup):
         """Make a replica the primary as for maintenance, without losing writes, and return it.
 
         This is SENTINEL FAILOVER COORDINATED. The old primary becomes a replica and closes its
-        client connections. Raises UsageError if the Sentinels refuse or abort the switch.
+        client connections.
+
+        Raises:
+            UsageError: No Sentinel reaches the primary, the Sentinels refuse or abort the switch,
+                or the group has been closed.
+            ImportError: Time has to pass, and time-machine is not installed.
         """
         with self._changing():
             old = self.primary
@@ -175,7 +189,15 @@ class SentinelGroup(NamedGroup):
     # Clients
 
     def replica_client(self, **options: Any) -> redis.Redis:
-        """Return a new client that reads from the replicas: ``Sentinel.slave_for``."""
+        """Return a new client that reads from the replicas: ``Sentinel.slave_for``.
+
+        Args:
+            **options: As for ``sentinel_client``.
+
+        Raises:
+            UsageError: An option is unknown or sets the address, or the group has been closed.
+            ImportError: redis-py is not installed.
+        """
         sentinel: Any = self.sentinel_client(**options)
         return self._remember(sentinel.slave_for(self._name))
 
