@@ -19,6 +19,7 @@ from pyredis.local.layout import GROUP_NAME, PYREDIS, PYREDIS_SENTINEL, NodeSpec
 from pyredis.local.ports import free_port
 from pyredis.local.process import Member
 from pyredis.local.waiting import wait_until
+from pyredis.protocol.client.blocking import ClientError
 from pyredis.protocol.client.info import parse_pairs
 
 STABLE_S: Final = 60.0
@@ -137,7 +138,10 @@ class LocalReplicationGroup(LocalGroup):
 
 
 class LocalSentinelGroup(LocalGroup):
-    """A primary, its replicas, and the Sentinels that monitor them as ``mymaster``."""
+    """A primary, its replicas, and the Sentinels that monitor them as ``mymaster``.
+
+    The methods that choose a Sentinel to ask raise ClientError if none is running.
+    """
 
     def __init__(
         self,
@@ -182,6 +186,13 @@ class LocalSentinelGroup(LocalGroup):
         """Return the Sentinels that are running and not paused."""
         return [each for each in self.sentinels if each.can_answer]
 
+    def _sentinels_to_ask(self) -> list[Member]:
+        """Return the live Sentinels. Raises ClientError if there is none."""
+        sentinels = self.live_sentinels()
+        if not sentinels:
+            raise ClientError("No Sentinel of the group is running")
+        return sentinels
+
     def primary_address(self, sentinel: Member) -> tuple[str, int]:
         """Return the (host, port) that a Sentinel reports for the primary.
 
@@ -203,7 +214,7 @@ class LocalSentinelGroup(LocalGroup):
         Raises:
             ClientError: The Sentinel cannot be reached, or replies with an error.
         """
-        host, port = self.primary_address(sentinel or self.live_sentinels()[0])
+        host, port = self.primary_address(sentinel or self._sentinels_to_ask()[0])
         address = socket.gethostbyname(host), port
         return next(each for each in self.servers if each.address == address)
 
@@ -243,7 +254,7 @@ class LocalSentinelGroup(LocalGroup):
         """
 
         def is_replaced() -> bool:
-            new, *others = {self.primary(each) for each in self.live_sentinels()}
+            new, *others = {self.primary(each) for each in self._sentinels_to_ask()}
             return not others and new is not old and new.can_answer and _is_primary(new)
 
         wait_until(is_replaced, timeout_s, f"{old.name} is replaced as the primary")

@@ -353,3 +353,11 @@ def test_shard_fails_over_and_is_restored(world: World, shards: local.LocalClust
     world.script("1", "CLUSTER NODES", "-NOAUTH")
     with pytest.raises(ResponseError, match="NOAUTH"):
         shards.is_stable()
+
+
+def test_a_group_without_a_running_sentinel_says_so(tmp_path: Path) -> None:
+    group = local.LocalSentinelGroup(folder=tmp_path)
+    with pytest.raises(local.ClientError, match="No Sentinel of the group is running"):
+        group.primary()
+    with pytest.raises(local.ClientError, match="No Sentinel of the group is running"):
+        group.wait_for_failover(group.servers[0])
