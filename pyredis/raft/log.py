@@ -98,6 +98,7 @@ class Log:
         dropped = index - self.snapshot_index if is_same_history else len(self._entries)
         del self._entries[:dropped]
         del self._total_bytes[:dropped]
-        self.snapshot_index, self.snapshot_term = index, term
+        self.snapshot_index = index
+        self.snapshot_term = term
         self.last_index = index + len(self._entries)
         self._changed_index = min(max(self._changed_index, index + 1), self.last_index + 1)

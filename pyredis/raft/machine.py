@@ -66,7 +66,7 @@ class Machine:
         if now_ms >= self.transfer.deadline_ms:
             self.transfer.end()
         if self.leading_term:
-            self.quorum.excuse(max(0, now_ms - self._heartbeat_ms))
+            self.quorum.discount_stall(max(0, now_ms - self._heartbeat_ms))
             if now_ms >= self.quorum.deadline_ms:
                 self.quorum.on_deadline()
             elif now_ms >= self._heartbeat_ms:
@@ -122,7 +122,7 @@ class Machine:
         return reply
 
     def on_reply(self, now_ms: int, peer: str, request: Request, reply: Any, round_: int) -> None:
-        """Handle the reply to a request that was sent in ``quorum.round`` ``round_``.
+        """Handle the reply to a request that was sent when ``quorum.round`` was ``round_``.
 
         Raises OSError if the snapshot cannot be read.
         """

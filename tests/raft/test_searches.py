@@ -61,14 +61,18 @@ def test_a_stall_is_not_excused_once_answers_have_followed_it() -> None:
     quorum.begin_term()
     raft.now_ms = 5000
     quorum.on_answer("b", 0)
-    quorum.excuse(4990)
+    quorum.discount_stall(4990)
     assert quorum.deadline_ms == 5100
 
 
 def test_a_recovery_that_was_interrupted_in_a_later_term_ends() -> None:
     recovery = Recovery(Raft("a", ["b", "c"], 100, Random(0), 7, "a", Log()), is_recovered=False)
-    recovery.on_reply("b", RecoverReply(6, True, False, 3, 6))
-    recovery.on_reply("c", RecoverReply(6, True, True, 3, 6))
+    recovery.on_reply(
+        "b", RecoverReply(6, is_recovered=True, is_leader=False, last_log_index=3, last_log_term=6)
+    )
+    recovery.on_reply(
+        "c", RecoverReply(6, is_recovered=True, is_leader=True, last_log_index=3, last_log_term=6)
+    )
     assert recovery.phase is Phase.CATCHING_UP
 
 

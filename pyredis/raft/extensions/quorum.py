@@ -55,7 +55,7 @@ class Quorum:
             silence_end_ms = majority_heard_ms + self._raft.election_timeout_ms
             self.deadline_ms = max(self.deadline_ms, silence_end_ms)
 
-    def excuse(self, stall_ms: int) -> None:
+    def discount_stall(self, stall_ms: int) -> None:
         """Allow for a time in which the leader itself was stalled, and has asked nobody."""
         if self.deadline_ms != NEVER:
             # Answers that have arrived since the stall have renewed the deadline already.

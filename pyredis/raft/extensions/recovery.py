@@ -39,7 +39,7 @@ class Recovery:
         self.phase = Phase.RECOVERED if is_recovered else Phase.ASKING
         self.answers: dict[str, RecoverReply] = {}  # the latest of each peer
         self.goal = (0, 0)  # the term and the index of the leader's last entry
-        self._patience_ms = raft.now_ms + raft.election_timeout_ms  # for a silent peer
+        self._wait_until_ms = raft.now_ms + raft.election_timeout_ms  # for a silent peer
 
     def ask(self) -> None:
         """Ask all peers, again. A group of one has nobody to ask."""
@@ -66,7 +66,8 @@ class Recovery:
 
     def _decide(self) -> None:
         """End the first phase if the answers allow it."""
-        raft, answers = self._raft, self.answers.values()
+        raft = self._raft
+        answers = self.answers.values()
         has_all_answers = len(answers) == len(raft.peers)
         term = max([raft.current_term, *(answer.term for answer in answers)])
         if has_all_answers and term == 0:
@@ -80,7 +81,7 @@ class Recovery:
         if not leader.is_leader:
             return
         if not has_all_answers:
-            if raft.now_ms < self._patience_ms:
+            if raft.now_ms < self._wait_until_ms:
                 return
             # A silent peer may be a candidate that holds our lost vote. PreVote keeps it from being
             # more than one term ahead. Entering that term deposes the leader, which is the price.
@@ -97,7 +98,7 @@ class Recovery:
         if self.phase is Phase.CATCHING_UP and (log.last_term, log.last_index) >= self.goal:
             self._finish(is_new_group=False)
 
-    def _finish(self, is_new_group: bool) -> None:
+    def _finish(self, *, is_new_group: bool) -> None:
         self.phase = Phase.RECOVERED
         self._raft.reset_election_timer()
         self._raft.actions.append(GroupFounded() if is_new_group else Recovered())

@@ -5,7 +5,7 @@ that. When they send entries that no longer exist, this module sends the snapsho
 part at a time. When the follower has installed it, the rules are told that those entries arrived.
 """
 
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from pyredis.base.interfaces.system import Input
 from pyredis.raft.actions import SnapshotInstalled
@@ -39,13 +39,20 @@ class SnapshotFiles(Protocol):
         ...
 
 
+class Outgoing(NamedTuple):
+    """A snapshot on its way to a follower."""
+
+    file: Input
+    last_part: InstallSnapshot
+
+
 class Snapshots:
     """The sender of snapshots on a leader, and their receiver on a follower."""
 
     def __init__(self, raft: Raft, files: SnapshotFiles) -> None:
         self._raft = raft
         self._files = files
-        self.sending: dict[str, tuple[Input, InstallSnapshot]] = {}  # by peer, with the last part
+        self.sending: dict[str, Outgoing] = {}  # by peer
 
     # On the leader
 
@@ -53,42 +60,52 @@ class Snapshots:
         """Return the part of the snapshot that a peer needs next. Raises OSError."""
         raft, log = self._raft, self._raft.log
         if peer in self.sending:
-            part = self.sending[peer][1]
+            part = self.sending[peer].last_part
             # A transfer that has not got anywhere yet may as well use the latest snapshot.
             if part.offset or part.last_included_index == log.snapshot_index:
                 return part
             self.stop(peer)
         start = InstallSnapshot(
-            raft.current_term, raft.me, log.snapshot_index, log.snapshot_term, 0, b"", done=False
+            raft.current_term,
+            raft.me,
+            log.snapshot_index,
+            log.snapshot_term,
+            offset=0,
+            data=b"",
+            done=False,
         )
         return self._read_on(peer, self._files.open_snapshot(), start)
 
     def _read_on(self, peer: str, file: Input, previous: InstallSnapshot) -> InstallSnapshot:
-        self.sending[peer] = file, previous  # so that the file is closed even if reading fails
-        offset, data = previous.offset + len(previous.data), file.read(PART_BYTES)
+        self.sending[peer] = Outgoing(file, previous)  # ``stop`` closes it even if reading fails.
+        offset = previous.offset + len(previous.data)
+        data = file.read(PART_BYTES)
         part = previous._replace(offset=offset, data=data, done=offset + len(data) >= file.size)
-        self.sending[peer] = file, part
+        self.sending[peer] = Outgoing(file, part)
         return part
 
     def on_reply(self, peer: str, request: InstallSnapshot, reply: InstallSnapshotReply) -> None:
         """Send the next part, or resume with entries. Raises OSError."""
         raft = self._raft
         raft.observe_term(reply.term)
-        if reply.term != request.term or self.sending.get(peer, (None, None))[1] is not request:
+        outgoing = self.sending.get(peer)
+        if reply.term != request.term or outgoing is None or outgoing.last_part is not request:
             return
         if reply.is_installed:
             self.stop(peer)
             index, term = request.last_included_index, request.last_included_term
             arrived = AppendEntries(request.term, raft.me, index, term, (), raft.commit_index)
-            raft.on_append_entries_reply(peer, arrived, AppendEntriesReply(reply.term, True))
+            raft.on_append_entries_reply(
+                peer, arrived, AppendEntriesReply(reply.term, success=True)
+            )
         elif reply.next_offset == request.offset + len(request.data):
-            raft.send(peer, self._read_on(peer, self.sending[peer][0], request))
+            raft.send(peer, self._read_on(peer, outgoing.file, request))
         else:
             self.stop(peer)  # The follower has restarted. The next heartbeat begins again.
 
     def stop(self, peer: str) -> None:
         """End the transfer to a peer."""
-        self.sending.pop(peer)[0].close()
+        self.sending.pop(peer).file.close()
 
     # On a follower
 
@@ -97,7 +114,14 @@ class Snapshots:
         raft = self._raft
         index, term = request.last_included_index, request.last_included_term
         # To the rules, each part is a heartbeat.
-        heartbeat = AppendEntries(request.term, request.leader_id, 0, 0, (), 0)
+        heartbeat = AppendEntries(
+            request.term,
+            request.leader_id,
+            prev_log_index=0,
+            prev_log_term=0,
+            entries=(),
+            leader_commit=0,
+        )
         reply = raft.on_append_entries(self.without_dropped(heartbeat))
         if reply.term != request.term:
             return InstallSnapshotReply(reply.term, is_installed=False)
@@ -105,7 +129,7 @@ class Snapshots:
             return InstallSnapshotReply(reply.term, is_installed=True)  # We lack nothing of it.
         next_offset = self._files.receive(request)
         if not request.done or next_offset != request.offset + len(request.data):
-            return InstallSnapshotReply(reply.term, False, next_offset)
+            return InstallSnapshotReply(reply.term, is_installed=False, next_offset=next_offset)
         self._files.adopt(index, term)
         raft.commit_index = index
         raft.actions.append(SnapshotInstalled(index))

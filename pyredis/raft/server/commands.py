@@ -30,12 +30,20 @@ command = CommandGroup("server")
 
 _POLL_MS: Final = 50
 _POSITIONS: Final = 1 << 40  # With its mark, a cursor still fits into the numbers of JavaScript.
+_COPY_IDS: Final = 1021  # the largest prime that fits into ten bits
+_MEMBER_IDS: Final = 8  # A group has fewer members than this.
 _DEBUG_WRITES: Final = frozenset(b"LOADAOF POPULATE RELOAD REPLICATE".split())
 
 
 def _declare(name: str, arity: int, usage: str = "") -> Callable[[Handler], Handler]:
-    facts = {"flags": "admin noscript loading stale", "since": "1.0.0", "complexity": "O(1)"}
-    return command(name, arity=arity, usage=usage, **facts)  # type: ignore[arg-type]
+    return command(
+        name,
+        arity=arity,
+        usage=usage,
+        flags="admin noscript loading stale",
+        since="1.0.0",
+        complexity="O(1)",
+    )
 
 
 @_declare("RAFT", -2)
@@ -75,7 +83,9 @@ def ping(ctx: RaftContext) -> Reply:
 def hello(ctx: RaftContext, *words: bytes) -> Reply:
     """Used between members: turns this connection into that of a peer."""
     sender, receiver, databases, *members = map(decode, words)
-    raft, config, session = ctx.node.service.raft, ctx.config, ctx.session
+    raft = ctx.node.service.raft
+    config = ctx.config
+    session = ctx.session
     if tuple(members) != config.raft_nodes:
         raise Error(f"ERR this member has other raft-nodes: {' '.join(config.raft_nodes)}")
     if receiver != raft.me or sender not in raft.peers:
@@ -85,7 +95,8 @@ def hello(ctx: RaftContext, *words: bytes) -> Reply:
     if ctx.ks.unit.depth or not ctx.node.service.is_started:
         raise Error("ERR RAFT HELLO is not possible now")
     session.trusted = session.no_evict = True
-    session.user, session.restricted = None, only_raft
+    session.user = None
+    session.restricted = only_raft
     session.name = b"raft-" + encode(sender)
     ctx.engine.refresh(session)
     return OK
@@ -177,15 +188,25 @@ def _scan(handler: Handler) -> Handler:
     """
 
     def scan(ctx: RaftContext, *arguments: bytes) -> Any:
-        service, at = ctx.node.service, int(ctx.argv[0].upper() != b"SCAN")
-        # A group has fewer than 8 members. The time of the last rebuild identifies the copy.
-        mark = service.dataset.rebuilt_ms % 1021 * 8 + ctx.config.raft_nodes.index(service.raft.me)
-        its_mark, position = divmod(parse_cursor(arguments[at]), _POSITIONS)
-        cursor = b"%d" % (position if its_mark == mark else 0)
-        cursor, page = handler(ctx, *arguments[:at], cursor, *arguments[at + 1 :])
-        return [b"%d" % (int(cursor) and mark * _POSITIONS + int(cursor)), page]
+        at = 0 if ctx.argv[0].upper() == b"SCAN" else 1  # The others begin with a key.
+        own_mark = _cursor_mark(ctx)
+        mark, position = divmod(parse_cursor(arguments[at]), _POSITIONS)
+        if mark != own_mark:
+            position = 0
+        cursor, page = handler(ctx, *arguments[:at], b"%d" % position, *arguments[at + 1 :])
+        if int(cursor) == 0:  # The scan is complete.
+            return [b"0", page]
+        return [b"%d" % (own_mark * _POSITIONS + int(cursor)), page]
 
     return scan
+
+
+def _cursor_mark(ctx: RaftContext) -> int:
+    """Return a number for this member and its copy of the data, which changes with a rebuild."""
+    service = ctx.node.service
+    copy_id = service.dataset.rebuilt_ms % _COPY_IDS
+    member_id = ctx.config.raft_nodes.index(service.raft.me)
+    return copy_id * _MEMBER_IDS + member_id
 
 
 def _take_snapshot(ctx: RaftContext) -> Reply:
@@ -201,30 +222,38 @@ def _index_of_request(ctx: RaftContext) -> int:
         raise service.not_the_leader()
     if blocked is not None:
         return int(blocked.block.parsed)
-    return service.raft.log.last_index + bool(service.effects.pieces or ctx.ks.unit.commands)
+    last_index = service.raft.log.last_index
+    has_unlogged_effects = service.effects.pieces or ctx.ks.unit.commands
+    return last_index + 1 if has_unlogged_effects else last_index
 
 
-def _wait(ctx: RaftContext, numreplicas: bytes, timeout: bytes, *local: int) -> Reply | Block:
+def _wait(
+    ctx: RaftContext, numreplicas: bytes, timeout: bytes, *, counts_leader: bool = False
+) -> Reply | Block:
     """WAIT: count the followers that have synced the client's writes."""
-    wanted, deadline_ms = integer(numreplicas), wait_deadline_ms(ctx, timeout)
-    index, raft = _index_of_request(ctx), ctx.node.service.raft
+    wanted = integer(numreplicas)
+    deadline_ms = wait_deadline_ms(ctx, timeout)
+    index = _index_of_request(ctx)
+    raft = ctx.node.service.raft
 
     def count() -> int:
         return sum(match_index >= index for match_index in raft.match_index.values())
 
     def reply() -> Reply:
-        return [*local, count()] if local else count()
+        return [1, count()] if counts_leader else count()
 
-    return (
-        reply() if count() >= wanted else Block((), deadline_ms, reply, on_ack=True, parsed=index)
-    )
+    if count() >= wanted:
+        return reply()
+    return Block((), deadline_ms, reply, on_ack=True, parsed=index)
 
 
-def _waitaof(ctx: RaftContext, numlocal: bytes, numreplicas: bytes, timeout: bytes) -> Any:
+def _waitaof(
+    ctx: RaftContext, numlocal: bytes, numreplicas: bytes, timeout: bytes
+) -> Reply | Block:
     """WAITAOF: the same, since the leader has synced whatever it replies about."""
     integer_in(numlocal, 0, 1)
     positive(numreplicas)
-    return _wait(ctx, numreplicas, timeout, 1)
+    return _wait(ctx, numreplicas, timeout, counts_leader=True)
 
 
 def _sync(ctx: RaftContext) -> Reply | Block:

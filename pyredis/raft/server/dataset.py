@@ -44,12 +44,12 @@ class Effects:
         self.pieces: list[bytes] = []
         self._db_index = -1
 
-    def attach(self, wanted: bool) -> None:
+    def set_role(self, *, is_primary: bool) -> None:
         """Begin or end the engine's role as a primary, which changes the data by itself."""
         engine = self._engine
-        engine.feeds[:] = [self] if wanted else []
-        engine.ks.hidden = {} if wanted else None
-        engine.role = "master" if wanted else "replica"
+        engine.feeds[:] = [self] if is_primary else []
+        engine.ks.hidden = {} if is_primary else None
+        engine.role = "master" if is_primary else "replica"
         engine.update_observers()
         engine.refresh_all()
 
@@ -77,7 +77,9 @@ class Effects:
 
     def seal(self) -> bytes | None:
         """Return and clear the effects, as the command of an entry; None if there are none."""
-        pieces, self.pieces, self._db_index = self.pieces, [], -1
+        pieces = self.pieces
+        self.pieces = []
+        self._db_index = -1
         return b"".join(pieces) if pieces else None
 
 
@@ -92,8 +94,9 @@ class Dataset:
         self._stream = IncomingStream(self._engine)
         self._engine.on_primary_error = self._on_error
         self._loading: Loading | None = None
-        self._last_at_rebuild = 0, 0  # the term and the index of the last entry
-        self.rebuilt_ms = 0  # the wall time
+        self._rebuilt_term = 0  # of the log's last entry at the last ``rebuild``
+        self._rebuilt_index = 0  # of that entry
+        self.rebuilt_ms = 0  # the wall time of the last ``rebuild``
         self._snapshot_retry_ms = 0
         self.applied_index = 0  # the last entry whose effects the data has
         self.is_snapshot_wanted = False  # by a client, whatever the size of the log
@@ -107,10 +110,14 @@ class Dataset:
         """Discard the data, and begin to load the snapshot. ``advance`` does the rest."""
         engine, log = self._engine, self._log
         self.applied_index = log.snapshot_index
-        self._last_at_rebuild, self.rebuilt_ms = (log.last_term, log.last_index), engine.ks.now_ms
+        self._rebuilt_term = log.last_term
+        self._rebuilt_index = log.last_index
+        self.rebuilt_ms = engine.ks.now_ms
         if log.snapshot_index:
             try:
-                self._loading = Loading(self._saver, self._storage.open_snapshot(), True)
+                self._loading = Loading(
+                    self._saver, self._storage.open_snapshot(), keeps_expired=True
+                )
             except OSError as error:
                 self._stop(f"cannot open its snapshot: {error.strerror}")
             self._saver.set_loading(self._loading)
@@ -152,8 +159,8 @@ class Dataset:
             stream.close()
             stream.open(Address("raft:0", "raft:0"))
         subscriptions = engine.pubsub
-        term, index = self._last_at_rebuild
-        if self.applied_index <= index and self._log.term_at(self.applied_index) <= term:
+        index = self.applied_index
+        if index <= self._rebuilt_index and self._log.term_at(index) <= self._rebuilt_term:
             # Subscribers may have got this entry's messages before the data was built anew.
             engine.pubsub = PubSub(engine.push)
         try:
@@ -197,7 +204,9 @@ class Dataset:
 
     def start_snapshot(self) -> None:
         """Have a child process write the data, which must be the result of committed entries."""
-        engine, saver, storage = self._engine, self._saver, self._storage
+        engine = self._engine
+        saver = self._saver
+        storage = self._storage
         index, term = self.applied_index, self._log.term_at(self.applied_index)
         temporary = f"temp-{engine.host.process_id}.rdb"
 

@@ -101,7 +101,7 @@ class Link:
         self.number = 0  # of the link; 0 while there is none
         self.error = ""  # the last failure, until a request succeeds
         self._reader = ReplyReader()
-        self._greetings = 0  # the replies that are missing before requests may be sent
+        self._login_replies = 0  # how many must arrive before requests may be sent
         self._in_flight: Call | None = None
         self._waiting: Request | None = None
         self._waiting_until_ms = 0
@@ -125,7 +125,7 @@ class Link:
         now_ms = self._engine.monotonic_ms
         if now_ms >= self._timeout_ms:
             self.close("no reply within an election timeout")
-        if self._waiting is None or self._greetings or self._in_flight is not None:
+        if self._waiting is None or self._login_replies or self._in_flight is not None:
             return
         if self.number:
             request, self._waiting = self._waiting, None
@@ -137,7 +137,9 @@ class Link:
         elif now_ms >= self._waiting_until_ms:
             self._waiting = None  # If it still matters, a timer of the rules has repeated it.
         elif now_ms >= self._retry_ms:
-            self.number, self._reader, self._greetings = new_number(), ReplyReader(), 1
+            self.number = new_number()
+            self._reader = ReplyReader()
+            self._login_replies = 1
             self._timeout_ms = self._after_timeout()
             is_tls = self._engine.config.tls_replication
             self._actions.append(net.Connect(self.number, *host_and_port(self.peer), is_tls))
@@ -145,13 +147,14 @@ class Link:
     def on_connected(self) -> None:
         """Log in as a replica would, and introduce this member."""
         config = self._engine.config
-        commands = [["RAFT", "HELLO", self._me, self.peer, str(config.databases)]]
-        commands[0] += config.raft_nodes
+        commands = [
+            ["RAFT", "HELLO", self._me, self.peer, str(config.databases), *config.raft_nodes]
+        ]
         if config.masterauth:
             commands.insert(0, ["AUTH", config.masteruser or "default", config.masterauth])
         data = b"".join(encode_command([*map(encode, words)]) for words in commands)
         self._actions.append(net.Send(self.number, data))
-        self._greetings = len(commands)
+        self._login_replies = len(commands)
 
     def on_received(self, data: bytes) -> tuple[Call, Reply] | None:
         """Parse bytes from the peer. Return the request in flight and its reply, once complete."""
@@ -159,16 +162,18 @@ class Link:
         try:
             for reply in self._reader.replies():
                 call = self._in_flight
-                if isinstance(reply, Failure) or not (self._greetings or call):
+                if isinstance(reply, Failure) or not (self._login_replies or call):
                     needs_login = str(reply).startswith(("NOAUTH", "WRONGPASS"))
-                    self.close(f"it replies: {reply}" + " Check masterauth here." * needs_login)
+                    advice = " Check masterauth here." if needs_login else ""
+                    self.close(f"it replies: {reply}{advice}")
                     return None
-                self._greetings = max(0, self._greetings - 1)
-                if not self._greetings:
+                self._login_replies = max(0, self._login_replies - 1)
+                if not self._login_replies:
                     self._timeout_ms = NEVER
                 if call is not None:
                     message = message_of(REPLY_TYPES[type(call.request)], reply)
-                    self._in_flight, self.error = None, ""
+                    self._in_flight = None
+                    self.error = ""
                     return call, message
         except ValueError as error:
             self.close(f"its reply is not valid: {error}")
@@ -185,7 +190,10 @@ class Link:
             self._actions.append(net.Close(self.number))
         if self._waiting is None and self._in_flight is not None:
             self._waiting = self._in_flight.request
-        self.number, self._greetings, self._in_flight, self._timeout_ms = 0, 0, None, NEVER
+        self.number = 0
+        self._login_replies = 0
+        self._in_flight = None
+        self._timeout_ms = NEVER
         pause_ms = engine.config.raft_election_timeout // _RETRIES_PER_TIMEOUT
         self._retry_ms = engine.monotonic_ms + pause_ms
 

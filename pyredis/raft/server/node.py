@@ -141,7 +141,7 @@ class RaftNode(DataNode):
     def begin_shutdown(self) -> None:
         """Begin the transfer of leadership."""
         if not self.service.machine.transfer.is_active:
-            self.handover.start(None, False, None)
+            self.handover.start(target=None, force=False, timeout_ms=None)
 
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
         """Write the RDB file if that is configured, unless the data is not the committed one."""

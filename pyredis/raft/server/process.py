@@ -103,6 +103,9 @@ class RaftServer(DataServer):
         if time_ms := self.node.last_failover_ms:
             text = "When this member last saw a new leader."
             yield Sample("pyredis_last_failover_timestamp_seconds", text, time_ms / 1000)
-        for peer in raft.peers if service.machine.leading_term else ():
-            text, labels = "The last entry that a follower has stored.", {"follower": peer}
+        if not service.machine.leading_term:
+            return
+        for peer in raft.peers:
+            text = "The last entry that a follower has stored."
+            labels = {"follower": peer}
             yield Sample("pyredis_raft_match_index", text, raft.match_index[peer], labels)

@@ -51,8 +51,15 @@ class Service(StateMachineComponent):
         engine, config = saver.engine, saver.engine.config
         super().__init__(engine)
         peers = [member for member in config.raft_nodes if member != me]
-        saved = storage.current_term, storage.voted_for, storage.log
-        self.raft = kind(me, peers, config.raft_election_timeout, engine.rng, *saved)
+        self.raft = kind(
+            me,
+            peers,
+            config.raft_election_timeout,
+            engine.rng,
+            storage.current_term,
+            storage.voted_for,
+            storage.log,
+        )
         log, notes = storage.log, storage.notes
         self.raft.commit_index = max(log.snapshot_index, min(notes.commit_index, log.last_index))
         self.machine = Machine(self.raft, storage, notes.is_recovered, engine.monotonic_ms)
@@ -68,13 +75,15 @@ class Service(StateMachineComponent):
         self.on_leader_change: list[Callable[[], None]] = []
         self._saver = saver
         self._link_numbers = count(1).__next__
-        self._leadership: tuple[int, str | None] = 0, None  # the term led, and the known leader
+        self._leading_term = 0  # that of the state machine, at the last ``finish_step``
+        self._leader_id: str | None = None  # likewise
         self._opening_index = 0  # of this leader's first entry
         self._own_commit_index = 0  # the last that this member has committed as the leader
-        self._is_settling = self._must_rebuild = False
+        self._is_settling = False  # see ``settle``
+        self._must_rebuild = False  # once the script that is running has ended
         self._disk_retry_ms = 0
         self.handlers |= {actions.Send: self._send, actions.Save: storage.add}
-        self.effects.attach(False)
+        self.effects.set_role(is_primary=False)
         engine.ks.replays_exactly = True
         engine.set_gate(GateOrder.REDIRECT, Admission(self), True)
 
@@ -145,11 +154,12 @@ class Service(StateMachineComponent):
                     "verbose" if is_routine else "notice", f"Raft: this member {action}"
                 )
         self.perform(taken)
-        if self.machine.leading_term == self._leadership[0] != 0:
+        is_same_term = self.machine.leading_term == self._leading_term
+        if is_same_term and self._leading_term:
             self._own_commit_index = self.raft.commit_index
             if not self.group_id and self.raft.commit_index:
                 self.group_id = self.raft.log[1].command.decode()
-        elif (self.machine.leading_term, self.raft.leader_id) != self._leadership:
+        elif not is_same_term or self.raft.leader_id != self._leader_id:
             self._change_leadership()
 
     def _send(self, action: actions.Send) -> None:
@@ -162,8 +172,9 @@ class Service(StateMachineComponent):
     # Taking and leaving office
 
     def _change_leadership(self) -> None:
-        has_led = bool(self._leadership[0])
-        self._leadership = self.machine.leading_term, self.raft.leader_id
+        has_led = bool(self._leading_term)
+        self._leading_term = self.machine.leading_term
+        self._leader_id = self.raft.leader_id
         if has_led:
             self._leave_office()
         if self.machine.leading_term:
@@ -172,7 +183,7 @@ class Service(StateMachineComponent):
             self._opening_index = self.raft.log.last_index + 1
             new_id = f"{self.engine.rng.getrandbits(48):012x}" if self._opening_index == 1 else ""
             self.machine.replicate(self.engine.monotonic_ms, new_id.encode())
-            self._pause(True)
+            self._pause()
             self.finish_step()
         for callback in self.on_leader_change:
             callback()
@@ -180,7 +191,7 @@ class Service(StateMachineComponent):
     def _begin_serving(self) -> None:
         self.is_serving = True
         self.dataset.stop_applying()
-        self.effects.attach(True)
+        self.effects.set_role(is_primary=True)
 
     def _leave_office(self) -> None:
         """Close the clients, and take back the effects that are not known to be committed."""
@@ -192,11 +203,11 @@ class Service(StateMachineComponent):
                 session.out.clear()
                 engine.close(session, "now")
                 engine.waiters.release(session)
-        self._pause(False)
+        self._resume()
         if self.is_serving:
             self.is_serving = False
             engine.close_unit()
-            self.effects.attach(False)
+            self.effects.set_role(is_primary=False)
             # A slow script goes on writing, so its effects can only be taken back after its end.
             self._must_rebuild = engine.ks.unit.depth > 0
             if self.effects.seal() or self.dataset.applied_index > self._own_commit_index:
@@ -229,7 +240,7 @@ class Service(StateMachineComponent):
     def settle(self) -> None:
         """Run no commands until all effects are committed, so that the data can be copied."""
         self._is_settling = True
-        self._pause(True)
+        self._pause()
 
     def _must_pause(self) -> bool:
         if not self.machine.leading_term:
@@ -243,14 +254,16 @@ class Service(StateMachineComponent):
         uncommitted_bytes = self.raft.log.bytes_after(self.raft.commit_index)
         return uncommitted_bytes + self.output.size_bytes > self.engine.config.raft_log_max_size
 
-    def _pause(self, wanted: bool) -> None:
-        """Stop or resume the commands that use the data, and with them expiry and eviction."""
-        if wanted == self.is_paused:
-            return
-        self.is_paused, unblocker = wanted, self.engine.unblocker
-        if wanted:
-            unblocker.set_pause(_PAUSE, _FOREVER_MS, all_commands=False)
-        else:
+    def _pause(self) -> None:
+        """Stop the commands that use the data, and with them expiry and eviction."""
+        if not self.is_paused:
+            self.is_paused = True
+            self.engine.unblocker.set_pause(_PAUSE, _FOREVER_MS, all_commands=False)
+
+    def _resume(self) -> None:
+        if self.is_paused:
+            self.is_paused = False
+            unblocker = self.engine.unblocker
             unblocker.lift_pause(_PAUSE)
             unblocker.pause_lifted = True  # Reads go on even if CLIENT PAUSE still stops writes.
 
@@ -288,7 +301,10 @@ class Service(StateMachineComponent):
             if is_snapshot_due:
                 dataset.start_snapshot()
             self._saver.cron()
-        self._pause(self._must_pause())
+        if self._must_pause():
+            self._pause()
+        else:
+            self._resume()
 
     def _has_applied_opening_entry(self) -> bool:
         return self.dataset.applied_index >= self._opening_index
@@ -335,12 +351,14 @@ class Service(StateMachineComponent):
             return
         round_ = self.machine.replicate(self.engine.monotonic_ms, command)
         self.dataset.applied_index = raft.log.last_index
-        # A slow script is still running. Its messages so far belong to the entry that it will make.
-        index = raft.log.last_index + bool(self.engine.ks.unit.commands)
+        index = raft.log.last_index
+        if self.engine.ks.unit.commands:
+            # A slow script is still running. Its messages belong to the entry that it will make.
+            index += 1
         self.output.hold(lambda: raft.commit_index >= index and quorum.confirmed_round >= round_)
         self.finish_step()
 
-    def _on_disk_error(self, is_new: bool) -> None:
+    def _on_disk_error(self, *, is_new: bool) -> None:
         """Fall silent until the disk works. To the peers, this member looks like a paused one."""
         engine = self.engine
         self._disk_retry_ms = engine.monotonic_ms + self.machine.heartbeat_interval_ms

@@ -26,11 +26,13 @@ Fields = Iterator[tuple[str, object]]
 
 def followers(service: Service) -> list[str]:
     """Return the peers that have answered this leader lately; none if this member does not lead."""
+    if not service.machine.leading_term:
+        return []
     raft, answered_ms = service.raft, service.machine.quorum.answered_ms
     since_ms = service.engine.monotonic_ms - raft.election_timeout_ms
     return [
         peer
-        for peer in (raft.peers if service.machine.leading_term else ())
+        for peer in raft.peers
         if raft.match_index[peer] and answered_ms[peer] > since_ms and not service.links[peer].error
     ]
 
@@ -51,8 +53,10 @@ def raft_info(service: Service) -> Fields:
     yield "raft_log_bytes", log.bytes_after(log.snapshot_index)
     yield "raft_held_bytes", service.output.size_bytes
     yield "raft_last_write_status", "err" if service.storage.error else "ok"
+    if not service.machine.leading_term:
+        return
     connected = followers(service)
-    for number, peer in enumerate(raft.peers if service.machine.leading_term else ()):
+    for number, peer in enumerate(raft.peers):
         state = "online" if peer in connected else "offline"
         yield (
             f"raft_follower{number}",
@@ -107,9 +111,12 @@ def as_primary(service: Service) -> dict[bytes, bytes]:
     """Describe the leader as SENTINEL MASTER does. If none is known, the primary is down."""
     raft = service.raft
     flags = "master" if raft.leader_id else "s_down,o_down,master,disconnected"
-    peers = len(raft.peers)
-    details = {"config-epoch": raft.current_term, "quorum": raft.majority}
-    details |= {"num-slaves": 0, "num-other-sentinels": peers}
+    details = {
+        "config-epoch": raft.current_term,
+        "quorum": raft.majority,
+        "num-slaves": 0,
+        "num-other-sentinels": len(raft.peers),
+    }
     return _instance(GROUP_NAME, raft.leader_id or raft.me, flags, details)
 
 
@@ -142,8 +149,9 @@ class Requirement(Enum):
 def why(service: Service, decisions: list[str]) -> dict[bytes, object]:
     """Return the reply to RAFT WHY: a text, or a list of texts, for each topic."""
     errors = [f"{link.peer}: {link.error}" for link in service.links.values() if link.error]
+    _, explanation = first_unmet(service)
     return {
-        b"leader": first_unmet(service)[1].encode(),
+        b"leader": explanation.encode(),
         b"peers": [error.encode("utf-8", "replace") for error in errors],
         b"last-decisions": [decision.encode() for decision in decisions],
     }
@@ -151,7 +159,9 @@ def why(service: Service, decisions: list[str]) -> dict[bytes, object]:
 
 def first_unmet(service: Service) -> tuple[Requirement, str]:
     """Return what this member lacks, and a text that says who leads or why nobody does."""
-    raft, machine, phase = service.raft, service.machine, service.machine.recovery.phase
+    raft = service.raft
+    machine = service.machine
+    phase = service.machine.recovery.phase
     leader = (
         f"{raft.leader_id} leads term {raft.current_term}" if raft.leader_id else "none is known"
     )
@@ -161,7 +171,8 @@ def first_unmet(service: Service) -> tuple[Requirement, str]:
         text = "this member has started without files, and cannot vote"
         return Requirement.FILES, f"{text}; {_recovery(service)}"
     if phase is Phase.CATCHING_UP:
-        goal = f"once a leader has restored its log up to entry {machine.recovery.goal[1]}"
+        _, goal_index = machine.recovery.goal
+        goal = f"once a leader has restored its log up to entry {goal_index}"
         return Requirement.FILES, f"{leader}; this member may vote {goal}"
     if service.is_serving:
         return Requirement.NONE, leader

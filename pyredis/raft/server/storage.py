@@ -18,7 +18,7 @@ import contextlib
 import errno
 import re
 import zlib
-from collections.abc import Iterator
+from dataclasses import dataclass
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -53,6 +53,16 @@ class Notes(NamedTuple):
     commit_index: int = 0  # may lag; it lets a restarted member rebuild its data at once
 
 
+@dataclass
+class _Incoming:
+    """A snapshot that is arriving from the leader of ``term``."""
+
+    term: int
+    last_index: int
+    file: Output
+    crc: int = 0  # of the file so far
+
+
 def snapshot_name(index: int) -> str:
     """Return the name of the snapshot whose last entry has this index."""
     return f"snapshot-{index}.rdb"
@@ -75,18 +85,18 @@ def _payload(data: bytes, offset: int) -> bytes | None:
     return payload if is_whole and zlib.crc32(payload, offset & 0xFFFFFFFF) == checksum else None
 
 
-def read_records(data: bytes) -> Iterator[Any]:
-    """Yield the records of a log file, then the size of a torn last one. Raises FolderError."""
-    offset = count = 0
+def read_records(data: bytes) -> tuple[list[Any], int]:
+    """Return the records of a log file, and the size of a torn last one. Raises FolderError."""
+    records = []
+    offset = 0
     while (payload := _payload(data, offset)) is not None:
-        yield msgpack.unpackb(payload, use_list=False)
+        records.append(msgpack.unpackb(payload, use_list=False))
         offset += _FRAME.size + len(payload)
-        count += 1
     later = (found.start() for found in re.compile(_MARK).finditer(data, offset + 1))
     # The header and the first record are written together, and replace the file in one step.
-    if count < 2 or any(_payload(data, each) is not None for each in later):
+    if len(records) < 2 or any(_payload(data, each) is not None for each in later):
         raise FolderError(f"the log is damaged at byte {offset}")
-    yield len(data) - offset
+    return records, len(data) - offset
 
 
 class Storage:
@@ -95,7 +105,8 @@ class Storage:
     def __init__(self, folder: Disk, me: str, members: tuple[str, ...]) -> None:
         """Read the files, if there are any. Raises FolderError or OSError."""
         self.folder = folder
-        self._identity = me, members
+        self._me = me
+        self._members = members
         self.current_term = 0
         self.voted_for: str | None = None
         self.log = Log()
@@ -105,8 +116,7 @@ class Storage:
         self._unsaved: list[Save] = []
         self._file: Output | None = None  # None if the whole log has to be written anew
         self._synced_bytes = 0
-        self._incoming: tuple[int, int, Output] | None = None  # a term, an index and a file
-        self._crc = 0  # of that file so far
+        self._incoming: _Incoming | None = None
         if folder.exists(LOG):
             self._read()
         elif any(map(_SNAPSHOT.fullmatch, folder.names())):
@@ -115,23 +125,27 @@ class Storage:
     def _read(self) -> None:
         with contextlib.closing(self.folder.open(LOG)) as file:
             data = b"".join(iter(lambda: file.read(1 << 24), b""))
-        (version, *header), *records, self.torn_bytes = read_records(data)
+        records, self.torn_bytes = read_records(data)
+        version, *header = records.pop(0)
         if version != _FORMAT:
             raise FolderError(f"the log has the unknown format {version}")
         me, members, snapshot_index, snapshot_term = header
-        if members != self._identity[1]:
-            terms = (save[0] for _, saves in records for save in saves)
-            if not any(terms) and not Notes(*records[-1][0]).is_recovered:
+        if members != self._members:
+            terms = (Save(*save).current_term for _, saves in records for save in saves)
+            last_notes, _ = records[-1]
+            if not any(terms) and not Notes(*last_notes).is_recovered:
                 return  # The member has never joined a group, perhaps because of a typing error.
             raise FolderError(f"it belongs to a group with the raft-nodes {' '.join(members)}")
-        if me != self._identity[0]:
+        if me != self._me:
             raise FolderError(f"it belongs to the member {me}")
         if snapshot_index and not self.folder.exists(snapshot_name(snapshot_index)):
             raise FolderError(f"the log needs {snapshot_name(snapshot_index)}, which is missing")
         self.log = Log(snapshot_index, snapshot_term)
         for notes, saves in records:
             self.notes = Notes(*notes)
-            for self.current_term, self.voted_for, first_index, entries in saves:
+            for current_term, voted_for, first_index, entries in saves:
+                self.current_term = current_term
+                self.voted_for = voted_for
                 self.log.repeat_changes(first_index, map(Entry._make, entries))
 
     def prepare(self) -> None:
@@ -146,7 +160,8 @@ class Storage:
 
     def add(self, save: Save) -> None:
         """Note a change of the rules' state, for the next ``flush``."""
-        self.current_term, self.voted_for = save.current_term, save.voted_for
+        self.current_term = save.current_term
+        self.voted_for = save.voted_for
         self._unsaved.append(save)
 
     def flush(self, notes: Notes) -> bool:
@@ -167,7 +182,8 @@ class Storage:
             self.error = getattr(cause, "strerror", None) or str(cause)
             return False
         self._unsaved.clear()
-        self.notes, self.error = notes, ""
+        self.notes = notes
+        self.error = ""
         return True
 
     def _append(self, file: Output, notes: Notes) -> None:
@@ -181,7 +197,9 @@ class Storage:
     def _write_anew(self, notes: Notes) -> None:
         """Replace the log file. At a start, this also syncs what a killed process has not."""
         log = self.log
-        header = _frame((_FORMAT, *self._identity, log.snapshot_index, log.snapshot_term), 0)
+        header = _frame(
+            (_FORMAT, self._me, self._members, log.snapshot_index, log.snapshot_term), 0
+        )
         first_index = log.snapshot_index + 1
         entries = log.entries_from(first_index, max_bytes=log.bytes_after(log.snapshot_index))
         state = Save(self.current_term, self.voted_for, first_index, entries)
@@ -213,20 +231,21 @@ class Storage:
 
     def receive(self, part: InstallSnapshot) -> int:
         """Store a part of the leader's snapshot; return the next offset. Raises OSError."""
-        # Two members write different bytes for the same data, so parts must have one sender.
-        source = part.term, part.last_included_index
+        index = part.last_included_index
         if part.offset == 0:
             self._stop_receiving()
-            self._incoming, self._crc = (*source, self.folder.create(_INCOMING)), 0
-        if self._incoming is None or self._incoming[:2] != source:
+            self._incoming = _Incoming(part.term, index, self.folder.create(_INCOMING))
+        incoming = self._incoming
+        # Two members write different bytes for the same data, so parts must have one sender.
+        if incoming is None or incoming.term != part.term or incoming.last_index != index:
             return 0
-        file = self._incoming[2]
+        file = incoming.file
         if part.offset != file.size:
             return file.size
-        self._crc = crc64(part.data, self._crc)
+        incoming.crc = crc64(part.data, incoming.crc)
         try:
             # A file that ends with its own checksum has the checksum 0. Eight zeros mean "none".
-            if part.done and self._crc and any(part.data[-8:]):
+            if part.done and incoming.crc and any(part.data[-8:]):
                 raise OSError(errno.EIO, "the leader's is damaged; write, then BGREWRITEAOF")
             file.write(part.data)
             file.sync()  # A single sync at the end could take longer than an election timeout.
@@ -236,14 +255,14 @@ class Storage:
             raise
         if part.done:
             self._stop_receiving()
-            self.folder.rename(_INCOMING, snapshot_name(part.last_included_index))
+            self.folder.rename(_INCOMING, snapshot_name(index))
             self.folder.sync_directory()
         return part.offset + len(part.data)
 
     def _stop_receiving(self) -> None:
         incoming, self._incoming = self._incoming, None
         if incoming is not None:
-            incoming[2].close()
+            incoming.file.close()
 
     def adopt(self, index: int, term: int) -> None:
         """Drop the entries that a durable snapshot replaces. The next ``flush`` records that."""
