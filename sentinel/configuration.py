@@ -18,6 +18,7 @@ import re
 from collections.abc import Callable, Iterable
 from decimal import Decimal
 from enum import IntEnum
+from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.config.config import ConfigError, LineError, SentinelLine
@@ -178,7 +179,8 @@ def _leader_epoch(context: _Context, name: str, text: str) -> None:
 
 
 def _known_replica(context: _Context, name: str, host: str, port: str) -> None:
-    group, address = context.group(name), (_host(context, host), _port(context, port))
+    group = context.group(name)
+    address = (_host(context, host), _port(context, port))
     if node_name(*address) in group.replicas:
         raise ConfigError("Duplicate hostname and port for replica.")
     group.add_replica(context.now_ms, *address)
@@ -328,13 +330,13 @@ DIRECTIVES: Final = {
 def read(sentinel: Sentinel, now_ms: int, lines: Iterable[SentinelLine]) -> None:
     """Apply the ``sentinel`` lines of a file. Raise LineError at the first invalid line found."""
     context = _Context(now_ms, sentinel)
-    phases: tuple[list[SentinelLine], ...] = ([], [], [])
+    phases: dict[Phase, list[SentinelLine]] = {phase: [] for phase in Phase}
     for line in lines:
         directive = DIRECTIVES.get(line.words[0].lower())
         if directive is None or not directive.accepts(len(line.words) - 1):
             raise LineError(line, _UNKNOWN)
         phases[directive.phase].append(line)
-    for line in (line for each in phases for line in each):
+    for line in chain.from_iterable(phases.values()):
         try:
             DIRECTIVES[line.words[0].lower()].read(context, *line.words[1:])
         except ConfigError as error:
@@ -360,9 +362,10 @@ def write(sentinel: Sentinel) -> list[tuple[str, str]]:
     head = _prefixed(lines)
     for group in sentinel.groups.values():
         state = _saved_state(group)
-        if state != group.saved_lines[0]:
-            group.saved_lines = (state, _prefixed(_group_lines(group)))
-        head += group.saved_lines[1]
+        if state != group.saved_state:
+            group.saved_state = state
+            group.saved_lines = _prefixed(_group_lines(group))
+        head += group.saved_lines
     lines = [("current-epoch", str(sentinel.shared.current_epoch))]
     if settings.announce_ip:
         lines.append(("announce-ip", quoted(settings.announce_ip)))
@@ -393,7 +396,9 @@ def _prefixed(lines: Iterable[tuple[str, str]]) -> list[tuple[str, str]]:
 
 
 def _group_lines(group: Group) -> Iterable[tuple[str, str]]:
-    name, settings, primary = word(group.name), group.settings, group.announced_primary
+    name = word(group.name)
+    settings = group.settings
+    primary = group.announced_primary
     yield "monitor", f"{name} {_address(group, primary)} {settings.quorum}"
     for option, value, default in _options(settings):
         if value != default:

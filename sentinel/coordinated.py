@@ -64,7 +64,8 @@ class PlannedSwitch(Extension):
             self.resume(now_ms)
         since_ms = attempt.started_ms
         return min(
-            toolkit.poll(group, now_ms, n, max(since_ms, n.commanded_ms)) for n in group.nodes()
+            toolkit.poll(group, now_ms, node, max(since_ms, node.commanded_ms))
+            for node in group.nodes()
         )
 
     def delay(self, now_ms: int) -> Delay | None:
@@ -181,7 +182,9 @@ class CoordinatedFailover(PlannedSwitch):
 
     def _watch_handover(self, now_ms: int) -> None:
         """Abort a handover that is late or has lost its target, and end one that has failed."""
-        group, primary, target = self.group, self.group.primary, self.group.target
+        group = self.group
+        primary = self.group.primary
+        target = self.group.target
         is_running = not primary.shows_result or primary.report.is_failing_over
         is_late = now_ms >= group.failover.state_ms + self._timeout_ms + MARGIN_MS
         if error := primary.command_error:

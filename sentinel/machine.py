@@ -101,7 +101,9 @@ class Sentinel:
                 connection.link.connected(now_ms, connection, event.address)
             elif type(event) is Lost:
                 del self.shared.outbox.connections[event.link]
-                connection.link.lost(now_ms, connection, event.is_refused, event.reason)
+                connection.link.lost(
+                    now_ms, connection, is_refused=event.is_refused, reason=event.reason
+                )
         elif type(event) is Resolved:
             self.shared.names.resolved(now_ms, event.name, event.addresses)
         elif type(event) is ScriptEnded:
@@ -130,7 +132,8 @@ class Sentinel:
         actions = shared.outbox.take()
         if shared.save_at is not None:
             actions.insert(shared.save_at, Persist(self.configuration()))
-            shared.save_at, shared.has_unsaved = None, False
+            shared.save_at = None
+            shared.has_unsaved = False
         return actions
 
     def saved(self, error: str = "") -> None:
@@ -153,7 +156,7 @@ class Sentinel:
         extensions.attach(group)
         return group
 
-    def on_loop_iteration(self, now_ms: int, period_ms: int, has_read_all: bool) -> None:
+    def on_loop_iteration(self, now_ms: int, period_ms: int, *, has_read_all: bool) -> None:
         """Record an iteration of the event loop; the next one is due in ``period_ms``.
 
         An overloaded process can meet its deadlines while replies wait unread in its sockets
@@ -243,7 +246,7 @@ class Sentinel:
             # Not our primary, so no vote. But the host may be a name for it that we have not
             # resolved yet.
             self.shared.names.request(now_ms, host, age_ms=RETRY_MS)  # the peer will ask again
-            return False, *Vote()
+            return False, "", 0
         # In TILT our timers are unreliable, so we confirm no failure. As in Redis, we still vote.
         is_down = group.primary.is_down and not self.shared.in_tilt
         vote = Vote()
@@ -257,4 +260,4 @@ class Sentinel:
         for extension in group.extensions.active:
             extension.on_question(now_ms)
         self.run_rules(now_ms)
-        return is_down, *vote
+        return is_down, vote.leader, vote.epoch

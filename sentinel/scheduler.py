@@ -7,7 +7,7 @@ an extension is *eager*, the rules also run after every event and at exact times
 
 import heapq
 from bisect import bisect_left
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyredis.base.timers import NEVER
 from pyredis.sentinel.model import identity
@@ -21,13 +21,21 @@ _ROUNDS_MAX: Final = 100
 _SLEEP_MAX_MS: Final = 1000
 
 
+class _Timer(NamedTuple):
+    """A planned run of a group's rules. It is void if the group has another deadline by now."""
+
+    deadline_ms: int
+    sequence: int  # orders the timers with one deadline
+    group: Group
+
+
 class Scheduler:
     """The timer of one Sentinel, and the deadlines of its groups."""
 
     def __init__(self, shared: Shared) -> None:
         self._shared = shared
         self._ticks: list[int] = []  # the coming ticks, as far as they have been drawn
-        self._timers: list[tuple[int, int, Group]] = []  # heap of (deadline, sequence, group)
+        self._timers: list[_Timer] = []  # a heap
         self._sequence = 0
 
     @property
@@ -36,14 +44,15 @@ class Scheduler:
         timers = self._timers
         while timers and not self._is_valid(timers[0]):
             heapq.heappop(timers)
-        return timers[0][0] if timers else None
+        return timers[0].deadline_ms if timers else None
 
     def run(self, now_ms: int) -> None:
         """Run the rules of the groups that are due, and plan the next run of those that changed."""
         timers, changed = self._timers, self._shared.due_groups
-        while timers and timers[0][0] <= now_ms:
-            if self._is_valid(entry := heapq.heappop(timers)):
-                entry[2].schedule_rules()
+        while timers and timers[0].deadline_ms <= now_ms:
+            entry = heapq.heappop(timers)
+            if self._is_valid(entry):
+                entry.group.schedule_rules()
         while changed:
             group = changed.pop(0)
             if not group.rules_are_due or not self._is_monitored(group):
@@ -56,22 +65,26 @@ class Scheduler:
             if at_ms != group.deadline_ms:
                 group.deadline_ms = at_ms
                 self._sequence += 1
-                heapq.heappush(timers, (at_ms, self._sequence, group))
+                heapq.heappush(timers, _Timer(at_ms, self._sequence, group))
 
     def _run_rules(self, group: Group, now_ms: int) -> int:
         """Run a group's rules. Return when they must run next."""
         extensions = group.extensions
         for _ in range(_ROUNDS_MAX):
-            group.rules_are_due, extensions.due_ms = False, NEVER
+            group.rules_are_due = False
+            extensions.due_ms = NEVER
             probes_ms = update_identities(group, now_ms)
             timer.tick(group, now_ms)
             if not (group.rules_are_due and extensions.is_eager):
                 break
         else:
             raise AssertionError(f"the rules for {group.name} keep waking the group")
-        due_ms = min(probes_ms, extensions.due_ms, _next_work_ms(group, now_ms))
-        at_ms = self._tick_from(now_ms, max(now_ms + 1, min(due_ms, now_ms + _SLEEP_MAX_MS)))
-        return min(at_ms, max(now_ms + 1, extensions.due_ms)) if extensions.is_eager else at_ms
+        work_ms = _next_work_ms(group, now_ms)
+        due_ms = min(probes_ms, extensions.due_ms, work_ms, now_ms + _SLEEP_MAX_MS)
+        tick_ms = self._tick_from(now_ms, max(now_ms + 1, due_ms))
+        if extensions.is_eager:  # Its deadlines do not wait for a tick.
+            return min(tick_ms, max(now_ms + 1, extensions.due_ms))
+        return tick_ms
 
     def _tick_from(self, now_ms: int, at_ms: int) -> int:
         """Return the time of the first tick at or after ``at_ms``."""
@@ -84,8 +97,8 @@ class Scheduler:
     def _is_monitored(self, group: Group) -> bool:
         return self._shared.owner.groups.get(group.name) is group
 
-    def _is_valid(self, entry: tuple[int, int, Group]) -> bool:
-        return entry[2].deadline_ms == entry[0] and self._is_monitored(entry[2])
+    def _is_valid(self, entry: _Timer) -> bool:
+        return entry.group.deadline_ms == entry.deadline_ms and self._is_monitored(entry.group)
 
 
 def _next_work_ms(group: Group, now_ms: int) -> int:
@@ -96,7 +109,8 @@ def _next_work_ms(group: Group, now_ms: int) -> int:
     for member in group.members():
         times.append(member.link.maintain(now_ms, group.settings.down_after_ms))
         if not member.is_down and not group.shared.in_tilt:
-            times.append(detection.down_at(group, member)[0])
+            down_at_ms, _ = detection.down_at(group, member)
+            times.append(down_at_ms)
         if member.link.is_open and not member.link.is_overloaded:
             times += monitoring.ping_due_ms(group, member), member.hello_due_ms
             if isinstance(member, MonitoredNode):

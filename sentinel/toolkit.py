@@ -90,7 +90,8 @@ def request_votes(group: Group, now_ms: int) -> None:
 
 def is_election_open(group: Group, now_ms: int) -> bool:
     """Return whether the votes that can still be expected may decide our election."""
-    epoch, tally = group.failover.epoch, election.tally(group)
+    epoch = group.failover.epoch
+    tally = election.tally(group)
     if epoch < group.shared.current_epoch or group.vote.epoch < epoch:
         return True  # our own vote is yet to be cast
     outstanding = sum(peer.answered_epoch < epoch for peer in responsive_peers(group, now_ms))

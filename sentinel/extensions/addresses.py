@@ -54,13 +54,15 @@ class Addresses(Extension):
 
     def on_hello(self, now_ms: int, hello: Hello) -> None:
         # One config epoch has one primary, so another address for it may be its new one.
-        group, address = self.group, (hello.primary_host, hello.primary_port)
+        group = self.group
+        address = (hello.primary_host, hello.primary_port)
         is_new = group.primary.is_down and not _is_primary_address(group, *address)
         if is_new and identity.names_unknown_address(group, now_ms, hello):
             identity.probe(group, now_ms, *address, partial(self._on_probe, hello))
 
     def _on_probe(self, hello: Hello, now_ms: int, report: Report) -> None:
-        group, address = self.group, (hello.primary_host, hello.primary_port)
+        group = self.group
+        address = (hello.primary_host, hello.primary_port)
         if identity.names_unknown_address(group, now_ms, hello) and _has_moved(group, report):
             group.primary.aliases.clear()
             new = group.new_node(now_ms, *address)
@@ -76,7 +78,7 @@ def is_unrelated(group: Group, node: MonitoredNode) -> bool:
     report = node.report
     if node is group.primary or node.has_shared_history or not (report.replids and group.replids):
         return False
-    if shares_history(group, node) or (report.primary[0] and not follows_external(group, node)):
+    if shares_history(group, node) or (report.primary_host and not follows_external(group, node)):
         return False
     return group.shared.names.has_failed(node.host) or any(
         shares_history(other, node) and set(other.replids).isdisjoint(group.replids)

@@ -35,9 +35,9 @@ class BestCopy(Extension):
     name = "best-copy"
 
     _back_ms = NEVER  # the first return from a full stop, during the present failure
-    _failure: tuple[MonitoredNode, int | None] | None = (
-        None  # the primary, and since when it is down
-    )
+    # These two identify the present failure.
+    _primary: MonitoredNode | None = None
+    _down_since_ms: int | None = None
 
     def primary_down_at(self) -> Iterator[tuple[int, SdownReason]]:
         if has_lost_data(self.group):
@@ -58,7 +58,9 @@ class BestCopy(Extension):
         # A primary that has just started changes its replication ID when a replica attaches.
         info_ms = group.shared.periods.info_ms
         is_new = now_ms - group.primary.link.commands.since_ms < info_ms
-        return toolkit.poll(group, now_ms, group.primary, 0, info_ms) if is_new else NEVER
+        if not is_new:
+            return NEVER
+        return toolkit.poll(group, now_ms, group.primary, since_ms=0, longest_ms=info_ms)
 
     def delay(self, now_ms: int) -> Delay | None:
         group = self.group
@@ -74,7 +76,9 @@ class BestCopy(Extension):
         group = self.group
         nodes = {node.name: node for node in selection.eligible}
         ranked = copies.rank(copy_of(group, node) for node in selection.eligible)
-        selection.remarks |= {nodes[c.name]: f"it {c.defect}" for c in ranked if c.defect}
+        for copy in ranked:
+            if copy.defect:
+                selection.remarks[nodes[copy.name]] = f"it {copy.defect}"
         # Clients may already have written to a server that has taken over.
         order = (nodes[each.name] for each in ranked)
         selection.eligible = sorted(order, key=lambda node: not has_taken_over(group, node))
@@ -82,11 +86,14 @@ class BestCopy(Extension):
     def _note_return(self, now_ms: int) -> None:
         """Remember the end of a full stop, or a replica that keeps restarting would renew it."""
         group, primary = self.group, self.group.primary
-        if self._failure != (failure := (primary, primary.down_since_ms)):
-            self._failure, self._back_ms = failure, NEVER
+        if primary is not self._primary or primary.down_since_ms != self._down_since_ms:
+            self._primary = primary
+            self._down_since_ms = primary.down_since_ms
+            self._back_ms = NEVER
         if primary.is_down and self._back_ms == NEVER:
             eligible = selection.select(group, now_ms, Mode.AUTOMATIC).eligible
-            if (back_ms := min(map(_started_ms, eligible), default=NEVER)) > _failed_ms(group):
+            back_ms = min(map(_started_ms, eligible), default=NEVER)
+            if back_ms > _failed_ms(group):
                 self._back_ms = back_ms
 
     def _wait(self, now_ms: int) -> copies.Wait | None:
@@ -97,12 +104,11 @@ class BestCopy(Extension):
         # After a full stop, the others get the whole wait from the return of the first node.
         back_ms = min(self._back_ms, *map(_started_ms, eligible))
         failed_ms = max(_failed_ms(group), back_ms)
-        away_ms = {group.primary: failed_ms}
-        holders = {
-            node.name: max(back_ms, away_ms.get(node) or node.down_since_ms or now_ms)
-            for node in group.nodes()
-            if node not in eligible and _may_bring_data(group, now_ms, node)
-        }
+        holders = {}  # the servers that may come back with the data, and since when they are away
+        for node in group.nodes():
+            if node not in eligible and _may_bring_data(group, now_ms, node):
+                away_ms = failed_ms if node is group.primary else node.down_since_ms
+                holders[node.name] = max(back_ms, away_ms or now_ms)
         directive_ms = group.shared.settings.ha_data_wait
         limit_ms = copies.wait_limit_ms(directive_ms, group.settings.down_after_ms)
         return copies.wait_for(copy_of(group, eligible[0]), holders, failed_ms, limit_ms, now_ms)
@@ -139,7 +145,8 @@ def has_lost_data(group: Group) -> bool:
 
 def copy_of(group: Group, node: MonitoredNode) -> Copy:
     """Describe a server's data for the rule of the best copy."""
-    report, held = node.report, holding(group, node)
+    report = node.report
+    held = holding(group, node)
     if node is group.primary or has_taken_over(group, node):
         return Copy(node.name, Holding.HISTORY, report.offset)
     if held is Holding.HISTORY and _is_superseded(group, node):
@@ -211,9 +218,11 @@ def _is_superseded(group: Group, node: MonitoredNode) -> bool:
 
 def useful_offset(group: Group, node: MonitoredNode) -> int:
     """Return a server's offset, without writes that the primary never received."""
-    report, (replid, fork) = node.report, group.primary.report.replica_position
+    report = node.report
+    (replid, fork) = group.primary.report.replica_position
     if report.is_primary:  # what it has accepted by itself is not the group's
-        return max(0, report.replica_position[1]) if not node.was_primary else 0
+        _, offset_as_replica = report.replica_position
+        return 0 if node.was_primary else max(0, offset_as_replica)
     is_before_fork = group.primary.report.is_primary and report.replids[:1] == (replid,)
     return min(report.offset, fork) if is_before_fork else report.offset
 

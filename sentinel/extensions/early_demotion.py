@@ -57,9 +57,8 @@ class EarlyDemotion(Extension):
         if node.is_down or not is_outdated(group, node):
             return NEVER
         poll_ms = toolkit.poll(group, now_ms, node, changed_ms)
-        is_known = node.has_reported(changed_ms + 1) and group.primary.has_reported(
-            group.switched_ms
-        )
+        is_primary_known = group.primary.has_reported(group.switched_ms)
+        is_known = is_primary_known and node.has_reported(changed_ms + 1)
         is_safe = reconfigure.primary_looks_sane(group, now_ms) and is_in_majority(group, now_ms)
         if not (is_known and is_safe and group.may_reconfigure(node)):
             return poll_ms
@@ -70,8 +69,10 @@ class EarlyDemotion(Extension):
             at_ms = max(at_ms, node.commanded_ms + group.shared.periods.ping_ms)
         if now_ms < at_ms:
             return min(at_ms, poll_ms)
-        reasons = ReconfigurationReason
-        reason = reasons.WRONG_ROLE if node.report.is_primary else reasons.WRONG_PRIMARY
+        if node.report.is_primary:
+            reason = ReconfigurationReason.WRONG_ROLE
+        else:
+            reason = ReconfigurationReason.WRONG_PRIMARY
         node_commands.point_at(group, now_ms, node, group.primary, reason)
         return NEVER
 

@@ -25,7 +25,7 @@ class FailedHandover(Extension):
     """The detection of a primary without a role, and its candidacy."""
 
     name = "failed-handover"
-    _abandoned_ms = -1  # ``role_since_ms`` of a demotion whose leader has stopped
+    _abandoned_ms: int | None = None  # ``role_since_ms`` of a demotion whose leader has stopped
 
     def primary_down_at(self) -> Iterator[tuple[int, SdownReason]]:
         group, since_ms = self.group, self.group.primary.role_since_ms
@@ -57,14 +57,15 @@ class FailedHandover(Extension):
 
     def revise(self, now_ms: int, selection: Selection) -> None:
         group, primary = self.group, self.group.primary
-        if (successor := group.followed_primary) in selection.eligible:
+        successor = group.followed_primary
+        if successor in selection.eligible:
             selection.eligible.sort(key=lambda node: node is not successor)
         elif has_no_successor(group) and group.is_responsive(now_ms, primary):
             # It has all that its replicas have, so only the operator's priority puts it behind.
             priority = primary.report.priority
-            place = sum(node.report.priority < priority for node in selection.eligible[:1])
+            is_outranked = selection.eligible and selection.eligible[0].report.priority < priority
             if priority and primary.has_reported(now_ms - 5 * group.shared.periods.ping_ms):
-                selection.eligible.insert(place, primary)
+                selection.eligible.insert(1 if is_outranked else 0, primary)
 
 
 def has_no_successor(group: Group) -> bool:

@@ -29,7 +29,7 @@ from pyredis.sentinel.model.failover import State, Transition
 from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import detection, election, monitoring
 
-HELLO_DELAY_MS: Final = 200
+HELLO_DELAY_MS: Final = 200  # before Redis' Sentinels are told of a dead primary's successor
 
 
 def turn_ms(rank: int) -> int:
@@ -58,7 +58,8 @@ class FastFailover(Extension):
         for member in group.members():
             times.append(member.link.maintain(now_ms, group.settings.down_after_ms, is_eager=True))
             if not member.is_down:
-                times.append(detection.down_at(group, member)[0])
+                down_at_ms, _ = detection.down_at(group, member)
+                times.append(down_at_ms)
             if isinstance(member, MonitoredNode):
                 times.append(self._poll(now_ms, member))
         return min(times)
@@ -90,12 +91,12 @@ class FastFailover(Extension):
     def _take_turn(self, now_ms: int) -> None:
         """Set our election delay as soon as nothing else stands in the way of an election."""
         group = self.group
-        delays = (each.delay(now_ms) for each in group.extensions.active if each is not self)
-        if not toolkit.may_start(group, now_ms) or any(d and d.end_ms > now_ms for d in delays):
+        if not toolkit.may_start(group, now_ms) or self._is_delayed_by_another(now_ms):
             self.start_ms = None
         elif self.start_ms is None:
             rank = toolkit.rank(group, now_ms)
-            self.start_ms, self._turn_epoch = now_ms + turn_ms(rank), group.shared.current_epoch
+            self.start_ms = now_ms + turn_ms(rank)
+            self._turn_epoch = group.shared.current_epoch
             group.emit(ElectionScheduled(group.name, turn_ms(rank), rank))
         elif now_ms >= self.start_ms and (epoch := self._turn_epoch) is not None:
             # Groups often fail together. If a peer has just begun with another, its request for
@@ -104,6 +105,11 @@ class FastFailover(Extension):
             if any(vote.epoch > epoch and vote.leader != group.my_id for vote in votes):
                 self.start_ms = now_ms + turn_ms(toolkit.rank(group, now_ms))
                 self._turn_epoch = None
+
+    def _is_delayed_by_another(self, now_ms: int) -> bool:
+        """Return whether another extension delays the failover."""
+        delays = (each.delay(now_ms) for each in self.group.extensions.active if each is not self)
+        return any(delay is not None and delay.end_ms > now_ms for delay in delays)
 
     def _ping(self, now_ms: int) -> int:
         """Send PING at least twice per ``down-after``: a silent death counts from the next one."""
@@ -123,7 +129,8 @@ class FastFailover(Extension):
             return NEVER
         if group.failover.state is State.WAIT_START:
             toolkit.request_votes(group, now_ms)
-        times, longest_ms = [NEVER], group.shared.periods.ask_ms
+        times = [NEVER]
+        longest_ms = group.shared.periods.ask_ms
         for peer in group.peers.values():
             if peer.link.is_open and not peer.link.is_overloaded:
                 due_ms = next_retry_ms(since_ms, peer.asked_ms, longest_ms)
@@ -134,7 +141,9 @@ class FastFailover(Extension):
 
     def _poll(self, now_ms: int, node: MonitoredNode) -> int:
         """Request INFO after each change that concerns a server, until it has settled."""
-        group, report, info_ms = self.group, node.report, self.group.shared.periods.info_ms
+        group = self.group
+        report = node.report
+        info_ms = self.group.shared.periods.info_ms
         since_ms = max(node.up_since_ms, node.commanded_ms, group.switched_ms)
         if node is group.primary:  # replicas may still be connecting to it
             if not group.replicas or now_ms - max(since_ms, node.link.commands.since_ms) < info_ms:

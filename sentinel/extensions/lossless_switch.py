@@ -43,7 +43,8 @@ class LosslessSwitch(PlannedSwitch):
             return
         election.cast_own_vote(group, now_ms)
         toolkit.request_votes(group, now_ms)
-        winner, delay = election.tally(group).winner, self.delay(now_ms)
+        winner = election.tally(group).winner
+        delay = self.delay(now_ms)
         if winner not in (None, group.my_id):
             group.abort(now_ms, AbortReason.NOT_ELECTED, f"{winner} leads a failover instead")
         elif winner is None and (delay is None or delay.end_ms <= now_ms):
@@ -69,7 +70,8 @@ class LosslessSwitch(PlannedSwitch):
         primary = self.group.primary
         is_healthy = primary.link.is_open and not primary.is_down
         if self.is_running and transition is Transition.ELECTED and is_healthy:
-            self._final_offset, primary.writes_paused = None, True
+            self._final_offset = None
+            primary.writes_paused = True
             primary.link.request("CLIENT", "PAUSE", str(PAUSE_MS), "WRITE")
             primary.link.request("INFO", "replication", on_reply=self._on_final_offset)
 
@@ -99,6 +101,7 @@ def forced_epoch(group: Group) -> int:
     same peers never choose the same epoch. A random offset makes a collision unlikely for those
     that do not.
     """
-    shared, ids = group.shared, sorted([group.my_id, *group.peers])
+    shared = group.shared
+    ids = sorted([group.my_id, *group.peers])
     epoch = shared.current_epoch + FORCED_STEPS + shared.rng.randrange(FORCED_STEPS)
     return epoch + (ids.index(group.my_id) - epoch) % len(ids)

@@ -16,10 +16,10 @@ for ten seconds, or that the leader or its target dies. Scenario: ``quick-retry.
 """
 
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from pyredis.base.timers import NEVER, next_retry_ms
-from pyredis.protocol.client.replies import Failure
+from pyredis.protocol.client.replies import Failure, Reply
 from pyredis.sentinel import toolkit
 from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import AbortReason, ElectionLost, Ineligibility
@@ -48,7 +48,8 @@ class QuickRetry(Extension):
         self.leader = ""  # the ID of the Sentinel that we wait for
         self.failed: dict[MonitoredNode, str] = {}  # the targets of this attempt, with the cause
         self._vote = group.vote  # our last vote that we have reacted to
-        self._waiting_since_ms = self._probed_ms = 0
+        self._waiting_since_ms = 0  # for ``leader``
+        self._probed_ms = 0  # when we last asked ``leader`` about its failover
         self._run_id = ""  # of the target, when it was selected
 
     def act(self, now_ms: int) -> int:
@@ -104,13 +105,13 @@ class QuickRetry(Extension):
         self.lacks_replica = transition is Transition.NO_REPLICA and not self.failed
         if transition is Transition.NOT_ELECTED and not self.leader:
             self.splits += 1
-            range_ms = toolkit.TURN_MS << min(self.splits, SPLITS_MAX)
+            range_ms = toolkit.TURN_MS * 2 ** min(self.splits, SPLITS_MAX)
             self.retry_ms = now_ms + group.shared.rng.randrange(range_ms)
         # An operator's failed attempt must not delay the response to a real failure.
         elif attempt.mode is Mode.AUTOMATIC and (
             self.failed or transition is Transition.PROMOTION_FAILED
         ):
-            delay_ms = group.shared.periods.ping_ms << min(self.failures, FAILURES_MAX)
+            delay_ms = group.shared.periods.ping_ms * 2 ** min(self.failures, FAILURES_MAX)
             self.retry_ms = now_ms + min(delay_ms, 2 * group.settings.failover_timeout_ms)
             self.failures += 1
         self.failed = {}
@@ -125,7 +126,8 @@ class QuickRetry(Extension):
 
     def _check_election(self, now_ms: int) -> None:
         """Concede if we have voted for a later candidate, if another has won, or if none can."""
-        group, tally = self.group, election.tally(self.group)
+        group = self.group
+        tally = election.tally(self.group)
         if tally.winner == group.my_id:
             return
         has_yielded = bool(self.leader) and group.vote.epoch >= group.failover.epoch
@@ -141,7 +143,9 @@ class QuickRetry(Extension):
 
     def _check_target(self, now_ms: int) -> None:
         """Select again if the target will not become the primary that we have chosen."""
-        group, attempt, target = self.group, self.group.failover, self.group.target
+        group = self.group
+        attempt = self.group.failover
+        target = self.group.target
         is_waiting = attempt.state is State.WAIT_PROMOTION and not target.report.is_primary
         # A primary that is promoted again (``failed_handover.py``) is SDOWN although it answers.
         is_down = target.is_down and not group.is_responsive(now_ms, target)
@@ -172,23 +176,28 @@ class QuickRetry(Extension):
     # Another Sentinel's attempt
 
     def _wait_for(self, now_ms: int, leader: str) -> None:
-        self.leader, self._waiting_since_ms = leader, now_ms
+        self.leader = leader
+        self._waiting_since_ms = now_ms
         self._probed_ms = now_ms + PROBE_DELAY_MS
 
     def _watch_leader(self, now_ms: int) -> int:
         """Poll the leader that we wait for, and stop waiting if it is down."""
-        group, periods, since_ms = self.group, self.group.shared.periods, self._waiting_since_ms
+        group = self.group
+        periods = self.group.shared.periods
+        since_ms = self._waiting_since_ms
         if now_ms >= election.next_attempt_ms(group):
             self.leader = ""
         if not self.leader or group.failover.is_active:
             return NEVER
         peer = group.peers.get(self.leader)
         introduced_ms = since_ms + 2 * periods.hello_ms  # a live Sentinel is known by then
-        if now_ms >= introduced_ms if peer is None else peer.is_down:
+        if peer is None and now_ms < introduced_ms:
+            return introduced_ms
+        if peer is None or peer.is_down:
             self._stop_waiting(now_ms)
             return NEVER
-        if peer is None or not peer.link.is_open or peer.link.is_overloaded:
-            return introduced_ms if peer is None else NEVER
+        if not peer.link.is_open or peer.link.is_overloaded:
+            return NEVER
         longest_ms = min(periods.ask_ms, group.settings.down_after_ms // 4)
         if now_ms >= next_retry_ms(since_ms, self._probed_ms, longest_ms):
             self._probed_ms = now_ms
@@ -196,20 +205,21 @@ class QuickRetry(Extension):
             peer.link.request("SENTINEL", "MASTER", group.name, on_reply=on_reply)
         return next_retry_ms(since_ms, self._probed_ms, longest_ms)
 
-    def _on_status(self, since_ms: int, now_ms: int, reply: Any) -> None:
+    def _on_status(self, since_ms: int, now_ms: int, reply: Reply) -> None:
         is_current = self.leader and self._waiting_since_ms == since_ms
         if is_current and not self.group.failover.is_active and is_idle(self.group, reply):
             self._stop_waiting(now_ms + SETTLE_MS)
 
     def _stop_waiting(self, retry_ms: int) -> None:
-        self.leader, self.retry_ms = "", max(self.retry_ms, retry_ms)
+        self.leader = ""
+        self.retry_ms = max(self.retry_ms, retry_ms)
         self.group.last_attempt_ms = None
         for node in self.group.nodes():  # the leader may have changed roles before it stopped
             node.info_requested_ms = DUE_NOW
         self.group.schedule_rules()
 
 
-def is_idle(group: Group, reply: Any) -> bool:
+def is_idle(group: Group, reply: Reply) -> bool:
     """Return whether a peer's reply to SENTINEL MASTER shows that waiting for it is pointless.
 
     That is so if the peer does not monitor the group, or if it has no failover in progress and no

@@ -90,7 +90,7 @@ Action = (
 class Outbox:
     """The queue of pending actions, and the connections in use by their numbers."""
 
-    def __init__(self, tls: bool = False) -> None:
+    def __init__(self, *, tls: bool = False) -> None:
         """Create an empty outbox. With ``tls``, its connections use TLS."""
         self._tls = tls
         self.actions: list[Action] = []

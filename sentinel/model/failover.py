@@ -97,7 +97,10 @@ class Selection:
             lines[node] = f"{rank}. {node.name}: {numbers}, run ID {node.run_id}"
         for node, reason in self.excluded.items():
             lines[node] = f"-. {node.name}: {reason.value}"
-        return ["; ".join(filter(None, (lines[node], self.remarks.get(node)))) for node in lines]
+        for node in lines:
+            if remark := self.remarks.get(node):
+                lines[node] += f"; {remark}"
+        return list(lines.values())
 
 
 @dataclass

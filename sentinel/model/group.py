@@ -92,7 +92,8 @@ class Group:
         self.deadline_ms = 0  # when they run next
 
         # configuration.py: the group's lines in the file, and the state that they were made from
-        self.saved_lines: tuple[object, list[tuple[str, str]]] = (None, [])
+        self.saved_lines: list[tuple[str, str]] = []
+        self.saved_state: object = None
 
     # Members
 
@@ -158,7 +159,8 @@ class Group:
 
     def follows_another(self, node: MonitoredNode) -> bool:
         """Return whether a replica follows a server that is known not to be the primary."""
-        (host, port), names = node.report.primary, self.shared.names
+        (host, port) = node.report.primary
+        names = self.shared.names
         awaits_lookup = names.is_pending(host) and not names.addresses(host)
         return bool(host) and not awaits_lookup and not self.primary.is_at(host, port)
 
@@ -180,7 +182,9 @@ class Group:
         """Make ``new`` the primary and the old one a replica. Both keep their connections."""
         old = self.primary
         self.replicas.pop(new.name, None)
-        self.primary, self.replicas[old.name], self.switched_ms = new, old, now_ms
+        self.primary = new
+        self.replicas[old.name] = old
+        self.switched_ms = now_ms
         for node in (old, new):
             if node.link.ping_pending_since_ms is not None:
                 node.link.ping_pending_since_ms = now_ms  # it gets a full down-after-milliseconds
@@ -199,9 +203,8 @@ class Group:
             self.shared.owner.on_channel_message(now_ms, self, node, payload)
 
         link = self.new_link(now_ms, host, port, on_message)
-        node = MonitoredNode(
-            now_ms, node_name(link.host, port), link
-        )  # ``on_message`` refers to it
+        name = node_name(link.host, port)
+        node = MonitoredNode(now_ms, name, link)  # ``on_message`` refers to it
         return node
 
     def new_link(
@@ -237,7 +240,8 @@ class Group:
 
     def drop(self, instance: Instance) -> None:
         """Remove a member, and close its link unless another group uses it."""
-        (self.peers if isinstance(instance, Peer) else self.replicas).pop(instance.name, None)
+        members = self.peers if isinstance(instance, Peer) else self.replicas
+        members.pop(instance.name, None)
         instance.link.users.remove(self)
         if not instance.link.users:
             instance.link.close()
@@ -283,8 +287,12 @@ class Group:
 
     def record_info(self, now_ms: int, node: MonitoredNode, text: bytes) -> None:
         """Record a reply to INFO, and the restart or change of role that it shows."""
-        old, new, seen_ms = node.report, read(text, node.report), node.info_ms or 0
-        node.report, node.info, node.info_ms = new, text, now_ms
+        old = node.report
+        new = read(text, node.report)
+        seen_ms = node.info_ms or 0
+        node.report = new
+        node.info = text
+        node.info_ms = now_ms
         if new.is_primary != old.is_primary:
             node.role_since_ms = node.follows_since_ms = now_ms
             node.promoted_ms = seen_ms if new.is_primary and not node.awaits_demotion else None
@@ -294,7 +302,9 @@ class Group:
                 node.aliases.clear()  # they were proven for the old process only
                 if node is self.primary and self.settings.reboot_down_after_ms:
                     node.rebooted_ms = now_ms
-            node.run_id, node.has_shared_history, node.promoted_ms = new.run_id, False, None
+            node.run_id = new.run_id
+            node.has_shared_history = False
+            node.promoted_ms = None
         if new.is_primary != old.is_primary:
             sign = "+" if new.is_primary is (node is self.primary) else "-"  # "+" if expected
             role = "master" if new.is_primary else "slave"
@@ -307,8 +317,15 @@ class Group:
     def mark_down(self, now_ms: int, member: Instance, reason: SdownReason) -> None:
         """Set a member's SDOWN."""
         member.down_since_ms = member.last_down_ms = now_ms
-        times = member.link.silence_ms(now_ms), self.settings.down_after_ms
-        self.emit(events.MarkedSdown(self.name, self.as_member(member), reason, *times))
+        self.emit(
+            events.MarkedSdown(
+                self.name,
+                self.as_member(member),
+                reason,
+                silence_ms=member.link.silence_ms(now_ms),
+                down_after_ms=self.settings.down_after_ms,
+            )
+        )
         if error := member.link.ping_error:
             text = f"{self.describe(member)} is reachable, but answers PING with: {error}"
             self.shared.log("warning", text)
@@ -317,7 +334,8 @@ class Group:
         """Clear a member's SDOWN."""
         down_ms = now_ms - member.last_down_ms
         self.emit(events.ClearedSdown(self.name, self.as_member(member), down_ms))
-        member.down_since_ms, member.up_since_ms = None, now_ms
+        member.down_since_ms = None
+        member.up_since_ms = now_ms
 
     # Votes
 
@@ -338,8 +356,11 @@ class Group:
     def record_refusal(self, candidate: str, epoch: int, reason: Refusal) -> None:
         """Report that we refuse a vote, unless the candidate only repeats a granted request."""
         if self.vote != Vote(candidate, epoch):
-            known = self.vote, self.config_epoch
-            self.emit(events.VoteRefused(self.name, candidate, epoch, reason, *known))
+            self.emit(
+                events.VoteRefused(
+                    self.name, candidate, epoch, reason, self.vote, self.config_epoch
+                )
+            )
             self.record_vote(VoteRecord(self.my_id, candidate, epoch, self.vote, reason))
 
     def record_peer_vote(self, peer: Peer, asked_epoch: int, vote: Vote) -> None:
@@ -364,10 +385,12 @@ class Group:
         attempt = self.failover
         old = attempt.state
         new = FROM_ANY_STATE.get(transition) or TRANSITIONS[old][transition]
-        attempt.state, attempt.state_ms = new, now_ms
+        attempt.state = new
+        attempt.state_ms = now_ms
         target = None if attempt.target is None else self.as_member(attempt.target)
-        change = old, new, transition, target
-        self.emit(events.FailoverStateChanged(self.name, attempt.epoch, *change))
+        self.emit(
+            events.FailoverStateChanged(self.name, attempt.epoch, old, new, transition, target)
+        )
         for extension in self.extensions.active:
             extension.on_transition(now_ms, transition)
         if new in (State.NONE, State.SELECT_SLAVE):
@@ -398,27 +421,44 @@ class Group:
         """Emit the events for the leader's selection, and keep it for SENTINEL WHY."""
         self.failover.ranking = selection.describe()
         for node, reason in selection.excluded.items():
-            numbers = node.report.priority, node.report.link_down_ms
-            self.emit(events.ReplicaIneligible(self.name, self.as_member(node), reason, *numbers))
-        if ranking := tuple((self.as_member(node), _rating(node)) for node in selection.eligible):
-            members = ranking[0][0], self.as_member(self.primary)
-            is_odown, epoch = self.odown_since_ms is not None, self.failover.epoch
-            self.emit(events.ReplicaSelected(self.name, epoch, *members, is_odown, ranking))
+            self.emit(
+                events.ReplicaIneligible(
+                    self.name,
+                    self.as_member(node),
+                    reason,
+                    priority=node.report.priority,
+                    link_down_ms=node.report.link_down_ms,
+                )
+            )
+        if selection.eligible:
+            ranking = tuple((self.as_member(node), _rating(node)) for node in selection.eligible)
+            self.emit(
+                events.ReplicaSelected(
+                    self.name,
+                    epoch=self.failover.epoch,
+                    replica=self.as_member(selection.eligible[0]),
+                    primary=self.as_member(self.primary),
+                    is_odown=self.odown_since_ms is not None,
+                    ranking=ranking,
+                )
+            )
 
     def report_promotion(self, now_ms: int) -> None:
         """Emit the event for the target's promotion, and keep its duration for SENTINEL WHY."""
         attempt, old = self.failover, self.primary
         self.emit(events.ReplicaPromoted(self.name, attempt.epoch, self.as_member(self.target)))
-        took_ms, since = now_ms - attempt.started_ms, "it began"
+        took_ms = now_ms - attempt.started_ms
+        since = "it began"
         if old.is_down and old.link.silence_ms(now_ms):
-            took_ms, since = old.link.silence_ms(now_ms), "the primary stopped answering"
+            took_ms = old.link.silence_ms(now_ms)
+            since = "the primary stopped answering"
         attempt.set_outcome(f"promoted {self.target.name}, {took_ms} ms after {since}")
 
     def run_reconfig_script(self, role: str, old: MonitoredNode, new: MonitoredNode) -> None:
         """Run the ``client-reconfig-script``, as the "leader" or an "observer"."""
         if script := self.settings.client_reconfig_script:
-            words = self.host_of(old), str(old.port), self.host_of(new), str(new.port)
-            self.shared.scripts.schedule(script, self.name, role, "start", *words)
+            addresses = self.host_of(old), str(old.port), self.host_of(new), str(new.port)
+            self.shared.scripts.schedule(script, self.name, role, "start", *addresses)
 
     # Events and addresses
 
@@ -440,7 +480,8 @@ class Group:
     def emit(self, event: GroupEvent) -> None:
         """Report a rule's decision to the observers, and publish Redis' notification for it."""
         self.shared.outbox.emit(event)
-        primary, old_primary = self.primary, self.failover.old_primary or self.primary
+        primary = self.primary
+        old_primary = self.failover.old_primary or self.primary
         if message := notification(event, self.as_member(primary), self.as_member(old_primary)):
             self.publish(*message)
 

@@ -61,7 +61,7 @@ def is_usable(group: Group, now_ms: int, host: str) -> bool:
 def on_info(group: Group, now_ms: int, node: MonitoredNode) -> None:
     """Update the list of members by the INFO that a server has just sent."""
     histories.record(group, node)
-    group.shared.names.request(now_ms, node.report.primary[0], (group,))
+    group.shared.names.request(now_ms, node.report.primary_host, (group,))
     if node is group.primary:
         discover(group, now_ms)
     # It may follow a second address of the primary. If that is down, hello messages do the probing.
@@ -243,7 +243,8 @@ def _add_sender(group: Group, now_ms: int, hello: Hello, known: Peer | None) -> 
     if known is None:
         group.notify("notice", "+sentinel", peer)
     else:
-        peer.reported_vote, peer.last_hello_ms = known.reported_vote, known.last_hello_ms
+        peer.reported_vote = known.reported_vote
+        peer.last_hello_ms = known.last_hello_ms
     group.schedule_rules()
     return peer
 

@@ -48,6 +48,12 @@ class Report(NamedTuple):
     has_diverged: bool = False  # it has stopped at a command that failed on it
 
     @property
+    def primary_host(self) -> str:
+        """The host that a replica follows; empty in the report of a primary."""
+        host, _ = self.primary
+        return host
+
+    @property
     def is_failing_over(self) -> bool:
         """Whether a FAILOVER command is in progress. It pauses writes and rejects REPLICAOF."""
         return self.failover not in ("", "no-failover")
@@ -90,8 +96,11 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
             is_guarded=fields.get("startup_guard") == "holding",
         )
     host = fields.get("master_host", "")
+    primary = _address(host, fields.get("master_port", ""))
+    if primary is None:
+        primary = (_NO_HOST if host else "", 0)
     return common._replace(
-        primary=_address(host, fields.get("master_port", "")) or (host and _NO_HOST, 0),
+        primary=primary,
         is_synced=fields.get("master_link_status", "").lower() == "up",
         priority=_number(fields, "slave_priority", 100),
         offset=_number(fields, "slave_repl_offset"),

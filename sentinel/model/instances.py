@@ -13,9 +13,9 @@ In this package *down* means SDOWN, this Sentinel's own view. ODOWN is ``group.o
 from __future__ import annotations
 
 from enum import Enum
-from typing import Any, Final
+from typing import Final
 
-from pyredis.protocol.client.replies import Failure
+from pyredis.protocol.client.replies import Failure, Reply
 from pyredis.sentinel.model.info import Report
 from pyredis.sentinel.model.links import Link
 from pyredis.sentinel.model.votes import Vote
@@ -101,7 +101,7 @@ class MonitoredNode(Instance):
         self.info = b""  # the text of the last INFO
         self.info_ms: int | None = None  # when it arrived
         self.info_asked_ms = 0  # when it was requested
-        self.info_requested_ms = DUE_NOW
+        self.info_requested_ms = DUE_NOW  # the latest request, which may be unanswered
         self.role_since_ms = now_ms  # since when it has reported its present role
         self.follows_since_ms = now_ms  # since when it has followed its present primary
         self.rebooted_ms: int | None = None  # when its last restart as the primary was seen
@@ -146,22 +146,26 @@ class MonitoredNode(Instance):
         """Send commands in MULTI and EXEC, and keep the errors that prevent a change of role."""
         errors: list[str] = []
 
-        def queued(now_ms: int, reply: Any) -> None:
+        def note_error(now_ms: int, reply: Reply) -> None:
             if isinstance(reply, Failure):
                 errors.append(str(reply))
 
-        def executed(now_ms: int, reply: Any) -> None:
-            queued(now_ms, reply)  # EXECABORT; the reply to the rejected command has the cause
-            for command, each in zip(commands, reply if type(reply) is list else (), strict=False):
+        def on_exec_reply(now_ms: int, reply: Reply) -> None:
+            note_error(now_ms, reply)  # EXECABORT; the reply to the rejected command has the cause
+            results = reply if type(reply) is list else []
+            for command, each in zip(commands, results, strict=False):
                 if command[0] == "SLAVEOF" or command[:2] == ("FAILOVER", "TO"):
-                    queued(now_ms, each)
-            self.command_error = " / ".join(dict.fromkeys(errors[:1] + errors[-1:]))[:_ERROR_MAX]
+                    note_error(now_ms, each)
+            first_and_last = dict.fromkeys(errors[:1] + errors[-1:])  # without a duplicate
+            self.command_error = " / ".join(first_and_last)[:_ERROR_MAX]
             self._report_at_reply = self.report
 
-        self.commanded_ms, self.command_error, self._report_at_reply = now_ms, "", None
+        self.commanded_ms = now_ms
+        self.command_error = ""
+        self._report_at_reply = None
         for command in (("MULTI",), *commands):
-            self.link.request(*command, on_reply=queued)
-        self.link.request("EXEC", on_reply=executed)
+            self.link.request(*command, on_reply=note_error)
+        self.link.request("EXEC", on_reply=on_exec_reply)
 
     @property
     def shows_result(self) -> bool:

@@ -29,7 +29,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Mapping
 from functools import lru_cache
-from typing import Any, Final
+from typing import Final
 
 from pyredis.base.interfaces.machine import Address
 from pyredis.base.timers import NEVER, next_retry_ms
@@ -138,7 +138,8 @@ class Link:
         subscribe. ``sentinel_id`` is the ID that the other end must have, if it is a Sentinel.
         ``renamed`` maps command names to the names that the server uses.
         """
-        self.host, self.port = canonical_ip(host) or host, port
+        self.host = canonical_ip(host) or host
+        self.port = port
         self.names = names
         self.ip = next(iter(names.addresses(host)), "")  # the address in use; empty if unknown
         self.reported_id = ""  # the last reply to SENTINEL MYID
@@ -229,12 +230,13 @@ class Link:
     def reconnect(self, now_ms: int) -> None:
         """Close the connections and reconnect without backoff, as after a change of password."""
         self.close()
-        self._lost_ms, self._tried_ms = now_ms, now_ms - self._periods.ping_ms
+        self._lost_ms = now_ms
+        self._tried_ms = now_ms - self._periods.ping_ms
         self._start_silence(now_ms)
 
     # Time
 
-    def maintain(self, now_ms: int, down_after_ms: int, is_eager: bool = False) -> int:
+    def maintain(self, now_ms: int, down_after_ms: int, *, is_eager: bool = False) -> int:
         """Reopen closed connections and replace silent ones. Return the next deadline.
 
         With ``is_eager``, a lost connection is reopened at once and then with backoff, at least ten
@@ -244,7 +246,7 @@ class Link:
             self._down_after_ms = down_after_ms
         if self._has_name and not self._apply_lookup(now_ms):
             return NEVER if self._awaits_lookup else now_ms + RETRY_MS
-        at_ms = self._maintain_commands(now_ms, down_after_ms, is_eager)
+        at_ms = self._maintain_commands(now_ms, down_after_ms, is_eager=is_eager)
         return min(at_ms, self._maintain_messages(now_ms)) if self.messages is not None else at_ms
 
     def _apply_lookup(self, now_ms: int) -> bool:
@@ -268,7 +270,7 @@ class Link:
             self._schedule_rules()
         return bool(addresses)
 
-    def _maintain_commands(self, now_ms: int, down_after_ms: int, is_eager: bool) -> int:
+    def _maintain_commands(self, now_ms: int, down_after_ms: int, *, is_eager: bool) -> int:
         commands = self.commands
         if commands.is_open:
             if self.ping_pending_since_ms is None:
@@ -287,7 +289,8 @@ class Link:
             if now_ms < at_ms:
                 return at_ms
             commands.close()
-            self.is_refused, self._connection_error = False, "the connection attempt timed out"
+            self.is_refused = False
+            self._connection_error = "the connection attempt timed out"
         period_ms = self._periods.ping_ms
         at_ms = self._tried_ms + period_ms
         if is_eager:
@@ -331,8 +334,8 @@ class Link:
         connection.since_ms = connection.received_ms = now_ms
         user, password = self._credentials()
         if password:
-            login = self._command("AUTH", *([user] if user else []), password)
-            connection.request(login, self._on_auth_reply)
+            credentials = [user, password] if user else [password]
+            connection.request(self._command("AUTH", *credentials), self._on_auth_reply)
         if connection is self.messages:
             connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-pubsub"))
             connection.request(self._command("SUBSCRIBE", HELLO_CHANNEL), self._on_subscribe_reply)
@@ -340,7 +343,8 @@ class Link:
             if address is not None:
                 self.local_ip = _host_of(address.local)
             self.ip = self._attempt_ip
-            self.is_refused, self._attempts = False, 0
+            self.is_refused = False
+            self._attempts = 0
             connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-cmd"))
             if self._sentinel_id:  # first, so that no vote or PONG of another Sentinel is counted
                 self.request("SENTINEL", "MYID", on_reply=self._on_myid_reply)
@@ -359,7 +363,7 @@ class Link:
             self.lost(now_ms, connection, reason="its reply is not RESP")
 
     def lost(
-        self, now_ms: int, connection: Connection, is_refused: bool = False, reason: str = ""
+        self, now_ms: int, connection: Connection, *, is_refused: bool = False, reason: str = ""
     ) -> None:
         """Handle a closed connection or a failed attempt. ``is_refused``: the port is closed."""
         was_stable = connection.is_open and now_ms - connection.since_ms >= self._periods.ping_ms
@@ -394,8 +398,10 @@ class Link:
         if self._login_error and self.ping_error.startswith("NOAUTH"):
             self.ping_error = self._login_error  # the reply to AUTH is more specific
         if is_valid:
-            silent_ms, self.ping_pending_since_ms = self.silence_ms(now_ms), None
-            self.valid_reply_ms, self._connection_error = now_ms, ""
+            silent_ms = self.silence_ms(now_ms)
+            self.ping_pending_since_ms = None
+            self.valid_reply_ms = now_ms
+            self._connection_error = ""
             if silent_ms < self._down_after_ms // 2:
                 return  # too short a silence to have affected any rule
         self._schedule_rules()
@@ -419,11 +425,11 @@ class Link:
     def _on_info_reply(self, now_ms: int, reply: Reply) -> None:
         self.is_pyredis = isinstance(reply, bytes) and b"\r\npyredis_version:" in reply
 
-    def _on_pubsub_message(self, now_ms: int, reply: Any) -> None:
-        is_message = isinstance(reply, list) and len(reply) == 3 and reply[0] == b"message"
-        if is_message and isinstance(reply[2], bytes):
-            assert self._on_message is not None
-            self._on_message(now_ms, reply[2])
+    def _on_pubsub_message(self, now_ms: int, reply: Reply) -> None:
+        match reply:
+            case [b"message", _, bytes(payload)]:
+                assert self._on_message is not None
+                self._on_message(now_ms, payload)
 
 
 @lru_cache(maxsize=256)  # PING, INFO and the hello are the same again and again

@@ -123,15 +123,17 @@ class Names:
         """Store the result of a lookup (empty if it failed), and schedule its waiters' rules."""
         lookup = self._lookups[name]
         addresses = tuple(dict.fromkeys(filter(None, map(canonical_ip, answer))))
-        before = (lookup.answered_ms is None, lookup.has_failed, set(lookup.addresses))
+        previous = set() if lookup.has_failed else set(lookup.addresses)
+        if lookup.answered_ms is None or set(addresses) != previous:
+            self.version += 1
         if gained := set(addresses).difference(lookup.addresses):
             for other in self._lookups.values():
                 if other.has_failed:
                     other.addresses = tuple(ip for ip in other.addresses if ip not in gained)
         lookup.addresses = addresses or lookup.addresses
-        lookup.answered_ms, lookup.is_pending, lookup.has_failed = now_ms, False, not addresses
-        if before != (False, lookup.has_failed, set(lookup.addresses)):
-            self.version += 1
+        lookup.answered_ms = now_ms
+        lookup.is_pending = False
+        lookup.has_failed = not addresses
         for waiter in lookup.waiters:
             waiter.schedule_rules()
         lookup.waiters.clear()

@@ -85,7 +85,8 @@ class Scripts:
                 at_ms = min(at_ms, job.start_ms)
             elif free:
                 free -= 1
-                job.is_running, job.is_killed = True, False
+                job.is_running = True
+                job.is_killed = False
                 job.start_ms = now_ms
                 job.attempts += 1
                 self._outbox.actions.append(RunScript(job.number, job.argv))
@@ -106,8 +107,9 @@ class Scripts:
             return
         self._publish("debug", "-script-child", f"{job.pid} {event.status} {event.signal}")
         if (event.signal or event.status == 1) and job.attempts < ATTEMPTS_MAX:
-            job.is_running, job.pid = False, 0
-            job.start_ms = now_ms + (self._periods.script_retry_ms << job.attempts - 1)
+            job.is_running = False
+            job.pid = 0
+            job.start_ms = now_ms + self._periods.script_retry_ms * 2 ** (job.attempts - 1)
             return
         if event.signal or event.status:
             self._publish(

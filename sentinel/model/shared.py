@@ -51,7 +51,7 @@ class Shared:
         self.environment = environment
         self.current_epoch = 0  # only epochs.py changes it
         self.in_tilt = False  # see tilt.py
-        self.outbox = Outbox(settings.tls)
+        self.outbox = Outbox(tls=settings.tls)
         self.names = Names(self.outbox)
         self.announced: set[tuple[str, int]] = set()  # our own addresses, as sent in hello messages
         self.duplicate_id_address = ""  # of another Sentinel that uses our ID; empty if none

@@ -62,7 +62,8 @@ def start(group: Group, now_ms: int, mode: Mode) -> None:
     epochs.advance(group, attempt.epoch)
     _postpone_next_attempt(group, now_ms)
     primary = group.as_member(group.primary)
-    voters, needed = count_voters(group), votes_needed(group)
+    voters = count_voters(group)
+    needed = votes_needed(group)
     group.emit(events.ElectionStarted(group.name, attempt.epoch, mode, primary, voters, needed))
     group.change_state(now_ms, Transition.STARTED)
 
@@ -75,7 +76,7 @@ def new_epoch(group: Group) -> int:
 # 2. Asking the peers
 
 
-def ask_peers(group: Group, now_ms: int, at_once: bool = False) -> None:
+def ask_peers(group: Group, now_ms: int, *, at_once: bool = False) -> None:
     """While the primary is SDOWN, ask each peer once a second whether it agrees.
 
     Redis: ``sentinelAskMasterStateToOtherSentinels``.

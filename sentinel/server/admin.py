@@ -40,9 +40,9 @@ def find(sentinel: Sentinel, name: str) -> Group:
     return sentinel.groups[name]
 
 
-def reject_control_characters(command: str, words: Sequence[str]) -> None:
+def reject_control_characters(command: str, words: Sequence[str], first_index: int = 2) -> None:
     """Raise Error if an argument has a control character, which could add a line to the file."""
-    for number, word in enumerate(words, 2):
+    for number, word in enumerate(words, first_index):
         if _CONTROL.search(word):
             raise Error(
                 f"ERR Invalid argument at index {number} for SENTINEL {command}: "
@@ -62,7 +62,8 @@ def _integer(text: str, low: int, high: int = 1 << 62) -> int | None:
 def monitor(sentinel: Sentinel, now_ms: int, name: str, host: str, port: str, quorum: str) -> bool:
     """Handle SENTINEL MONITOR. Return False, with no change, while ``host`` is being resolved."""
     reject_control_characters("MONITOR", (name, host, port, quorum))
-    quorum_size, number = _integer(quorum, -(1 << 31)), _integer(port, -(1 << 31))
+    quorum_size = _integer(quorum, -(1 << 31))
+    number = _integer(port, -(1 << 31))
     if quorum_size is None:
         raise Error("ERR Invalid quorum")
     if number is None:
@@ -130,9 +131,10 @@ def failover(sentinel: Sentinel, now_ms: int, name: str, mode: str = "") -> None
         raise Error("INPROG Failover already in progress")
     manual_mode = Mode.COORDINATED if is_coordinated else Mode.FORCED
     if not selection.select(group, now_ms, manual_mode).eligible:
-        for node in group.replicas.values() if is_coordinated else ():
-            if node.report.priority == 0 and node.link.is_open:  # it may just have been raised
-                monitoring.request_info(group, now_ms, node)
+        if is_coordinated:  # The operator may just have raised a priority, and will try again.
+            for node in group.replicas.values():
+                if node.report.priority == 0 and node.link.is_open:
+                    monitoring.request_info(group, now_ms, node)
         raise Error("NOGOODSLAVE No suitable replica to promote")
     kind = "coordinated " if is_coordinated else ""
     sentinel.shared.log("warning", f"Executing user requested {kind}FAILOVER of '{name}'")
@@ -284,25 +286,30 @@ SETTINGS: Final[dict[str, tuple[str, Callable[[str], object]]]] = {
 """For each global setting: its ``Settings`` attribute, and a parser (None for a bad value)."""
 
 
+def _show_setting(value: object) -> str:
+    if isinstance(value, frozenset):
+        return ha_extensions.show(value)
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    return str(value)
+
+
 def get_settings(sentinel: Sentinel, patterns: Sequence[str]) -> dict[bytes, bytes]:
     """Handle SENTINEL CONFIG GET: return the global settings that match any of the globs."""
     # A tool that copies the result of "*" to one of Redis' Sentinels must not get our own.
     search = compile_search([name.encode() for name in SETTINGS if name not in OWN_SETTINGS])
     search_own = compile_search([name.encode() for name in OWN_SETTINGS])
     found = {}
-    for each in patterns:
-        for name in (search_own if each[:2].lower() == "ha" else search)(encode(each)):
-            value = getattr(sentinel.settings, SETTINGS[name.decode()][0])
-            if isinstance(value, frozenset):
-                value = ha_extensions.show(value)
-            shown = ("yes" if value else "no") if isinstance(value, bool) else str(value)
-            found[name] = encode(shown)
+    for pattern in patterns:
+        matching = search_own if pattern.lower().startswith("ha") else search
+        for name in matching(encode(pattern)):
+            attribute, _ = SETTINGS[name.decode()]
+            found[name] = encode(_show_setting(getattr(sentinel.settings, attribute)))
     return found
 
 
-def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
-    """Handle SENTINEL CONFIG SET: apply all name-value pairs, or none if one is invalid."""
-    reject_control_characters("CONFIG SET", words)
+def _parse_settings(words: Sequence[str]) -> dict[str, object]:
+    """Return the values of name-value pairs, by attribute of ``Settings``. Raises Error."""
     new: dict[str, object] = {}
     for name, text in zip_longest(words[::2], words[1::2]):
         if name.lower() not in SETTINGS:
@@ -316,6 +323,13 @@ def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
         if value is None:
             raise Error(f"ERR Invalid value '{text}' to SENTINEL CONFIG SET '{name}'")
         new[attribute] = value
+    return new
+
+
+def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
+    """Handle SENTINEL CONFIG SET: apply all name-value pairs, or none if one is invalid."""
+    reject_control_characters("CONFIG SET", words)
+    new = _parse_settings(words)
     if new.get("resolve_hostnames") is False:
         # Redis accepts this, and writes a file that it cannot read again.
         for member in (each for group in sentinel.groups.values() for each in group.members()):

@@ -104,7 +104,7 @@ def _saved(service: Service) -> Reply:
 )
 def role(ctx: SentinelContext) -> Reply:
     """Returns the word "sentinel" and the names of the monitored primaries."""
-    return [b"sentinel", [encode(name) for name in _unpack(ctx)[1].groups]]
+    return [b"sentinel", [encode(name) for name in ctx.node.service.machine.groups]]
 
 
 @command(
@@ -182,7 +182,7 @@ def sentinels(ctx: SentinelContext, name: bytes) -> Reply:
 @subcommand("GET-MASTER-ADDR-BY-NAME", 3, "2.8.4", "master-name")
 def get_master_addr_by_name(ctx: SentinelContext, name: bytes) -> Reply:
     """Returns the address and port of a group's primary."""
-    group = _unpack(ctx)[1].groups.get(decode(name))
+    group = ctx.node.service.machine.groups.get(decode(name))
     if group is None:
         return NULL_ARRAY
     primary = group.announced_primary
@@ -192,13 +192,13 @@ def get_master_addr_by_name(ctx: SentinelContext, name: bytes) -> Reply:
 @subcommand("MYID", 2, "6.2.0")
 def myid(ctx: SentinelContext) -> Reply:
     """Returns the id of this Sentinel."""
-    return encode(_unpack(ctx)[1].settings.my_id)
+    return encode(ctx.node.service.machine.settings.my_id)
 
 
 @subcommand("CKQUORUM", 3, "2.8.4", "master-name")
 def ckquorum(ctx: SentinelContext, name: bytes) -> Reply:
     """Checks whether enough Sentinels can be reached for a failover."""
-    return Simple(admin.check_quorum(_unpack(ctx)[1], decode(name)).encode())
+    return Simple(admin.check_quorum(ctx.node.service.machine, decode(name)).encode())
 
 
 @subcommand("INFO-CACHE", -3, "3.2.0", "master-name [master-name ...]", counted="servers")
@@ -237,13 +237,12 @@ def is_master_down_by_addr(
 ) -> Reply | Block:
     """Returns whether this Sentinel sees a primary as down, and its vote if one is requested."""
     service, machine, now_ms = _unpack(ctx)
-    number, asked_epoch = integer(port), integer(epoch)
+    number = integer(port)
+    asked_epoch = integer(epoch)
     candidate = decode(run_id)
-    # Only the ID needs this check. The empty words give it its index in the error message.
-    admin.reject_control_characters("IS-MASTER-DOWN-BY-ADDR", ("", "", "", candidate))
-    if machine.settings.resolve_hostnames and not machine.shared.names.request(
-        now_ms, decode(host)
-    ):
+    admin.reject_control_characters("IS-MASTER-DOWN-BY-ADDR", [candidate], first_index=5)
+    names = machine.shared.names
+    if machine.settings.resolve_hostnames and not names.request(now_ms, decode(host)):
         # A name that is new to us may be our primary's. The command runs again after the lookup.
         no_vote = [0, encode(NO_CANDIDATE), 0]
         return Block((), now_ms + _LOOKUP_WAIT_MS, no_vote, retry_ms=now_ms + _LOOKUP_POLL_MS)
@@ -367,7 +366,7 @@ def simulate_failure(ctx: SentinelContext, *modes: bytes) -> Reply:
     service, machine, _ = _unpack(ctx)
     known = admin.simulate_failure(machine, list(map(decode, modes)))
     service.finish()
-    return list(map(encode, known)) or OK
+    return list(map(encode, known)) if known else OK
 
 
 @command("SENTINEL HELP", arity=2, flags="loading stale", since="6.2.0", complexity="O(1)")

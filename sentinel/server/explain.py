@@ -52,12 +52,11 @@ def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
         "sentinels": _sentinels(group, now_ms),
         "votes": [_describe_vote(record) for record in group.vote_history],
     }
-    return {
-        topic.encode(): encode(answer)
-        if isinstance(answer, str)
-        else [encode(line) for line in answer]
-        for topic, answer in answers.items()
-    }
+    return {topic.encode(): _encoded(answer) for topic, answer in answers.items()}
+
+
+def _encoded(answer: str | list[str]) -> bytes | list[bytes]:
+    return encode(answer) if isinstance(answer, str) else [encode(line) for line in answer]
 
 
 def seconds(duration_ms: int) -> str:
@@ -79,7 +78,7 @@ def first_unmet(group: Group, tilt: Tilt, now_ms: int) -> tuple[Requirement, str
         return _progress(group, now_ms)
     primary, settings = group.primary, group.settings
     if not primary.is_down:
-        at_ms = down_at(group, primary)[0]
+        at_ms, _ = down_at(group, primary)
         if at_ms < NEVER and primary.link.ping_pending_since_ms is not None:
             silence = seconds(primary.link.silence_ms(now_ms))
             return Requirement.SDOWN, (
@@ -131,11 +130,9 @@ def _no_replica(group: Group) -> str:
 
 def _save_problem(group: Group) -> str:
     error = group.shared.save_error
-    return (
-        f"; this Sentinel cannot save its file, so a restart would forget its votes: {error}"
-        if error
-        else ""
-    )
+    if not error:
+        return ""
+    return f"; this Sentinel cannot save its file, so a restart would forget its votes: {error}"
 
 
 def _start(group: Group, now_ms: int) -> tuple[Requirement, str]:

@@ -75,7 +75,8 @@ class SentinelMetrics:
         """Yield the samples that redis_exporter has for a group."""
         address = f"{group.host_of(group.primary)}:{group.primary.port}"
         labels = {"master_name": group.name, "master_address": address}
-        peers, replicas = group.peers.values(), group.replicas.values()
+        peers = group.peers.values()
+        replicas = group.replicas.values()
         for name, text, value in (
             ("sentinels", "Known Sentinels, including this one.", 1 + len(peers)),
             ("ok_sentinels", "Those that are not SDOWN.", 1 + sum(not s.is_down for s in peers)),
@@ -91,9 +92,11 @@ class SentinelMetrics:
             labels | {"master_status": status},
         )
         try:
-            has_quorum, message = True, check_quorum(self._service.machine, group.name)
+            has_quorum = True
+            message = check_quorum(self._service.machine, group.name)
         except Error as error:
-            has_quorum, message = False, error.text.decode()
+            has_quorum = False
+            message = error.text.decode()
         yield Sample(
             "redis_sentinel_master_ckquorum_status",
             "1 if enough Sentinels are reachable for a failover.",

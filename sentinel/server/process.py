@@ -77,7 +77,9 @@ class SentinelProcess(Program):
         """Tell the state machine that the event loop is running, and whether input is unread."""
         service = self.node.service
         has_read_all = self.server.driver_of(service).has_caught_up()
-        service.machine.on_loop_iteration(service.now_ms, 1000 // self.config.hz, has_read_all)
+        service.machine.on_loop_iteration(
+            service.now_ms, 1000 // self.config.hz, has_read_all=has_read_all
+        )
 
     # The shell of the service
 

@@ -29,33 +29,37 @@ def fields(group: Group, now_ms: int, instance: Instance) -> Fields:
 
 def flags(group: Group, now_ms: int, instance: Instance) -> Iterator[str]:
     """Yield the words of a member's ``flags`` field, such as ``s_down`` and ``master``."""
-    failover = group.failover
     is_primary = instance is group.primary
     if instance.is_down:
         yield "s_down"
     if is_primary and group.odown_since_ms is not None:
         yield "o_down"
-    yield "master" if is_primary else "sentinel" if isinstance(instance, Peer) else "slave"
+    yield group.as_member(instance).role.value
     if instance.link.is_disconnected:
         yield "disconnected"
     if isinstance(instance, Peer) and confirms_sdown(group, now_ms, instance):
         yield "master_down"
-    if is_primary and failover.is_active:
-        yield "failover_in_progress"
     if isinstance(instance, MonitoredNode):
-        if instance is failover.target and not is_primary:
-            yield "promoted"
-        if instance.reconf is not Reconf.NONE and not is_primary:
-            yield instance.reconf.value
-    if is_primary and failover.is_active and failover.mode is Mode.FORCED:
-        yield "force_failover"
-    if is_primary and failover.is_active and failover.mode is Mode.COORDINATED:
-        yield "coordinated_failover"
-    if isinstance(instance, MonitoredNode):
+        yield from _failover_flags(group, instance)
         if instance.is_killing_script:
             yield "script_kill_sent"
         if instance.is_rebooting:
             yield "master_reboot"
+
+
+def _failover_flags(group: Group, node: MonitoredNode) -> Iterator[str]:
+    failover = group.failover
+    if node is not group.primary:
+        if node is failover.target:
+            yield "promoted"
+        if node.reconf is not Reconf.NONE:
+            yield node.reconf.value
+    elif failover.is_active:
+        yield "failover_in_progress"
+        if failover.mode is Mode.FORCED:
+            yield "force_failover"
+        elif failover.mode is Mode.COORDINATED:
+            yield "coordinated_failover"
 
 
 Pairs = Iterator[tuple[str, object]]
@@ -104,10 +108,11 @@ def _primary(group: Group) -> Pairs:
 
 def _replica(node: MonitoredNode) -> Pairs:
     report = node.report
+    host, port = report.primary
     yield "master-link-down-time", -1000 if report.has_never_synced else report.link_down_ms
     yield "master-link-status", "ok" if report.is_synced else "err"
-    yield "master-host", report.primary[0] or "?"
-    yield "master-port", report.primary[1]
+    yield "master-host", host or "?"
+    yield "master-port", port
     yield "slave-priority", report.priority
     yield "slave-repl-offset", report.replica_offset
     yield "replica-announced", int(report.is_announced)
@@ -138,8 +143,9 @@ def info(sentinel: Sentinel, now_ms: int) -> Iterator[tuple[str, object]]:
     yield "sentinel_total_tilt", tilt.count
     yield "sentinel_running_scripts", shared.scripts.running
     yield "sentinel_scripts_queue_length", len(shared.scripts.jobs)
-    crashes = shared.crash_after_election + 2 * shared.crash_after_promotion
-    yield "sentinel_simulate_failure_flags", crashes
+    election_flag = 1 if shared.crash_after_election else 0
+    promotion_flag = 2 if shared.crash_after_promotion else 0
+    yield "sentinel_simulate_failure_flags", election_flag | promotion_flag
     for number, group in enumerate(sentinel.groups.values()):
         yield (
             f"master{number}",
@@ -163,13 +169,14 @@ def pending_scripts(sentinel: Sentinel, now_ms: int) -> list[dict[bytes, object]
     for job in sentinel.shared.scripts.jobs:
         time = b"run-time" if job.is_running else b"run-delay"
         time_ms = now_ms - job.start_ms if job.is_running else max(0, job.start_ms - now_ms)
+        retries = job.attempts - 1 if job.is_running else job.attempts
         found.append(
             {
                 b"argv": [encode(word) for word in job.argv],
                 b"flags": b"running" if job.is_running else b"scheduled",
                 b"pid": b"%d" % job.pid,
                 time: b"%d" % time_ms,
-                b"retry-num": b"%d" % max(0, job.attempts - job.is_running),
+                b"retry-num": b"%d" % retries,
             }
         )
     return found

@@ -89,7 +89,7 @@ def test_a_lost_link_reconnects_with_backoff() -> None:
     lost_ms = harness.now_ms
     tries = []
     while harness.now_ms < lost_ms + 10_000:
-        harness.link.lost(harness.now_ms, harness.link.commands, "Connection refused")
+        harness.link.lost(harness.now_ms, harness.link.commands, is_refused=True)
         if Connect in harness.run_rules():
             tries.append(harness.now_ms - lost_ms)
         harness.now_ms += 1

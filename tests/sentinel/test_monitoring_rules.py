@@ -276,7 +276,7 @@ def test_only_the_last_attempt_shows_a_closed_port(rig: Rig) -> None:
         link.maintain(rig.now + later_ms, 1000, is_eager=True)
     assert (link.is_refused, count(rig, Connect), count(rig, Close)) == (False, 2, 3)
     for is_refused in (True, False):
-        link.lost(rig.now, link.commands, is_refused)
+        link.lost(rig.now, link.commands, is_refused=is_refused)
     assert not link.is_refused
 
 

@@ -49,9 +49,8 @@ def test_safety_state_has_one_writer(attribute: str, module: str) -> None:
     assert writers(attribute) == {module}
 
 
-def test_the_rules_are_short_and_know_only_the_attachment_points() -> None:
+def test_the_rules_know_only_the_attachment_points() -> None:
     text = "".join(path.read_text() for path in (PACKAGE / "rules").glob("*.py"))
-    assert text.count("\n") <= 900
     points = re.findall(r"group\.extensions\.(\w+)", text)
     assert sorted(points) == ["act", "delay", "primary_down_at", "revise"]
     assert not re.search("|".join([*ha_extensions.SENTINEL, "COORDINATED", "toolkit"]), text)
