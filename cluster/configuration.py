@@ -61,24 +61,25 @@ def write(cluster: Cluster) -> str:
     return "\n".join(lines) + "\n"
 
 
-def describe(cluster: Cluster, peer: Peer, is_tls: bool = False, is_file: bool = False) -> str:
+def describe(cluster: Cluster, peer: Peer, *, is_tls: bool = False, is_file: bool = False) -> str:
     """Return a node's line for CLUSTER NODES (with TLS ports if ``is_tls``), or for the file."""
     shift_ms = cluster.wall_clock_offset_ms()
     node = peer if isinstance(peer, KnownNode) else None
-    pending_ms, pong_ms = peer.ping_pending_since_ms, node.pong_ms if node is not None else None
+    pending_ms = peer.ping_pending_since_ms
+    pong_ms = node.pong_ms if node is not None else None
     is_connected = peer.is_connected or node is cluster.myself
     primary = node.primary if node is not None else None
     return " ".join(
         [
             peer.id,
-            _address(cluster, peer, is_tls, is_file),
+            _address(cluster, peer, is_tls=is_tls, is_file=is_file),
             ",".join(flags(cluster, peer)),
             "-" if primary is None else primary.id,
             str(0 if pending_ms is None else pending_ms + shift_ms),
             str(0 if pong_ms is None else pong_ms + shift_ms),
             str(0 if node is None else node.shard.config_epoch),
             "connected" if is_connected else "disconnected",
-            *_slots(cluster, node, is_file),
+            *_slots(cluster, node, is_file=is_file),
         ]
     )
 
@@ -97,8 +98,10 @@ def flags(cluster: Cluster, peer: Peer) -> list[str]:
     return ["myself", *words] if peer is cluster.myself else words
 
 
-def _address(cluster: Cluster, peer: Peer, is_tls: bool, is_file: bool) -> str:
-    port, other_port, bus_port = peer.port, 0, peer.bus_port
+def _address(cluster: Cluster, peer: Peer, *, is_tls: bool, is_file: bool) -> str:
+    port = peer.port
+    other_port = 0
+    bus_port = peer.bus_port
     hostname = human_name = shard_id = ""
     if isinstance(peer, KnownNode):
         other_port, hostname = peer.other_port, peer.hostname
@@ -108,18 +111,20 @@ def _address(cluster: Cluster, peer: Peer, is_tls: bool, is_file: bool) -> str:
         hostname = cluster.settings.cluster_announce_hostname
         human_name = cluster.settings.cluster_announce_human_nodename
     if isinstance(peer, KnownNode) and not is_file:
-        port = cluster.client_port(peer, is_tls)
+        port = cluster.client_port(peer, is_tls=is_tls)
     address = f"{peer.host}:{port}@{bus_port}"
     if not is_file:
         return f"{address},{hostname}" if hostname else address
     other = "tcp-port" if cluster.settings.tls_cluster else "tls-port"
     fields = [address, hostname, f"{other}={other_port}"]
-    fields += [f"nodename={human_name}"] if human_name else []
-    fields += [f"shard-id={shard_id}"] if shard_id else []
+    if human_name:
+        fields.append(f"nodename={human_name}")
+    if shard_id:
+        fields.append(f"shard-id={shard_id}")
     return ",".join(fields)
 
 
-def _slots(cluster: Cluster, node: KnownNode | None, is_file: bool) -> Iterator[str]:
+def _slots(cluster: Cluster, node: KnownNode | None, *, is_file: bool) -> Iterator[str]:
     if node is None or node.is_replica:
         return
     if is_file and node.released:
@@ -143,8 +148,9 @@ def read(cluster: Cluster, text: str) -> None:
     The node takes its ID from the file. Raises ConfigurationError.
     """
     # A file that was extended before a power cut can end with zero bytes.
-    rows = [words for line in text.split("\n") if (words := line.partition("\0")[0].split())]
-    rows = [words for words in rows if "handshake" not in _flag_words(words)]  # temporary IDs
+    lines = [line.partition("\0")[0].split() for line in text.split("\n")]
+    # The ID of a handshake is temporary, so its line is skipped.
+    rows = [words for words in lines if words and "handshake" not in _flag_words(words)]
     _find_myself(cluster, [words for words in rows if words[0] != "vars"])
     current_epoch = last_vote_epoch = 0
     config_epochs: dict[str, int] = {}
@@ -207,7 +213,7 @@ def _read_node(cluster: Cluster, words: list[str]) -> int:
     node_id, address, flag_words, primary_id, ping, pong, epoch, _link, *rest = words
     int(ping), int(pong)  # validated only: these times mean nothing after a restart
     node = cluster.nodes[node_id]
-    _read_address(node, address, cluster.settings.tls_cluster)
+    _read_address(node, address, is_tls=cluster.settings.tls_cluster)
     bits = sum(_FLAGS[word] for word in flag_words.split(","))
     node.is_replica = bool(bits & messages.REPLICA)
     node.no_failover = bool(bits & messages.NOFAILOVER)
@@ -224,21 +230,29 @@ def _read_node(cluster: Cluster, words: list[str]) -> int:
         cluster.table.assign(owned & ~cluster.table.owned, node)
     for word in rest:
         if word[0] == "[":
-            if (match := _OPEN_SLOT.fullmatch(word)) is None:
-                raise ValueError(word)
-            slot, other = _number(match[1], slots.SLOTS - 1), _node_by_id(cluster, match[3])
-            if node is not cluster.myself or node.is_replica:
-                continue
-            if match[2] == "<":
-                cluster.importing[slot] = other
-            elif node.slots >> slot & 1:  # Redis keeps the mark of a lost slot, and ignores it
-                cluster.migrating[slot] = other
+            _read_open_slot(cluster, node, word)
     if node is not cluster.myself:
         members.add(cluster, node)
     return _number(epoch, _EPOCH_MAX)
 
 
-def _read_address(node: KnownNode, text: str, is_tls: bool) -> None:
+def _read_open_slot(cluster: Cluster, node: KnownNode, word: str) -> None:
+    """Load ``[slot->-target]`` or ``[slot-<-source]``, if ``node`` is this node and a primary."""
+    match = _OPEN_SLOT.fullmatch(word)
+    if match is None:
+        raise ValueError(word)
+    slot_text, arrow, other_id = match.groups()
+    slot = _number(slot_text, slots.SLOTS - 1)
+    other = _node_by_id(cluster, other_id)
+    if node is not cluster.myself or node.is_replica:
+        return
+    if arrow == "<":
+        cluster.importing[slot] = other
+    elif slots.contains(node.slots, slot):  # Redis keeps the mark of a lost slot, and ignores it.
+        cluster.migrating[slot] = other
+
+
+def _read_address(node: KnownNode, text: str, *, is_tls: bool) -> None:
     """Parse a node's address field. ``is_tls`` is the ``tls-cluster`` setting.
 
     The port before the ``@`` is the TLS port if a ``tcp-port`` field follows, and vice versa.
@@ -247,7 +261,8 @@ def _read_address(node: KnownNode, text: str, is_tls: bool) -> None:
     found = _ADDRESS.fullmatch(address)
     if found is None:
         raise ValueError(text)
-    node.host, node.port = found[1], _number(found[2], _PORT_MAX)
+    node.host = found[1]
+    node.port = _number(found[2], _PORT_MAX)
     node.bus_port = int(found[3] or node.port + BUS_PORT_OFFSET)
     if node.bus_port > _PORT_MAX:
         raise ValueError(text)

@@ -97,7 +97,8 @@ class Machine:
 
     def step(self, now_ms: int, event: Event) -> list[Action]:
         """Handle one event, and return the actions to perform, in order."""
-        cluster, links = self.at(now_ms), self.cluster.bus.links
+        cluster = self.at(now_ms)
+        links = self.cluster.bus.links
         # An event of a link that we have just closed is dropped.
         if type(event) is Received and event.link in links:
             self._received(links[event.link], event.data)
@@ -109,14 +110,16 @@ class Machine:
             link.is_open = True
             heartbeats.ping(cluster, link.peer)
         elif type(event) is Lost and event.link in links:
-            cluster.bus.overflows += event.reason == OVERFLOW
+            if event.reason == OVERFLOW:
+                cluster.bus.overflows += 1
             cluster.drop_link(links[event.link], is_closed=True)
         return self.finish()
 
     def at(self, now_ms: int) -> Cluster:
         """Advance the clock to ``now_ms``, and return the cluster view."""
         cluster = self.cluster
-        idle_ms, cluster.now_ms = now_ms - cluster.now_ms, now_ms
+        idle_ms = now_ms - cluster.now_ms
+        cluster.now_ms = now_ms
         if idle_ms > cron.PERIOD_MS and self._cron_ms != NEVER:
             for extension in cluster.extensions:
                 extension.on_resume(idle_ms)
@@ -170,7 +173,8 @@ class Machine:
         is_synced = cluster.must_sync or cluster.sync_at_ms <= now_ms
         later_ms = min(cluster.sync_at_ms, now_ms + SYNC_DELAY_MS)
         cluster.sync_at_ms = NEVER if is_synced else later_ms
-        cluster.save_at_ms, cluster.must_sync = NEVER, False
+        cluster.save_at_ms = NEVER
+        cluster.must_sync = False
         cluster.after_save.clear()
         return Persist(configuration.write(cluster), votes, is_synced)
 

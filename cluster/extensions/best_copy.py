@@ -43,8 +43,11 @@ class BestCopy(Extension):
 
     def why_postponed(self) -> str:
         """Return the wait, if there is one, with the time left and the command that ends it."""
-        cluster, server, primary = self.cluster, self.cluster.server, self.cluster.myself.shard
-        has_restarted, failover = server.silence_ms() is None, cluster.manual_failover
+        cluster = self.cluster
+        server = self.cluster.server
+        primary = self.cluster.myself.shard
+        has_restarted = server.silence_ms() is None
+        failover = cluster.manual_failover
         if failover.is_electing:
             # If the primary has restarted, offsets can be equal although the data is not.
             is_following = not has_restarted and server.is_linked()
@@ -52,7 +55,7 @@ class BestCopy(Extension):
             return "" if is_following or is_forced else "its link to the primary is down"
         if not has_restarted:
             return ""
-        own = Copy("it", server.holding(), 0, has_restarted=True)
+        own = Copy("it", server.holding(), offset=0, has_restarted=True)
         failed_ms = primary.health_since_ms
         limit_ms = copies.wait_limit_ms(cluster.settings.ha_data_wait, cluster.node_timeout_ms)
         # A sibling's wait may have begun as ours ended, and our election would replace its data.
@@ -71,7 +74,8 @@ class BestCopy(Extension):
     def _best_sibling(self) -> KnownNode | None:
         """Return the best sibling with more data that both we and the voters reach, if any."""
         cluster = self.cluster
-        offset, needed = cluster.offset(), majority(len(cluster.voters()))
+        offset = cluster.offset()
+        needed = majority(len(cluster.voters()))
         better = [
             node
             for node in election.siblings(cluster)

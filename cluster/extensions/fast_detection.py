@@ -45,7 +45,9 @@ class FastDetection(Extension):
 
     def advance(self) -> int:
         """Flag the voters whose timeout has ended, and ask the witnesses about them."""
-        cluster, due_ms, must_poll = self.cluster, NEVER, False
+        cluster = self.cluster
+        due_ms = NEVER
+        must_poll = False
         self._hasten_recovery()
         for node in cluster.voters():  # no failover waits for the FAIL of any other node
             if (since_ms := node.silent_since_ms()) is None:
@@ -60,14 +62,18 @@ class FastDetection(Extension):
                 due_ms = min(due_ms, self._poll_ms(node))
         if must_poll:
             self._polled_ms = cluster.now_ms
-            healthy = [n for n in cluster.voters() if n.health is Health.OK and n.is_connected]
+            healthy = [
+                node for node in cluster.voters() if node.health is Health.OK and node.is_connected
+            ]
             for witness in sorted(healthy, key=lambda node: node.id)[:WITNESSES]:
                 heartbeats.ping(cluster, witness)
         return due_ms
 
     def _hasten_recovery(self) -> None:
+        """Shorten the waits of a node that joins the cluster or returns to it."""
         cluster = self.cluster
-        now_ms, timeout_ms = cluster.now_ms, max(cluster.node_timeout_ms, TIMEOUT_MIN_MS)
+        now_ms = cluster.now_ms
+        timeout_ms = max(cluster.node_timeout_ms, TIMEOUT_MIN_MS)
         if not self._had_voters:  # a new node has been in no minority, and needs no rejoin delay
             cluster.minority_ms = None
         self._had_voters = bool(cluster.voters())

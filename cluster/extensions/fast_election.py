@@ -21,7 +21,7 @@ because a majority has just confirmed that no node has a newer claim.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.base.quorum import majority
 from pyredis.base.timers import NEVER, next_retry_ms
@@ -40,6 +40,13 @@ NO_DATA_MS: Final = 500
 TIMEOUT_MIN_MS: Final = 200  # shortest election timeout; voters must sync their votes to disk
 
 
+class _LastVote(NamedTuple):
+    """This node's last vote for a replica of one shard."""
+
+    candidate_id: str
+    is_repeated: bool  # the vote before it went to the same candidate
+
+
 class FastElection(Extension):
     """Moves the start of the plain election, and schedules another when it is not won."""
 
@@ -48,7 +55,7 @@ class FastElection(Extension):
         self._attempts: list[Election] = []  # to replace the present primary
         self._jitter = 0.0  # from 0 to 1; drawn again for each attempt
         self._asked_ms = 0  # when the request was last sent
-        self._voted: dict[KnownNode, list[str]] = {}  # as a voter: a shard's last two candidates
+        self._voted: dict[KnownNode, _LastVote] = {}  # as a voter, by the shard's primary
 
     # The candidate
 
@@ -67,7 +74,8 @@ class FastElection(Extension):
         if attempt.epoch is None:
             since_ms = attempt.scheduled_ms
             attempt.start_ms = max(cluster.now_ms, since_ms + self._delay_ms(since_ms))
-            attempt.rank, self._asked_ms = election.rank(cluster), attempt.start_ms
+            attempt.rank = election.rank(cluster)
+            self._asked_ms = attempt.start_ms
             if cluster.now_ms < attempt.start_ms:
                 return attempt.start_ms
             election.request_votes(cluster, attempt)
@@ -97,7 +105,8 @@ class FastElection(Extension):
         if self._attempts[-1].epoch is None:
             return NEVER
         unit_ms = int(max(TIMEOUT_MIN_MS, 2 * self._base_ms()) * (1 + self._jitter))
-        timeout_ms = min(unit_ms << len(self._attempts) - 1, election.timeout_ms(self.cluster))
+        retries = len(self._attempts) - 1
+        timeout_ms = min(unit_ms << retries, election.timeout_ms(self.cluster))
         return self._attempts[-1].start_ms + timeout_ms
 
     def _base_ms(self) -> int:
@@ -108,7 +117,8 @@ class FastElection(Extension):
 
     def _delay_ms(self, since_ms: int) -> int:
         """Return the delay of the first attempt. It shrinks as other shards complete theirs."""
-        cluster, rivals = self.cluster, self._rivals()
+        cluster = self.cluster
+        rivals = self._rivals()
         is_retry = bool(self._attempts) and self._attempts[0].epoch is not None
         if is_retry or cluster.manual_failover.is_electing:
             return 0
@@ -159,10 +169,13 @@ class FastElection(Extension):
         cluster = self.cluster
         if isinstance(decision, events.ElectionWon):
             self._attempts.clear()
-            cluster.writable_ms, cluster.minority_ms = cluster.now_ms, None
+            cluster.writable_ms = cluster.now_ms
+            cluster.minority_ms = None
         elif isinstance(decision, events.VoteGranted):
             shard = cluster.nodes[decision.candidate_id].shard
-            self._voted[shard] = [*self._voted.get(shard, [])[-1:], decision.candidate_id]
+            last = self._voted.get(shard)
+            is_repeated = last is not None and last.candidate_id == decision.candidate_id
+            self._voted[shard] = _LastVote(decision.candidate_id, is_repeated)
 
     # The voter
 
@@ -171,5 +184,5 @@ class FastElection(Extension):
 
         Its second vote also exempts its siblings, or two rivals could each keep half of the voters.
         """
-        last = self._voted.get(candidate.shard, [])
-        return last[-1:] == [candidate.id] or (len(last) == 2 and last[0] == last[1])
+        last = self._voted.get(candidate.shard)
+        return last is not None and (last.candidate_id == candidate.id or last.is_repeated)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
 
-STALL_MIN_MS: Final = 200  # two runs of the cron; a shorter silence is none
+STALL_MIN_MS: Final = 200  # two runs of the cron; a shorter gap is not a stall
 
 
 class Fencing(Extension):
@@ -48,8 +48,9 @@ class Fencing(Extension):
             return
         cluster.log("warning", f"This process was stalled for {idle_ms} milliseconds")
         if self._resumed_ms is None:
-            self._epoch, self._is_failed = cluster.current_epoch, False
-            cluster.actions.append(DeferWrites(True))
+            self._epoch = cluster.current_epoch
+            self._is_failed = False
+            cluster.actions.append(DeferWrites(is_on=True))
         self._resumed_ms = cluster.now_ms
         for node in cluster.nodes.values():
             if node.link is not None:
@@ -61,7 +62,8 @@ class Fencing(Extension):
     def intercept(self, link: Link, sender: KnownNode | None, message: Message) -> bool:
         """Look out for the answers, and for a FAIL message about this node."""
         if self._is_starting or self._resumed_ms is not None:
-            self._is_failed |= message.body == Failure(self.cluster.myself.id)
+            if message.body == Failure(self.cluster.myself.id):
+                self._is_failed = True
             self.cluster.schedule_rules()
         return False
 
@@ -88,7 +90,7 @@ class Fencing(Extension):
         """Release the writes that are held back."""
         if self._resumed_ms is not None:
             self._resumed_ms = None
-            self.cluster.actions.append(DeferWrites(False))
+            self.cluster.actions.append(DeferWrites(is_on=False))
 
     def describe(self) -> str:
         """Return what this node is waiting for, and for how long at most; empty if nothing."""
@@ -104,7 +106,8 @@ class Fencing(Extension):
         )
 
     def _must_wait(self, since_ms: int) -> bool:
-        cluster, voters = self.cluster, self.cluster.voters()
+        cluster = self.cluster
+        voters = self.cluster.voters()
         answers = 1 + sum(node.has_answered_since(since_ms) for node in voters)
         return (
             cluster.myself.is_voter

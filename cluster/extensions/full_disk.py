@@ -29,13 +29,13 @@ class FullDisk(Extension):
 
     def intercept(self, link: Link, sender: KnownNode | None, message: Message) -> bool:
         """Resume a claim of ours that a replica knows and we do not."""
-        cluster, myself, replica = self.cluster, self.cluster.myself, message.header
-        epoch, claimed = replica.config_epoch, replica.slots
-        if sender is None or replica.primary_id != myself.id or epoch <= myself.config_epoch:
+        cluster = self.cluster
+        myself = self.cluster.myself
+        header = message.header
+        epoch, claimed = header.config_epoch, header.slots
+        if sender is None or header.primary_id != myself.id or epoch <= myself.config_epoch:
             return False
-        is_superseded = any(
-            n.claimed & claimed and n.config_epoch > epoch for n in cluster.voters()
-        )
+        is_superseded = any(node.outranks(epoch, claimed) for node in cluster.voters())
         if claimed and not is_superseded:
             cluster.log("warning", f"Restoring config epoch {epoch} from a replica")
             # Slots that only the old file lists have moved since. With this epoch we would win them

@@ -10,8 +10,7 @@ resharding that claim can be early, late or second-hand, and the keys exist nowh
    ``--cluster check`` reports it and ``fix`` moves the rest. While it has such keys, a primary does
    not become a replica.
 2. The source still claims a slot that has just moved, with an epoch that it took for another
-   reason.
-   The target outbids it, for one node timeout at most.
+   reason. The target outbids it, for one node timeout at most.
 3. The claim is an UPDATE, in which a third node can pair a new epoch with old slots. It changes the
    routing, but the slots are *unconfirmed* until their owner sends its own claim.
 4. A replica would inherit a slot that its primary has released, and win it back with its new epoch.
@@ -41,11 +40,11 @@ class KeepKeys(Extension):
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
-        self.unconfirmed = 0
+        self.unconfirmed = 0  # the slots that we have lost only according to an UPDATE
         self._unconfirmed_epoch = 0  # our config epoch when the first of these was lost
-        self._slots = 0  # ours
-        self._quiet_ms = 0  # until when broadcasts are held back, if they are
-        self._released = 0  # by our primary
+        self._slots = 0  # our slots when we last looked, in order to notice a change
+        self._quiet_ms = 0  # until when broadcasts are held back; 0 if they are not
+        self._released = 0  # the slots that our primary has released
         self._claim_epoch = 0  # of the claim that is being applied
         self._imported: dict[KnownNode, tuple[int, int]] = {}  # source -> slots, time of the last
 
@@ -58,7 +57,8 @@ class KeepKeys(Extension):
         elif isinstance(decision, events.RoleChanged) and decision.primary_id is not None:
             self.unconfirmed = 0
         if isinstance(decision, events.SlotImported | events.RoleChanged):
-            self._slots, self._quiet_ms = self.cluster.myself.slots, 0
+            self._slots = self.cluster.myself.slots
+            self._quiet_ms = 0
 
     def _just_imported(self, source: KnownNode) -> int:
         """Return our slots that came from ``source`` within a node timeout and are not leaving."""
@@ -70,7 +70,8 @@ class KeepKeys(Extension):
 
     def before_claim(self, claimant: KnownNode, config_epoch: int, claimed: int) -> None:
         """Case 2: take a larger epoch than a late claim of the source has."""
-        own_epoch, self._claim_epoch = self.cluster.myself.config_epoch, config_epoch
+        own_epoch = self.cluster.myself.config_epoch
+        self._claim_epoch = config_epoch
         if config_epoch > own_epoch and claimed & self._just_imported(claimant):
             epochs.bump(self.cluster)
         elif config_epoch < own_epoch and claimant in self._imported:
@@ -79,7 +80,7 @@ class KeepKeys(Extension):
             imported, at_ms = self._imported[claimant]
             self._imported[claimant] = imported & claimed, at_ms
 
-    def on_loss(self, claimant: KnownNode, lost: int, is_first_hand: bool) -> int:
+    def on_loss(self, claimant: KnownNode, lost: int, *, is_first_hand: bool) -> int:
         """Cases 1 and 3: return the slots whose keys may go now, including confirmed ones."""
         cluster, myself = self.cluster, self.cluster.myself
         # Following our own successor is safe: only a sync from that node replaces our data.
@@ -88,7 +89,7 @@ class KeepKeys(Extension):
             return lost
         for slot, target in cluster.migrating.items():
             is_target = claimant is target or claimant.is_successor_of(target)
-            if is_target and lost >> slot & 1 and cluster.server.count_keys(slot):
+            if is_target and slots.contains(lost, slot) and cluster.server.count_keys(slot):
                 cluster.log(
                     "warning", f"{claimant.id} has claimed slot {slot}, which has keys here"
                 )
@@ -108,7 +109,8 @@ class KeepKeys(Extension):
     def _confirm(self, claimant: KnownNode) -> int:
         """Return the unconfirmed slots that ``claimant`` does claim, and take back the others."""
         cluster, myself = self.cluster, self.cluster.myself
-        lost, denied = self.unconfirmed & claimant.claimed, self.unconfirmed & claimant.released
+        lost = self.unconfirmed & claimant.claimed
+        denied = self.unconfirmed & claimant.released
         self.unconfirmed &= ~claimant.slots
         # With a newer epoch than we had then, our claim could beat that of a rightful later owner.
         if denied and not myself.is_replica and myself.config_epoch == self._unconfirmed_epoch:
@@ -126,15 +128,17 @@ class KeepKeys(Extension):
         return not self.unconfirmed and not any(map(cluster.server.count_keys, cluster.importing))
 
     def advance(self) -> int:
-        """Case 5, and keeping track of the slots that our shard gets, gets back and releases."""
+        """Track the slots that our shard gains and releases, and delay broadcasts (case 5)."""
         cluster, myself = self.cluster, self.cluster.myself
         if self._slots != myself.slots:
-            gained, released = myself.slots & ~self._slots, self._slots & ~myself.slots
+            gained = myself.slots & ~self._slots
+            released = self._slots & ~myself.slots
             is_single = gained.bit_count() == 1 and cluster.cron_runs > 0  # not from nodes.conf
             if is_single and cluster.server.count_keys(gained.bit_length() - 1):
                 self._quiet_ms = cluster.now_ms + QUIET_MS
-            # A target stops outbidding us when it sees that we have released its slot.
-            self._slots, cluster.must_announce = myself.slots, cluster.must_announce or released > 0
+            if released:  # A target stops outbidding us when it sees that.
+                cluster.must_announce = True
+            self._slots = myself.slots
         if self._quiet_ms:
             cluster.must_announce = cluster.now_ms >= self._quiet_ms
             if cluster.must_announce:

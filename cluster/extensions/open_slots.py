@@ -13,7 +13,7 @@ has moved and the primary died before it deleted the keys, the successor does th
 from __future__ import annotations
 
 from struct import Struct
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.base.timers import NEVER
 from pyredis.cluster.model import messages, slots
@@ -31,14 +31,27 @@ _ENTRIES_MAX: Final = 100  # tools migrate one slot at a time
 DELETION_MS: Final = 2000  # by then a primary that lost a slot has noticed, and deleted its keys
 
 
+class OpenSlot(NamedTuple):
+    """A slot that is migrating to ``peer``, or else is being imported from it."""
+
+    slot: int
+    peer: KnownNode
+    is_migrating: bool
+
+    def pack(self) -> bytes:
+        """Return the slot's entry in the ping extension."""
+        return _ENTRY.pack(self.slot, self.is_migrating, self.peer.raw_id)
+
+
 class OpenSlots(Extension):
     """Passes the marks of a migration on to the replicas, and follows the other end's failover."""
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
-        self._announced: tuple[object, ...] = ()
+        self._announced_slots: int | None = None  # our slots, as last sent to our replicas
+        self._announced_moves: list[OpenSlot] = []
         self._lost = 0  # on a replica: the slots that it has added to ``transit_slots``
-        self._lost_ms = 0
+        self._lost_ms = 0  # when the last of these was lost
 
     def advance(self) -> int:
         """Point the open slots at the successors of their peers, and tell our replicas."""
@@ -51,8 +64,10 @@ class OpenSlots(Extension):
                 if not peer.slots and (successor := self._successor(peer)) is not None:
                     moves[slot] = successor
                     cluster.routing_changed()
-        if (state := (myself.slots, *self._moves(myself))) != self._announced:
-            self._announced = state
+        open_slots = self._open_slots()
+        if myself.slots != self._announced_slots or open_slots != self._announced_moves:
+            self._announced_slots = myself.slots
+            self._announced_moves = open_slots
             heartbeats.announce(cluster, cluster.replicas(myself))
         return NEVER
 
@@ -60,38 +75,40 @@ class OpenSlots(Extension):
         others = [each for each in self.cluster.voters() if each is not self.cluster.myself]
         return next((each for each in others if each.is_successor_of(node)), None)
 
-    def _moves(self, primary: KnownNode | None) -> list[tuple[int, bool, KnownNode]]:
-        moves = [(slot, True, node) for slot, node in self.cluster.migrating.items()]
-        if primary is self.cluster.myself:
-            moves += [(slot, False, node) for slot, node in self.cluster.importing.items()]
+    def _open_slots(self) -> list[OpenSlot]:
+        moves = []
+        for slot, target in self.cluster.migrating.items():
+            moves.append(OpenSlot(slot, target, is_migrating=True))
+        for slot, source in self.cluster.importing.items():
+            moves.append(OpenSlot(slot, source, is_migrating=False))
         return moves
 
     def extend_heartbeat(self, receiver: KnownNode, body: messages.Heartbeat) -> messages.Heartbeat:
         """Add all open slots for our replicas, and for a target those that are migrating to it."""
-        moves = self._moves(receiver.primary)
+        moves = self._open_slots()
         if receiver.primary is not self.cluster.myself:
-            moves = [move for move in moves if move[2] is receiver]
+            moves = [move for move in moves if move.is_migrating and move.peer is receiver]
         if not moves or not (receiver.is_pyredis and receiver.supports_extensions):
             return body
-        data = b"".join(_ENTRY.pack(*move[:2], move[2].raw_id) for move in moves[:_ENTRIES_MAX])
+        data = b"".join(move.pack() for move in moves[:_ENTRIES_MAX])
         extension = messages.extension(messages.OPEN_SLOTS, data)
         return body._replace(extensions=(*body.extensions, extension))
 
-    def _announced_by(self, node: KnownNode) -> Iterator[tuple[int, bool, KnownNode]]:
-        """Yield ``(slot, is_migrating, peer)`` for the open slots in a node's last heartbeat."""
+    def _announced_by(self, node: KnownNode) -> Iterator[OpenSlot]:
+        """Yield the open slots in a node's last heartbeat."""
         for extension in node.ping_extensions:
             if extension.type == messages.OPEN_SLOTS:
                 size = len(extension.data) // _ENTRY.size * _ENTRY.size
                 for slot, is_migrating, raw_id in _ENTRY.iter_unpack(extension.data[:size]):
                     other = self.cluster.nodes.get(raw_id.decode("latin-1"))
                     if other is not None and slot < slots.SLOTS:
-                        yield slot, is_migrating, other
+                        yield OpenSlot(slot, other, is_migrating)
 
     def on_promotion(self, old: KnownNode) -> None:
         """Take over the open slots that ``old`` last announced."""
         cluster = self.cluster
-        for slot, is_migrating, other in self._announced_by(old):
-            if cluster.myself.slots >> slot & 1:
+        for slot, other, is_migrating in self._announced_by(old):
+            if slots.contains(cluster.myself.slots, slot):
                 if is_migrating:
                     cluster.migrating[slot] = other
             elif not is_migrating or cluster.server.count_keys(slot):
@@ -105,17 +122,18 @@ class OpenSlots(Extension):
         if wanted := claimed & ~claimant.slots & slots.of(cluster.importing):
             cluster.assign(claims.winning_slots(cluster, claimant, config_epoch, wanted), claimant)
 
-    def on_loss(self, claimant: KnownNode, lost: int, is_first_hand: bool) -> int:
+    def on_loss(self, claimant: KnownNode, lost: int, *, is_first_hand: bool) -> int:
         """Import again what the claimant is still migrating to us; a replica notes the loss."""
         cluster = self.cluster
         if lost and cluster.myself.is_replica:
-            self._lost, self._lost_ms = self._lost | lost, cluster.now_ms
+            self._lost |= lost
+            self._lost_ms = cluster.now_ms
             cluster.transit_slots |= lost
         elif lost:
             # The source missed the end of the migration, and has taken a newer epoch for another
             # reason. The keys here are the only copy, and its ASK redirections lead to them.
-            for slot, is_migrating, target in self._announced_by(claimant):
-                if is_migrating and target is cluster.myself and lost >> slot & 1:
+            for slot, target, is_migrating in self._announced_by(claimant):
+                if is_migrating and target is cluster.myself and slots.contains(lost, slot):
                     cluster.log("warning", f"{claimant.id} is still migrating slot {slot}")
                     cluster.importing[slot] = claimant
                     lost &= ~(1 << slot)

@@ -70,7 +70,7 @@ class Extension:
     def before_claim(self, claimant: KnownNode, config_epoch: int, claimed: int) -> None:
         """Act before a claim to slots is judged."""
 
-    def on_loss(self, claimant: KnownNode, lost: int, is_first_hand: bool) -> int:
+    def on_loss(self, claimant: KnownNode, lost: int, *, is_first_hand: bool) -> int:
         """Return those of the slots just ``lost`` to ``claimant`` whose keys may be deleted."""
         return lost
 

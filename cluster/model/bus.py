@@ -51,7 +51,7 @@ class Bus:
         self._actions = actions
         self._count = 0
 
-    def open(self, now_ms: int, peer: Peer, host: str, tls: bool) -> Link:
+    def open(self, now_ms: int, peer: Peer, host: str, *, tls: bool) -> Link:
         """Ask the driver to connect to ``peer`` at ``host``, an IP address or a host name."""
         self._count += 1
         peer.link = self.links[self._count] = Link(self._count, now_ms, peer, host)

@@ -77,7 +77,9 @@ class ManualFailover:
     def begin(self, cluster: Cluster, state: ManualState, peer: KnownNode) -> None:
         """Start a manual failover with ``peer`` in ``state``, aborting any that is in progress."""
         self.end(cluster)
-        self.peer, self.offset, self.since_ms = peer, None, cluster.now_ms
+        self.peer = peer
+        self.offset = None
+        self.since_ms = cluster.now_ms
         self.transition(cluster, state)
 
     def end(self, cluster: Cluster) -> None:

@@ -26,8 +26,17 @@ MFSTART: Final = 8  # a replica asks its primary to stop writing: a manual failo
 MODULE: Final = 9
 PUBLISHSHARD: Final = 10
 TYPE_NAMES: Final = (
-    *("ping", "pong", "meet", "fail", "publish", "auth-req", "auth-ack", "update", "mfstart"),
-    *("module", "publishshard"),
+    "ping",
+    "pong",
+    "meet",
+    "fail",
+    "publish",
+    "auth-req",
+    "auth-ack",
+    "update",
+    "mfstart",
+    "module",
+    "publishshard",
 )
 """The names of the message types in CLUSTER INFO."""
 

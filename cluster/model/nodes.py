@@ -53,7 +53,7 @@ class Handshake(Peer):
     """A peer whose node ID is not known yet. Its ``id`` is random, and only for display."""
 
     def __init__(
-        self, node_id: str, host: str, port: int, bus_port: int, end_ms: int, sends_meet: bool
+        self, node_id: str, host: str, port: int, bus_port: int, end_ms: int, *, sends_meet: bool
     ) -> None:
         super().__init__(node_id, host, port, bus_port)
         self.end_ms = end_ms  # when the handshake times out
@@ -133,7 +133,8 @@ class KnownNode(Peer):
 
     def rename(self, node_id: str) -> None:
         """Change the node ID, for CLUSTER RESET HARD."""
-        self.id, self.raw_id = node_id, node_id.encode("latin-1")
+        self.id = node_id
+        self.raw_id = node_id.encode("latin-1")
 
     @property
     def claimed(self) -> int:

@@ -75,6 +75,15 @@ _EXTENSIONS: Final = struct.Struct(">H30x")
 _LENGTHS: Final = struct.Struct(">II")
 _HEADERS_MAX: Final = 2048
 
+# Places in a packet; see the table above.
+_PORT: Final = slice(10, 12)
+_TYPE_AT: Final = 12
+_CONFIG_EPOCH: Final = slice(24, 32)
+_SENDER: Final = slice(40, 2214)  # from the node ID to the address
+_EXTENSION_COUNT: Final = slice(2214, 2216)
+_PORTS_AND_STATE: Final = slice(2246, 2253)
+_MESSAGE_FLAGS_AT: Final = 2253
+
 
 class PacketError(ValueError):
     """One packet is malformed or unsupported. It is skipped, and the link stays open."""
@@ -103,7 +112,8 @@ class PacketReader:
             return
         if len(self._chunks) > 1:
             data = b"".join(self._chunks)
-        start, self._needed = 0, LIGHT_HEADER_BYTES
+        start = 0
+        self._needed = LIGHT_HEADER_BYTES
         while len(data) - start >= LIGHT_HEADER_BYTES:
             length = _length(data, start)
             if len(data) - start < length:
@@ -112,7 +122,8 @@ class PacketReader:
             yield data[start : start + length]
             start += length
         rest = data[start:]
-        self._chunks, self._size = [rest] if rest else [], len(rest)
+        self._chunks = [rest] if rest else []
+        self._size = len(rest)
 
 
 def _length(data: bytes, start: int) -> int:
@@ -131,7 +142,7 @@ def _length(data: bytes, start: int) -> int:
 
 def decode(data: bytes) -> Message:
     """Decode one complete packet. Raises PacketError."""
-    if len(data) < HEADER_BYTES or data[12] & _LIGHT >> 8:
+    if len(data) < HEADER_BYTES or data[_TYPE_AT] & (_LIGHT >> 8):
         raise PacketError("header too short")
     fields = _VARIABLE.unpack_from(data)
     signature, length, version, _, kind, count, epoch, config_epoch, offset = fields
@@ -141,14 +152,17 @@ def decode(data: bytes) -> Message:
         raise PacketError(f"unsupported version {version}")
     if max(epoch, config_epoch) >= EPOCH_END:
         raise PacketError("epoch out of range")
-    message_flags = data[2253]
+    message_flags = data[_MESSAGE_FLAGS_AT]
     body: Body = None
     if kind <= MEET:
-        extensions = int.from_bytes(data[2214:2216], "big") if message_flags & EXT_DATA else 0
+        extensions = (
+            int.from_bytes(data[_EXTENSION_COUNT], "big") if message_flags & EXT_DATA else 0
+        )
         body = _heartbeat(data, count, extensions)
     else:
         body = _body(kind, data)
-    header = _header(b"".join((data[10:12], data[24:32], data[40:2214], data[2246:2253])))
+    parts = data[_PORT], data[_CONFIG_EPOCH], data[_SENDER], data[_PORTS_AND_STATE]
+    header = _header(b"".join(parts))
     return Message(kind, header, epoch, offset, message_flags, body)
 
 
@@ -169,7 +183,7 @@ def _header(raw: bytes) -> Header:
         other_port,
         bus_port,
         flags,
-        state == 0,
+        is_ok=state == 0,
     )
 
 
@@ -217,10 +231,13 @@ def _body(kind: int, data: bytes) -> Body:
 
 def encode(message: Message) -> bytes:
     """Encode a message as a bus packet."""
-    body, count, extensions = message.body, 0, 0
+    body = message.body
+    count = 0
+    extensions = 0
     tail: list[bytes] = []
     if type(body) is Heartbeat:
-        count, extensions = len(body.gossip), len(body.extensions)
+        count = len(body.gossip)
+        extensions = len(body.extensions)
         tail = [*starmap(_GOSSIP.pack, body.gossip), *starmap(_extension, body.extensions)]
     elif type(body) is Failure:
         tail = [body.node_id.encode()]
@@ -229,26 +246,41 @@ def encode(message: Message) -> bytes:
     elif type(body) is Publication:
         tail = [_LENGTHS.pack(len(body.channel), len(body.message)), *body]
     header = message.header
-    constant, ports = _encode_header(header)
+    sender, ports = _encode_header(header)
     size = HEADER_BYTES + sum(map(len, tail))
     variable = _VARIABLE.pack(
-        *(SIGNATURE, size, VERSION, header.port, message.type, count),
-        *(message.current_epoch, header.config_epoch, message.offset),
+        SIGNATURE,
+        size,
+        VERSION,
+        header.port,
+        message.type,
+        count,
+        message.current_epoch,
+        header.config_epoch,
+        message.offset,
     )
-    unused = _EXTENSIONS.pack(extensions)
+    extension_count = _EXTENSIONS.pack(extensions)
     return b"".join(
-        (variable, constant, unused, ports, bytes((message.message_flags, 0, 0)), *tail)
+        (variable, sender, extension_count, ports, bytes((message.message_flags, 0, 0)), *tail)
     )
 
 
 @lru_cache(_HEADERS_MAX)
 def _encode_header(header: Header) -> tuple[bytes, bytes]:
+    """Return the parts ``_SENDER`` and ``_PORTS_AND_STATE`` of a packet."""
     raw = _HEADER.pack(
-        *(header.port, header.config_epoch, header.node_id.encode(), to_bitmap(header.slots)),
-        *(header.primary_id.encode(), header.host.encode(), header.other_port),
-        *(header.bus_port, header.flags, not header.is_ok),
+        header.port,
+        header.config_epoch,
+        header.node_id.encode(),
+        to_bitmap(header.slots),
+        header.primary_id.encode(),
+        header.host.encode(),
+        header.other_port,
+        header.bus_port,
+        header.flags,
+        not header.is_ok,
     )
-    return raw[10:-7], raw[-7:]
+    return raw[10:-7], raw[-7:]  # The port and the config epoch, 10 bytes, go into ``_VARIABLE``.
 
 
 def _extension(kind: int, data: bytes) -> bytes:

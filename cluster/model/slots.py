@@ -40,6 +40,11 @@ def span(first: int, last: int) -> int:
     return (2 << last) - (1 << first)
 
 
+def contains(slots: int, slot: int) -> bool:
+    """Return whether ``slot`` is in the bitmap ``slots``."""
+    return bool(slots >> slot & 1)
+
+
 def without(slots: int, removed: int) -> int:
     """Return the bitmap of those ``slots`` that are not in ``removed``."""
     return slots & ~removed

@@ -40,7 +40,7 @@ from pyredis.cluster.model.messages import (
     Message,
 )
 from pyredis.cluster.model.nodes import Handshake, Health, KnownNode, Peer
-from pyredis.cluster.model.slots import of
+from pyredis.cluster.model.slots import contains, of
 from pyredis.cluster.model.table import SlotTable
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
@@ -156,7 +156,8 @@ class Cluster:
         self.sync_at_ms = NEVER  # when to fsync an unsynced write
         self.must_sync = False  # whether the next write needs an fsync
         self.after_save: dict[int, Send] = {}  # link -> vote to send once it is on disk
-        self._header: tuple[int, Header] | None = None
+        self._header: Header | None = None
+        self._header_version = 0  # the ``version`` that ``_header`` describes
 
     def new_id(self) -> str:
         """Return a random node or shard ID of 40 hexadecimal digits."""
@@ -179,16 +180,16 @@ class Cluster:
 
     # Changes
 
-    def changed(self, is_urgent: bool = False) -> None:
+    def changed(self, *, is_urgent: bool = False) -> None:
         """Record a change of roles, slots or epochs: increment ``version`` and schedule a save.
 
         Votes and epochs are urgent: they must be on disk before a message contains them.
         """
         self.version += 1
         self.rules_are_due = True
-        self.save(is_urgent)
+        self.save(is_urgent=is_urgent)
 
-    def save(self, is_urgent: bool = False) -> None:
+    def save(self, *, is_urgent: bool = False) -> None:
         """Schedule a write of ``nodes.conf``; if urgent, synced before this step sends anything."""
         delay_ms = 0 if is_urgent else SAVE_DELAY_MS
         self.must_sync = self.must_sync or is_urgent
@@ -210,7 +211,7 @@ class Cluster:
             # See ``rules/replica_migration.py``.
             node.had_replicas |= any(each.primary is not None for each in self.nodes.values())
         self.table.assign(slots, node)
-        for slot in [slot for slot in self.migrating if not myself.slots >> slot & 1]:
+        for slot in [slot for slot in self.migrating if not contains(myself.slots, slot)]:
             del self.migrating[slot]
         if shard.slots != before:
             self.notify_routes()
@@ -276,7 +277,8 @@ class Cluster:
             extension.on_decision(decision)
 
     def _describe_win(self, old: KnownNode, epoch: int) -> str:
-        since_ms, since = self.manual_failover.since_ms, "the operator's command"
+        since_ms = self.manual_failover.since_ms
+        since = "the operator's command"
         if old.health is Health.FAIL and not self.manual_failover.is_electing:
             since_ms = old.ping_pending_since_ms or old.health_since_ms
             since = "that primary stopped answering"
@@ -287,9 +289,9 @@ class Cluster:
 
     def connect(self, peer: Peer, host: str = "") -> Link:
         """Open a link to ``peer``, at ``host`` if that is given instead of its address."""
-        return self.bus.open(self.now_ms, peer, host or peer.host, self.settings.tls_cluster)
+        return self.bus.open(self.now_ms, peer, host or peer.host, tls=self.settings.tls_cluster)
 
-    def drop_link(self, link: Link, is_closed: bool = False) -> None:
+    def drop_link(self, link: Link, *, is_closed: bool = False) -> None:
         """Give up a link that is broken, and close it unless the driver has."""
         if is_closed:
             self.bus.forget(link.number)
@@ -327,9 +329,10 @@ class Cluster:
 
     def header(self) -> Header:
         """Return the header fields that describe this node, cached by ``version``."""
-        if self._header is None or self._header[0] != self.version:
-            self._header = self.version, self._describe_myself()
-        return self._header[1]
+        if self._header is None or self._header_version != self.version:
+            self._header = self._describe_myself()
+            self._header_version = self.version
+        return self._header
 
     def _describe_myself(self) -> Header:
         myself, primary = self.myself, self.myself.primary
@@ -365,14 +368,15 @@ class Cluster:
         bus_port = bus_port or base_port + BUS_PORT_OFFSET
         return (tls_port, port, bus_port) if settings.tls_cluster else (port, tls_port, bus_port)
 
-    def client_port(self, node: KnownNode, is_tls: bool) -> int:
+    def client_port(self, node: KnownNode, *, is_tls: bool) -> int:
         """Return a node's TLS or plaintext client port, or its only one."""
         port, other_port = self.ports()[:2] if node is self.myself else (node.port, node.other_port)
-        return (other_port or port) if is_tls != self.settings.tls_cluster else port
+        wants_other = is_tls != self.settings.tls_cluster
+        return other_port if wants_other and other_port else port
 
     def data_address(self, node: KnownNode) -> tuple[str, int]:
         """Return the host and port to replicate from ``node``, honoring ``tls-replication``."""
-        return node.host, self.client_port(node, self.settings.tls_replication)
+        return node.host, self.client_port(node, is_tls=self.settings.tls_replication)
 
     def hostname(self, node: KnownNode) -> str:
         """Return the host name that a node announces; empty if it has none."""

@@ -43,7 +43,7 @@ def judge(config_epoch: int, owner_epoch: int | None, is_released: bool) -> Clai
 def winning_slots(cluster: Cluster, claimant: KnownNode, config_epoch: int, wanted: int) -> int:
     """Return those of the ``wanted`` slots that a claim with ``config_epoch`` wins."""
 
-    def decide(part: int, owner: KnownNode | None, is_released: bool = False) -> int:
+    def decide(part: int, owner: KnownNode | None, *, is_released: bool = False) -> int:
         """Judge the claim to slots with the same owner. Return ``part`` if it wins, else 0."""
         if not part:
             return 0
@@ -64,7 +64,7 @@ def winning_slots(cluster: Cluster, claimant: KnownNode, config_epoch: int, want
 
 
 def accept(
-    cluster: Cluster, claimant: KnownNode, epoch: int, claimed: int, is_first_hand: bool = True
+    cluster: Cluster, claimant: KnownNode, epoch: int, claimed: int, *, is_first_hand: bool = True
 ) -> None:
     """Apply a primary's claim: first-hand from its own header, or else from an UPDATE."""
     epochs.observe_config_epoch(cluster, claimant, epoch)
@@ -82,7 +82,7 @@ def accept(
     won = winning_slots(cluster, claimant, epoch, wanted)
     lost = won & cluster.myself.shard.slots  # what the claimant takes from our shard
     for extension in cluster.extensions:
-        lost = extension.on_loss(claimant, lost, is_first_hand)
+        lost = extension.on_loss(claimant, lost, is_first_hand=is_first_hand)
     cluster.assign(won, claimant)
     if lost:
         give_up(cluster, claimant, lost)

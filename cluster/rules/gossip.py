@@ -126,5 +126,6 @@ def _update_address(cluster: Cluster, node: KnownNode, entry: Gossip) -> None:
     """Adopt the address at which another member reaches a node that we cannot reach."""
     has_address = not entry.flags & messages.NOADDR
     if has_address and messages.is_word(entry.host):
-        address = entry.host, entry.port, entry.other_port, entry.bus_port
-        members.update_address(cluster, node, *address)
+        members.update_address(
+            cluster, node, entry.host, entry.port, entry.other_port, entry.bus_port
+        )

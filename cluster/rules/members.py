@@ -70,7 +70,10 @@ def update_address(
         return
     if node.link is not None and (host, bus_port) != (node.host, node.bus_port):
         cluster.bus.close(node.link)
-    node.host, node.port, node.other_port, node.bus_port = host, port, other_port, bus_port
+    node.host = host
+    node.port = port
+    node.other_port = other_port
+    node.bus_port = bus_port
     cluster.changed()
     if node is cluster.myself.primary:
         cluster.actions.append(ReplicateFrom(*cluster.data_address(node)))
@@ -100,7 +103,9 @@ def _has_moved(cluster: Cluster, link: Link) -> bool:
 def on_wrong_id(cluster: Cluster, link: Link, peer: Peer) -> None:
     """Drop the address of ``peer``, at which another node has answered (NOADDR)."""
     cluster.log("debug", f"The node at {peer.host}:{peer.port} is no longer {peer.id}")
-    peer.host, peer.port, peer.bus_port = "", 0, 0
+    peer.host = ""
+    peer.port = 0
+    peer.bus_port = 0
     cluster.drop_link(link)
     cluster.changed()
 
@@ -133,7 +138,7 @@ def apply_ping_extensions(
 
 
 def start_handshake(
-    cluster: Cluster, host: str, port: int, bus_port: int, sends_meet: bool = False
+    cluster: Cluster, host: str, port: int, bus_port: int, *, sends_meet: bool = False
 ) -> None:
     """Start a handshake with an address, unless one is in progress (``clusterStartHandshake``).
 
@@ -144,7 +149,7 @@ def start_handshake(
             other.sends_meet = other.sends_meet or sends_meet
             return
     end_ms = cluster.now_ms + max(HANDSHAKE_MIN_MS, cluster.node_timeout_ms)
-    handshake = Handshake(cluster.new_id(), host, port, bus_port, end_ms, sends_meet)
+    handshake = Handshake(cluster.new_id(), host, port, bus_port, end_ms, sends_meet=sends_meet)
     cluster.handshakes[handshake.id] = handshake
 
 
@@ -235,7 +240,7 @@ def leave_shard(cluster: Cluster) -> None:
     cluster.save(is_urgent=True)
 
 
-def reset(cluster: Cluster, is_hard: bool) -> None:
+def reset(cluster: Cluster, *, is_hard: bool) -> None:
     """Forget all other nodes and drop all slots: CLUSTER RESET (``clusterReset``).
 
     A replica becomes an empty primary. ``is_hard`` also takes a new node ID and zeroes the epochs.

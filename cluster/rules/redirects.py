@@ -88,7 +88,7 @@ def redirect(
     return redirection(cluster, "MOVED", slot, owner, request)
 
 
-def stable_slots(cluster: Cluster, for_reads: bool = False) -> int:
+def stable_slots(cluster: Cluster, *, for_reads: bool = False) -> int:
     """Return the slots in which every single-slot request is served without further checks.
 
     ``for_reads`` considers only reads of READONLY clients. Every change of the result is
@@ -120,5 +120,5 @@ def _may_read(cluster: Cluster, request: Request, owner: KnownNode) -> bool:
 
 def redirection(cluster: Cluster, word: str, slot: int, node: KnownNode, request: Request) -> Error:
     """Return the error ``word`` (ASK or MOVED), which sends the client to ``node``."""
-    port = cluster.client_port(node, request.is_tls)
+    port = cluster.client_port(node, is_tls=request.is_tls)
     return Error(f"{word} {slot} {cluster.endpoint(node) or ''}:{port}")

@@ -68,7 +68,8 @@ def apply_role(cluster: Cluster, node: KnownNode, header: Header) -> bool:
     if primary is None or primary is node:  # The node is a replica, but we do not know whose.
         cluster.assign(node.slots, None)
         if not node.is_replica or node.primary is not None:
-            node.is_replica, node.primary = True, None
+            node.is_replica = True
+            node.primary = None
             cluster.changed()
         return True
     # If an owner of slots now follows a node of its own shard, that node has replaced it.

@@ -27,6 +27,8 @@ from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.protocol.resp import OK, Error, Reply, Simple
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from pyredis.cluster.model.view import Cluster
 
 PORT_MAX: Final = 65535
@@ -56,11 +58,17 @@ def _slot_list(arguments: tuple[bytes, ...]) -> list[int]:
     return [slot_number(arg) for arg in arguments]
 
 
+def slot_pairs(arguments: tuple[bytes, ...]) -> Iterator[tuple[int, int]]:
+    """Parse an even number of arguments as ``(first, last)`` slots. Raises Error."""
+    for first, last in zip(arguments[::2], arguments[1::2], strict=True):
+        yield slot_number(first), slot_number(last)
+
+
 def _slot_ranges(name: str, arguments: tuple[bytes, ...]) -> list[int]:
     if len(arguments) % 2:
         raise Error(f"ERR wrong number of arguments for 'cluster|{name}' command")
     found: list[int] = []
-    for first, last in zip(*[map(slot_number, arguments)] * 2, strict=True):
+    for first, last in slot_pairs(arguments):
         if first > last:
             raise Error(f"ERR start slot number {first} is greater than end slot number {last}")
         found += range(first, last + 1)
@@ -92,7 +100,7 @@ def _delete_slots(cluster: Cluster, chosen: list[int]) -> Reply:
 
 
 def _add_once(found: int, slot: int) -> int:
-    if found >> slot & 1:
+    if slots.contains(found, slot):
         raise Error(f"ERR Slot {slot} specified multiple times")
     return found | 1 << slot
 
@@ -132,16 +140,21 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
     """Open, close or assign a slot: CLUSTER SETSLOT slot IMPORTING|MIGRATING|NODE id, or STABLE."""
     if cluster.myself.is_replica:
         raise Error("ERR Please use SETSLOT only with masters.")
-    slot, word = slot_number(slot_text), action.upper()
+    slot = slot_number(slot_text)
+    word = action.upper()
     if word == b"STABLE" and not arguments:
         cluster.migrating.pop(slot, None)
         cluster.importing.pop(slot, None)
     elif word == b"MIGRATING" and len(arguments) == 1:
-        cluster.migrating[slot] = _migration_peer(cluster, slot, arguments[0], is_ours=True)
+        if not slots.contains(cluster.myself.slots, slot):
+            raise Error(f"ERR I'm not the owner of hash slot {slot}")
+        cluster.migrating[slot] = _migration_peer(cluster, arguments[0])
         # If a power failure lost this mark, clients would recreate the keys that have left.
         cluster.save(is_urgent=cluster.server.count_keys(slot) > 0)
     elif word == b"IMPORTING" and len(arguments) == 1:
-        cluster.importing[slot] = _migration_peer(cluster, slot, arguments[0], is_ours=False)
+        if slots.contains(cluster.myself.slots, slot):
+            raise Error(f"ERR I'm already the owner of hash slot {slot}")
+        cluster.importing[slot] = _migration_peer(cluster, arguments[0])
     elif word == b"NODE" and len(arguments) == 1:
         _set_owner(cluster, slot, _primary(find(cluster, arguments[0])))
     else:
@@ -150,12 +163,7 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
     return OK
 
 
-def _migration_peer(cluster: Cluster, slot: int, node_id: bytes, is_ours: bool) -> KnownNode:
-    is_mine = bool(cluster.myself.slots >> slot & 1)
-    if is_ours and not is_mine:
-        raise Error(f"ERR I'm not the owner of hash slot {slot}")
-    if is_mine and not is_ours:
-        raise Error(f"ERR I'm already the owner of hash slot {slot}")
+def _migration_peer(cluster: Cluster, node_id: bytes) -> KnownNode:
     return _primary(find(cluster, node_id, "ERR I don't know about node {}"))
 
 
@@ -167,7 +175,8 @@ def _primary(node: KnownNode) -> KnownNode:
 
 def _set_owner(cluster: Cluster, slot: int, owner: KnownNode) -> None:
     """Assign a slot to ``owner``, which completes or aborts a migration: SETSLOT NODE."""
-    myself, was_mine = cluster.myself, bool(cluster.myself.slots >> slot & 1)
+    myself = cluster.myself
+    was_mine = slots.contains(cluster.myself.slots, slot)
     if was_mine and owner is not myself and cluster.server.count_keys(slot):
         raise Error(
             f"ERR Can't assign hashslot {slot} to a different node "
@@ -284,7 +293,8 @@ def replicate(cluster: Cluster, node_id: bytes, *more: bytes) -> Reply:
         if cluster.myself.is_replica:
             members.leave_shard(cluster)
         return OK
-    node, myself = find(cluster, node_id), cluster.myself
+    node = find(cluster, node_id)
+    myself = cluster.myself
     if node is myself:
         raise Error("ERR Can't replicate myself")
     if node.is_replica:

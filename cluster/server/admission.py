@@ -15,7 +15,7 @@ and scripts with a shebang, are limited to one slot unless they have the flag
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.rules.redirects import (
@@ -68,7 +68,7 @@ class Admission:
         cluster = self._service.cluster
         self._routes = self._read_routes = Routes(stable_slots(cluster))
         if cluster.myself.is_replica:
-            self._read_routes = Routes(stable_slots(cluster, True), reads_only=True)
+            self._read_routes = Routes(stable_slots(cluster, for_reads=True), reads_only=True)
 
     # The modes of a client
 
@@ -77,14 +77,16 @@ class Admission:
         if not session.in_script:  # a script uses the modes of its caller
             session.asking = True
 
-    def set_readonly(self, session: Session, wanted: bool) -> None:
+    def set_readonly(self, session: Session, *, is_readonly: bool) -> None:
         """Allow (READONLY) or forbid (READWRITE) this client to read from a replica."""
         if not session.in_script:
-            session.readonly = wanted
+            session.readonly = is_readonly
 
     # The gate
 
-    def check(self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+    def check(
+        self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+    ) -> Error | Wire | None:
         """Return None if the command may run here, otherwise its error reply."""
         if session.blocked is not None:
             return self.check_blocked(session, is_woken=True)
@@ -101,20 +103,18 @@ class Admission:
         if entry.write and read_only in session.gates:
             return None  # that gate refuses it
         error = None if is_plain else self._check_command(session, client, entry, argv)
-        if (
-            error is None
-            and run.one_slot
-            and (keys := _keys(entry, argv) or _channels(entry, argv))
-        ):
-            if run.first_key is None:
-                run.first_key = keys[0]
-            if slot_of(keys[0]) != slot_of(run.first_key):
-                return Error(_CROSS_SLOT)
-        return error
+        if error is not None or not run.one_slot:
+            return error
+        keys = _keys(entry, argv) or _channels(entry, argv)
+        if not keys:
+            return None
+        if run.first_key is None:
+            run.first_key = keys[0]
+        return Error(_CROSS_SLOT) if slot_of(keys[0]) != slot_of(run.first_key) else None
 
     def _check_command(
         self, session: Session, client: Session, entry: Entry, argv: list[bytes]
-    ) -> Any:
+    ) -> Error | Wire | None:
         """Check one command against every rule except a script's one-slot limit.
 
         ``client`` is the session that sent the command, or that started the script which calls it.
@@ -170,7 +170,7 @@ class Admission:
             session.asking = False
         return applies
 
-    def check_blocked(self, session: Session, is_woken: bool = False) -> Error | None:
+    def check_blocked(self, session: Session, *, is_woken: bool = False) -> Error | None:
         """Return the redirection or error for a blocked client; None if it may stay.
 
         Keys missing from an open slot count only when the client is woken to run its command again.

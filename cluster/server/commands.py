@@ -221,13 +221,13 @@ def asking(ctx: ClusterContext) -> Reply:
 
 def readonly(ctx: ClusterContext) -> Reply:
     """Lets this connection read from a replica."""
-    ctx.node.service.admission.set_readonly(ctx.session, True)
+    ctx.node.service.admission.set_readonly(ctx.session, is_readonly=True)
     return OK
 
 
 def readwrite(ctx: ClusterContext) -> Reply:
     """Ends READONLY for this connection."""
-    ctx.node.service.admission.set_readonly(ctx.session, False)
+    ctx.node.service.admission.set_readonly(ctx.session, is_readonly=False)
     return OK
 
 

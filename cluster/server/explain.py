@@ -41,20 +41,20 @@ class Wait(Enum):
 
 def why(cluster: Cluster) -> dict[bytes, object]:
     """Return the reply of CLUSTER WHY: a map from each topic to a line or a list of lines."""
+    _, explanation = first_unmet(cluster)
     answers: dict[str, str | list[str]] = {
         "state": _state(cluster),
-        "failover": first_unmet(cluster)[1],
+        "failover": explanation,
         "suspects": [_pfail(cluster, node) for node in cluster.pfail_nodes],
         "replicas": _replicas(cluster),
         "votes": list(cluster.vote_history),
         "last-attempt": [cluster.last_win] if cluster.last_win else [],
     }
-    return {
-        topic.encode(): answer.encode()
-        if isinstance(answer, str)
-        else [line.encode() for line in answer]
-        for topic, answer in answers.items()
-    }
+    return {topic.encode(): _encoded(answer) for topic, answer in answers.items()}
+
+
+def _encoded(answer: str | list[str]) -> bytes | list[bytes]:
+    return answer.encode() if isinstance(answer, str) else [line.encode() for line in answer]
 
 
 def name(node: KnownNode) -> str:
@@ -86,7 +86,8 @@ def _state(cluster: Cluster) -> str:
 
 
 def _no_majority(cluster: Cluster) -> str:
-    reachable, count = health.reachable_voters(cluster), len(cluster.voters())
+    reachable = health.reachable_voters(cluster)
+    count = len(cluster.voters())
     if not count:
         return "no primary has slots"
     return f"{reachable} of {count} voters are reachable, {majority(count)} are needed"
@@ -107,7 +108,8 @@ def _ineligible(cluster: Cluster, reason: Ineligibility) -> str:
 
 def first_unmet(cluster: Cluster) -> tuple[Ineligibility | Wait, str]:
     """Return the first condition that keeps this node from taking over, and a sentence on it."""
-    reason, attempt = election.why_ineligible(cluster), cluster.election
+    reason = election.why_ineligible(cluster)
+    attempt = cluster.election
     if reason is not None:
         way_out = ". CLUSTER FAILOVER FORCE promotes it anyway." if reason in _OVERRULED else ""
         if reason is Ineligibility.PRIMARY_NOT_FAILED and not health.has_majority(cluster):
@@ -119,7 +121,8 @@ def first_unmet(cluster: Cluster) -> tuple[Ineligibility | Wait, str]:
             f"this node requests votes in {wait_ms} ms: {election.rank(cluster)} other replicas of "
             f"{name(cluster.myself.shard)} have more data"
         )
-    count, needed = len(attempt.votes), majority(len(cluster.voters()))
+    count = len(attempt.votes)
+    needed = majority(len(cluster.voters()))
     text = f"this node has {count} of the {needed} votes needed in epoch {attempt.epoch}"
     if not health.has_majority(cluster):
         text += f", and only {_no_majority(cluster)}"
@@ -130,7 +133,8 @@ def first_unmet(cluster: Cluster) -> tuple[Ineligibility | Wait, str]:
 
 
 def _pfail(cluster: Cluster, node: KnownNode) -> str:
-    count, voters = health.count_agreeing_voters(cluster, node), cluster.voters()
+    count = health.count_agreeing_voters(cluster, node)
+    voters = cluster.voters()
     silence = seconds(cluster.now_ms - (node.ping_pending_since_ms or cluster.now_ms))
     line = f"{name(node)} has not answered for {silence}; "
     line += f"{count} of {len(voters)} voters flag it PFAIL"

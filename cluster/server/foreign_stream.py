@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.slots import parse, span
 from pyredis.cluster.server import keys
-from pyredis.cluster.server.admin import slot_number
+from pyredis.cluster.server.admin import slot_pairs
 from pyredis.commands.args import integer, syntax_error
 from pyredis.protocol.resp import OK, Error, Reply
 from pyredis.protocol.specs.registry import CommandGroup
@@ -95,7 +95,7 @@ def trimslots(ctx: ClusterContext, *arguments: bytes) -> Reply:
     if not bounds or arguments[0].upper() != b"RANGES" or 2 * integer(arguments[1]) != len(bounds):
         syntax_error()
     slots = 0
-    for first, last in zip(*[map(slot_number, bounds)] * 2, strict=True):
+    for first, last in slot_pairs(bounds):
         if first > last:
             syntax_error()
         slots |= span(first, last)
@@ -121,7 +121,7 @@ def _on_task(cluster: Cluster, task: bytes) -> None:
     _, _, _, operation, state, ranges = task.decode().split(":")
     slots = doubtful = parse(ranges)
     if state in ("completed", "failed"):
-        stay_here = (operation == "import") == (state == "completed")
+        stay_here = state == ("completed" if operation == "import" else "failed")
         # Redis may leave an empty slot out of TRIMSLOTS, and may later import it key by key.
         doubtful = 0 if stay_here else slots & cluster.server.slots_with_keys()
     _set_transit(cluster, cluster.transit_slots & ~slots | doubtful)

@@ -30,7 +30,9 @@ class SlotIndex(KeyIndex):
         """Take over the plain index, keeping each key's position so that no SCAN misses one."""
         super().__init__()
         index = db.indexed()
-        self.order, self.stale, self.sweep_position = index.order, index.stale, index.sweep_position
+        self.order = index.order
+        self.stale = index.stale
+        self.sweep_position = index.sweep_position
         self.by_slot: defaultdict[int, dict[bytes, None]] = defaultdict(dict)
         for key in db.data:
             self.by_slot[slot_of(key)][key] = None

@@ -55,12 +55,14 @@ class ClusterMetrics:
 
     def _promoted(self, primary_id: str) -> None:
         cluster, engine = self._service.cluster, self._service.engine
-        old, onset = cluster.nodes.get(primary_id), self._onset
+        old = cluster.nodes.get(primary_id)
+        onset = self._onset
         if onset is None and old is not None and old.ping_pending_since_ms is not None:
             onset = Onset(old.ping_pending_since_ms, "no_valid_reply")
-        own = f"{cluster.myself.host}:{cluster.ports()[0]}"
-        names = primary_id if old is None else explain.name(old), own
-        self._stats.add(*names, onset, engine.monotonic_ms, engine.now_ms)
+        port, _, _ = cluster.ports()
+        own_name = f"{cluster.myself.host}:{port}"
+        old_name = primary_id if old is None else explain.name(old)
+        self._stats.add(old_name, own_name, onset, engine.monotonic_ms, engine.now_ms)
         self._onset = None
 
     def samples(self) -> Iterator[Sample]:

@@ -66,7 +66,7 @@ class NodesFile:
         """Release the lock, after a successful ``open``."""
         self._lock.close()
 
-    def write(self, text: str, is_synced: bool = True) -> None:
+    def write(self, text: str, *, is_synced: bool = True) -> None:
         """Replace the file's contents. With ``is_synced`` they are durable on return.
 
         Raises OSError, in which case the old contents remain.
@@ -74,7 +74,8 @@ class NodesFile:
         data = text.encode("utf-8", "surrogateescape")
         if not is_synced:
             with suppress(FileNotFoundError), open(self.path, "r+b", buffering=0) as file:
-                if len(data) <= (size := os.fstat(file.fileno()).st_size) <= PAGE_BYTES:
+                size = os.fstat(file.fileno()).st_size
+                if len(data) <= size <= PAGE_BYTES:
                     file.write(data.ljust(size, b"\n"))
                     return
         try:
@@ -222,7 +223,7 @@ class ClusterServer(DataServer):
 
     def save(self, text: str, is_synced: bool) -> None:
         """Write ``nodes.conf``, and fsync it if ``is_synced``. Raises OSError."""
-        self.file.write(text, is_synced)
+        self.file.write(text, is_synced=is_synced)
 
     def unsent_bytes(self, link: int) -> int:
         """Return the number of bytes in a bus link's send buffer."""

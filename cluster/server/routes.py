@@ -52,7 +52,7 @@ class Routes:
 
     __slots__ = ("_is_served", "_reads_only")
 
-    def __init__(self, slots: int, reads_only: bool = False) -> None:
+    def __init__(self, slots: int, *, reads_only: bool = False) -> None:
         self._is_served = _by_crc(slots).__getitem__
         self._reads_only = reads_only
 

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.base.interfaces.machine import (
     UNPROVEN_MAX,
@@ -59,7 +59,8 @@ class _Direction:
     """The records that one end of a link sends."""
 
     def __init__(self, key: bytes) -> None:
-        self._key, self.count = key, 0
+        self._key = key
+        self.count = 0
 
     def tag(self, part: bytes, data: bytes) -> bytes:
         return _mac(self._key, b"%b%d:%b" % (part, self.count, data))[:TAG_BYTES]
@@ -87,13 +88,22 @@ class _Direction:
         return data
 
 
+class _Directions(NamedTuple):
+    """The two directions of a link, as seen from this end."""
+
+    outgoing: _Direction
+    incoming: _Direction
+
+
 class _Channel:
     """The state of one link."""
 
     def __init__(self, opening: Accepted | Connected, hello: bytes, now_ms: int) -> None:
-        self.opening, self.hello, self.since_ms = opening, hello, now_ms
+        self.opening = opening
+        self.hello = hello
+        self.since_ms = now_ms
         self.buffer = bytearray()
-        self.directions: tuple[_Direction, _Direction] | None = None  # ours, the peer's
+        self.directions: _Directions | None = None  # None until the peer's nonce has arrived
         self.is_open = False  # the state machine has got ``opening``
 
 
@@ -116,15 +126,20 @@ class Authenticator:
             hello = MAGIC + _mac(self._secret, seed)
             self._channels[event.link] = _Channel(event, hello, engine.monotonic_ms)
             self._actions.append(Send(event.link, hello))
-            channels = self._channels.items()
-            unproven = [n for n, c in channels if not c.is_open and type(c.opening) is Accepted]
-            return [self._reject(n, _UNPROVEN) for n in unproven[:-UNPROVEN_MAX]]
+            unproven = [
+                link
+                for link, channel in self._channels.items()
+                if not channel.is_open and type(channel.opening) is Accepted
+            ]
+            return [self._reject(link, _UNPROVEN) for link in unproven[:-UNPROVEN_MAX]]
         if isinstance(event, Tick):
             oldest_ms = engine.monotonic_ms - PROOF_MS
             late = [
-                n for n, c in self._channels.items() if not c.is_open and c.since_ms < oldest_ms
+                link
+                for link, channel in self._channels.items()
+                if not channel.is_open and channel.since_ms < oldest_ms
             ]
-            return [*(self._reject(n, _UNPROVEN) for n in late), event]
+            return [*(self._reject(link, _UNPROVEN) for link in late), event]
         if isinstance(event, Lost):
             self._channels.pop(event.link, None)
             return [event]
@@ -144,27 +159,36 @@ class Authenticator:
                 raise ValueError("has no cluster-secret (Redis never has one)")
             if len(buffer) < HELLO_BYTES:
                 return []
-            is_ours, theirs = isinstance(channel.opening, Connected), bytes(buffer[:HELLO_BYTES])
+            channel.directions = self._derive_keys(channel, bytes(buffer[:HELLO_BYTES]))
             del buffer[:HELLO_BYTES]
-            both = channel.hello + theirs if is_ours else theirs + channel.hello
-            out, back = (_Direction(_mac(self._secret, way + both)) for way in (b"out", b"back"))
-            channel.directions = (out, back) if is_ours else (back, out)
-            if is_ours:
-                self._actions.append(Send(link, out.seal(b"")))
-        while (data := channel.directions[1].unseal(buffer)) is not None:
+            if isinstance(channel.opening, Connected):
+                self._actions.append(Send(link, channel.directions.outgoing.seal(b"")))
+        while (data := channel.directions.incoming.unseal(buffer)) is not None:
             if not channel.is_open:
                 channel.is_open = True
                 events.append(channel.opening)
                 if isinstance(channel.opening, Accepted):  # only now, so a stranger gets no tag
-                    self._actions.append(Send(link, channel.directions[0].seal(b"")))
+                    self._actions.append(Send(link, channel.directions.outgoing.seal(b"")))
             if data:
                 events.append(Received(link, data))
         return events
 
+    def _derive_keys(self, channel: _Channel, peer_hello: bytes) -> _Directions:
+        """Derive both keys of a link. "Out" is the direction from the end that has connected."""
+        has_connected = isinstance(channel.opening, Connected)
+        hellos = channel.hello + peer_hello if has_connected else peer_hello + channel.hello
+        out = _Direction(_mac(self._secret, b"out" + hellos))
+        back = _Direction(_mac(self._secret, b"back" + hellos))
+        if has_connected:
+            return _Directions(outgoing=out, incoming=back)
+        return _Directions(outgoing=back, incoming=out)
+
     def _reject(self, link: int, reason: str) -> Lost:
-        now_ms, address = self._engine.monotonic_ms, self._channels.pop(link).opening.address
+        now_ms = self._engine.monotonic_ms
+        address = self._channels.pop(link).opening.address
         if self._warned_ms is None or now_ms >= self._warned_ms + WARNING_PERIOD_MS:
-            self._warned_ms, peer = now_ms, "a peer" if address is None else address.peer
+            self._warned_ms = now_ms
+            peer = "a peer" if address is None else address.peer
             self._engine.log("warning", f"Closing a cluster bus link: {peer} {reason}")
         self._actions.append(Close(link))
         return Lost(link, reason)
@@ -178,5 +202,5 @@ class Authenticator:
             if not isinstance(action, Send):
                 found.append(action)
             elif (channel := self._channels.get(action.link)) and channel.directions:
-                found.append(Send(action.link, channel.directions[0].seal(action.data)))
+                found.append(Send(action.link, channel.directions.outgoing.seal(action.data)))
         return found

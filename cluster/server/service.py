@@ -49,6 +49,7 @@ from pyredis.node.node import DataNode
 from pyredis.node.shutdown import FAILED, ShutdownOptions
 from pyredis.protocol.resp import Error, PushReply, encode
 from pyredis.replication.copies import Holding
+from pyredis.replication.role import Hooks
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Action as LinkAction
@@ -131,7 +132,8 @@ class Service(StateMachineComponent):
         engine = self.engine
         self._is_started = True
         self._is_complete = self.node.replication.has_history
-        self._shard_id, self._primary = self.cluster.myself.shard_id, self.cluster.myself.primary
+        self._shard_id = self.cluster.myself.shard_id
+        self._primary = self.cluster.myself.primary
         self._channel_owner = self.cluster.myself.shard
         self.schedule()
         actions = self.machine.start(engine.monotonic_ms)
@@ -140,7 +142,8 @@ class Service(StateMachineComponent):
 
     def deliver(self, event: Event) -> None:
         """Pass a link event or a tick to the state machine, and perform its actions."""
-        for each in self._authenticator.incoming(event) if self._authenticator else (event,):
+        events = self._authenticator.incoming(event) if self._authenticator else (event,)
+        for each in events:
             self._perform_step(self.machine.step(self.engine.monotonic_ms, each))
 
     def take_actions(self) -> list[LinkAction]:
@@ -242,8 +245,10 @@ class Service(StateMachineComponent):
         is_other_shard = shard_id != self._shard_id and primary is not self._primary
         if replication.address is None or is_other_shard:
             self._is_complete = False  # these are not our primary's data, or no longer
-            self._followed_ms, self._has_changed_shards = self.engine.monotonic_ms, is_other_shard
-        self._shard_id, self._primary = shard_id, primary
+            self._followed_ms = self.engine.monotonic_ms
+            self._has_changed_shards = is_other_shard
+        self._shard_id = shard_id
+        self._primary = primary
         if action.host or replication.address is None:
             replication.follow(*address)
         else:
@@ -318,7 +323,7 @@ class Service(StateMachineComponent):
         shard, earlier = self.cluster.myself.shard, self._channel_owner
         self._channel_owner = shard
         for channel, sessions in list(engine.pubsub.shard_channels.items()):
-            if self.cluster.table.owners[slot_of(channel)] is shard is earlier:
+            if shard is earlier and self.cluster.table.owners[slot_of(channel)] is shard:
                 continue
             for session in list(sessions):
                 engine.pubsub.sunsubscribe(session, channel)
@@ -404,11 +409,13 @@ class ClusterNode(DataNode):
         self.service = Service(self, shell)
         self.link_users.append(self.service)
         self.shutdown_failover = ShutdownFailover(self, self.service)
-        self.replication.hands_over_on_shutdown = self.shutdown_failover.is_enabled
         engine.ctx = ClusterContext(engine, self)
-        self.replication.primary.why_no_full_sync = self._why_no_full_sync
-        self.replication.replica.why_no_full_sync = self._why_not_copy_primary
-        self.replication.on_snapshot = partial(foreign_stream.on_snapshot, self.service.cluster)
+        self.replication.hooks = Hooks(
+            why_refuse_full_sync=self._why_refuse_full_sync,
+            why_postpone_full_sync=self._why_postpone_full_sync,
+            on_snapshot=partial(foreign_stream.on_snapshot, self.service.cluster),
+            hands_over_on_shutdown=self.shutdown_failover.is_enabled,
+        )
 
     def start(self) -> None:
         """Start replication and join the cluster."""
@@ -442,17 +449,17 @@ class ClusterNode(DataNode):
         self.shutdown_failover.log_failure()
         return super().prepare_exit(wanted)
 
-    def _why_not_copy_primary(self) -> str | None:
+    def _why_postpone_full_sync(self) -> str | None:
         """Return None if this replica may accept a full sync, else the reason to postpone it."""
         is_checked = "addresses" in self.engine.config.ha_extensions
         return addresses.why_no_full_sync(self.service.cluster) if is_checked else None
 
-    def _why_no_full_sync(self, has_history: bool) -> str | None:
+    def _why_refuse_full_sync(self) -> str | None:
         """Return None if a replica may start a full synchronization, otherwise the error text."""
         is_checked = "addresses" in self.engine.config.ha_extensions
         if is_checked and addresses.is_newcomer(self.service.cluster):
             return "NOMASTERLINK this node has no slots and is not part of a cluster yet"
-        return self.replication.guard.why_no_full_sync(has_history)
+        return None
 
     def bus_buffers(self) -> list[int]:
         """Return the size of each bus link's send buffer, in bytes."""

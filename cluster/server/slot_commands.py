@@ -14,7 +14,7 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from pyredis.cluster.model.slots import SLOTS, slot_of, tag_of
+from pyredis.cluster.model.slots import SLOTS, contains, slot_of, tag_of
 from pyredis.cluster.server import keys
 from pyredis.cluster.server.admin import slot_number
 from pyredis.commands.args import syntax_error
@@ -57,7 +57,8 @@ def clusterscan(ctx: ClusterContext, cursor: bytes, *args: bytes) -> Reply:
     wanted = implied if only is None else only
     if cursor == START:
         return [_cursor(origin, wanted or 0, 0), []]
-    parts, slot = _CURSOR.fullmatch(cursor), slot_of(cursor)
+    parts = _CURSOR.fullmatch(cursor)
+    slot = slot_of(cursor)
     if parts is None:
         raise Error("ERR Invalid cursor")
     if only is not None and slot != only:
@@ -71,8 +72,10 @@ def clusterscan(ctx: ClusterContext, cursor: bytes, *args: bytes) -> Reply:
     while True:
         position, page = _scan_slot(ctx.db, slot, position, options.count)
         found += page
-        slot += not position
-        if position or slot == end or len(found) >= options.count or not ours >> slot & 1:
+        if position:  # The slot has more keys.
+            break
+        slot += 1
+        if slot == end or len(found) >= options.count or not contains(ours, slot):
             break
     following = START if slot == end else _cursor(origin, slot, position)
     return [following, _select(ctx, found, options)]
@@ -126,7 +129,8 @@ def _select(ctx: ClusterContext, names: list[bytes], options: ScanOptions) -> li
 )
 def flushslot(ctx: ClusterContext, number: bytes, *mode: bytes) -> Reply:
     """Deletes all keys of a hash slot."""
-    slot, db = slot_number(number), ctx.db
+    slot = slot_number(number)
+    db = ctx.db
     if [word.upper() for word in mode] not in ([], [b"ASYNC"], [b"SYNC"]):
         syntax_error()
     is_lazy = mode[0].upper() == b"ASYNC" if mode else ctx.config.lazyfree_lazy_user_flush

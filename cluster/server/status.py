@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from pyredis.cluster.configuration import describe
 from pyredis.cluster.model import slots
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.bus import Link
     from pyredis.cluster.model.view import Cluster
 
-Map = dict[bytes, Any]
+Map = dict[bytes, object]
 
 
 def myid(cluster: Cluster) -> Reply:
@@ -37,7 +37,9 @@ def myshardid(cluster: Cluster) -> Reply:
 def nodes(cluster: Cluster, *, is_tls: bool = False) -> Reply:
     """Return one line for each known node and each handshake: CLUSTER NODES."""
     peers = [*cluster.nodes.values(), *cluster.handshakes.values()]
-    return Verbatim(b"".join(describe(cluster, each, is_tls).encode() + b"\n" for each in peers))
+    return Verbatim(
+        b"".join(describe(cluster, each, is_tls=is_tls).encode() + b"\n" for each in peers)
+    )
 
 
 def replicas(cluster: Cluster, node_id: bytes, *, is_tls: bool = False) -> Reply:
@@ -45,7 +47,9 @@ def replicas(cluster: Cluster, node_id: bytes, *, is_tls: bool = False) -> Reply
     node = find(cluster, node_id)
     if node.is_replica:
         raise Error("ERR The specified node is not a master")
-    return [describe(cluster, replica, is_tls).encode() for replica in cluster.replicas(node)]
+    return [
+        describe(cluster, replica, is_tls=is_tls).encode() for replica in cluster.replicas(node)
+    ]
 
 
 def count_failure_reports(cluster: Cluster, node_id: bytes) -> Reply:
@@ -64,7 +68,7 @@ def slot_ranges(cluster: Cluster, *, is_tls: bool = False, resp3: bool | None = 
     """
     found: dict[KnownNode, list[Reply]] = {
         owner: [
-            _slots_entry(cluster, node, is_tls)
+            _slots_entry(cluster, node, is_tls=is_tls)
             for node in (owner, *cluster.replicas(owner))
             if node is owner or (node.health is not Health.FAIL and offset(cluster, node))
         ]
@@ -74,7 +78,8 @@ def slot_ranges(cluster: Cluster, *, is_tls: bool = False, resp3: bool | None = 
         return sorted([*run, *found[owner]] for owner in found for run in slots.ranges(owner.slots))
     by_first = {}
     for owner, members in found.items():
-        head, tail = b"*%d\r\n" % (2 + len(members)), encode(Replies(members), resp3)
+        head = b"*%d\r\n" % (2 + len(members))
+        tail = encode(Replies(members), resp3)
         for first, bounds in owner.render_slots(_encoded_runs):
             by_first[first] = head + bounds + tail
     return Wire([b"*%d\r\n" % len(by_first), b"".join([by_first[at] for at in sorted(by_first)])])
@@ -82,7 +87,7 @@ def slot_ranges(cluster: Cluster, *, is_tls: bool = False, resp3: bool | None = 
 
 def _encoded_runs(owned: int) -> list[tuple[int, bytes]]:
     """Return for each slot range its first slot, and its bounds encoded as RESP integers."""
-    return [(run[0], b":%d\r\n:%d\r\n" % run) for run in slots.ranges(owned)]
+    return [(first, b":%d\r\n:%d\r\n" % (first, last)) for first, last in slots.ranges(owned)]
 
 
 def _bounds(owned: int) -> list[int]:
@@ -93,16 +98,17 @@ def _encoded_bounds(owned: int) -> Wire:
     return Wire([encode(_bounds(owned))])
 
 
-def _slots_entry(cluster: Cluster, node: KnownNode, is_tls: bool) -> Reply:
+def _slots_entry(cluster: Cluster, node: KnownNode, *, is_tls: bool) -> Reply:
     """Return a node's entry in CLUSTER SLOTS: endpoint, port, ID, and a map of other addresses."""
-    kind, more = cluster.settings.cluster_preferred_endpoint_type, {}
+    kind = cluster.settings.cluster_preferred_endpoint_type
+    more = {}
     name = cluster.hostname(node)
     if kind != "ip":
         more[b"ip"] = node.host.encode()
     if kind != "hostname" and name:
         more[b"hostname"] = name.encode()
     endpoint = cluster.endpoint(node)
-    port = cluster.client_port(node, is_tls)
+    port = cluster.client_port(node, is_tls=is_tls)
     return [None if endpoint is None else endpoint.encode(), port, node.id.encode(), more]
 
 
@@ -136,10 +142,14 @@ def shards(cluster: Cluster, *, is_encoded: bool = False) -> Reply:
 
 
 def _shard_member(cluster: Cluster, node: KnownNode) -> Map:
-    is_tls = cluster.settings.tls_cluster
-    ports = cluster.ports()[:2] if node is cluster.myself else (node.port, node.other_port)
-    port, tls_port = ports[::-1] if is_tls else ports
-    data_offset, health = offset(cluster, node), b"online"
+    if node is cluster.myself:
+        port, tls_port, _ = cluster.ports()
+    else:
+        port, tls_port = node.port, node.other_port
+    if cluster.settings.tls_cluster:  # The first port of a node is then its TLS port.
+        port, tls_port = tls_port, port
+    data_offset = offset(cluster, node)
+    health = b"online"
     if node.health is Health.FAIL:
         health = b"fail"
     elif node.is_replica and not data_offset:
@@ -230,7 +240,8 @@ def countkeysinslot(cluster: Cluster, text: bytes) -> Reply:
 
 def getkeysinslot(cluster: Cluster, slot_text: bytes, count_text: bytes) -> Reply:
     """Return local keys of a slot: CLUSTER GETKEYSINSLOT slot count."""
-    slot, count = integer(slot_text), integer(count_text)
+    slot = integer(slot_text)
+    count = integer(count_text)
     if not 0 <= slot < slots.SLOTS or count < 0:
         raise Error("ERR Invalid slot or number of keys")
     return cluster.server.keys_in_slot(slot, count)
@@ -259,9 +270,8 @@ def slot_stats(
         if metric is None:
             raise Error("ERR Unrecognized sort metric for ORDERBY.")
         limit, is_ascending = _order(arguments)
-        sign = 1 if is_ascending else -1
-        found = slots.members(_ours(cluster))
-        chosen = sorted(found, key=lambda slot: (sign * metric(slot), slot))
+        # The sort is stable, so slots with equal values stay in ascending order.
+        chosen = sorted(slots.members(_ours(cluster)), key=metric, reverse=not is_ascending)
         return _stats(metrics, chosen[:limit])
     raise Error(
         "ERR unknown subcommand or wrong number of arguments for 'SLOT-STATS'. Try CLUSTER HELP."
@@ -278,7 +288,9 @@ def _stats(metrics: Metrics, chosen: list[int]) -> Reply:
 
 def _order(arguments: tuple[bytes, ...]) -> tuple[int, bool]:
     """Parse the arguments of ORDERBY into ``(limit, is_ascending)``."""
-    limit, is_ascending, rest = None, None, list(arguments[2:])
+    limit = None
+    is_ascending = None
+    rest = list(arguments[2:])
     while rest:
         word = rest.pop(0).upper()
         if word == b"LIMIT" and rest:

@@ -67,7 +67,8 @@ class Backlog:
         return b"".join(reversed(newest_first))
 
     def _trim(self) -> None:
-        pieces, keep = self._pieces, self._bytes_to_keep()
+        pieces = self._pieces
+        keep = self._bytes_to_keep()
         while pieces and self.length - len(pieces[0]) >= keep:
             dropped = len(pieces.popleft())
             self.length -= dropped

@@ -81,7 +81,8 @@ def rank(copies: Iterable[Copy]) -> list[Copy]:
 
     def key(copy: Copy) -> tuple[Holding, int]:
         has_stopped = copy.holding is Holding.HISTORY and not copy.was_in_sync
-        return copy.holding, most - copy.offset if has_stopped else 0
+        missed_bytes = most - copy.offset if has_stopped else 0
+        return copy.holding, missed_bytes
 
     return sorted(copies, key=key)
 

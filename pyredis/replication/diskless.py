@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.replication.attached_replica import AttachedReplica, Phase
+from pyredis.replication.attached_replica import AttachedReplica
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import ChildEnd, Report, Write
@@ -47,7 +47,8 @@ class Diskless:
         """
         engine = self._engine
         mark = f"{engine.rng.getrandbits(8 * _MARK_BYTES):0{2 * _MARK_BYTES}x}".encode()
-        saver, parts = self._saver, waiting[0].snapshot_parts
+        saver = self._saver
+        parts = waiting[0].snapshot_parts
 
         def job(process_id: int, report: Report, write: Write) -> bool:
             write(b"$EOF:%b\r\n" % mark)
@@ -62,17 +63,15 @@ class Diskless:
             engine.log("warning", f"Can't save in background: fork: {error.strerror}")
             return False
         engine.log("notice", f"Background RDB transfer started by pid {process_id}")
-        self.running, self._pipe_ended, self._succeeded = True, False, None
+        self.running = True
+        self._pipe_ended = False
+        self._succeeded = None
         self._began_ms = engine.monotonic_ms
         self._child.watch_stream(self.pump)
         return True
 
     def _recipients(self) -> list[AttachedReplica]:
-        return [
-            each
-            for each in self._primary.replicas.values()
-            if each.is_diskless and each.phase is Phase.WAIT_END
-        ]
+        return [each for each in self._primary.replicas.values() if each.is_receiving_diskless]
 
     def pump(self) -> None:
         """Forward data from the pipe to the replicas while all their output buffers are empty."""

@@ -43,8 +43,8 @@ _NONE: Final = State.NONE  # read in every batch; the enum lookup would cost 0.2
 class Failover:
     """The state machine of the FAILOVER command on the (former) primary."""
 
-    def __init__(self, node: Replication) -> None:
-        self._node = node
+    def __init__(self, replication: Replication) -> None:
+        self._replication = replication
         self.state = State.NONE
         self._target: tuple[str, int] | None = None
         self._force = False
@@ -65,13 +65,13 @@ class Failover:
 
         Raises Error if the state or the arguments do not allow a failover.
         """
-        node = self._node
-        engine = node.engine
+        replication = self._replication
+        engine = replication.engine
         if self.active:
             raise Error("ERR FAILOVER already in progress.")
-        if node.address is not None:
+        if replication.address is not None:
             raise Error("ERR FAILOVER is not valid when server is a replica.")
-        if not node.primary.replicas:
+        if not replication.primary.replicas:
             raise Error("ERR FAILOVER requires connected replicas.")
         if force and (timeout_ms is None or target is None):
             raise Error(
@@ -83,14 +83,15 @@ class Failover:
                 raise Error("ERR FAILOVER target HOST and PORT is not a replica.")
             if found.phase is not Phase.ONLINE:
                 raise Error("ERR FAILOVER target replica is not online.")
-        self._target, self._force = target, force
+        self._target = target
+        self._force = force
         self._end_ms = engine.monotonic_ms + timeout_ms if timeout_ms is not None else None
         self.state = State.WAITING
-        node.schedule()
+        replication.schedule()
         wanted = f" to {target[0]}:{target[1]}" if target is not None else ""
         engine.log("notice", f"FAILOVER requested{wanted}.")
         engine.unblocker.set_pause(PAUSE, _FOREVER_MS, all_commands=False)
-        node.request_acks(urgent=True)
+        replication.request_acks(urgent=True)
 
     def abort(self) -> None:
         """Handle FAILOVER ABORT. Raises Error if no failover is in progress."""
@@ -102,8 +103,8 @@ class Failover:
         """Hand over if a replica has caught up. On timeout, hand over with FORCE or else abort."""
         if self.state is not State.WAITING:
             return
-        node = self._node
-        engine = node.engine
+        replication = self._replication
+        engine = replication.engine
         ready = self._synced_replica()
         if ready is not None:
             engine.log(
@@ -130,7 +131,7 @@ class Failover:
         """Complete a failover in progress, once the new primary has accepted the PSYNC."""
         if self.state is State.IN_PROGRESS:
             self._clear()
-            self._inherited = dict(self._node.engine.pause.reasons)
+            self._inherited = dict(self._replication.engine.pause.reasons)
 
     def is_stream_paused(self) -> bool:
         """Return whether a pause keeps this server from applying its primary's stream.
@@ -138,51 +139,45 @@ class Failover:
         Differs from Redis: a pause that was set before the end of a FAILOVER holds only clients.
         A Sentinel that dies during the hand-over leaves such a pause behind.
         """
-        pauses = self._node.engine.pause.reasons
+        pauses = self._replication.engine.pause.reasons
         return any(each is not self._inherited.get(reason) for reason, each in pauses.items())
 
     def _find_replica(self, target: tuple[str, int]) -> AttachedReplica | None:
         host, port = target
-        return next(
-            (
-                each
-                for each in self._node.primary.replicas.values()
-                if each.port == port and host in (each.host, each.announced_host)
-            ),
-            None,
-        )
+        for each in self._replication.primary.replicas.values():
+            if each.port == port and host in (each.host, each.announced_host):
+                return each
+        return None
 
     def _synced_replica(self) -> AttachedReplica | None:
         """Return the target (any replica, if none was given) once it has caught up, else None."""
-        node = self._node
+        replication = self._replication
         if self._target is not None:
             found = self._find_replica(self._target)
             chosen = [found] if found is not None else []
         else:
-            chosen = list(node.primary.replicas.values())
-        return next(
-            (
-                each
-                for each in chosen
-                if each.phase is Phase.ONLINE and each.acked_offset >= node.history.offset
-            ),
-            None,
-        )
+            chosen = list(replication.primary.replicas.values())
+        for each in chosen:
+            if each.phase is Phase.ONLINE and each.acked_offset >= replication.history.offset:
+                return each
+        return None
 
     def _hand_over(self, target: tuple[str, int]) -> None:
         self.state = State.IN_PROGRESS
         self._target = target
-        self._node.follow(*target, failover=True)
+        self._replication.follow(*target, failover=True)
 
     def _abort(self, reason: str) -> None:
-        node = self._node
+        replication = self._replication
         handing_over = self.state is State.IN_PROGRESS
-        node.engine.log("notice", f"FAILOVER aborted: {reason}")
+        replication.engine.log("notice", f"FAILOVER aborted: {reason}")
         self._clear()
         if handing_over:
-            node.unfollow()
+            replication.unfollow()
 
     def _clear(self) -> None:
         self.state = State.NONE
-        self._target, self._force, self._end_ms = None, False, None
-        self._node.engine.unblocker.lift_pause(PAUSE)
+        self._target = None
+        self._force = False
+        self._end_ms = None
+        self._replication.engine.unblocker.lift_pause(PAUSE)

@@ -70,9 +70,9 @@ class StartupGuard:
         self._changes = changes
         self._disk: Disk | None = None
         self._empty = False  # started empty, and no write since
-        self._replicas_before = False
-        self._replicas_now = False
-        self._marked = False
+        self._replicas_before = False  # the marker file existed at the start
+        self._replicas_now = False  # a replica has attached since the start
+        self._marked = False  # the marker file exists
         self._has_refused = False
         self._warned_of_loss = False
         config.subscribe(("startup-guard",), self._mark)
@@ -95,9 +95,7 @@ class StartupGuard:
 
     @property
     def is_active(self) -> bool:
-        """Whether the node is still empty after its start, and so refuses full syncs to
-        replicas.
-        """
+        """Whether the guard protects known replicas, because this node is still empty."""
         has_replicas = self._replicas_before or self._has_refused
         return self._config.startup_guard and has_replicas and self._is_empty()
 
@@ -115,7 +113,7 @@ class StartupGuard:
             )
         self._mark()
 
-    def why_no_full_sync(self, has_history: bool = True) -> str | None:
+    def why_no_full_sync(self, *, has_history: bool = True) -> str | None:
         """Return None if a full synchronization is allowed, otherwise the error to reply with.
 
         ``has_history`` means that the replica sent a replication ID, so it has data.

@@ -14,9 +14,9 @@ if TYPE_CHECKING:
 class ServerHandshakeContext:
     """A read-only view of the server's settings and offsets, for the replica state machine."""
 
-    def __init__(self, node: Replication) -> None:
-        self._node = node
-        self._config = node.engine.config
+    def __init__(self, replication: Replication) -> None:
+        self._replication = replication
+        self._config = replication.engine.config
 
     @property
     def masteruser(self) -> str:
@@ -57,26 +57,26 @@ class ServerHandshakeContext:
     @property
     def loads_directly(self) -> bool:
         """Whether a snapshot would be parsed from the socket, without a temporary file."""
-        return loads_directly(self._node.saver)
+        return loads_directly(self._replication.saver)
 
     def psync_request(self) -> tuple[str, int]:
         """Return the arguments of PSYNC: the replication ID and the offset of the next byte needed.
 
         ("?", -1) requests a full synchronization.
         """
-        node, history = self._node, self._node.history
-        if node.own_writes.exist() and self._config.replica_read_only:
+        replication, history = self._replication, self._replication.history
+        if replication.own_writes.exist() and self._config.replica_read_only:
             return "?", NO_OFFSET  # a full sync discards the local writes
-        if node.divergence.is_detected and node.has_history:
+        if replication.divergence.is_detected and replication.has_history:
             # No backlog holds byte 0. Unlike "?", the ID tells the primary's startup guard
             # (guard.py) that this replica has data.
             return history.replid, 0
-        return (history.replid, history.offset + 1) if node.has_history else ("?", NO_OFFSET)
+        return (history.replid, history.offset + 1) if replication.has_history else ("?", NO_OFFSET)
 
     def ack_offset(self) -> int:
         """Return the replication offset that this replica has applied."""
-        return self._node.history.offset
+        return self._replication.history.offset
 
     def fsynced_offset(self) -> int | None:
         """Return the replication offset that is fsynced to the AOF; None without an AOF."""
-        return self._node.fsynced_offset()
+        return self._replication.fsynced_offset()

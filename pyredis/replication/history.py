@@ -60,7 +60,8 @@ class ReplicationHistory:
 
     def clear_replid2(self) -> None:
         """Clear the secondary replication ID and its offset."""
-        self.replid2, self.second_offset = NO_REPLID, NO_OFFSET
+        self.replid2 = NO_REPLID
+        self.second_offset = NO_OFFSET
 
     def fork(self) -> None:
         """Take a new replication ID and keep the old one as the secondary ID, as on a promotion."""
@@ -74,7 +75,8 @@ class ReplicationHistory:
 
     def adopt(self, replid: str, offset: int) -> None:
         """Take over the replication ID and offset of a loaded snapshot; clear the secondary ID."""
-        self.replid, self.offset = replid, offset
+        self.replid = replid
+        self.offset = offset
         self.clear_replid2()
 
     def why_no_partial_resync(

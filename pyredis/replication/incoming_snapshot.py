@@ -55,7 +55,7 @@ class IncomingSnapshot:
     Pass its bytes to ``receive``, call ``end``, then call ``step`` until it returns the dataset.
     """
 
-    def __init__(self, saver: Saver, size: int, same_history: bool) -> None:
+    def __init__(self, saver: Saver, size: int, *, same_history: bool) -> None:
         """Prepare to receive ``size`` bytes. Raises IncomingSnapshotError.
 
         ``same_history`` means that the current dataset is an earlier state of the incoming one.
@@ -132,6 +132,7 @@ class IncomingSnapshot:
             raise IncomingSnapshotError(str(error), error) from error
         delay_us = self._engine.config.key_load_delay
         if delay_us:
+            # As in Redis, the setting -N stands for one microsecond in every N keys.
             each_us = delay_us if delay_us > 0 else -1 / delay_us
             self._engine.host.sleep((loading.keys - keys) * each_us / 1e6)
 

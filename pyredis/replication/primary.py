@@ -35,6 +35,8 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
     from pyredis.persistence.saver import RdbFile, Saver
+    from pyredis.replication.failover import Failover
+    from pyredis.replication.guard import StartupGuard
     from pyredis.replication.history import ReplicationHistory
 
 PERIOD_MS: Final = 1000  # between two runs of the periodic tasks
@@ -47,7 +49,16 @@ class Primary:
 
     kind = "replicas"  # as a ``Feed``, which gets every write through ``take``
 
-    def __init__(self, engine: Engine, saver: Saver, history: ReplicationHistory) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        saver: Saver,
+        history: ReplicationHistory,
+        guard: StartupGuard,
+        failover: Failover,
+        why_no_full_sync: Callable[[], str | None],
+    ) -> None:
+        """``why_no_full_sync`` returns an error that refuses every full sync for now, or None."""
         self.engine = engine
         self._saver = saver
         self._child = saver.child
@@ -55,10 +66,9 @@ class Primary:
         self.backlog: Backlog | None = None
         self.replicas: dict[Session, AttachedReplica] = {}
         self.reset_stats()
-        # ``role.py`` replaces these three callbacks.
-        self.why_no_full_sync: Callable[[bool], str | None] = lambda has_history: None
-        self.is_failing_over: Callable[[], bool] = lambda: False
-        self.on_replica_attached: Callable[[], None] = lambda: None
+        self._guard = guard
+        self._failover = failover
+        self._why_no_full_sync = why_no_full_sync
         self.selected = -1  # the database of the stream's last SELECT; -1 forces a new SELECT
         self._online: list[Session] = []  # the replicas that are sent the stream at once
         self._buffering: list[AttachedReplica] = []  # those that must load their snapshot first
@@ -150,7 +160,9 @@ class Primary:
             session.replica = AttachedReplica(session, self.engine.monotonic_ms)
         return session.replica
 
-    def psync(self, session: Session, replid: str, offset: int, uses_sync: bool = False) -> Reply:
+    def psync(
+        self, session: Session, replid: str, offset: int, *, uses_sync: bool = False
+    ) -> Reply:
         """Handle PSYNC: start a partial resync from the backlog, or else a full synchronization.
 
         Replies are written directly to the session, so this returns ``NO_REPLY``. ``uses_sync`` is
@@ -177,7 +189,8 @@ class Primary:
         # A new cluster node sends a replication ID too, but its offset shows that it is empty.
         is_new_node = self.engine.config.cluster_enabled and offset == 1
         has_history = replid != "?" and not is_new_node
-        if error := self.why_no_full_sync(has_history):
+        error = self._why_no_full_sync() or self._guard.why_no_full_sync(has_history=has_history)
+        if error:
             raise Error(error)
         replica.uses_sync = uses_sync
         self._accept_full_sync(replica)
@@ -247,7 +260,7 @@ class Primary:
         if self.engine.config.repl_disable_tcp_nodelay:
             self.engine.enable_nagle(replica.session)
         self.check_min_replicas()
-        self.on_replica_attached()
+        self._guard.on_replica_attached()
 
     def _set_phase(self, replica: AttachedReplica, phase: Phase) -> None:
         """Change a replica's phase, and update the two lists that ``append_to_stream`` uses."""
@@ -426,7 +439,8 @@ class Primary:
         self._set_phase(replica, Phase.ONLINE)
         session.out += replica.buffered
         self.sent_bytes += replica.buffered_bytes
-        replica.buffered, replica.buffered_bytes = [], 0
+        replica.buffered = []
+        replica.buffered_bytes = 0
         self.engine.queue_output(session)
         self.check_min_replicas()
         self.engine.log("notice", f"Synchronization with replica {replica.name} succeeded")
@@ -458,7 +472,8 @@ class Primary:
             return
         session.refill = None
         replica.starts_on_ack = False
-        replica.buffered, replica.buffered_bytes = [], 0
+        replica.buffered = []
+        replica.buffered_bytes = 0
         self._set_phase(replica, Phase.NONE)
         self.engine.log("notice", f"Connection with replica {replica.name} lost.")
         if not self.replicas:
@@ -573,7 +588,7 @@ class Primary:
         if engine.role == "master" and now_ms - self._pinged_ms >= period_ms:
             self._pinged_ms = now_ms  # As in Redis, this timer also runs without replicas.
             # During FAILOVER the offset must stand still, so that the target can reach it.
-            if self.replicas and not self.is_failing_over():
+            if self.replicas and not self._failover.active:
                 self.append_to_stream(PING)
         # A replica that waits for its snapshot gets no stream yet, so it is sent a newline instead.
         for each in self._in_phase(Phase.WAIT_START, Phase.WAIT_END):

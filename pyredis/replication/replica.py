@@ -178,9 +178,12 @@ class HandshakeContext(Protocol):
 class Replica:
     """The state machine of a replica's link. Its methods return outputs to apply in order."""
 
-    def __init__(self, context: HandshakeContext) -> None:
+    def __init__(
+        self, context: HandshakeContext, why_no_full_sync: Callable[[], str | None] = lambda: None
+    ) -> None:
+        """``why_no_full_sync`` returns why a full sync must be postponed, or None to accept it."""
         self.context = context
-        self.why_no_full_sync: Callable[[], str | None] = lambda: None  # None allows a full sync
+        self._why_no_full_sync = why_no_full_sync
         self.state = State.NONE
         self.is_suspended = False  # if True, no connection is attempted before the next ``follow``
         self.host = ""
@@ -241,7 +244,7 @@ class Replica:
 
     # Commands and events
 
-    def follow(self, now_ms: int, host: str, port: int, failover: bool = False) -> list[Outcome]:
+    def follow(self, now_ms: int, host: str, port: int, *, failover: bool = False) -> list[Outcome]:
         """Start replicating from ``host:port``, closing any existing link.
 
         With ``failover``, the PSYNC orders that server to become a primary first. ``FullSync`` or
@@ -250,7 +253,9 @@ class Replica:
         if self.state is State.CONNECTED:
             self.down_since_ms = now_ms
         self._close_link("another primary was chosen")
-        self.host, self.port, self._failover = host, port, failover
+        self.host = host
+        self.port = port
+        self._failover = failover
         self.is_suspended = False
         self.attempts = self.attempts_total = 0
         self._set_state(State.CONNECT)
@@ -266,7 +271,7 @@ class Replica:
         self.down_since_ms = None
         return self._take_outputs()
 
-    def loaded(self, now_ms: int, ok: bool) -> list[Outcome]:
+    def loaded(self, now_ms: int, *, ok: bool) -> list[Outcome]:
         """Report whether the snapshot was loaded. A failure may be reported during the transfer.
 
         On success, the result includes any bytes of the stream that have already arrived. On
@@ -603,7 +608,7 @@ class Replica:
             self._abort_attempt("warning", "Master replied with wrong +FULLRESYNC syntax.")
 
     def _expect_snapshot(self, sync: FullSync) -> None:
-        if (reason := self.why_no_full_sync()) is not None:
+        if (reason := self._why_no_full_sync()) is not None:
             self._abort_attempt("warning", f"Full resync postponed: {reason}")
             return
         self._out.append(sync)

@@ -18,7 +18,7 @@ Source: redis.io, "Replication"; Redis' ``replicationSetMaster``, ``replicationU
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.base.interfaces.machine import Address, Tick
 from pyredis.config.kinds import PrimaryAddress
@@ -72,6 +72,22 @@ UNBLOCKED: Final = (
 )
 
 
+class Hooks(NamedTuple):
+    """The points at which a cluster node takes part in replication. The defaults do nothing."""
+
+    why_refuse_full_sync: Callable[[], str | None] = lambda: None
+    """Returns the error for a replica that requests a full sync, or None to serve it."""
+
+    why_postpone_full_sync: Callable[[], str | None] = lambda: None
+    """Returns why this replica must not accept its primary's snapshot now, or None if it may."""
+
+    on_snapshot: Callable[[dict[bytes, bytes]], None] = lambda aux: None
+    """Gets the auxiliary fields of the primary's snapshot, once that has been loaded."""
+
+    hands_over_on_shutdown: Callable[[], bool] = lambda: False
+    """Returns whether SHUTDOWN makes this primary a replica before it exits."""
+
+
 class Replication(StateMachineComponent):
     """The replication component of a server, in the role of either primary or replica."""
 
@@ -79,44 +95,62 @@ class Replication(StateMachineComponent):
         super().__init__(engine)
         self.handlers |= self._action_handlers()
         self.saver = saver
+        self.hooks = Hooks()
+        self.on_role_change: list[Callable[[], None]] = []
+
+        # The parts
         self.history = ReplicationHistory(engine.rng)
-        self.primary = Primary(engine, saver, self.history)
-        self.replica = Replica(ServerHandshakeContext(self))
         self.failover = Failover(self)
-        self.local_expiry = LocalExpiry(engine)
-        self.own_writes = engine.own_writes
-        self.divergence = Divergence(engine, lambda: saver.disk)
-        self.address: tuple[str, int] | None = None  # of the primary that we follow
-        self.stream = IncomingStream(engine)
-        self.has_history = False  # as a replica, we may ask to continue at our ID and offset
-        self.was_in_sync = False  # this process has received the stream of a primary
-        self.received_bytes = 0
-        self.on_role_change: Callable[[], None] = lambda: None
-        self.on_snapshot: Callable[[dict[bytes, bytes]], None] = lambda aux: None  # a full sync
-        self.hands_over_on_shutdown: Callable[[], bool] = lambda: False
-        self._snapshot_position: tuple[str, int] | None = None  # ID and offset from +FULLRESYNC
-        self._snapshot: IncomingSnapshot | None = None
-        self._last_content_error = ""  # the content error of the last snapshot
-        self._getack_is_urgent = False  # send GETACK even during a client pause
-        self._ack_requested = False  # the primary has sent GETACK
-        self._writable_ms = 0  # until when the startup guard rejects writes
-        self.primary.is_failing_over = lambda: self.failover.active
         self.guard = StartupGuard(
             engine.config,
             engine.log,
-            lambda: any(db.data for db in engine.ks.dbs),
-            lambda: engine.ks.dirty,
+            holds_data=lambda: any(db.data for db in engine.ks.dbs),
+            changes=lambda: engine.ks.dirty,
         )
-        self.primary.why_no_full_sync = self.guard.why_no_full_sync
-        self.primary.on_replica_attached = self.guard.on_replica_attached
+        self.primary = Primary(
+            engine,
+            saver,
+            self.history,
+            self.guard,
+            self.failover,
+            why_no_full_sync=self._why_refuse_full_sync,
+        )
+        self.replica = Replica(
+            ServerHandshakeContext(self),
+            why_no_full_sync=self._why_postpone_full_sync,
+        )
+        self.stream = IncomingStream(engine)
+        self.local_expiry = LocalExpiry(engine)
+        self.own_writes = engine.own_writes
+        self.divergence = Divergence(engine, lambda: saver.disk)
+
+        # As a replica
+        self.address: tuple[str, int] | None = None  # of the primary that we follow
+        self.has_history = False  # we may ask to continue at our ID and offset
+        self.was_in_sync = False  # this process has received the stream of a primary
+        self.received_bytes = 0
+        self._full_sync: FullSync | None = None  # the ID and offset of the coming snapshot
+        self._snapshot: IncomingSnapshot | None = None
+        self._last_content_error = ""  # the content error of the last snapshot
+        self._ack_requested = False  # the primary has sent GETACK
+
+        # As a primary
+        self._getack_is_urgent = False  # send GETACK even during a client pause
+        self._writable_ms = 0  # until when the startup guard rejects writes
+
+        self._subscribe()
+
+    def _subscribe(self) -> None:
+        """Register for the events of the engine and of persistence."""
+        engine, saver = self.engine, self.saver
         engine.config.subscribe(("replica-read-only", "replica-serve-stale-data"), self.apply_gates)
         engine.on_exit.append(self._close_link_at_exit)
         engine.on_disconnect.append(self._on_disconnect)
         engine.on_pause_end.append(self._on_pause_end)
         engine.on_stall.append(self._extend_timeouts)
-        saver.aof.feed.offset_source = lambda: self.history.offset
-        saver.aof.feed.position_source = self._position
-        saver.aof.on_position_loaded = self._continue_at
+        saver.aof.track_replication(
+            offset=lambda: self.history.offset, position=self._position, on_loaded=self._continue_at
+        )
         saver.aof.on_state_change.append(self.primary.subscribe)
         saver.aux_providers.append(self.aux_fields)
         saver.on_loaded.append(self._restore)
@@ -133,7 +167,7 @@ class Replication(StateMachineComponent):
         """Whether the link to the primary is up (``master_link_status`` in INFO)."""
         return self.replica.link_up
 
-    def follow(self, host: str, port: int, failover: bool = False) -> None:
+    def follow(self, host: str, port: int, *, failover: bool = False) -> None:
         """Become a replica of ``host:port``, as REPLICAOF does.
 
         With ``failover``, the PSYNC also orders that server to become a primary (see FAILOVER).
@@ -153,7 +187,7 @@ class Replication(StateMachineComponent):
         self.address = host, port
         self.schedule()
         self._set_role("replica")
-        self.perform(self.replica.follow(engine.monotonic_ms, host, port, failover))
+        self.perform(self.replica.follow(engine.monotonic_ms, host, port, failover=failover))
         self.apply_gates()
 
     def suspend(self, reason: str) -> None:
@@ -255,12 +289,13 @@ class Replication(StateMachineComponent):
         self.primary.subscribe()
         engine.refresh_all()
         self.primary.check_min_replicas()
-        self.on_role_change()
+        for callback in self.on_role_change:
+            callback()
 
     def _unblock_all(self) -> None:
         """Unblock and disconnect blocked clients on REPLICAOF, so that they find the primary."""
         engine = self.engine
-        hands_over = self.hands_over_on_shutdown()
+        hands_over = self.hooks.hands_over_on_shutdown()
         for session in list(engine.waiters.blocked):
             state = session.blocked
             if state is not None and state.block.freed:
@@ -292,13 +327,13 @@ class Replication(StateMachineComponent):
 
     def deadline(self) -> int | None:
         """Return the monotonic time of the next link, loading or FAILOVER timer, or None."""
-        own = self.replica.deadline()
-        other = self._snapshot.next_ms if self._snapshot is not None else None
-        if other is None and self.failover.active:
-            other = self.failover.deadline()
-        if other is None:
-            return own
-        return other if own is None else min(own, other)
+        link_ms = self.replica.deadline()
+        task_ms = self._snapshot.next_ms if self._snapshot is not None else None
+        if task_ms is None and self.failover.active:
+            task_ms = self.failover.deadline()
+        if task_ms is None:
+            return link_ms
+        return task_ms if link_ms is None else min(link_ms, task_ms)
 
     def catch_up(self) -> None:
         """Run the work that is due: snapshot loading, link timers, FAILOVER and a requested ACK."""
@@ -421,13 +456,19 @@ class Replication(StateMachineComponent):
         """Clean up after the link is lost. The ID and offset are kept for a partial resync."""
         self.stream.close()
         self._close_snapshot()
-        self._snapshot_position = None
+        self._full_sync = None
 
     # Snapshots
 
+    def _why_refuse_full_sync(self) -> str | None:
+        return self.hooks.why_refuse_full_sync()
+
+    def _why_postpone_full_sync(self) -> str | None:
+        return self.hooks.why_postpone_full_sync()
+
     def _on_full_sync(self, sync: FullSync) -> None:
         """Handle +FULLRESYNC: record the replication ID and offset of the coming snapshot."""
-        self._snapshot_position = (sync.replid, sync.offset)
+        self._full_sync = sync
         self.divergence.on_sync_began()
         self.stream.close()
         self.failover.on_accepted()
@@ -435,9 +476,9 @@ class Replication(StateMachineComponent):
     def _on_snapshot_start(self, size: int) -> None:
         self._close_snapshot()
         try:
-            assert self._snapshot_position is not None
-            same_history = self._snapshot_position[0] == self.history.replid
-            self._snapshot = IncomingSnapshot(self.saver, size, same_history)
+            assert self._full_sync is not None
+            same_history = self._full_sync.replid == self.history.replid
+            self._snapshot = IncomingSnapshot(self.saver, size, same_history=same_history)
         except IncomingSnapshotError as error:
             self._on_snapshot_error(error)
             return
@@ -478,15 +519,15 @@ class Replication(StateMachineComponent):
             return
         self._install_history(dataset)
         self._close_snapshot()
-        self.perform(self.replica.loaded(engine.monotonic_ms, True))
+        self.perform(self.replica.loaded(engine.monotonic_ms, ok=True))
         self.apply_gates()
 
     def _install_history(self, dataset: Dataset) -> None:
         """Adopt the loaded snapshot's replication ID and offset, and prepare for the stream."""
         engine = self.engine
-        assert self._snapshot_position is not None
-        replid, offset = self._snapshot_position
-        self._snapshot_position = None
+        assert self._full_sync is not None
+        replid, offset = self._full_sync
+        self._full_sync = None
         self._last_content_error = ""
         self.primary.disconnect_all()
         self.primary.drop_backlog()
@@ -504,7 +545,7 @@ class Replication(StateMachineComponent):
         self.primary.ensure_backlog()
         self.primary.force_select()
         self._open_stream()
-        self.on_snapshot(dataset.aux)
+        self.hooks.on_snapshot(dataset.aux)
         engine.data_replaced()
 
     def _on_snapshot_error(self, error: IncomingSnapshotError) -> None:
@@ -514,12 +555,10 @@ class Replication(StateMachineComponent):
         counts as permanent.
         """
         self._close_snapshot()
-        self._snapshot_position = None
-        lasting = error.is_permanent or (
-            error.content_error != "" and error.content_error == self._last_content_error
-        )
+        self._full_sync = None
+        is_repeated = bool(error.content_error) and error.content_error == self._last_content_error
         self._last_content_error = error.content_error
-        if lasting:
+        if error.is_permanent or is_repeated:
             self.engine.log(
                 "warning",
                 f"The primary's data cannot be loaded here: {error.content_error}. Replication is "
@@ -529,7 +568,7 @@ class Replication(StateMachineComponent):
             return
         for line in str(error).split("\n"):
             self.engine.log("warning", line)
-        self.perform(self.replica.loaded(self.engine.monotonic_ms, False))
+        self.perform(self.replica.loaded(self.engine.monotonic_ms, ok=False))
 
     def _close_snapshot(self) -> None:
         snapshot, self._snapshot = self._snapshot, None
@@ -550,7 +589,7 @@ class Replication(StateMachineComponent):
 
     # Waiting for replicas
 
-    def request_acks(self, urgent: bool = False) -> None:
+    def request_acks(self, *, urgent: bool = False) -> None:
         """Send REPLCONF GETACK to all replicas at the end of this batch of commands.
 
         With ``urgent`` it is sent even during a client pause.
@@ -575,7 +614,7 @@ class Replication(StateMachineComponent):
         """Return the position of the dataset for the AOF, or None if it is unknown."""
         history, last = self.history, self.saver.aof.feed.position
         if self.address is not None and not self.was_in_sync:
-            return last  # the ID that it has drawn at its start says nothing about its data
+            return last  # The random ID of a restarted replica says nothing about its data.
         is_forked = history.replid2 != NO_REPLID
         previous = history.replid2 if is_forked or last is None else last.previous
         return Position(history.offset, history.replid[:ID_CHARS], previous[:ID_CHARS])
@@ -622,15 +661,16 @@ class Replication(StateMachineComponent):
         saved = read_saved_history(dataset.aux)
         if not saved.is_valid:
             return
-        history, replid, offset = self.history, saved.replid, saved.offset
+        history = self.history
         if self.address is not None:
-            history.adopt(replid, offset)
+            history.adopt(saved.replid, saved.offset)
             self.stream.db_index = saved.stream_db
             self.has_history = True
             self.primary.ensure_backlog()
             return
-        history.offset = offset
-        history.replid2, history.second_offset = replid, offset + 1
+        history.offset = saved.offset
+        history.replid2 = saved.replid
+        history.second_offset = saved.offset + 1
         self.primary.ensure_backlog()
         self.propagate_expired(dataset.expired_keys)
 

@@ -43,10 +43,10 @@ class SavedHistory(NamedTuple):
 def read_saved_history(aux: Mapping[bytes, bytes]) -> SavedHistory:
     """Return the replication state stored in the auxiliary fields of an RDB file."""
     return SavedHistory(
-        max(0, _number(aux.get(b"repl-stream-db", b"0"))),
-        aux.get(b"repl-id", b"").decode("latin-1"),
-        _number(aux.get(b"repl-offset", b"-1")),
-        b"repl-stream-db" in aux,
+        stream_db=max(0, _number(aux.get(b"repl-stream-db", b"0"))),
+        replid=aux.get(b"repl-id", b"").decode("latin-1"),
+        offset=_number(aux.get(b"repl-offset", b"-1")),
+        is_present=b"repl-stream-db" in aux,
     )
 
 

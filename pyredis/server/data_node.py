@@ -29,7 +29,7 @@ class DataServer(Program):
         """Follow the node's role in the log and the OOM score, and tune the garbage collector."""
         node = self.node
         self.log("notice", "Server initialized")
-        node.replication.on_role_change = self._on_role
+        node.replication.on_role_change.append(self._on_role)
         if self.engine.role != "master":
             self._on_role()
         _tame_garbage_collector()

@@ -56,7 +56,7 @@ class Rig:
         if node is None:
             node = KnownNode(letter * 40, "10.0.0.9", ord(letter), ord(letter) + 10_000)
             members.add(cluster, node)
-            cluster.bus.open(self.now, node, node.host, False)
+            cluster.bus.open(self.now, node, node.host, tls=False)
             assert node.link is not None
             node.link.is_open, node.pong_ms = True, self.now
         node.shard_id = node.id

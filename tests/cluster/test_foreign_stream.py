@@ -176,7 +176,7 @@ def test_a_snapshot_replaces_the_task(field: bytes, left: bytes, was_importing: 
     replica = Replica()
     if was_importing:
         replica.report("import:connecting")
-    replica.node.replication.on_snapshot({b"cluster-asm-task": field})
+    replica.node.replication.hooks.on_snapshot({b"cluster-asm-task": field})
     replica.promote()
     assert replica.keys == left
 

@@ -58,7 +58,7 @@ def test_a_new_node_learns_a_host_name_together_with_the_slots() -> None:
     # Only the owner's PINGs get through, so it has never received a message from the new node.
     owner.cluster.bus.dropped_type = messages.PING
     introducer.command(
-        lambda: members.start_handshake(introducer.cluster, new.host, 7100, 17100, True)
+        lambda: members.start_handshake(introducer.cluster, new.host, 7100, 17100, sends_meet=True)
     )
     known = new.cluster.nodes
     assert world.run(5000, lambda: owner.id in known and known[owner.id].slots != 0)

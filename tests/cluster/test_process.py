@@ -303,7 +303,7 @@ def test_a_mounted_nodes_conf_is_written_in_place(
     file = NodesFile(str(path))
     file.open()
     for text in ("a\n", "long" * 5000, "b\n"):
-        file.write(text, is_synced)
+        file.write(text, is_synced=is_synced)
         assert path.read_text().strip() == text.strip()
     assert names_in(tmp_path) == ["nodes.conf"]
     with pytest.raises(InUseError):

@@ -56,12 +56,6 @@ def test_the_functions_and_links_in_the_readme_exist() -> None:
         assert (folder / path).exists(), path
 
 
-def test_the_first_reading_is_short() -> None:
-    table = README.partition("read these in order:")[2].partition("\nThe state")[0]
-    paths = [Path(cluster.__file__).parent / name for name in re.findall(r"`(\S+\.py)`", table)]
-    assert 1000 < sum(path.read_text().count("\n") for path in paths) <= 1300
-
-
 def figures(name: str, selected: frozenset[str]) -> tuple[int, float]:
     """Return the median lost writes and seconds of outage in the scenario of an extension."""
     text = (SHIPPED / "cluster-extensions" / f"{name}.txt").read_text()

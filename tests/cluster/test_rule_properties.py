@@ -117,8 +117,10 @@ def test_a_chain_of_meets_connects_all_nodes() -> None:
     """All nodes find each other if each meets only the next one, starting from config epoch 0."""
     world = World(seed=3, primaries=8, replicas=0)
     for one, other in zip(world.members, world.members[1:], strict=False):
-        address = (other.host, other.port, other.port + 10_000, True)
-        one.command(lambda c=one.cluster, a=address: members.start_handshake(c, *a))
+        address = (other.host, other.port, other.port + 10_000)
+        one.command(
+            lambda c=one.cluster, a=address: members.start_handshake(c, *a, sends_meet=True)
+        )
     assert world.run(10_000, world.is_known)
 
     def are_distinct() -> bool:
@@ -130,9 +132,9 @@ def test_a_chain_of_meets_connects_all_nodes() -> None:
 def test_repeated_meets_add_one_node() -> None:
     world = World(seed=4, primaries=2, replicas=0)
     one, other = world.members
-    address = (other.host, other.port, other.port + 10_000, True)
+    address = (other.host, other.port, other.port + 10_000)
     for _ in range(3):
-        one.command(lambda: members.start_handshake(one.cluster, *address))
+        one.command(lambda: members.start_handshake(one.cluster, *address, sends_meet=True))
         world.run(60)
     assert world.run(2000, world.is_known)
     assert len(one.cluster.nodes) == 2

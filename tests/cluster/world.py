@@ -357,8 +357,10 @@ class World(Network):
         for number, member in enumerate(self.members, 1):
             member.command(lambda m=member, n=number: set_config_epoch(m.cluster, b"%d" % n))
         for member in self.members[1:]:
-            address = (member.host, member.port, member.port + 10_000, True)
-            first.command(lambda a=address: members.start_handshake(first.cluster, *a))
+            address = (member.host, member.port, member.port + 10_000)
+            first.command(
+                lambda a=address: members.start_handshake(first.cluster, *a, sends_meet=True)
+            )
         assert self.run(limit_ms, self.is_known), "the nodes do not all know each other"
         for number, member in enumerate(self.members[self.shards :]):
             cluster = member.cluster

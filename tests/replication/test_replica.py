@@ -60,7 +60,7 @@ class Harness:
         self.out: list[object] = []
 
     def follow(self, failover: bool = False) -> Harness:
-        self.record(self.machine.follow(self.now_ms, "primary", 6379, failover))
+        self.record(self.machine.follow(self.now_ms, "primary", 6379, failover=failover))
         return self
 
     def open(self) -> Harness:
@@ -124,7 +124,7 @@ class Harness:
                     self.held = False
                     self.link = each.link
                 if isinstance(each, SnapshotEnd) and self.loads:
-                    self.record(self.machine.loaded(self.now_ms, True))
+                    self.record(self.machine.loaded(self.now_ms, ok=True))
 
     def to_psync(self) -> Harness:
         self.open()
@@ -432,7 +432,7 @@ def test_the_stream_is_held_back_while_a_snapshot_is_loaded() -> None:
     assert harness.wait(100_000) != [Close(1)]
     harness.take_effects()
     harness.facts.offset = 7
-    harness.record(harness.machine.loaded(harness.now_ms, True))
+    harness.record(harness.machine.loaded(harness.now_ms, ok=True))
     assert not harness.held
     assert harness.take_effects() == [("REPLCONF", "ACK", "7"), Stream(b"onetwo")]
     assert harness.wait(1000) == [("REPLCONF", "ACK", "7")]
@@ -445,7 +445,7 @@ def test_link_loss_while_loading_keeps_the_snapshot() -> None:
     assert harness.lose() == []
     assert harness.wait(3000) == []
     harness.facts.request = (REPLID, 8)
-    harness.record(harness.machine.loaded(harness.now_ms, True))
+    harness.record(harness.machine.loaded(harness.now_ms, ok=True))
     reason = "the link was lost while the snapshot was loaded"
     assert harness.take_effects() == [Stream(b"one"), Failed(reason)]
     assert harness.wait(0) == [Connect(2, "primary", 6379)]
@@ -454,7 +454,9 @@ def test_link_loss_while_loading_keeps_the_snapshot() -> None:
 def test_unusable_snapshot_fails_the_attempt() -> None:
     harness = Harness().to_transfer()
     harness.now_ms += 2000
-    harness.record(harness.machine.loaded(harness.now_ms, False))  # for example, the disk is full
+    harness.record(
+        harness.machine.loaded(harness.now_ms, ok=False)
+    )  # for example, the disk is full
     assert harness.take_effects() == [Close(1), Failed("the snapshot could not be used")]
     assert harness.wait(0) == [Connect(2, "primary", 6379)]
     assert harness.logs[-2] == "Reconnecting to MASTER primary:6379 after failure"
@@ -575,7 +577,7 @@ def test_transitions_outside_the_table_are_rejected() -> None:
     with pytest.raises(AssertionError):
         machine._set_state(State.CONNECTED)
     with pytest.raises(AssertionError):
-        machine.loaded(START_MS, True)
+        machine.loaded(START_MS, ok=True)
 
 
 WORDS = [
@@ -600,9 +602,9 @@ def test_invariants_hold_for_any_sequence_of_events(events: list[str | bytes]) -
         elif what == "unfollow":
             out = machine.unfollow()
         elif what == "loaded" and machine.state is State.LOADING:
-            out = machine.loaded(now_ms, True)
+            out = machine.loaded(now_ms, ok=True)
         elif what == "spoiled" and machine.syncing:
-            out = machine.loaded(now_ms, False)
+            out = machine.loaded(now_ms, ok=False)
         elif what == "ack":
             out = machine.ack(now_ms)
         elif what == "drop":

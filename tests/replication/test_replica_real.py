@@ -60,7 +60,7 @@ class Follower:
         self._port = port
 
     def follow(self, failover: bool = False) -> Follower:
-        self.perform(self.machine.follow(self.now_ms, "127.0.0.1", self._port, failover))
+        self.perform(self.machine.follow(self.now_ms, "127.0.0.1", self._port, failover=failover))
         return self
 
     def until(self, met: Callable[[], object], *beside: socket.socket) -> None:
@@ -123,7 +123,7 @@ class Follower:
                 self.snapshot += each.data
             elif isinstance(each, SnapshotEnd):
                 self.facts.offset = self.facts.request[1]
-                self.perform(self.machine.loaded(self.now_ms, True))
+                self.perform(self.machine.loaded(self.now_ms, ok=True))
             elif isinstance(each, Stream):
                 self._apply(each.data)
             elif not isinstance(each, Hold | Resume):  # this driver loads snapshots instantly

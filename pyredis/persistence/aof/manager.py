@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk, Output
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
+    from pyredis.persistence.aof.position import Position
     from pyredis.persistence.saver import Saver
     from pyredis.protocol.specs.registry import Entry
 
@@ -58,7 +59,7 @@ class AofManager:
         self.on_state_change: list[Callable[[], None]] = []  # hooks called after each state change
         self.rewriter = AofRewriter(self)
         self._folder: Disk | None = None  # directory in use, to detect a change of ``dir``
-        self.on_position_loaded: Callable[[int], None] = lambda offset: None
+        self._on_position_loaded: Callable[[int], None] = lambda offset: None
         self.base_bytes = 0  # AOF size after the last rewrite or load (aof_base_size)
         self._other_bytes = 0  # current_bytes minus feed.written_bytes
         engine.config.subscribe(("appendonly",), self._switch)
@@ -71,6 +72,22 @@ class AofManager:
         """Set the server's working directory, which contains the AOF directory."""
         self.files.disk = disk
         self._folder = disk.fixed()
+
+    def track_replication(
+        self,
+        *,
+        offset: Callable[[], int],
+        position: Callable[[], Position | None],
+        on_loaded: Callable[[int], None],
+    ) -> None:
+        """Relate the AOF to the replication stream.
+
+        ``offset`` returns the current replication offset, for WAITAOF. ``position`` returns the
+        position to record in the file, and ``on_loaded`` gets the offset that a loaded file has.
+        """
+        self.feed.offset_source = offset
+        self.feed.position_source = position
+        self._on_position_loaded = on_loaded
 
     def reset_stats(self) -> None:
         """Reset the AOF statistics (CONFIG RESETSTAT)."""
@@ -130,7 +147,7 @@ class AofManager:
         """Record the file sizes and the position found by a completed AOF load."""
         if loading.position is not None and self.engine.config.aof_position_enabled:
             self.feed.position = loading.position
-            self.on_position_loaded(loading.position.offset)
+            self._on_position_loaded(loading.position.offset)
         base = self.files.manifest.base
         self.base_bytes = loading.sizes[base.name] if base is not None else 0
         self._resize(sum(loading.sizes.values()))
