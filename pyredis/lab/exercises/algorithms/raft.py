@@ -10,16 +10,21 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.base import quorum
 from pyredis.lab.exercises.algorithms.exercise import Algorithm, Level, Modules, Result
-from pyredis.lab.exercises.algorithms.raft_group import FAULTS, Fault, RaftRun
+from pyredis.lab.exercises.algorithms.raft_faults import Fault, FaultKind, draw_faults
+from pyredis.lab.exercises.algorithms.raft_group import NO_EXCEPTION, Problem
+from pyredis.lab.exercises.algorithms.raft_run import COMMANDS, RaftRun
 from pyredis.lab.exercises.model import require
-from pyredis.lab.world.world import US_PER_MS, World
 from pyredis.raft import actions, log, messages, rules
 
 if TYPE_CHECKING:
     from pyredis.lab.story.format import Story
 
-_FAULTS_IN_A_RUN: Final = 24
+_MEMBERS: Final = ("n1", "n2", "n3", "n4", "n5")
+_GIVEN_METHODS: Final = ("__init__", "persist", "send")
+_SERIES_LENGTH_MAX: Final = 4
 _SERIES_START_US: Final = 2_200_000  # By then there is a leader.
+
+# An isolated process cannot import pyredis, so this code builds a few modules from their sources.
 _INSTALLER: Final = """
 import importlib.util, sys, types
 if importlib.util.find_spec("pyredis") is None:
@@ -33,7 +38,7 @@ if importlib.util.find_spec("pyredis") is None:
 
 @dataclass(frozen=True, kw_only=True)
 class OwnRaft(Algorithm):
-    """Write Raft's rules. A level's ``faults`` are some of ``FAULTS``, and perhaps "commands"."""
+    """Write Raft's rules. A level's ``faults`` are values of ``FaultKind``, or "commands"."""
 
     kind = "raft"
 
@@ -43,79 +48,91 @@ class OwnRaft(Algorithm):
 
     def template(self) -> str:
         """Return the built-in class with its state, and without its rules."""
-        given = (inspect.getsource(getattr(rules.Raft, n)) for n in ("__init__", "persist", "send"))
+        given = [inspect.getsource(getattr(rules.Raft, name)) for name in _GIVEN_METHODS]
         return "\n".join((self.head, *given, self.methods))
 
     def validate(self) -> None:
         """Check the levels. Raises ExerciseError."""
-        kinds = {kind for each in self.level for kind in each.faults} - {"commands"}
-        require(kinds <= {*FAULTS}, f"faults must be some of commands, {', '.join(FAULTS)}")
-        require(all({*each.faults} & {*FAULTS} for each in self.level), "a level has no faults")
+        known = [COMMANDS, *FaultKind]
+        named = {kind for level in self.level for kind in level.faults}
+        require(named.issubset(known), f"faults must be some of {', '.join(known)}")
+        require(all(_fault_kinds(level) for level in self.level), "a level has no faults")
 
     def libraries(self) -> dict[str, str]:
-        """Return the same source for each of five members."""
+        """Return the same source for each member."""
         sources = {
-            **dict.fromkeys(("pyredis", "pyredis.base", "pyredis.raft"), ""),
+            "pyredis": "",
+            "pyredis.base": "",
+            "pyredis.raft": "",
             "pyredis.base.interfaces.machine": "class Decision: __slots__ = ()",
-            **{each.__name__: inspect.getsource(each) for each in (quorum, messages, log, actions)},
-            "pyredis.raft.rules": f"from enum import Enum\n{inspect.getsource(rules.Role)}",
         }
+        for module in (quorum, messages, log, actions):
+            sources[module.__name__] = inspect.getsource(module)
+        # The rest of this module is the solution.
+        sources["pyredis.raft.rules"] = f"from enum import Enum\n{inspect.getsource(rules.Role)}"
         library = Path(__file__).with_name("raft_library.py").read_text("utf-8")
-        return {f"n{n}": _INSTALLER.format(sources=sources) + library for n in range(1, 6)}
+        return dict.fromkeys(_MEMBERS, _INSTALLER.format(sources=sources) + library)
 
     def run(self, level: Level, seed: int, modules: Modules) -> Result:
-        """Judge one run: with three members if the seed is odd, and else with five."""
-        return self._result(level, RaftRun(modules, level.faults, seed).run([*_draw(level, seed)]))
+        """Judge one run."""
+        run = RaftRun(modules, level.faults, seed)
+        run.run(draw_faults(_fault_kinds(level), seed))
+        return self._result(level, run.problem)
 
     def explain(self, level: Level, seed: int, modules: Modules) -> tuple[Result, list[Story]]:
-        """Find few faults with which the same check fails, and tell that run."""
-        faults = drawn = [*_draw(level, seed)]
-        best = RaftRun(modules, level.faults, seed).run(faults)
+        """Find few faults with which the same check fails, and return the story of that run."""
+        run = _shrunk_run(level, seed, modules)
+        return self._result(level, run.problem), [run.story(f"Your Raft: {level.name}")]
 
-        def fails(fewer: list[Fault]) -> bool:
-            nonlocal best, faults
-            run = RaftRun(modules, level.faults, seed).run(fewer, settles=best.has_settled)
-            if not (run.problem and best.problem and run.problem[0] == best.problem[0]):
-                return False
-            best, faults = run, [each for each in fewer if each.start_us <= run.now_us]
-            return True
-
-        # Without one fault the later ones meet another group, so leaving out rarely succeeds. It
-        # is better to try each short series alone first.
-        if best.problem:
-            if not any(map(fails, _series(drawn))):
-                fails(drawn)
-            for fault in faults[::-1]:
-                fails([each for each in faults if each != fault])
-        return self._result(level, best), [best.story(f"Your Raft: {level.name}")]
-
-    def _result(self, level: Level, run: RaftRun) -> Result:
-        if run.problem is None:
+    def _result(self, level: Level, problem: Problem | None) -> Result:
+        if problem is None:
             return Result()
-        check, text = run.problem
+        if problem.check == NO_EXCEPTION:
+            return Result(problem.text)
         hints = dict(each.split(": ", 1) for each in self.hints)
-        if check == "no exception":
-            return Result(text)
-        return Result(f"The check '{check}' failed. {text}", hints.get(check, level.hint))
+        hint = hints.get(problem.check, level.hint)
+        return Result(f"The check '{problem.check}' failed. {problem.text}", hint)
 
 
-def _draw(level: Level, seed: int) -> Iterator[Fault]:
-    """Yield the faults of a run. They overlap, and follow each other faster than elections do."""
-    rng, start_ms = World(seed).stream("faults"), 1000
-    kinds, pace_ms = [each for each in level.faults if each in FAULTS], rng.choice([300, 600, 1200])
-    for _ in range(_FAULTS_IN_A_RUN):
-        start_ms += rng.randrange(pace_ms)
-        length_ms = rng.randrange(1, rng.choice([1, 3, 6]) * pace_ms)
-        yield Fault(
-            rng.choice(kinds), start_ms * US_PER_MS, length_ms * US_PER_MS, rng.getrandbits(32)
-        )
+def _fault_kinds(level: Level) -> list[FaultKind]:
+    return [FaultKind(name) for name in level.faults if name != COMMANDS]
 
 
-def _series(faults: list[Fault]) -> Iterator[list[Fault]]:
-    """Yield no fault, and then each series of up to four successive ones, moved to the start."""
+def _shrunk_run(level: Level, seed: int, modules: Modules) -> RaftRun:
+    """Return the run of a seed if it passes, or else one that fails alike with fewer faults."""
+    faults = draw_faults(_fault_kinds(level), seed)
+    best = RaftRun(modules, level.faults, seed)
+    best.run(faults)
+    if best.problem is None:
+        return best
+    check = best.problem.check
+
+    def adopt_if_failing(candidate: list[Fault]) -> bool:
+        nonlocal best, faults
+        run = RaftRun(modules, level.faults, seed)
+        run.run(candidate, checks_liveness=best.has_checked_liveness)
+        if run.problem is None or run.problem.check != check:
+            return False
+        best = run
+        faults = [each for each in candidate if each.start_us <= run.world.now_us]
+        return True
+
+    # If one fault is left out, the later ones meet the group in another state, and the failure
+    # mostly disappears. So it is better to try each short series alone first.
+    for candidate in [*_short_series(faults), faults]:
+        if adopt_if_failing(candidate):
+            break
+    for fault in reversed(faults):
+        adopt_if_failing([each for each in faults if each != fault])
+    return best
+
+
+def _short_series(faults: list[Fault]) -> Iterator[list[Fault]]:
+    """Yield no fault, and then series of a few successive ones, moved to the start of the run."""
     yield []
-    for length in range(1, 5):
-        for first in range(0, len(faults) - length + 1, 1 + length // 3):
+    for length in range(1, _SERIES_LENGTH_MAX + 1):
+        stride = 1 if length < 3 else 2  # Longer series overlap so much that half of them suffice.
+        for first in range(0, len(faults) - length + 1, stride):
             shift_us = faults[first].start_us - _SERIES_START_US
             series = faults[first : first + length]
             yield [each._replace(start_us=each.start_us - shift_us) for each in series]
