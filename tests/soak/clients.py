@@ -30,7 +30,7 @@ def check_solution(name: str, design: str, seeds: range) -> bool:
     first = exercise.trial(exercise.level[0], 1)
     load = partial(load_locally, CORRECT[name, design], f"{design}.py")
     with loaded(load, first, runs.addresses(first)) as modules:
-        search = runs.Search(exercise, modules)
+        search = runs.FaultSearch(exercise, modules)
         for seed in seeds:
             level = exercise.level[seed % len(exercise.level)]
             session = runs.simulate(search.trial(level, seed // len(exercise.level)), modules)

@@ -106,7 +106,7 @@ def _run_levels(exercise: Client, load: Load, options: argparse.Namespace) -> in
 
     first = exercise.trial(exercise.level[0], 1)
     with loaded(load, first, runs.addresses(first)) as modules:
-        search = runs.Search(exercise, modules)
+        search = runs.FaultSearch(exercise, modules)
         for number in [options.level] if options.level else range(1, len(exercise.level) + 1):
             level, scores = exercise.level[number - 1], []
             for seed in options.seeds:

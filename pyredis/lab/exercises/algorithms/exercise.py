@@ -5,17 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.exercises.marks import Sheet, printable
 from pyredis.lab.exercises.model import Exercise, Planned, derived_seed
 from pyredis.lab.exercises.submission import Module, SubmissionError
+from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.lab.story.format import Story
 
 Modules = Mapping[str, Module]
 """A copy of the student's file for each node that runs it."""
+
+_LAST_EVENTS: Final = 24  # that the report of a failure lists
+_FEW_FAULTS: Final = 12  # If a run has no more, the report lists them all.
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -29,12 +34,20 @@ class Level:
     hint: str
 
 
+class Harm(NamedTuple):
+    """What the faults of a run have cost its clients."""
+
+    outage_s: float
+    lost_writes: int
+
+
 class Result(NamedTuple):
     """The verdict on one run."""
 
     problem: str = ""  # sentences for the student
     hint: str = ""
-    figures: tuple[float, ...] = ()  # measurements, for ``note``
+    harm: Harm | None = None  # if it was measured
+    reference_harm: Harm | None = None  # with the built-in algorithm, under the same faults
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -86,32 +99,39 @@ def last_events(story: Story) -> list[str]:
     So is the message whose arrival ended the run, and all faults if they are few. A sentence that
     recurs between two faults is listed once, with its count.
     """
-    lines: dict[tuple[int, str], list[int]] = {}  # the times, by the number of faults and the text
     faults: list[str] = []
-    for each in story["events"]:
-        faults += [each["text"]] * (each["type"] == "fault")
-        if (each["major"] or each.get("arrived") == story["end"]) and each["type"] != "violation":
-            lines.setdefault((len(faults), each["text"]), []).append(each["time"])
-    return [
-        printable(f"{times[0] / 1e6:7.3f} s  {text}" + f" ({len(times)} times)" * (len(times) > 1))
-        for number, ((_, text), times) in enumerate(lines.items())
-        if number >= len(lines) - 24 or (text in faults and len(faults) <= 12)
-    ]
+    times_us: dict[tuple[int, str], list[int]] = {}  # by the number of faults so far, and the text
+    for event in story["events"]:
+        if event["type"] == "fault":
+            faults.append(event["text"])
+        has_ended_run = event.get("arrived") == story["end"]
+        if (event["major"] or has_ended_run) and event["type"] != "violation":
+            times_us.setdefault((len(faults), event["text"]), []).append(event["time"])
+    always_listed = faults if len(faults) <= _FEW_FAULTS else []
+    first_listed = len(times_us) - _LAST_EVENTS
+    lines = []
+    for number, ((_, text), times) in enumerate(times_us.items()):
+        if number >= first_listed or text in always_listed:
+            count = f" ({len(times)} times)" if len(times) > 1 else ""
+            lines.append(printable(f"{times[0] / US_PER_S:7.3f} s  {text}{count}"))
+    return lines
 
 
 def mark_algorithm(exercise: Algorithm, text: str, sheet: Sheet) -> Iterator[None]:
     """Run each level up to its first failure, and then explain the first of these failures."""
+    load = partial(sheet.load, text)
     failed: list[tuple[Level, int]] = []
     for level in exercise.level:
         results = []
-        # Each level has limits of its own, and so has the explanation.
-        with exercise.loaded(lambda library: sheet.load(text, library)) as modules:
+        # Loading anew gives each level its own limits of time and memory.
+        with exercise.loaded(load) as modules:
             for seed in exercise.seeds(level, sheet.secret):
-                results.append(result := exercise.run(level, seed, modules))
+                result = exercise.run(level, seed, modules)
                 if result.problem:
                     failed.append((level, seed))
                     sheet.add(result.problem, result.hint, seed=seed)
                     break
+                results.append(result)
                 yield
             else:
                 sheet.add(note=exercise.note(results))
@@ -119,10 +139,11 @@ def mark_algorithm(exercise: Algorithm, text: str, sheet: Sheet) -> Iterator[Non
     if not failed:
         sheet.conclude(f"All {len(exercise.level)} levels.")
     elif sheet.explains:
-        loading = exercise.loaded(lambda library: sheet.load(text, library))
-        with suppress(SubmissionError), loading as modules:
-            result, stories = exercise.explain(*failed[0], modules)
+        level, seed = failed[0]
+        with suppress(SubmissionError), exercise.loaded(load) as modules:
+            result, stories = exercise.explain(level, seed, modules)
             if result.problem:  # Otherwise the code is not deterministic.
                 sheet.conclude(result.problem, result.hint)
-                sheet.result.update({"seed": failed[0][1], "stories": stories})
+                sheet.result["seed"] = seed
+                sheet.result["stories"] = stories
                 sheet.result["last_calls"] = last_events(stories[0])

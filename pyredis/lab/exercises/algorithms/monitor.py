@@ -10,11 +10,16 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from string import Template
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.base.quorum import majority
-from pyredis.lab.exercises.algorithms.exercise import Algorithm, Level, Modules, Result
-from pyredis.lab.exercises.algorithms.monitor_hosts import Monitor, MonitorNode
+from pyredis.lab.exercises.algorithms.exercise import Algorithm, Harm, Level, Modules, Result
+from pyredis.lab.exercises.algorithms.monitor_hosts import (
+    CODE_FAILURE,
+    Monitor,
+    MonitorNode,
+    RoleChange,
+)
 from pyredis.lab.exercises.model import checked_scenario, require
 from pyredis.lab.nodes.server import PORT
 from pyredis.lab.run.kinds import DeploymentKind
@@ -33,8 +38,15 @@ if TYPE_CHECKING:
     from pyredis.lab.scenario.model import Scenario
     from pyredis.lab.story.format import Story
 
+_MONITORS: Final = ("s1", "s2", "s3")
+_POLL_US: Final = US_PER_S // 10
+_JUST_AFTER_US: Final = 20_000
+_MESSAGE_SHOWN: Final = 200  # characters
+
 
 class _MonitorNarrator(Narrator):
+    """Describes what monitors show and send, without knowing their protocol."""
+
     def state(self, node: Any, clock: Clock, names: Names) -> State:
         if isinstance(node, Monitor):
             return {"role": "sentinel", "primary": node.announced, "notes": node.shown}
@@ -45,7 +57,7 @@ class _MonitorNarrator(Narrator):
             return Content(name, f"sent {' '.join(map(text, argv))} to {to}", is_major=True)
         if name != "MESSAGE":
             return None
-        message = text(argv[1])[:200]
+        message = text(argv[1])[:_MESSAGE_SHOWN]
         return Content(name, f"sent {to} {message}", {"message": message}, message[:16])
 
     def reply(self, request: str, reply: Reply, to: str, names: Names) -> Content | None:
@@ -54,7 +66,7 @@ class _MonitorNarrator(Narrator):
             return Content("FULLRESYNC", words, is_major=True)
         if request != "MESSAGE":
             return None
-        message = text(reply[0])[:200]
+        message = text(reply[0])[:_MESSAGE_SHOWN]
         return Content("reply", f"replied to {to}: {message}", {"message": message}, request)
 
 
@@ -78,8 +90,16 @@ class _Run(Simulation):
     """A simulation without the checks that know Sentinel's rules: any design may pass."""
 
     def _report(self, violation: Violation) -> None:
-        if violation.kind == "expectation" or violation.text.startswith("the code of"):
+        if violation.kind == "expectation" or violation.text.startswith(CODE_FAILURE):
             super()._report(violation)
+
+
+class _Aim(NamedTuple):
+    """The moment of a monitor's own failover at which a fault is aimed."""
+
+    time_us: int
+    monitor: str  # which sends a REPLICAOF at that time
+    promoted: str  # the server that the failover has chosen
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -112,46 +132,57 @@ class OwnMonitor(Algorithm):
 
     def validate(self) -> None:
         """Check the scenarios. Raises ExerciseError or ScenarioError."""
+        example = _Aim(5 * US_PER_S, monitor="s1", promoted="n2")
         for level in self.level:
-            require(level.monitors in (1, 2, 3), "a level has one to three monitors")
+            require(1 <= level.monitors <= len(_MONITORS), "a level has one to three monitors")
             for faults in level.faults:
-                checked_scenario(self._filled(level, faults, 5 * US_PER_S, "n2", "s1"), self.name)
+                checked_scenario(self._filled(level, faults, example), self.name)
 
     def libraries(self) -> dict[str, str]:
         """Return the source for each of three monitors. Each run tells it its peers."""
-        own = Path(__file__).with_name("monitor_library.py")
-        parts = (each.read_text("utf-8") for each in (own.parents[1] / "clients/library.py", own))
+        folder = Path(__file__).parent
+        for_clients = (folder.parent / "clients/library.py").read_text("utf-8")
+        for_monitors = (folder / "monitor_library.py").read_text("utf-8")
         nodes = parse_scenario(self._filled(self.level[0], "")).nodes
-        source = "\n".join((*parts, f"servers = {[f'{each}:{PORT}' for each in nodes]}"))
-        return {name: f"{source}\nname = {name!r}" for name in ("s1", "s2", "s3")}
+        servers = [f"{node}:{PORT}" for node in nodes]
+        source = f"{for_clients}\n{for_monitors}\nservers = {servers!r}"
+        return {name: f"{source}\nname = {name!r}" for name in _MONITORS}
 
-    def _filled(self, level: Any, faults: str, time_us: int = 0, *nodes: str) -> str:
-        offsets_us = {"before": -1, "after": 20_000, "later": US_PER_S}
-        values = {name: f"{time_us + offset_us}us" for name, offset_us in offsets_us.items()}
-        values |= dict(zip(("chosen", "leader", "demoter"), (*nodes, *nodes[1:]), strict=False))
-        values["monitors"] = " ".join(f"s{number + 1}" for number in range(level.monitors))
-        text = Template(self.setup + faults)
-        return text.safe_substitute(values, quorum=majority(level.monitors), outage=level.outage)
+    def _filled(self, level: Level, faults: str, aim: _Aim | None = None) -> str:
+        """Return the setup and the faults, with values in place of their variables."""
+        assert isinstance(level, MonitorLevel)
+        values = {
+            "monitors": " ".join(_MONITORS[: level.monitors]),
+            "quorum": majority(level.monitors),
+            "outage": level.outage,
+        }
+        if aim is not None:
+            values |= {
+                "before": f"{aim.time_us - 1}us",
+                "after": f"{aim.time_us + _JUST_AFTER_US}us",
+                "later": f"{aim.time_us + US_PER_S}us",
+                "chosen": aim.promoted,
+                "leader": aim.monitor,
+                "demoter": aim.monitor,
+            }
+        return Template(self.setup + faults).safe_substitute(values)
 
     def _text(self, level: Level, seed: int, modules: Modules) -> str:
         """Return the scenario of a run. The seed chooses one of the level's."""
         faults = level.faults[seed % len(level.faults)]
-        plain = self._filled(level, "\n".join(e for e in faults.split("\n") if "$" not in e))
+        fixed_lines = [line for line in faults.split("\n") if "$" not in line]
+        unaimed = self._filled(level, "\n".join(fixed_lines))
         if "$" not in faults:
-            return plain
-        run = _Run(parse_scenario(plain), seed, kind=_MonitorKind(modules))
+            return unaimed
+        run = _Run(parse_scenario(unaimed), seed, kind=_MonitorKind(modules))
         monitors = [each for each in run.servers.values() if isinstance(each, MonitorNode)]
         run.start()
         while not run.is_over:
-            run.advance(run.world.now_us + US_PER_S // 10)
-            orders = sorted((*order, each.name) for each in monitors for order in each.orders)
-            for time_us, chosen, _, leader in [each for each in orders if each[2]][:1]:
-                if "$demoter" not in faults:
-                    return self._filled(level, faults, time_us, chosen, leader)
-                for later_us, _, is_promotion, demoter in orders:
-                    if later_us >= time_us and not is_promotion:
-                        return self._filled(level, faults, later_us, chosen, demoter)
-        return plain  # Its expectations say what is wrong.
+            run.advance(run.world.now_us + _POLL_US)
+            changes = sorted(change for each in monitors for change in each.role_changes)
+            if aim := _find_aim(changes, at_demotion="$demoter" in faults):
+                return self._filled(level, faults, aim)
+        return unaimed  # There was no failover to aim at, which its expectations will report.
 
     def run(self, level: Level, seed: int, modules: Modules) -> Result:
         """Judge one run."""
@@ -159,18 +190,19 @@ class OwnMonitor(Algorithm):
         scenario = parse_scenario(text, self.name)
         own = _Run(scenario, seed, kind=_MonitorKind(modules))
         result = _verdict(own.run(), text, scenario.title, level)
-        if not result.problem and seed % level.runs < len(level.faults):
-            sentinel = _Run(replace(scenario, expectations=()), seed, kind=SENTINELS)
-            sentinel.run()
-            return result._replace(figures=(*_figures(own), *_figures(sentinel)))
-        return result
+        # The comparison doubles the work, so each of a level's scenarios gets it only once.
+        is_compared = seed % level.runs < len(level.faults)
+        if result.problem or not is_compared:
+            return result
+        sentinel = _Run(replace(scenario, expectations=()), seed, kind=SENTINELS)
+        sentinel.run()
+        return Result(harm=_harm(own), reference_harm=_harm(sentinel))
 
     def note(self, results: Sequence[Result]) -> str:
         """Return the worst outage and loss in one run of each scenario, beside Sentinel's."""
-        worst = (
-            max(column) for column in zip(*(r.figures for r in results if r.figures), strict=True)
-        )
-        return "outage {:.1f} s, lost {}; Sentinel: outage {:.1f} s, lost {}".format(*worst)
+        own = [each.harm for each in results if each.harm]
+        sentinel = [each.reference_harm for each in results if each.reference_harm]
+        return f"{_describe_worst(own)}; Sentinel: {_describe_worst(sentinel)}"
 
     def explain(self, level: Level, seed: int, modules: Modules) -> tuple[Result, list[Story]]:
         """Shrink a run, and repeat it up to its failure, beside Sentinel on the same faults."""
@@ -183,16 +215,31 @@ class OwnMonitor(Algorithm):
         return _verdict(outcome, text, scenario.title, level), stories
 
 
+def _find_aim(changes: Sequence[RoleChange], *, at_demotion: bool) -> _Aim | None:
+    """Return the first promotion, or the demotion that follows it; None if it is yet to come."""
+    promotion = next((each for each in changes if each.is_promotion), None)
+    if promotion is None:
+        return None
+    if not at_demotion:
+        return _Aim(promotion.time_us, promotion.monitor, promotion.server)
+    for change in changes:
+        if change.time_us >= promotion.time_us and not change.is_promotion:
+            return _Aim(change.time_us, change.monitor, promotion.server)
+    return None
+
+
 def _shrunk(scenario: Scenario, seed: int, modules: Modules) -> Scenario:
     """Leave out each fault, with its repair, without which the monitor fails in the same way."""
 
-    def failure(each: Scenario) -> list[tuple[str, ...]]:
-        violations = _Run(each, seed, kind=_MonitorKind(modules)).run().violations
-        return [signature(violation, each) for violation in violations[:1]]
+    def failure(candidate: Scenario) -> object:
+        violations = _Run(candidate, seed, kind=_MonitorKind(modules)).run().violations
+        return signature(violations[0], candidate) if violations else None
 
     wanted = failure(scenario)
+    if wanted is None:
+        return scenario
     title = f'Some of the faults of "{scenario.title}"'
-    for unit in [*removable_units(scenario.steps)][::-1] if wanted else ():
+    for unit in reversed(list(removable_units(scenario.steps))):
         steps = tuple(step for step in scenario.steps if step not in unit)
         fewer = replace(scenario, steps=steps, title=title)
         # The expectations were written for all the steps. Sentinel shows that they can be met.
@@ -215,6 +262,13 @@ def _verdict(outcome: Outcome, text: str, title: str, level: Level) -> Result:
     return Result(problem, level.hint)
 
 
-def _figures(run: Simulation) -> tuple[float, float]:
-    outage_us, lost = run.count("outage"), run.count("lost-writes")
-    return int(outage_us) / US_PER_S, lost if isinstance(lost, int) else 0
+def _harm(run: Simulation) -> Harm:
+    outage_us = run.count("outage")
+    lost = run.count("lost-writes")
+    return Harm(int(outage_us) / US_PER_S, lost if isinstance(lost, int) else 0)
+
+
+def _describe_worst(harms: Sequence[Harm]) -> str:
+    outage_s = max(each.outage_s for each in harms)
+    lost_writes = max(each.lost_writes for each in harms)
+    return f"outage {outage_s:.1f} s, lost {lost_writes}"

@@ -9,10 +9,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.lab.exercises.clients.session import duration_us, plain_reply
-from pyredis.lab.exercises.submission import Module, SubmissionError
+from pyredis.lab.exercises.clients.requests import (
+    REQUEST_MAX_BYTES,
+    Status,
+    check_size,
+    duration_us,
+    plain_reply,
+)
+from pyredis.lab.exercises.submission import Answer, Module, SubmissionError
 from pyredis.lab.nodes.node import OnReply, SimNode
 from pyredis.lab.nodes.server import PORT
 from pyredis.lab.scenario.groups import SENTINEL_PORT
@@ -24,9 +30,22 @@ if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.world.network import Endpoint
 
+CODE_FAILURE: Final = "the code of"
+"""How the text of a defect begins if the student's code has caused it, and not a server."""
+
 _STEPS_MAX: Final = 20_000  # of one monitor in a run; a good one needs about 1,500
-_REQUEST_MAX_BYTES: Final = 10_000
+_CARD_LINES: Final = 4  # that the page shows for a monitor
+_CARD_WIDTH: Final = 60
 _COMMANDS: Final = "PING INFO ROLE REPLICAOF CONFIG CLIENT FAILOVER MULTI EXEC".split()
+
+
+class RoleChange(NamedTuple):
+    """A REPLICAOF that a monitor has sent. These records sort by time."""
+
+    time_us: int
+    server: str
+    is_promotion: bool
+    monitor: str
 
 
 class MonitorNode(SimNode):
@@ -34,11 +53,11 @@ class MonitorNode(SimNode):
 
     def __init__(self, run: Simulation, name: str, number: int, module: Module) -> None:
         super().__init__(run.world, run.network, run.trace, name, number, lambda: Monitor(self), ())
-        self.module, self.servers = module, run.scenario.nodes
+        self.module = module
+        self.servers = run.scenario.nodes
         self.peers = [each for each in run.scenario.sentinels if each != name]
         self.saved: dict[str, object] = {}
-        # For each REPLICAOF that it has sent: the time, the server, and whether it is a promotion.
-        self.orders: list[tuple[int, str, bool]] = []
+        self.role_changes: list[RoleChange] = []
         self.steps = 0
 
 
@@ -48,9 +67,9 @@ class _Exchange:
 
     task: int
     data: bytes
-    count: int
+    replies_needed: int
     deadline_us: int
-    is_message: bool
+    is_message: bool  # to a peer, as opposed to commands for a server
     replies: list[Reply] = field(default_factory=list)
 
 
@@ -74,7 +93,7 @@ class Monitor:
         """Listen, and call the student's function ``monitor``."""
         self._node.listen(SENTINEL_PORT)
         self._task_count = 1
-        if self._call("boot", self._node.peers):
+        if self._call("boot", self._node.peers) is not None:
             self._resume(0, None)
 
     def _idle(self, *arguments: object) -> None:
@@ -84,39 +103,43 @@ class Monitor:
 
     # The student's code
 
-    def _call(self, function: str, *arguments: object) -> list[Any]:
-        """Return a list with the result of a function of ``lab``, which is empty if that fails."""
+    def _call(self, function: str, *arguments: object) -> Answer | None:
+        """Call a function of the module ``lab``. Return None if the student's code fails."""
         node = self._node
         node.steps += 1
         try:
             if node.steps > _STEPS_MAX:
                 raise SubmissionError(f"it has made {_STEPS_MAX:,} requests, as if it never waited")
-            value, output = node.module.call(f"lab.{function}", arguments)
+            answer = node.module.call(f"lab.{function}", arguments)
         except SubmissionError as error:
-            node.on_defect(f"the code of {node.name} fails: {error}")
-            return []
-        for line in output.splitlines():
+            node.on_defect(f"{CODE_FAILURE} {node.name} fails: {error}")
+            return None
+        for line in answer.output.splitlines():
             node.trace.add(node.world.now_us, "print", node.name, line)
-        return [value]
+        return answer
 
-    def _resume(self, task: int, result: object) -> None:
+    def _resume(self, task: int, result: tuple[Status, object] | None) -> None:
+        """Run a task up to its next request. ``result`` is None for a task that is new."""
         node = self._node
         now_s = (self._origin_us + node.world.now_us) / US_PER_S
-        for report in self._call("step", now_s, task, result):
-            try:
-                request, count, announced, shown = report
-                self.announced = announced and node.servers[_addresses(node).index(announced)]
-                self.shown = [str(each)[:60] for each in shown[:4]]
-                self._carry_out(task, request)
-                for new in range(self._task_count, min(count, _STEPS_MAX)):
-                    self._after(0, self._resume, new, None)
-                self._task_count = max(self._task_count, count)
-            except (ValueError, TypeError) as error:
-                node.on_defect(f"the code of {node.name} has asked for {error}")
+        answer = self._call("step", now_s, task, result)
+        if answer is None:
+            return
+        try:
+            request, task_count, address, shown = answer.value
+            self.announced = node.servers[_addresses(node).index(address)] if address else None
+            self.shown = [str(line)[:_CARD_WIDTH] for line in shown[:_CARD_LINES]]
+            self._carry_out(task, request)
+            for new_task in range(self._task_count, min(task_count, _STEPS_MAX)):
+                self._after(0, self._resume, new_task, None)
+            self._task_count = max(self._task_count, task_count)
+        except (ValueError, TypeError) as error:
+            node.on_defect(f"{CODE_FAILURE} {node.name} has asked for {error}")
 
     def _after(self, delay_us: int, call: Callable[..., None], *arguments: object) -> None:
         """Make a call in this process later, or when it resumes. A crash cancels it."""
-        node, incarnation = self._node, self._node.incarnation
+        node = self._node
+        incarnation = self._node.incarnation
 
         def run() -> None:
             if node.is_same_process(incarnation):
@@ -124,13 +147,13 @@ class Monitor:
 
         node.world.after(delay_us, run)
 
-    def _carry_out(self, task: int, request: Any) -> None:
+    def _carry_out(self, task: int, request: object) -> None:
         """Start on a request. Raises ValueError, with a phrase, if it is not allowed."""
         node = self._node
         match request:
             case ("return", answer):
-                if (asker := self._askers.pop(task, None)) and asker.open:
-                    asker.send(encode_command([str(answer)[:_REQUEST_MAX_BYTES].encode()]))
+                if asker := self._askers.pop(task, None):
+                    _reply(asker, [str(answer)[:REQUEST_MAX_BYTES].encode()])
             case ("sleep", float(wait_s)):
                 self._after(duration_us(wait_s), self._resume, task, ("ok", None))
             case ("load", str(key)):
@@ -144,34 +167,54 @@ class Monitor:
                 if server not in _addresses(node):
                     raise ValueError(f"the server {server[:40]!r}, which is not in lab.servers")
                 name = server.partition(":")[0]
-                for words in ([text(word).upper() for word in each] for each in commands):
-                    if words[:1] not in ([each] for each in _COMMANDS):
-                        raise ValueError(f"a command other than {', '.join(_COMMANDS)}")
-                    if words[0] == "REPLICAOF":
-                        node.orders.append((node.world.now_us, name, words[1:] == ["NO", "ONE"]))
+                for command in commands:
+                    self._admit(name, command)
                 self._send(task, name, PORT, commands, timeout_s)
             case _:
                 raise ValueError("something that is not from the module lab, such as asyncio")
 
+    def _admit(self, server: str, command: list[bytes]) -> None:
+        """Note a command if it changes a role. Raises ValueError if a monitor may not send it."""
+        node = self._node
+        words = [text(word).upper() for word in command]
+        if not words or words[0] not in _COMMANDS:
+            raise ValueError(f"a command other than {', '.join(_COMMANDS)}")
+        if words[0] == "REPLICAOF":
+            is_promotion = words[1:] == ["NO", "ONE"]
+            node.role_changes.append(RoleChange(node.world.now_us, server, is_promotion, node.name))
+
     # Connections
 
-    def _send(self, task: int, host: str, port: int, commands: Any, timeout_s: float) -> None:
-        node, timeout_us = self._node, duration_us(timeout_s)
+    def _send(
+        self, task: int, host: str, port: int, commands: list[list[bytes]], timeout_s: float
+    ) -> None:
+        node = self._node
+        timeout_us = duration_us(timeout_s)
         data = b"".join(map(encode_command, commands))
-        if len(data) > _REQUEST_MAX_BYTES:
-            raise ValueError(f"a request of more than {_REQUEST_MAX_BYTES:,} bytes")
+        check_size(data)
         endpoint = node.network.connect(node, node.host, host, port)
-        deadline_us = node.world.now_us + timeout_us
-        self._exchanges[endpoint] = _Exchange(task, data, len(commands), deadline_us, port != PORT)
+        self._exchanges[endpoint] = _Exchange(
+            task,
+            data,
+            replies_needed=len(commands),
+            deadline_us=node.world.now_us + timeout_us,
+            is_message=port == SENTINEL_PORT,
+        )
         self._readers[endpoint] = ReplyReader()
         self._after(timeout_us, self._end, endpoint, "timeout", f"{host}: no reply in time")
 
-    def _end(self, endpoint: Endpoint, kind: str, value: object) -> None:
+    def _end(self, endpoint: Endpoint, status: Status, value: object) -> None:
+        """Forget a connection, and resume the task that waits on it, if one does."""
         self._readers.pop(endpoint, None)
-        if exchange := self._exchanges.pop(endpoint, None):
+        exchange = self._exchanges.pop(endpoint, None)
+        if exchange is None:
+            return
+        if status == "ok":
+            endpoint.close()
+        else:
             # A reset drops what a partition holds back, so no command arrives after its timeout.
-            (endpoint.close if kind == "ok" else endpoint.reset)()
-            self._resume(exchange.task, (kind, value))
+            endpoint.reset()
+        self._resume(exchange.task, (status, value))
 
     def opened(self, endpoint: Endpoint) -> None:
         """Send a request, unless the process has been paused beyond its timeout."""
@@ -190,30 +233,41 @@ class Monitor:
     def received(self, endpoint: Endpoint, data: bytes) -> None:
         """Handle replies, a peer's message, or a client's question."""
         endpoint.acknowledge(len(data))
-        reader, exchange = self._readers.get(endpoint), self._exchanges.get(endpoint)
+        reader = self._readers.get(endpoint)
+        exchange = self._exchanges.get(endpoint)
         if reader is None:
             return
         reader.receive(data)
         for value in reader.replies():
             if exchange is not None:
                 exchange.replies.append(value)
-            elif value[0] != b"MESSAGE":
+            elif value[0] == b"MESSAGE":
+                self._on_message(endpoint, value[1].decode())
+            else:
                 self.command(value, partial(_reply, endpoint), "")
-            elif numbers := self._call("receive", endpoint.peer.host.name, value[1].decode()):
-                self._askers[numbers[0]], self._task_count = endpoint, self._task_count + 1
-                self._resume(numbers[0], None)
-        if exchange is not None and len(replies := exchange.replies) >= exchange.count:
+        if exchange is not None and len(exchange.replies) >= exchange.replies_needed:
+            replies = exchange.replies
             result = replies[0][0].decode() if exchange.is_message else plain_reply(replies)
             self._end(endpoint, "ok", result)
 
+    def _on_message(self, endpoint: Endpoint, message: str) -> None:
+        """Start a task that answers a peer."""
+        answer = self._call("receive", endpoint.peer.host.name, message)
+        if answer is not None:
+            task = answer.value
+            self._askers[task] = endpoint
+            self._task_count += 1
+            self._resume(task, None)
+
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
         """Answer SENTINEL GET-MASTER-ADDR-BY-NAME, MASTER or REPLICAS."""
-        port, others = b"%d" % PORT, (n for n in self._node.servers if n != self.announced)
+        port = b"%d" % PORT
         if self.announced is None:
             on_reply(None)
         elif argv[1] == b"MASTER":
             on_reply([b"ip", self.announced.encode(), b"port", port])
         elif argv[1] == b"REPLICAS":
+            others = [name for name in self._node.servers if name != self.announced]
             on_reply([[b"ip", name.encode(), b"port", port] for name in others])
         else:
             on_reply([self.announced.encode(), port])

@@ -6,7 +6,10 @@ these calls. The functions reach the servers through the module ``lab``. In read
     library.py        the module ``lab``, which runs beside the student's code and is not trusted
     calls.py          the records of a run: calls, and what is wrong with them
     applications.py   what each application calls, and the rules for the results
-    session.py        the hosts that carry out what the student's code asks for
+    aims.py           the faults that are aimed at single commands
+    requests.py       what the student's code may ask for
+    host.py           one client's host, which carries that out
+    session.py        all clients of a run, and the verdict
     exercise.py       the keys of an exercise's file, and the task that a student reads
     runs.py           simulated runs, shrinking and marks
 

@@ -23,6 +23,7 @@ Invocation = tuple[str, tuple[Any, ...]]  # a function's name and arguments
 _LEASE_US: Final = 300 * US_PER_MS
 _ROUNDING_US: Final = 2 * US_PER_MS  # servers keep expiry times in whole milliseconds
 _STALE_MAX_US: Final = 1500 * US_PER_MS
+_FORGETS_ONE_IN: Final = 20  # how rarely the holder of a lock does not release it
 
 
 class Conditions(NamedTuple):
@@ -82,7 +83,8 @@ class Counter(Application):
 
     def judge(self, call: Call) -> Iterator[Finding]:
         """Yield a result that is too high, or too low."""
-        count, said = call.result, f"{call} returned {call.result!r}"
+        count = call.result
+        said = f"{call} returned {call.result!r}"
         if type(count) is not int or count < 1:
             yield Finding("a count", f"{said}, which is not a positive int.", (call,))
             return
@@ -114,7 +116,7 @@ class Lock(Application):
 
     def choose(self, client: str, last: Call | None, rng: Random) -> Invocation:
         """Release a lock that the client has got, unless it forgets; otherwise try to get it."""
-        forgets = self.conditions.has_pauses and not rng.randrange(20)
+        forgets = self.conditions.has_pauses and rng.randrange(_FORGETS_ONE_IN) == 0
         if last is not None and _is_grant(last) and not forgets:
             return "release", (last.result,)
         return "acquire", ()
@@ -125,7 +127,7 @@ class Lock(Application):
 
     def pause_weight(self, call: Call) -> int:
         """Pause between two calls only a client that holds the lock."""
-        return 2 * _is_grant(call)
+        return 2 if _is_grant(call) else 0
 
     def judge(self, call: Call) -> Iterator[Finding]:
         """Yield a token out of order, a second holder, or a refusal without a reason."""
@@ -200,34 +202,42 @@ class Registers(Application):
     def choose(self, client: str, last: Call | None, rng: Random) -> Invocation:
         """Return a read or a write. Values are distinct, and do not reveal their order."""
         if rng.randrange(100) >= self.write_percent:
-            return "read", (self.keys[rng.randrange(len(self.keys))],)
+            return "read", (rng.choice(self.keys),)
         own = [key for key in self.keys if key.endswith(client)] or self.keys
+        # Multiplication modulo a prime shuffles the numbers of the calls.
         value = f"{client}{(len(self.calls) + 1) * 7919 % 10007}"
-        return "write", (own[rng.randrange(len(own))], value)
+        return "write", (rng.choice(own), value)
 
     def judge(self, call: Call) -> Iterator[Finding]:
         """Yield a read whose value is older than that of an earlier call."""
         key = call.arguments[0]
-        earlier = self._by_key.setdefault(key, [])
-        if call.function == "read":
-            said, written = f"{call} returned {call.result!r}", (key, call.result)
-            found = next((each for each in self.calls if each.arguments == written), None)
-            if found is None and call.result is not None:
-                yield Finding("a written value", f"{said}, which nobody has written.", (call,))
-                return
-            for other in reversed(earlier):
-                newer = self._sources[other]
-                if newer is None or not other.precedes(call) or not self.is_older(found, newer):
-                    continue
-                if rule := self.binds(other, newer, call):
-                    what = "had returned" if other is newer else f"had seen {other.result!r}"
-                    text = f"{said}, which is out of date: {other} {what} by then."
-                    culprits = dict.fromkeys(filter(None, (found, newer, other, call)))
-                    yield Finding(rule, text, (*culprits,))
-            self._sources[call] = found
-        else:
+        if call.function == "write":
             self._sources[call] = call
-        earlier.append(call)
+        else:
+            written = (key, call.result)
+            source = next((each for each in self.calls if each.arguments == written), None)
+            if source is None and call.result is not None:
+                text = f"{call} returned {call.result!r}, which nobody has written."
+                yield Finding("a written value", text, (call,))
+                return
+            yield from self._judge_read(call, source, self._by_key.get(key, []))
+            self._sources[call] = source
+        self._by_key.setdefault(key, []).append(call)
+
+    def _judge_read(
+        self, read: Call, source: Call | None, earlier: Sequence[Call]
+    ) -> Iterator[Finding]:
+        """Compare a read with the earlier calls on its key. ``source`` has written its value."""
+        for other in reversed(earlier):
+            newer = self._sources[other]
+            if newer is None or not other.precedes(read) or not self.is_older(source, newer):
+                continue
+            if rule := self.binds(other, newer, read):
+                said = f"{read} returned {read.result!r}"
+                what = "had returned" if other is newer else f"had seen {other.result!r}"
+                text = f"{said}, which is out of date: {other} {what} by then."
+                culprits = [each for each in (source, newer, other, read) if each is not None]
+                yield Finding(rule, text, tuple(dict.fromkeys(culprits)))
 
     def is_older(self, write: Call | None, other: Call) -> bool:
         """Return whether a write certainly took effect before another. None is the empty start."""
@@ -238,11 +248,12 @@ class Registers(Application):
 
         ``write`` is the source of the earlier call's value, which may be that call itself.
         """
-        start_us, end_us = self.conditions.grace_us or (0, 0)
-        is_excused = any(
-            each.call_us < end_us and each.return_us > start_us for each in (earlier, write, read)
-        )
-        return "" if is_excused else "reads are current"
+        if self.conditions.grace_us:
+            start_us, end_us = self.conditions.grace_us
+            for call in (earlier, write, read):
+                if call.call_us < end_us and call.return_us > start_us:
+                    return ""
+        return "reads are current"
 
 
 class ShardedRegisters(Registers):
@@ -275,14 +286,16 @@ class ReplicaRegisters(Registers):
         """Yield a run in which the replicas have done too little."""
         primary = self.conditions.servers[0]
         reads = [each for each in self.calls if each.function == "read"]
-        count = sum(
-            any(str(each.result or "") in repr(reply) for _, reply in each.accepted)
-            for each in reads
-            if primary not in each.servers
-        )
+        count = sum(primary not in read.servers and _has_received_result(read) for read in reads)
         if 3 * count < len(reads):
             text = f"Replicas alone served {count} of {len(reads)} reads, less than a third."
             yield Finding("replicas serve reads", text)
+
+
+def _has_received_result(read: Call) -> bool:
+    """Return whether a read has its value from a reply, and not from the client's own memory."""
+    value = str(read.result or "")
+    return any(value in repr(reply) for _, reply in read.accepted)
 
 
 class CachedRegisters(Registers):
@@ -322,8 +335,10 @@ class CachedRegisters(Registers):
     def is_older(self, write: Call | None, other: Call) -> bool:
         """Return whether the database got a write before another."""
         stored = self._stored
-        if write is None or write not in stored or other not in stored:
-            return write is None
+        if write is None:
+            return True
+        if write not in stored or other not in stored:
+            return False
         return stored.index(write) < stored.index(other)
 
     def binds(self, earlier: Call, write: Call, read: Call) -> str:

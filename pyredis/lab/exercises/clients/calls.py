@@ -38,6 +38,11 @@ class Call:
         """Whether the call is over."""
         return self.return_us < NEVER_US
 
+    @property
+    def waited_us(self) -> int:
+        """How long a call that has returned took, without the pauses of its process."""
+        return self.return_us - self.call_us - self.paused_us
+
     def precedes(self, other: Call) -> bool:
         """Return whether this call returned before the other one began."""
         return self.return_us < other.call_us
@@ -49,7 +54,7 @@ class Finding(NamedTuple):
     rule: str  # a few words without names or numbers; shrinking preserves them
     text: str  # sentences for the student
     calls: tuple[Call, ...] = ()  # those that break it together; none for a total of the whole run
-    is_of_design: bool = True  # false for a slip such as an exception, with which no hint helps
+    needs_hint: bool = True  # false for a slip such as an exception, which explains itself
 
 
 class Score(NamedTuple):

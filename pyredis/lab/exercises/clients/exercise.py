@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from pyredis.lab.exercises.clients.aims import LENGTHS_US, Aim
+from pyredis.lab.exercises.clients.aims import Aim, AimKind
 from pyredis.lab.exercises.clients.applications import APPLICATIONS
 from pyredis.lab.exercises.model import (
     Exercise,
@@ -80,23 +80,27 @@ class Trial(NamedTuple):
         The clients work for as much longer, and a call may take as much longer.
         """
         shift_us = start_us - self.faults[0][0].time_us
-        faults = [
-            tuple(
-                replace(
-                    each,
-                    time_us=each.time_us + shift_us + longer_us * (each.time_us > steps[0].time_us),
-                )
-                for each in steps
-            )
-            for steps in self.faults
-        ]
-        later_us, scenario, level = shift_us + longer_us, self.scenario, self.level
-        loads = tuple(each._replace(end_us=each.end_us + later_us) for each in scenario.loads)
-        scenario = replace(scenario, loads=loads, end_us=scenario.end_us + later_us)
-        changes_s = shift_us / US_PER_S, later_us / US_PER_S
-        grace = tuple(map(sum, zip(level.grace, changes_s, strict=False)))
-        level = replace(level, grace=grace, outage=level.outage + longer_us / US_PER_S)
+        end_shift_us = shift_us + longer_us
+        faults = [_moved_fault(steps, shift_us, longer_us) for steps in self.faults]
+        loads = tuple(
+            load._replace(end_us=load.end_us + end_shift_us) for load in self.scenario.loads
+        )
+        scenario = replace(self.scenario, loads=loads, end_us=self.scenario.end_us + end_shift_us)
+        level = replace(self.level, outage=self.level.outage + longer_us / US_PER_S)
+        if level.grace:
+            start_s, end_s = level.grace
+            grace = (start_s + shift_us / US_PER_S, end_s + end_shift_us / US_PER_S)
+            level = replace(level, grace=grace)
         return self._replace(scenario=scenario, level=level).with_faults(faults)
+
+
+def _moved_fault(steps: Sequence[Step], shift_us: int, longer_us: int) -> tuple[Step, ...]:
+    """Delay the steps of a fault by ``shift_us``, and those after its start by more."""
+    moved = []
+    for step in steps:
+        delay_us = shift_us + longer_us if step.time_us > steps[0].time_us else shift_us
+        moved.append(replace(step, time_us=step.time_us + delay_us))
+    return tuple(moved)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -124,7 +128,8 @@ class Client(Exercise):
 
     def trial(self, level: Level, seed: int) -> Trial:
         """Return a run of a level without an aim. The seed delays each fault by up to 100 ms."""
-        rng, faults = World(seed).stream("faults"), []
+        rng = World(seed).stream("faults")
+        faults = []
         for text in level.faults:
             shift_us = rng.randrange(_SHIFT_MAX_US // US_PER_MS) * US_PER_MS
             steps = parse_scenario(f"{self.setup}\n{text}").steps
@@ -150,11 +155,13 @@ class Client(Exercise):
             raise ExerciseError("servers must name nodes of the setup")
         if not scenario.loads or any(each.end_us >= scenario.end_us for each in scenario.loads):
             raise ExerciseError("the setup needs clients whose loads end before the run does")
-        if not self.level or any(e.runs < 1 or len(e.grace) not in (0, 2) for e in self.level):
+        are_valid = all(level.runs >= 1 and len(level.grace) in (0, 2) for level in self.level)
+        if not self.level or not are_valid:
             raise ExerciseError("at least one [[level]] is needed, with runs, and grace [FROM, TO]")
         for level in self.level:
-            if not set(level.aims) <= set(LENGTHS_US) - (set() if level.faults else {"faults"}):
-                raise ExerciseError(f"aims must be some of {', '.join(LENGTHS_US)} (with faults)")
+            lacks_faults = AimKind.FAULTS in level.aims and not level.faults
+            if lacks_faults or not set(level.aims).issubset(AimKind):
+                raise ExerciseError(f"aims must be some of {', '.join(AimKind)} (with faults)")
             parse_scenario("\n".join((self.setup, *level.faults)), f"the level {level.name!r}")
 
     def _details(self) -> Iterator[str]:

@@ -1,7 +1,7 @@
 """The module ``lab``, through which a student's client reaches the network, and knows the time.
 
-Each ``await`` suspends the client, and hands a *request* of plain values to ``session.py``. The
-session carries it out, in virtual or in real time, and resumes the client with the result. So the
+Each ``await`` suspends the client, and hands a *request* of plain values to ``host.py``. The
+host carries it out, in virtual or in real time, and resumes the client with the result. So the
 client does no I/O itself, and needs neither threads nor an event loop.
 
 This file is not imported: its text is executed beside the student's file, once for each client.
@@ -56,7 +56,8 @@ async def pipeline(
     if not commands or not all(each and isinstance(each, list | tuple) for each in commands):
         raise ValueError("a command is a list of words, such as ['GET', 'key']")
     encoded = [[_encoded(word) for word in each] for each in commands]
-    return [*map(_decoded, await _request("send", server, encoded, float(timeout)))]
+    replies = await _request("send", server, encoded, float(timeout))
+    return [_decoded(reply) for reply in replies]
 
 
 async def sleep(seconds: float) -> None:
@@ -95,13 +96,15 @@ def _decoded(reply: Any) -> Any:
 
 @types.coroutine
 def _request(*request: object) -> Generator[Any, Any, Any]:
-    kind, value = yield request
-    if kind != "ok":
-        raise (TimeoutError if kind == "timeout" else ConnectionError)(value)
+    status, value = yield request
+    if status == "timeout":
+        raise TimeoutError(value)
+    if status == "lost":
+        raise ConnectionError(value)
     return value
 
 
-# The session calls these. The last two return the next request, or ("return", result).
+# The host calls these. The last two return the next request, or ("return", result).
 
 
 def restart() -> None:

@@ -10,7 +10,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.checks.outcome import Outcome, Violation
-from pyredis.lab.exercises.clients.aims import Aim, Shape, aims_at
+from pyredis.lab.exercises.clients.aims import Aim, AimKind, Shape, aims_at
 from pyredis.lab.exercises.clients.calls import Finding, Score
 from pyredis.lab.exercises.clients.session import Session, loaded
 from pyredis.lab.exercises.marks import Sheet, printable
@@ -92,7 +92,7 @@ def simulate(trial: Trial, modules: Modules) -> Session:
     return run.session
 
 
-class Search:
+class FaultSearch:
     """The runs of one submission. A level and a seed determine a run, with its aim if it has one.
 
     The constructor and ``trial`` run the student's code, and raise SubmissionError.
@@ -100,47 +100,63 @@ class Search:
 
     def __init__(self, exercise: Client, modules: Modules) -> None:
         """Survey the commands that the submission sends."""
-        self._exercise, self._modules = exercise, modules
-        sent = self._survey(exercise.trial(replace(exercise.level[0], pauses=0), 1), until_us=None)
-        self._shapes = [*dict.fromkeys(shape for _, shape in sent)]
+        self._exercise = exercise
+        self._modules = modules
+        calm = exercise.trial(replace(exercise.level[0], pauses=0), seed=1)
+        sent = self._survey(calm, calm.scenario.end_us)
+        self._shapes = list(dict.fromkeys(shape for _, shape in sent))
 
-    def _survey(self, trial: Trial, until_us: int | None) -> list[tuple[int, Shape]]:
+    def _survey(self, trial: Trial, until_us: int) -> list[tuple[int, Shape]]:
+        """Run a trial without its faults. Return the time and the shape of each round trip."""
         run = ClientRun(trial.with_faults(()), self._modules)
         run.start()
-        run.advance(until_us or trial.scenario.end_us)
+        run.advance(until_us)
         return run.session.sent
 
-    def aims(self, level: Level) -> list[Aim | None]:
-        """Return the aim of each run that a level needs. As many successive seeds have them all."""
+    def seeds(self, level: Level, first_seed: int) -> list[int]:
+        """Return a seed for each run that a level needs.
+
+        The runs without an aim come first, since their failures are the easiest to read.
+        """
+        count = len(self._aims(level))
+        return sorted(range(first_seed, first_seed + count), key=lambda seed: seed % count)
+
+    def _aims(self, level: Level) -> list[Aim | None]:
+        """Return the aim of each run of a level. A seed selects one, modulo their number."""
         faults = self._exercise.trial(level, 1).faults
         can_last = any(steps[0].time_us < steps[-1].time_us for steps in faults)
-        return [*[None] * level.runs, *aims_at(level.aims, self._shapes, can_last)]
+        aims: list[Aim | None] = [None] * level.runs
+        aims += aims_at(level.aims, self._shapes, can_last=can_last)
+        return aims
 
     def trial(self, level: Level, seed: int) -> Trial:
         """Return the run of a level that has this seed."""
-        trial, aims = self._exercise.trial(level, seed), self.aims(level)
+        trial = self._exercise.trial(level, seed)
+        aims = self._aims(level)
         aim = aims[seed % len(aims)]
         if aim is None:
             return trial
-        if aim.kind != "faults":
+        if aim.kind is not AimKind.FAULTS:
             return trial.with_faults(())._replace(aim=aim)
         # Up to its first fault, a run is the same as the run without faults.
         start_us = trial.faults[0][0].time_us
         sent = self._survey(trial, start_us + US_PER_S // 2)
         times = (time_us for time_us, shape in sent if time_us >= start_us and shape in aim.shapes)
-        return trial.moved(next(times, start_us), aim.length_us)._replace(
-            aim=aim._replace(shapes=frozenset())
-        )
+        moved = trial.moved(next(times, start_us), aim.length_us)
+        # The run counts as aimed, but nothing is left to strike inside the clients.
+        return moved._replace(aim=aim._replace(shapes=frozenset()))
 
 
 class _TrialShrinker(Shrinker):
-    """A search among the reductions that keep the task solvable: whole faults, and clients.
+    """Removes only whole faults and clients, so that the task stays solvable.
 
     A fault without its repair, or a group without a replica, would fail a correct client as well.
     """
 
     def __init__(self, failed: Session, modules: Modules) -> None:
-        self.trial, self._failed, self._modules = failed.trial, failed, modules
+        self.trial = failed.trial
+        self._failed = failed
+        self._modules = modules
         super().__init__(self.trial.scenario, self.trial.seed, self._outcome, _SHRINK_RUNS_MAX)
 
     def _outcome(self, scenario: Scenario) -> Outcome:
@@ -193,15 +209,13 @@ def mark_client(exercise: Client, text: str, sheet: Sheet) -> Iterator[None]:
     """Run each level up to its first failure, and then explain the first of these failures."""
     first = exercise.trial(exercise.level[0], 1)
     load = partial(loaded, partial(sheet.load, text), first, addresses(first))
-    totals, failed = [], []
+    totals: list[Score] = []  # of the levels that have passed
+    failed: list[Session] = []
     with load() as modules:
-        search = Search(exercise, modules)
+        search = FaultSearch(exercise, modules)
         for level in exercise.level:
-            scores, first_seed = [], exercise.first_seed(level, sheet.secret)
-            aims = search.aims(level)
-            # The runs without an aim come first, since their failures are the easiest to read.
-            seeds = range(first_seed, first_seed + len(aims))
-            for seed in sorted(seeds, key=lambda seed: seed % len(aims)):
+            scores = []
+            for seed in search.seeds(level, exercise.first_seed(level, sheet.secret)):
                 session = simulate(search.trial(level, seed), modules)
                 if finding := session.finding:
                     failed.append(session)
@@ -216,11 +230,13 @@ def mark_client(exercise: Client, text: str, sheet: Sheet) -> Iterator[None]:
             yield
     if not failed:
         score = total(totals)
-        rounded = (round(each, 2) for each in score)
-        sheet.result["score"] = dict(zip(("round trips", "outage s"), rounded, strict=True))
+        sheet.result["score"] = {
+            "round trips": round(score.round_trips, 2),
+            "outage s": round(score.outage_s, 2),
+        }
         sheet.conclude(f"All {len(totals)} levels: {score}.")
     elif sheet.explains:
-        # With limits of its own, so that explaining cannot change a mark.
+        # Loading anew gives the explanation limits of its own, so it cannot change a mark.
         with suppress(SubmissionError), load() as modules:
             session, story = explain(failed[0], modules)
             if finding := session.finding:  # else the code is not deterministic
