@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from pyredis.lab.exercises.grading import grade_in_steps, rejected
 from pyredis.lab.exercises.isolation import Limits, isolated, limited_steps
-from pyredis.lab.exercises.marks import Check, Grade, Sheet, printable
+from pyredis.lab.exercises.marks import Check, Grade, Sheet, ignore_check, printable
 from pyredis.lab.exercises.model import Exercise, ExerciseError
 from pyredis.lab.exercises.submission import Module, SubmissionError
 from pyredis.lab.simulator import map_seeds
@@ -24,8 +24,18 @@ from pyredis.lab.simulator import map_seeds
 SIZE_MAX: Final = 64 * 1024  # bytes of a submission
 _SERVERS_CPU_S: Final = 20  # for one run of a client, which normally takes less than a second
 _SERVERS_MEMORY_MB: Final = 1024
-_COLUMNS: Final = """student exercise passed points max_points checks_passed checks_total calls
-    message hint""".split()
+_COLUMNS: Final = (
+    "student",
+    "exercise",
+    "passed",
+    "points",
+    "max_points",
+    "checks_passed",
+    "checks_total",
+    "calls",
+    "message",
+    "hint",
+)
 
 
 class Graded(NamedTuple):
@@ -84,7 +94,7 @@ def read_folder(folder: Path, exercise: Exercise) -> tuple[list[Submission], lis
     """
     found: dict[str, Submission] = {}
     ignored = []
-    wanted = exercise.name + exercise.suffix
+    wanted = exercise.filename
     for path in sorted(folder.iterdir()):
         if path.name.startswith((".", "__")):
             ignored.append(path)
@@ -117,7 +127,9 @@ class FileGrader(NamedTuple):
         with isolated("", "", limits=Limits()) as module:
             return module.is_confined
 
-    def grade(self, submission: Submission, on_check: Callable[[Check], object] = len) -> Graded:
+    def grade(
+        self, submission: Submission, on_check: Callable[[Check], object] = ignore_check
+    ) -> Graded:
         """Grade one submission. Raises ExerciseError."""
         if submission.problem:
             return Graded(rejected(self.exercise, submission.problem), [])
@@ -127,7 +139,7 @@ class FileGrader(NamedTuple):
         return graded
 
     def _steps(
-        self, submission: Submission, on_check: Callable[[Check], object] = len
+        self, submission: Submission, on_check: Callable[[Check], object] = ignore_check
     ) -> Iterator[Graded]:
         """Yield the unfinished result after each step, and finally the verdict."""
         warnings: list[str] = []
@@ -153,17 +165,23 @@ class FileGrader(NamedTuple):
         self, submission: Submission, on_check: Callable[[Check], object]
     ) -> Graded:
         """Grade in a child process with limits, since the servers run a client's own commands."""
+        # This copy of the child's sheet keeps the marks so far, in case the child is stopped.
         sheet = Sheet(self.exercise, secret=self.secret)
-        checks, graded = sheet.result["checks"], Graded(sheet.result, [])
+        graded = Graded(sheet.result, [])
         work = partial(self._steps, submission)
         limits = Limits(_SERVERS_CPU_S, max(_SERVERS_MEMORY_MB, self.limits.memory_mb))
         for graded in limited_steps(work, limits):
-            for check in graded.grade["checks"][len(checks) :]:
+            known = len(sheet.result["checks"])
+            for check in graded.grade["checks"][known:]:
                 sheet.add(
-                    check["message"], check["hint"], check["calls"], check["note"], check["seed"]
+                    check["message"],
+                    check["hint"],
+                    calls=check["calls"],
+                    note=check["note"],
+                    seed=check["seed"],
                 )
                 on_check(check)
-        if graded.grade["message"]:
+        if graded.grade["message"]:  # Only the verdict has one.
             return graded
         problem = (
             f"The run was stopped: its commands took more than {_SERVERS_CPU_S} s of CPU time, or "
@@ -188,31 +206,34 @@ def _grade_one(grader: FileGrader, submissions: list[Submission], number: int) -
 
 def as_json(grades: Mapping[str, Grade]) -> str:
     """Return a JSON list with each student's name and ``Grade``, without the stories."""
-    rows = [
-        {"student": student, **{key: value for key, value in each.items() if key != "stories"}}
-        for student, each in grades.items()
-    ]
+    rows = []
+    for student, grade in grades.items():
+        row = {"student": student, **grade}
+        del row["stories"]
+        rows.append(row)
     return json.dumps(rows, indent=1) + "\n"
 
 
 def as_csv(grades: Mapping[str, Grade]) -> str:
     """Return a CSV table with a header, and a row for each student."""
     output = io.StringIO()
-    writer = csv.writer(output, quoting=csv.QUOTE_NONNUMERIC)
-    writer.writerow(_COLUMNS)
-    for student, each in grades.items():
-        passed = sum(check["passed"] for check in each["checks"])
-        calls = sum(check["calls"] for check in each["checks"])
-        numbers = (
-            int(each["passed"]),
-            each["points"],
-            each["max_points"],
-            passed,
-            each["total"],
-            calls,
+    writer = csv.DictWriter(output, _COLUMNS, quoting=csv.QUOTE_NONNUMERIC)
+    writer.writeheader()
+    for student, grade in grades.items():
+        writer.writerow(
+            {
+                "student": _cell(student),
+                "exercise": _cell(grade["exercise"]),
+                "passed": int(grade["passed"]),
+                "points": grade["points"],
+                "max_points": grade["max_points"],
+                "checks_passed": sum(check["passed"] for check in grade["checks"]),
+                "checks_total": grade["total"],
+                "calls": sum(check["calls"] for check in grade["checks"]),
+                "message": _cell(grade["message"]),
+                "hint": _cell(grade["hint"]),
+            }
         )
-        names, texts = (student, each["exercise"]), (each["message"], each["hint"])
-        writer.writerow([*map(_cell, names), *numbers, *map(_cell, texts)])
     return output.getvalue()
 
 

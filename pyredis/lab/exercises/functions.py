@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.exercises.marks import Sheet, failure_of, limited_trace, printable
+from pyredis.lab.exercises.marks import Feedback, Sheet, failure_of, limited_trace, printable
 from pyredis.lab.exercises.model import Case, ExerciseError, Write
 from pyredis.lab.exercises.rules import RULES, Replacement
 from pyredis.lab.exercises.specification import difference
@@ -36,65 +36,75 @@ def mark_function(exercise: Write, text: str, sheet: Sheet) -> Iterator[None]:
         if name not in module.names:
             raise SubmissionError(f"{sheet.filename} does not define the function {name}")
         own = Replacement(module, [RULES[name]])
-        mistake, advice = "", ""
+        mistake = ""
         if exercise.is_specified or exercise.boundary:
-            mistake, advice = _compare(exercise, own)
-            sheet.add(mistake, advice, own.calls.pop(name, 0))
+            mistake, hint = _compare(exercise, own)
+            sheet.add(mistake, hint, calls=own.calls[name])
+            own.calls.clear()  # From here on, the servers' calls are counted.
             yield
-        first: tuple[Case, Outcome] | None = None
-        for case, seed in exercise.runs(sheet.secret):
-            before = own.calls[name]
+        runs = exercise.runs(sheet.secret)
+        first_failure: tuple[Case, Outcome] | None = None
+        for case, seed in runs:
+            calls_before = own.calls[name]
             try:
                 outcome = _run_case(exercise, case, seed, own, is_wrong=bool(mistake))
             except SubmissionError as error:
-                sheet.add(str(error), case.hint, own.calls[name] - before)
+                feedback = Feedback(str(error), case.hint)
             else:
-                failure = failure_of(outcome, exercise.text_of(case), case.hint)
-                sheet.add(*failure, own.calls[name] - before)
-                first = first or (None if outcome.succeeded else (case, outcome))
+                feedback = failure_of(outcome, exercise.text_of(case), case.hint)
+                if first_failure is None and not outcome.succeeded:
+                    first_failure = case, outcome
+            sheet.add(feedback.message, feedback.hint, calls=own.calls[name] - calls_before)
             yield
-        if first:  # only now: the marks must not depend on the calls that an explanation makes
+        # The explanation comes last, so that its calls cannot use up the limits of the checks.
+        if first_failure is not None:
+            case, outcome = first_failure
             with suppress(SubmissionError):
-                _explain(exercise, *first, own, sheet, mistake)
-        elif all(check["passed"] for check in sheet.result["checks"]):
-            if not own.calls[name]:
+                _explain(exercise, case, outcome, own, sheet, mistake)
+        elif not sheet.failed_checks:
+            calls = own.calls[name]
+            if not calls:
                 raise ExerciseError(f"{exercise.name}: no case calls {name}")
-            runs = len(exercise.runs(sheet.secret))
-            sheet.conclude(f"The servers called {name} {own.calls[name]:,} times in {runs} runs.")
+            sheet.conclude(f"The servers called {name} {calls:,} times in {len(runs)} runs.")
 
 
-def _compare(exercise: Write, own: Replacement) -> tuple[str, str]:
-    """Call the function directly. Return the problem, or "", and a hint."""
+def _compare(exercise: Write, own: Replacement) -> Feedback:
+    """Call the function directly. A boundary case is reported first, since it has its own hint."""
     name = exercise.function
     try:
         problem = difference(exercise, own) if exercise.is_specified else ""
-        for each in exercise.boundary:
+        for boundary in exercise.boundary:
             own.recent.clear()
-            if not each.holds(name, partial(own.call, name)):
-                return f"This is wrong: {' and '.join(own.recent)}.", each.hint
+            if not boundary.holds(name, partial(own.call, name)):
+                return Feedback(f"This is wrong: {' and '.join(own.recent)}.", boundary.hint)
     except SubmissionError as error:
-        return str(error), ""
-    return problem, "Apply the task to these arguments by hand."
+        return Feedback(str(error))
+    return Feedback(problem, "Apply the task to these arguments by hand.")
 
 
-def _run_case(exercise: Write, case: Case, seed: int, own: Replacement, is_wrong: bool) -> Outcome:
+def _run_case(
+    exercise: Write, case: Case, seed: int, own: Replacement, *, is_wrong: bool
+) -> Outcome:
     """Run a case. A failure counts only if the built-in rule passes the same run.
 
     ``is_wrong`` says that the function is known to be wrong. Raises SubmissionError, ExerciseError.
     """
-    name, before = exercise.function, own.calls[exercise.function]
+    name = exercise.function
+    calls_before = own.calls[name]
     outcome = _run_with(own, parse_scenario(exercise.text_of(case), exercise.name), seed)
-    if own.calls[name] == before and not case.random:
+    if own.calls[name] == calls_before and not case.random:
         raise ExerciseError(f"{exercise.name}: the case {case.name!r} never calls {name}")
     if outcome.succeeded or (is_wrong and not case.random):
         return outcome
-    if exercise.variant:  # with no reference run, the specification vouches for the function
-        is_excused = case.random and exercise.is_specified and not is_wrong
-        return Outcome(seed, outcome.scenario) if is_excused else outcome
+    # A random seed may ask for the impossible, and then the run counts as passed.
+    passed = Outcome(seed, outcome.scenario)
+    if exercise.variant:  # There is no reference run, so only the specification can tell.
+        is_right = exercise.is_specified and not is_wrong
+        return passed if case.random and is_right else outcome
     if Runner().run(outcome.scenario, seed).succeeded:
         return outcome
-    if case.random:  # an untested seed may ask for the impossible
-        return Outcome(seed, outcome.scenario)
+    if case.random:
+        return passed
     raise ExerciseError(
         f"{exercise.name}: the built-in rule fails the case {case.name!r} too; "
         "if that is intended, set variant = true"
@@ -105,7 +115,8 @@ def _explain(
     exercise: Write, case: Case, outcome: Outcome, own: Replacement, sheet: Sheet, mistake: str
 ) -> None:
     """Report a failed run, shrunk and beside the run with the built-in rule if possible."""
-    scenario, seed = outcome.scenario, outcome.seed
+    scenario = outcome.scenario
+    seed = outcome.seed
     if sheet.explains and not exercise.variant:
         budget = _SHRINK_RANDOM_EVENTS if case.random else _SHRINK_AIMED_EVENTS
         scenario = _shrink(own, outcome, budget)
@@ -134,7 +145,8 @@ def _shrink(own: Replacement, failed: Outcome, events_max: int) -> Scenario:
     The built-in rule must still pass it. Otherwise the faults would simply be removed: "b is
     promoted" also fails if the primary never crashes.
     """
-    seed, events = failed.seed, 0
+    seed = failed.seed
+    events = 0
 
     def run(scenario: Scenario) -> Outcome:
         nonlocal events
@@ -144,7 +156,8 @@ def _shrink(own: Replacement, failed: Outcome, events_max: int) -> Scenario:
             # The verdict is known, so a candidate that cannot run is only a step not taken.
             with suppress(SubmissionError, Exception):
                 outcome = _run_with(own, scenario, seed)
-                events += outcome.counters["events"] * (1 if outcome.succeeded else 2)
+                runs = 1 if outcome.succeeded else 2  # A failure needs the reference run too.
+                events += runs * outcome.counters["events"]
                 if outcome.succeeded or Runner().run(scenario, seed).succeeded:
                     return outcome
         return Outcome(seed, scenario)

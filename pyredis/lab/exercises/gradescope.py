@@ -23,7 +23,7 @@ from pyredis.lab.exercises.grading import rejected
 from pyredis.lab.exercises.isolation import Limits
 from pyredis.lab.exercises.library import find_exercise, path_of
 from pyredis.lab.exercises.marks import Grade
-from pyredis.lab.exercises.model import Write
+from pyredis.lab.exercises.model import Exercise, Write
 
 _SETUP: Final = """\
 #!/bin/sh
@@ -83,7 +83,8 @@ def archive(name: str, grader: FileGrader) -> bytes:
 
     It contains this very copy of pyredis, so that the marks do not change with a later release.
     """
-    path, exercise = path_of(name), grader.exercise
+    path = path_of(name)
+    exercise = grader.exercise
     settings = {
         "exercise": f"exercise/{path.name}",
         "secret": grader.secret,
@@ -125,26 +126,37 @@ def main(root: Path) -> None:
     settings = json.loads((root / "source/settings.json").read_bytes())
     exercise = find_exercise(str(root / "source" / settings["exercise"]))
     limits = Limits(*settings["limits"])
-    grader = FileGrader(exercise, settings["secret"], limits, False, settings["personal"])
+    grader = FileGrader(
+        exercise, settings["secret"], limits, explain=False, is_personal=settings["personal"]
+    )
     if not grader.is_confined():
         # Without results, Gradescope reports a fault of the autograder, and gives no mark.
         sys.exit("This container does not let the grader confine a submission.")
-    about = root / "submission_metadata.json"  # a test outside Gradescope has none
-    users = json.loads(about.read_bytes())["users"] if about.exists() else []
-    wanted = exercise.name + exercise.suffix
-    files = [
-        path
-        for path in sorted((root / "submission").rglob("*"))
-        if path.suffix.lower() == exercise.suffix and not path.name.startswith(".")
-    ]
-    files = [path for path in files if path.name == wanted] or files
+    files = _candidates(root / "submission", exercise)
     if len(files) == 1:
-        student = users[0]["email"] if users else ""  # a lecturer's test has no user
-        grade = grader.grade(read(files[0], student, root / "submission")).grade
+        grade = grader.grade(read(files[0], _student(root), root / "submission")).grade
     else:
-        grade = rejected(exercise, f"Hand in one file, {wanted}.")
+        grade = rejected(exercise, f"Hand in one file, {exercise.filename}.")
     (root / "results").mkdir(exist_ok=True)
     (root / "results/results.json").write_text(as_results(grade), "utf-8")
+
+
+def _candidates(folder: Path, exercise: Exercise) -> list[Path]:
+    """Return the uploaded files with the expected name, or else all with its suffix."""
+    files = [
+        path
+        for path in sorted(folder.rglob("*"))
+        if path.suffix.lower() == exercise.suffix and not path.name.startswith(".")
+    ]
+    well_named = [path for path in files if path.name == exercise.filename]
+    return well_named or files
+
+
+def _student(root: Path) -> str:
+    """Return the student's email address, or "" if a lecturer is testing the autograder."""
+    path = root / "submission_metadata.json"
+    users = json.loads(path.read_bytes())["users"] if path.exists() else []
+    return users[0]["email"] if users else ""
 
 
 if __name__ == "__main__":

@@ -15,12 +15,20 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple, Unpack
 
 from pyredis.lab.exercises.algorithms.exercise import mark_algorithm
 from pyredis.lab.exercises.clients.runs import mark_client
 from pyredis.lab.exercises.functions import mark_function
-from pyredis.lab.exercises.marks import Grade, Sheet, describe, failure_of, limited_trace
+from pyredis.lab.exercises.marks import (
+    Feedback,
+    Grade,
+    Options,
+    Sheet,
+    describe,
+    failure_of,
+    limited_trace,
+)
 from pyredis.lab.exercises.model import (
     VALUE,
     Attack,
@@ -43,9 +51,11 @@ from pyredis.lab.simulator import Runner
 from pyredis.lab.world.world import US_PER_S
 
 _STUDENT_LINE: Final = re.compile(r"^student +(\S.*)", re.MULTILINE)
+_UNANSWERED: Final = "_"  # replaces the template's question mark, which is not a valid value
+_PREDICTION_SEED: Final = 1
 
 
-def grade(exercise: Exercise, text: str, filename: str = "", **options: Any) -> Grade:
+def grade(exercise: Exercise, text: str, filename: str = "", **options: Unpack[Options]) -> Grade:
     """Grade the text of a student's file. Whatever is wrong with it is reported in the result.
 
     The other arguments are those of ``Sheet``. Raises ExerciseError if the exercise is faulty.
@@ -55,13 +65,14 @@ def grade(exercise: Exercise, text: str, filename: str = "", **options: Any) -> 
 
 
 def grade_in_steps(
-    exercise: Exercise, text: str, filename: str = "", **options: Any
+    exercise: Exercise, text: str, filename: str = "", **options: Unpack[Options]
 ) -> Iterator[Grade]:
     """Like ``grade``, but yield the unfinished result after each check, and finally the verdict.
 
     An unfinished result has no message. Between two steps, other simulations may run.
     """
-    sheet, problem = Sheet(exercise, filename, **options), ""
+    sheet = Sheet(exercise, filename, **options)
+    problem = ""
     try:
         for _ in _MARKERS[exercise.kind](exercise, text, sheet):
             yield sheet.result
@@ -75,6 +86,16 @@ def rejected(exercise: Exercise, message: str) -> Grade:
     return Sheet(exercise).close(message)
 
 
+# Answers that are text
+
+
+class _Given(NamedTuple):
+    """A value in a student's file."""
+
+    line: int
+    value: str
+
+
 def _lines(text: str) -> Iterator[tuple[int, str]]:
     """Yield the number and the words of each line that has more than a comment."""
     for number, line in enumerate(text.splitlines(), 1):
@@ -86,9 +107,9 @@ def _holds(run: Simulation, scenario: str, condition: str) -> bool:
     return not check_condition(parse_condition(scenario, condition), run)
 
 
-def _values(sheet: Sheet, text: str, names: Collection[str]) -> dict[str, tuple[int, str]]:
-    """Parse lines of the form NAME VALUE. Return the line number and value for each name."""
-    found: dict[str, tuple[int, str]] = {}
+def _values(sheet: Sheet, text: str, names: Collection[str]) -> dict[str, _Given]:
+    """Parse lines of the form NAME VALUE, NAME=VALUE or NAME: VALUE. Raises SubmissionError."""
+    found: dict[str, _Given] = {}
     for number, line in _lines(text):
         name, _, value = re.sub(r"^([\w-]+) ?[=:] ?", r"\1 ", line).partition(" ")
         if name not in names:
@@ -97,7 +118,7 @@ def _values(sheet: Sheet, text: str, names: Collection[str]) -> dict[str, tuple[
             raise _error(sheet, number, f"{name} is given twice")
         if not VALUE.fullmatch(value):
             raise _error(sheet, number, f"expected one word or number after {name}")
-        found[name] = number, value
+        found[name] = _Given(number, value)
     return found
 
 
@@ -128,52 +149,55 @@ def _mark_settings(exercise: Configure, text: str, sheet: Sheet) -> Iterator[Non
         except SubmissionError as error:
             sheet.add(str(error))
         else:
-            sheet.add(*failure_of(outcome, whole, case.hint))
+            problem, hint = failure_of(outcome, whole, case.hint)
+            sheet.add(problem, hint)
             if not outcome.succeeded and not sheet.result["scenario"]:
                 sheet.result.update({"scenario": render(outcome.scenario), "seed": seed})
                 sheet.record(f"Your settings: {case.name}", outcome.scenario, seed)
         yield
-    if all(check["passed"] for check in sheet.result["checks"]):
+    if not sheet.failed_checks:
         sheet.conclude(f"The settings met the budget in all {sheet.result['total']} runs.")
 
 
 # Attack
 
 
+class _Attempt(NamedTuple):
+    """One run of an attack."""
+
+    seed: int
+    harm: str = ""  # a sentence if the attack has succeeded
+    milestones: int = 0  # otherwise, how many it has reached before the first that it has missed
+    other_violation: str = ""  # a sentence if a check has failed that was not the target
+
+
 def _mark_attack(exercise: Attack, text: str, sheet: Sheet) -> Iterator[None]:
     """Run the student's faults, until they do the harm with one of the seeds."""
     scenario = _attack_scenario(sheet, exercise, text)
-    closest = (-1, 0, "")  # the most milestones reached, with the seed and any violation
-    for seed in exercise.seeds:
-        harm, reached, other = _try_attack(exercise, scenario, seed, exercise.without)
-        if harm:
-            break
-        closest = max(closest, (reached, seed, other), key=lambda each: each[0])
-    if not harm:
-        reached, seed, other = closest
-        hints = [*(each.hint for each in exercise.milestone), exercise.hint]
-        conditions = [exercise.goal, *(each.condition for each in exercise.milestone)]
-        aim = f"'{' and '.join(conditions)}' did not hold at the end"
-        aim = aim if exercise.goal else f"the check '{exercise.violation}' did not fail"
-        sheet.add(f"The attack did not succeed: {aim}. {other}".strip(), hints[reached])
-    elif exercise.without and _try_attack(exercise, scenario, seed, ())[0]:
+    attempt = _best_attempt(exercise, scenario)
+    seed = attempt.seed
+    if not attempt.harm:
+        problem, hint = _explain_miss(exercise, attempt)
+        sheet.add(problem, hint)
+    elif exercise.without and _try_attack(exercise, scenario, seed, without=()).harm:
         sheet.add(
             "These faults do the same harm with all safeguards enabled.",
             f"Find faults that {' and '.join(exercise.without)} would have made harmless.",
         )
     else:
         sheet.add()
-        sheet.conclude(harm)
+        sheet.conclude(attempt.harm)
     sheet.result.update({"scenario": render(scenario), "seed": seed})
     yield
-    sheet.record("Your attack", scenario, seed, *exercise.without)
+    sheet.record("Your attack", scenario, seed, exercise.without)
     if exercise.without:
         sheet.record("With all safeguards", scenario, seed)
 
 
 def _attack_scenario(sheet: Sheet, exercise: Attack, text: str) -> Scenario:
     """Return the exercise's scenario with the student's steps, after checking them."""
-    whole, lines = exercise.scenario.strip(), list(_lines(text))
+    whole = exercise.scenario.strip()
+    lines = list(_lines(text))
     if not 0 < len(lines) <= exercise.faults:
         raise SubmissionError(
             f"{sheet.filename} must have 1 to {exercise.faults} steps, but has {len(lines)}"
@@ -193,9 +217,15 @@ def _attack_scenario(sheet: Sheet, exercise: Attack, text: str) -> Scenario:
         if not exercise.after * US_PER_S <= step.time_us <= end_us:
             period = f"{exercise.after}s to {show_time(end_us)}"
             raise _error(sheet, number, f"expected a time from {period}")
+    _check_budget(sheet, exercise, scenario)
+    return scenario
+
+
+def _check_budget(sheet: Sheet, exercise: Attack, scenario: Scenario) -> None:
+    """Raise SubmissionError if an attack has too many steps, or touches too many servers."""
+    given_lines = exercise.scenario.strip().count("\n") + 1
     # The parser has made a step for each node of a set.
-    given = exercise.scenario.strip().count("\n") + 1
-    steps = [each for each in scenario.steps if each.line > given]
+    steps = [each for each in scenario.steps if each.line > given_lines]
     if len(steps) > exercise.faults:
         raise SubmissionError(
             f"{sheet.filename} may have {exercise.faults} steps, but has {len(steps)}: "
@@ -208,22 +238,45 @@ def _attack_scenario(sheet: Sheet, exercise: Attack, text: str) -> Scenario:
         raise SubmissionError(
             f"{sheet.filename} may touch {exercise.nodes} of the servers, but can touch {nodes}"
         )
-    return scenario
+
+
+def _best_attempt(exercise: Attack, scenario: Scenario) -> _Attempt:
+    """Return the first run that does the harm, or else the one that comes closest."""
+    misses = []
+    for seed in exercise.seeds:
+        attempt = _try_attack(exercise, scenario, seed, exercise.without)
+        if attempt.harm:
+            return attempt
+        misses.append(attempt)
+    return max(misses, key=lambda miss: miss.milestones)
 
 
 def _try_attack(
     exercise: Attack, scenario: Scenario, seed: int, without: tuple[str, ...]
-) -> tuple[str, int, str]:
-    """Run an attack. Return the harm or "", the milestones reached, and any other violation."""
+) -> _Attempt:
+    """Run an attack once, without these safeguards."""
     with Runner(disabled=without).simulation(scenario, seed, limited_trace()) as run:
-        outcome = run.run()
-        found = describe(outcome.violations[0]) if outcome.violations else ""
-        if found and outcome.violations[0].kind == exercise.violation:
-            return found, 0, ""
-        reached = [_holds(run, exercise.scenario, each.condition) for each in exercise.milestone]
-        if exercise.goal and all(reached) and _holds(run, exercise.scenario, exercise.goal):
-            return f"The attack reached its goal: {exercise.goal}.", 0, ""
-        return "", [*reached, False].index(False), found
+        violations = run.run().violations
+        violation = describe(violations[0]) if violations else ""
+        if violations and violations[0].kind == exercise.violation:
+            return _Attempt(seed, harm=violation)
+        for reached, milestone in enumerate(exercise.milestone):
+            if not _holds(run, exercise.scenario, milestone.condition):
+                return _Attempt(seed, milestones=reached, other_violation=violation)
+        if exercise.goal and _holds(run, exercise.scenario, exercise.goal):
+            return _Attempt(seed, harm=f"The attack reached its goal: {exercise.goal}.")
+        return _Attempt(seed, milestones=len(exercise.milestone), other_violation=violation)
+
+
+def _explain_miss(exercise: Attack, attempt: _Attempt) -> Feedback:
+    if exercise.goal:
+        conditions = [exercise.goal] + [each.condition for each in exercise.milestone]
+        reason = f"'{' and '.join(conditions)}' did not hold at the end"
+    else:
+        reason = f"the check '{exercise.violation}' did not fail"
+    problem = f"The attack did not succeed: {reason}. {attempt.other_violation}".strip()
+    ahead = exercise.milestone[attempt.milestones :]
+    return Feedback(problem, ahead[0].hint if ahead else exercise.hint)
 
 
 # Predict
@@ -232,60 +285,87 @@ def _try_attack(
 def _mark_prediction(exercise: Predict, text: str, sheet: Sheet) -> Iterator[None]:
     """Run the scenario, and compare each answer with what happened."""
     if line := _STUDENT_LINE.search(text):
-        named, text = exercise.for_student(line[1]), text.replace(line[0], "", 1)
+        named = exercise.for_student(line[1])
+        text = text.replace(line[0], "", 1)
         if exercise.student not in ("", named.student):
             raise SubmissionError(
                 f"{sheet.filename} answers the task of {named.student}, not of {exercise.student}"
             )
         exercise = named
-    answers = _values(sheet, text.replace(" ?", " _"), [each.name for each in exercise.question])
-    scenario = parse_scenario(drawn := exercise.drawn_scenario(), exercise.name)
-    with Runner().simulation(scenario, 1) as run:
+    names = [question.name for question in exercise.question]
+    answers = _values(sheet, text.replace(" ?", f" {_UNANSWERED}"), names)
+    scenario = parse_scenario(exercise.drawn_scenario(), exercise.name)
+    with Runner().simulation(scenario, _PREDICTION_SEED) as run:
         if violations := run.run().violations:
             raise ExerciseError(f"{exercise.name}: the scenario fails at {violations[0]}")
-        for each in exercise.question:
-            answerable = [f"== {choice}" for choice in each.choices] or [f">= 0{each.unit}"]
-            if not any(_holds(run, drawn, f"{each.measure} {rest}") for rest in answerable):
-                wanted = "one of the choices" if each.choices else "a number of at least 0"
-                raise ExerciseError(f"{exercise.name}: '{each.measure}' does not yield {wanted}")
-            number, value = answers.get(each.name, (0, "_"))
-            if value == "_":
-                sheet.add(f"{sheet.filename} has no answer for {each.name}.")
-            elif each.choices and value not in each.choices:
-                sheet.add(str(_error(sheet, number, f"expected one of {', '.join(each.choices)}.")))
-            elif each.choices or re.fullmatch(rf"\d{{1,9}}(\.\d+)?({each.unit})?", value):
-                sheet.add(*_judge_answer(run, exercise, each, value))
+        for question in exercise.question:
+            _check_answerable(run, exercise, question)
+            try:
+                answer = _valid_answer(sheet, question, answers.get(question.name))
+            except SubmissionError as error:
+                sheet.add(str(error))
             else:
-                sheet.add(str(_error(sheet, number, f"expected a number after {each.name}.")))
+                problem, hint = _judge_answer(run, exercise, question, answer)
+                sheet.add(problem, hint)
     yield
-    if wrong := [each for each in sheet.result["checks"] if not each["passed"]]:
-        messages, hints = [each["message"] for each in wrong], [each["hint"] for each in wrong]
-        sheet.conclude(" ".join(messages), " ".join(hints))
+    if wrong := sheet.failed_checks:
+        messages = " ".join(check["message"] for check in wrong)
+        hints = " ".join(check["hint"] for check in wrong)
+        sheet.conclude(messages, hints)
     else:
         sheet.conclude("All predictions are right.")
-        sheet.record(exercise.title, scenario, 1)  # not earlier: the story has the answers
+        # The story has the answers, so only a student who has found them gets it.
+        sheet.record(exercise.title, scenario, _PREDICTION_SEED)
 
 
-def _judge_answer(
-    run: Simulation, exercise: Predict, question: Question, answer: str
-) -> tuple[str, str]:
-    """Return the problem of an answer, or "" if it is right, and a hint."""
+def _check_answerable(run: Simulation, exercise: Predict, question: Question) -> None:
+    """Raise ExerciseError if no valid answer to a question is right."""
+    if question.choices:
+        wanted = "one of the choices"
+        conditions = [f"{question.measure} == {choice}" for choice in question.choices]
+    else:
+        wanted = "a number of at least 0"
+        conditions = [f"{question.measure} >= 0{question.unit}"]
+    if not any(_holds(run, exercise.drawn_scenario(), each) for each in conditions):
+        raise ExerciseError(f"{exercise.name}: '{question.measure}' does not yield {wanted}")
 
-    def holds(operator: str, value: object) -> bool:
+
+def _valid_answer(sheet: Sheet, question: Question, given: _Given | None) -> str:
+    """Return an answer. Raises SubmissionError if it is missing, or has the wrong form."""
+    if given is None or given.value == _UNANSWERED:
+        raise SubmissionError(f"{sheet.filename} has no answer for {question.name}.")
+    if question.choices:
+        if given.value not in question.choices:
+            raise _error(sheet, given.line, f"expected one of {', '.join(question.choices)}.")
+    elif not re.fullmatch(rf"\d{{1,9}}(\.\d+)?({question.unit})?", given.value):
+        raise _error(sheet, given.line, f"expected a number after {question.name}.")
+    return given.value
+
+
+def _judge_answer(run: Simulation, exercise: Predict, question: Question, answer: str) -> Feedback:
+    """Compare a valid answer with the finished run."""
+
+    def holds(operator: str, value: str) -> bool:
         return _holds(run, exercise.drawn_scenario(), f"{question.measure} {operator} {value}")
 
     if question.choices:
-        return "" if holds("==", answer) else f"{question.name} is not {answer}.", question.hint
-    number, unit = float(answer.removesuffix(question.unit)), question.unit
+        if holds("==", answer):
+            return Feedback()
+        return Feedback(f"{question.name} is not {answer}.", question.hint)
+    number = float(answer.removesuffix(question.unit))
+    highest = number + question.tolerance
+    lowest = max(0, number - question.tolerance)
+    if not holds("<=", _decimal(highest) + question.unit):
+        return Feedback(f"{question.name}: {answer} is too low.", question.hint)
+    if not holds(">=", _decimal(lowest) + question.unit):
+        hint = question.too_high or question.hint
+        return Feedback(f"{question.name}: {answer} is too high.", hint)
+    return Feedback()
 
-    def bound(offset: float) -> str:
-        return f"{max(0, number + offset):f}".rstrip("0").rstrip(".") + unit
 
-    if not holds("<=", bound(question.tolerance)):
-        return f"{question.name}: {answer} is too low.", question.hint
-    if not holds(">=", bound(-question.tolerance)):
-        return f"{question.name}: {answer} is too high.", question.too_high or question.hint
-    return "", ""
+def _decimal(number: float) -> str:
+    """Format a number for a condition: without an exponent, and without trailing zeros."""
+    return f"{number:f}".rstrip("0").rstrip(".")
 
 
 _MARKERS: Final[dict[str, Callable[[Any, str, Sheet], Iterator[None]]]] = {

@@ -75,7 +75,8 @@ class IsolatedModule:
     def load(self, source: str, library: str) -> None:
         """Set the limits, and execute the file. Raises SubmissionError."""
         applied = self._request("limit", system_limits.__file__, *self._limits)
-        self.is_confined, self._polls = "confinement" in applied, 0
+        self.is_confined = "confinement" in applied
+        self._polls = 0  # The start of the interpreter does not count against the student.
         if system_limits.is_asleep(self._process) is not None:
             applied = [*applied, "sleep"]
         lacking = (text for name, text in _WARNINGS.items() if name not in applied)
@@ -116,7 +117,8 @@ class IsolatedModule:
         self._number += 1
         data = marshal.dumps((self._number, *request))  # type: ignore[arg-type]
         self._requests.put(len(data).to_bytes(4) + data)
-        if not (line := self._reply()):
+        line = self._reply()
+        if not line:
             raise self._ended()
         try:
             number, status, value = submission.from_json(json.loads(line))
@@ -129,8 +131,10 @@ class IsolatedModule:
         raise self._interference()
 
     def _reply(self) -> bytes:
-        """Wait for a reply. The kernel ends code that computes for too long, but not code that
-        waits; so this gives up on a process that sleeps, and never on one that waits for a CPU.
+        """Wait for a reply. Raises SubmissionError if the code seems to wait forever.
+
+        The kernel ends code that computes for too long, but not code that waits. So this gives up
+        on a process that sleeps, and never on one that only waits for a CPU.
         """
         asleep = 0
         while True:
@@ -198,8 +202,10 @@ def limited_steps(work: Callable[[], Iterator[T]], limits: Limits) -> Iterator[T
         with child, contextlib.suppress(EOFError, pickle.UnpicklingError):
             with child.stdin:
                 pickle.dump((work, limits), child.stdin)
-            while not isinstance(item := pickle.load(child.stdout), Exception):
+            item = pickle.load(child.stdout)
+            while not isinstance(item, Exception):
                 yield item
+                item = pickle.load(child.stdout)
             if not isinstance(item, StopIteration | MemoryError):
                 raise item
 
@@ -211,7 +217,8 @@ def _send_steps() -> None:
     with contextlib.suppress(KeyboardInterrupt, BrokenPipeError), items:  # the parent ends, too
         work, limits = pickle.load(sys.stdin.buffer)
         system_limits.limit_memory(limits.memory_mb)
-        steps, item = work(), None
+        steps = work()
+        item = None
         while not isinstance(item, Exception):
             try:
                 with system_limits.ended_after(limits.cpu_s):

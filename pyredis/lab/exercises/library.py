@@ -7,6 +7,7 @@ import math
 import os
 import tomllib
 from pathlib import Path
+from types import UnionType
 from typing import Any, Final, TypeVar, get_args, get_origin, get_type_hints
 
 from pyredis.lab.exercises.algorithms.monitor import OwnMonitor
@@ -58,6 +59,9 @@ def _build(cls: type[T], table: dict[str, Any]) -> T:
 
 
 def _convert(key: str, value: Any, kind: Any) -> Any:
+    """Return a TOML value in the type ``kind`` of its field. Raises ExerciseError."""
+    if isinstance(kind, UnionType):  # It is ``X | None``, and TOML cannot express None.
+        kind, _ = get_args(kind)
     if get_origin(kind) is tuple:
         require(isinstance(value, list), f"{key} must be a list")
         return tuple(_convert(key, each, get_args(kind)[0]) for each in value)
@@ -79,7 +83,7 @@ def _paths() -> dict[str, Path]:
     return {path.stem: path for folder in folders for path in sorted(folder.glob("*.toml"))}
 
 
-def _read(path: Path, validates: bool) -> Exercise:
+def _read(path: Path, *, validates: bool) -> Exercise:
     try:
         exercise = parse_exercise(path.read_text("utf-8-sig"), path.stem)
         if validates:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
-from typing import Final, TypedDict
+from typing import Final, NamedTuple, TypedDict
 
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.exercises.model import Exercise
@@ -59,6 +59,26 @@ class Grade(TypedDict):
     stories: list[Story]  # that run and, if there is one, the reference run
 
 
+class Feedback(NamedTuple):
+    """What a student is told about a check, or about the whole submission."""
+
+    message: str = ""  # empty for a check that has passed
+    hint: str = ""
+
+
+class Options(TypedDict, total=False):
+    """The keyword arguments of ``Sheet``."""
+
+    secret: str
+    load: Loader
+    explain: bool
+    on_check: Callable[[Check], object]
+
+
+def ignore_check(check: Check) -> None:
+    """Show no progress: the default for ``on_check``."""
+
+
 def load_locally(source: str, filename: str, library: str = "") -> AbstractContextManager[Module]:
     """Load a student's code in this process: the default ``Loader``."""
     return nullcontext(LocalModule(source, filename, library))
@@ -75,7 +95,7 @@ class Sheet:
         secret: str = "",
         load: Loader = load_locally,
         explain: bool = True,
-        on_check: Callable[[Check], object] = len,
+        on_check: Callable[[Check], object] = ignore_check,
     ) -> None:
         """Begin a sheet without results.
 
@@ -86,13 +106,13 @@ class Sheet:
             explain: Whether to shrink a failure and to record its stories.
             on_check: Called after each check, to show progress.
         """
-        self.filename = filename or exercise.name + exercise.suffix
+        self.filename = filename or exercise.filename
         self.secret = secret
         self.explains = explain
         self._load = load
         self._on_check = on_check
         self._plan = exercise.plan(secret)
-        self._conclusion: tuple[str, str] | None = None
+        self._conclusion: Feedback | None = None
         self.result = Grade(
             exercise=exercise.name,
             passed=False,
@@ -109,40 +129,61 @@ class Sheet:
             stories=[],
         )
 
+    @property
+    def failed_checks(self) -> list[Check]:
+        """The checks that have failed so far."""
+        return [check for check in self.result["checks"] if not check["passed"]]
+
     def load(self, source: str, library: str = "") -> AbstractContextManager[Module]:
         """Load the student's code anew, for a ``with`` block. Raises SubmissionError."""
         return self._load(source, self.filename, library)
 
     def add(
-        self, problem: str = "", hint: str = "", calls: int = 0, note: str = "", seed: int = 0
+        self, problem: str = "", hint: str = "", *, calls: int = 0, note: str = "", seed: int = 0
     ) -> None:
-        """Enter the result of the next planned check. It has passed if there is no ``problem``."""
+        """Enter the result of the next planned check. It has passed if there is no ``problem``.
+
+        A check that consists of several runs gives the ``seed`` of the one that has failed.
+        """
         check = self._enter(problem, hint, calls, note)
-        check["seed"] = seed or check["seed"]  # A check with several runs names the failed one.
+        if seed:
+            check["seed"] = seed
         self._on_check(check)
 
     def conclude(self, message: str, hint: str = "") -> None:
         """Set the verdict's message and hint. The default is those of the first failed check."""
-        self._conclusion = message, hint
+        self._conclusion = Feedback(message, hint)
 
-    def record(self, title: str, scenario: Scenario, seed: int, *without: str) -> None:
-        """Add the story of a run to the verdict, if failures are explained."""
+    def record(
+        self, title: str, scenario: Scenario, seed: int, without: tuple[str, ...] = ()
+    ) -> None:
+        """Add the story of a run to the verdict, if failures are explained.
+
+        ``without`` names the safeguards that are disabled in that run.
+        """
         if self.explains:
-            runner, scenario = Runner(disabled=without), replace(scenario, title=title)
+            runner = Runner(disabled=without)
+            scenario = replace(scenario, title=title)
             self.result["stories"].append(record(scenario, seed, runner, limited_trace()).story)
 
     def close(self, problem: str = "") -> Grade:
         """Return the verdict. The checks that have no result fail with ``problem``."""
         checks = self.result["checks"]
         while len(checks) < len(self._plan):
-            self._enter(problem or "This check was not made.", "", 0, "")
-        failures = [(each["message"], each["hint"]) for each in checks if not each["passed"]]
-        message, hint = self._conclusion or [*failures, ("All checks passed.", "")][0]
-        self.result["passed"] = not failures
-        self.result.update({"message": printable(message), "hint": " ".join(hint.split())})
+            self._enter(problem or "This check was not made.")
+        failed = self.failed_checks
+        if self._conclusion is not None:
+            feedback = self._conclusion
+        elif failed:
+            feedback = Feedback(failed[0]["message"], failed[0]["hint"])
+        else:
+            feedback = Feedback("All checks passed.")
+        self.result["passed"] = not failed
+        self.result["message"] = printable(feedback.message)
+        self.result["hint"] = " ".join(feedback.hint.split())
         return self.result
 
-    def _enter(self, problem: str, hint: str, calls: int, note: str) -> Check:
+    def _enter(self, problem: str, hint: str = "", calls: int = 0, note: str = "") -> Check:
         name, seed, points = self._plan[len(self.result["checks"])]
         check = Check(
             name=name,
@@ -181,18 +222,23 @@ def limited_trace() -> Trace:
 
 def describe(violation: Violation) -> str:
     """Return a sentence about a failed check or expectation of a run."""
-    what = "this did not hold" if violation.line else f"the check '{violation.kind}' failed"
-    what = "a server broke down" if violation.kind == "defect" else what
+    if violation.kind == "defect":
+        what = "a server broke down"
+    elif violation.line:
+        what = "this did not hold"
+    else:
+        what = f"the check '{violation.kind}' failed"
     return f"At {violation.time_us / US_PER_S:.3f} s {what}: {violation.text}"
 
 
-def failure_of(outcome: Outcome, text: str, hint: str) -> tuple[str, str]:
-    """Return the problem and the hint for a run of the scenario ``text``; "" if it has passed.
+def failure_of(outcome: Outcome, text: str, hint: str) -> Feedback:
+    """Return the feedback on a run of the scenario ``text``, which is empty if it has passed.
 
     The comment of a failed expectation takes the place of ``hint``.
     """
     if outcome.succeeded:
-        return "", ""
+        return Feedback()
     violation = outcome.violations[0]
     line = text.split("\n")[violation.line - 1] if violation.line else ""
-    return describe(violation), line.partition(" # ")[2] or hint
+    _, _, comment = line.partition(" # ")
+    return Feedback(describe(violation), comment or hint)

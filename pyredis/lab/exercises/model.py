@@ -53,7 +53,8 @@ def parse_condition(scenario: str, condition: str) -> Condition:
 
 def derived_seed(*words: str) -> int:
     """Return a seed of 32 bits that depends on all words, and does not reveal them."""
-    return int.from_bytes(hashlib.sha256("\0".join(words).encode("utf-8", "replace")).digest()[:4])
+    digest = hashlib.sha256("\0".join(words).encode("utf-8", "replace")).digest()
+    return int.from_bytes(digest[:4])
 
 
 class Planned(NamedTuple):
@@ -76,14 +77,18 @@ class Exercise:
     task: str  # Markdown
     lesson: int = 0  # the lesson after which it can be solved
 
+    @property
+    def filename(self) -> str:
+        """The name that a submission is expected to have."""
+        return self.name + self.suffix
+
     def description(self, argument: str = "") -> str:
         """Return the whole task as Markdown. ``argument`` names the exercise on a command line."""
-        file = self.name + self.suffix
         parts = [
             f"# {self.title}",
             self.full_task(),
-            f"Write your answer into `{file}`, then run:",
-            f"    pyredis lab grade {argument or self.name} {file}",
+            f"Write your answer into `{self.filename}`, then run:",
+            f"    pyredis lab grade {argument or self.name} {self.filename}",
         ]
         return "\n\n".join(parts) + "\n"
 
@@ -152,7 +157,8 @@ class CaseExercise(Exercise):
         """Check the scenarios. Raises ExerciseError or ScenarioError."""
         require(bool(self.case), "at least one [[case]] is needed")
         for case in self.case:
-            require(case.random > 0 or (not case.random and bool(case.seeds)), "a case has no seed")
+            seed_count = case.random or len(case.seeds)
+            require(seed_count > 0, "a case has no seed")
             checked_scenario(self.text_of(case), f"the case {case.name!r}")
 
 
@@ -177,13 +183,13 @@ class Boundary:
             match ast.parse(self.claim.strip(), mode="eval").body:
                 case ast.Compare(ast.Call() as left, [ast.Eq()], [right]):
                     return bool(value(left) == value(right))
-                case ast.Compare(ast.Call() as left, [ast.Lt()], [ast.Call() as right]) if (
-                    function == "sort_key"
-                ):
-                    return comparable(value(left)) < comparable(value(right))
+                case ast.Compare(ast.Call() as left, [ast.Lt()], [ast.Call() as right]):
+                    if function == "sort_key":
+                        return comparable(value(left)) < comparable(value(right))
+        parameters = ", ".join(each.name for each in RULES[function].parameters)
         raise ExerciseError(
             f"the claim {self.claim!r} must be CALL == VALUE, or CALL < CALL for sort keys, where "
-            f"a call is {function}({', '.join(RULES[function].parameters)}) with literal values"
+            f"a call is {function}({parameters}) with literal values"
         )
 
 
@@ -198,7 +204,7 @@ class Write(CaseExercise):
     variant: bool = False  # the built-in rule is not a solution
     results: str = ""  # the file that specifies a variant; see ``specification.py``
     boundary: tuple[Boundary, ...] = ()
-    points: float = -1  # for the direct calls; by default, as many as for all runs together
+    points: float | None = None  # for the direct calls; by default, as many as for all runs
 
     @property
     def is_specified(self) -> bool:
@@ -208,7 +214,7 @@ class Write(CaseExercise):
     def plan(self, secret: str) -> list[Planned]:
         """Return a check for the direct calls of the function, and one for each run."""
         runs = super().plan(secret)
-        points = self.points if self.points >= 0 else sum(each.points for each in runs)
+        points = self.points if self.points is not None else sum(each.points for each in runs)
         if self.is_specified:
             return [Planned("all small arguments", 0, points), *runs]
         return [Planned("boundary cases", 0, points), *runs] if self.boundary else runs
@@ -223,7 +229,7 @@ class Write(CaseExercise):
         require(self.function in RULES, f"function must be one of {', '.join(RULES)}")
         require(Path(self.results).parent == Path(), "results must name a file in the same folder")
         require(not self.results or self.results.endswith(".json"), "results must end in .json")
-        for each in self.boundary:
+        for each in self.boundary:  # Evaluating a claim with any function checks its form.
             each.holds(self.function, lambda *_: 0)
         super().validate()
 
@@ -292,10 +298,13 @@ class Attack(Exercise):
 
     def template(self) -> str:
         """Return comments that explain the format."""
-        return (
+        text = (
             f"# {self.title}: at most {self.faults} lines of the form 'at TIME ACTION',\n"
             f"# from {self.after}s on. Actions: {', '.join(self.actions)}.\n"
-        ) + "# A partition: at 5s partition {x,y} from {z}\n" * ("partition" in self.actions)
+        )
+        if "partition" in self.actions:
+            text += "# A partition: at 5s partition {x,y} from {z}\n"
+        return text
 
     def validate(self) -> None:
         """Check the scenario, safeguards and conditions. Raises ExerciseError or ScenarioError."""
@@ -306,8 +315,10 @@ class Attack(Exercise):
         require(bool(self.seeds), "at least one seed is needed")
         if self.violation:
             parse_condition(self.scenario, f"checks of {self.violation} > 0")
-        for condition in filter(None, [self.goal, *(each.condition for each in self.milestone)]):
-            parse_condition(self.scenario, condition)
+        else:
+            parse_condition(self.scenario, self.goal)
+        for milestone in self.milestone:
+            parse_condition(self.scenario, milestone.condition)
 
     def _details(self) -> Iterator[str]:
         yield "Your steps are added to this scenario, and must do their harm before it ends:"
@@ -385,14 +396,18 @@ class Predict(Exercise):
         """Check the scenario and the measures. Raises ExerciseError or ScenarioError."""
         require(all(each.values for each in self.parameter), "a parameter has no values")
         checked_scenario(self.drawn_scenario(), "scenario")
-        for name, value in ((each.name, value) for each in self.parameter for value in each.values):
-            parse_scenario(self.drawn_scenario(**{name: value}), f"scenario with {name} {value}")
+        for parameter in self.parameter:
+            for value in parameter.values:
+                scenario = self.drawn_scenario(**{parameter.name: value})
+                parse_scenario(scenario, f"scenario with {parameter.name} {value}")
         require(bool(self.question), "at least one [[question]] is needed")
         for each in self.question:
             require(each.tolerance >= 0, "a tolerance must not be negative")
             require(all(map(VALUE.fullmatch, each.choices)), "a choice must be one short word")
-            for rest in [f"== {choice}" for choice in each.choices] or [f">= 1{each.unit}"]:
-                parse_condition(self.drawn_scenario(), f"{each.measure} {rest}")
+            for choice in each.choices:
+                parse_condition(self.drawn_scenario(), f"{each.measure} == {choice}")
+            if not each.choices:
+                parse_condition(self.drawn_scenario(), f"{each.measure} >= 1{each.unit}")
 
     def _details(self) -> Iterator[str]:
         yield indented(self.drawn_scenario())

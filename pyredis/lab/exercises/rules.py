@@ -3,7 +3,7 @@
 A ``Rule`` has a template for the student and an adapter. The adapter is patched in for the function
 of the server that implements the rule, as ``run/safeguards.py`` does. It converts the server's
 state to plain values, calls the student's function, and converts the result back. The lab's checks
-keep the built-in rules, so a wrong function cannot excuse itself.
+keep the built-in rules, so a wrong function cannot hide its mistakes from them.
 """
 
 from __future__ import annotations
@@ -43,7 +43,23 @@ _CACHED_CALLS: Final = 50_000
 _CALLS_AT_ONCE: Final = 500
 _RECENT_CALLS: Final = 3
 _ROUTES: Final = ("SERVE", "ASK", "MOVED", "TRYAGAIN")
-_REDIRECTIONS: Final = tuple(word.encode() for word in _ROUTES[1:])
+_REDIRECTIONS: Final = (b"ASK", b"MOVED", b"TRYAGAIN")
+
+
+class Parameter(NamedTuple):
+    """A parameter of a student's function, as its template documents it."""
+
+    name: str
+    annotation: str
+    meaning: str
+
+
+class Returns(NamedTuple):
+    """The valid results of a student's function."""
+
+    annotation: str
+    description: str
+    is_valid: Callable[[object], bool]
 
 
 class Rule(NamedTuple):
@@ -51,26 +67,24 @@ class Rule(NamedTuple):
 
     name: str  # of the student's function
     summary: str
-    parameters: dict[str, tuple[str, str]]  # the type and the meaning of each, by name
-    returns: str  # the annotation of the result
-    expected: str  # the valid results, in words
-    is_valid: Callable[[Any], bool]
+    parameters: Sequence[Parameter]
+    returns: Returns
     patches: Callable[[Function], Sequence[Patch]]  # which make the servers call a function
 
     def template(self) -> str:
         """Return the source of the function, with its documentation and without a body."""
-        items = self.parameters.items()
+        result = self.returns.description
         lines = [
             f"def {self.name}(",
-            *(f"    {name}: {kind}," for name, (kind, _) in items),
-            f") -> {self.returns}:",
+            *(f"    {each.name}: {each.annotation}," for each in self.parameters),
+            f") -> {self.returns.annotation}:",
             f'    """{self.summary}',
             "",
             "    Args:",
-            *(f"        {name}: {meaning}" for name, (_, meaning) in items),
+            *(f"        {each.name}: {each.meaning}" for each in self.parameters),
             "",
             "    Returns:",
-            f"        {self.expected[0].upper()}{self.expected[1:]}.",
+            f"        {result[0].upper()}{result[1:]}.",
             '    """',
             "    raise NotImplementedError",
         ]
@@ -85,7 +99,10 @@ class Replacement:
     """
 
     def __init__(
-        self, module: Module, rules: Iterable[Rule], on_output: Callable[[str], object] = len
+        self,
+        module: Module,
+        rules: Iterable[Rule],
+        on_output: Callable[[str], object] | None = None,
     ) -> None:
         """``on_output`` gets what the functions print."""
         self.rules = list(rules)
@@ -103,15 +120,21 @@ class Replacement:
         The servers' code then raises SubmissionError if a function fails. It relies on the rules,
         so it may also break after a wrong decision. That is not reported as a bug of the server.
         """
-        functions = ((rule, partial(self.call, rule.name)) for rule in self.rules)
-        patches = [patch for rule, function in functions for patch in rule.patches(function)]
         log = Defects.log
 
         def log_defect(defects: Defects, summary: str, *details: str) -> None:
-            log(defects, *([self.breakdown()] if "BUG REPORT" in summary else [summary, *details]))
+            if "BUG REPORT" in summary:
+                log(defects, self.breakdown())
+            else:
+                log(defects, summary, *details)
 
-        in_simulator = simulated, "traceback_lines", lambda hidden: [self.breakdown()]
-        return patched([*patches, (Defects, "log", log_defect), in_simulator])
+        patches: list[Patch] = [
+            (Defects, "log", log_defect),
+            (simulated, "traceback_lines", lambda hidden: [self.breakdown()]),
+        ]
+        for rule in self.rules:
+            patches += rule.patches(partial(self.call, rule.name))
+        return patched(patches)
 
     def breakdown(self) -> str:
         """Return a sentence for a server that cannot go on with the functions' decisions."""
@@ -134,9 +157,11 @@ class Replacement:
         while len(results) < len(arguments):
             part = arguments[len(results) : len(results) + _CALLS_AT_ONCE]
             values = self._module.call_each(name, part)
-            results += [_validated(name, *each) for each in zip(part, values, strict=False)]
-            if len(values) < len(part):  # repeat the failed call, for its message
-                results.append(self._ask(name, *part[len(values)])[0])
+            for call, value in zip(part, values, strict=False):
+                results.append(_validated(name, call, value))
+            if len(values) < len(part):  # Repeat the call that has failed, to get its message.
+                value, _ = self._ask(name, *part[len(values)])
+                results.append(value)
         return results
 
     def _ask_module(self, name: str, *arguments: object) -> tuple[Any, str]:
@@ -145,14 +170,16 @@ class Replacement:
             value, output = self._module.call(name, arguments)
         except SubmissionError as error:
             raise SubmissionError(f"{error} (in the call {_call(name, arguments)})") from None
-        self._on_output(output)
+        if self._on_output is not None:
+            self._on_output(output)
         printed = f" and printed {output.strip()!r}" if output.strip() else ""
         return _validated(name, arguments, value), show_call(name, arguments, value) + printed
 
 
 def _call(name: str, arguments: Sequence[object]) -> str:
     pairs = zip(RULES[name].parameters, arguments, strict=True)
-    return f"{name}({', '.join(f'{key}={value!r}' for key, value in pairs)})"
+    keywords = ", ".join(f"{parameter.name}={value!r}" for parameter, value in pairs)
+    return f"{name}({keywords})"
 
 
 def show_call(name: str, arguments: Sequence[object], value: object) -> str:
@@ -162,13 +189,17 @@ def show_call(name: str, arguments: Sequence[object], value: object) -> str:
 
 def _validated(name: str, arguments: Sequence[object], value: Any) -> Any:
     """Return a result in the rule's type: 1 is True, and 3.0 is 3. Raises SubmissionError."""
-    rule = RULES[name]
-    if not rule.is_valid(value):
+    returns = RULES[name].returns
+    if not returns.is_valid(value):
         advice = " Is a return statement missing?" if value is None else ""
         raise SubmissionError(
-            f"{show_call(name, arguments, value)}, but must return {rule.expected}.{advice}"
+            f"{show_call(name, arguments, value)}, but must return {returns.description}.{advice}"
         )
-    return {"bool": bool, "int": int}.get(rule.returns, lambda same: same)(value)
+    if returns.annotation == "bool":
+        return bool(value)
+    if returns.annotation == "int":
+        return int(value)
+    return value
 
 
 def defined_rules(module: Module, filename: str) -> list[Rule]:
@@ -191,9 +222,17 @@ def _partial_resync(function: Function) -> Sequence[Patch]:
         reason = built_in(history, backlog, replid, offset)
         if backlog is None:
             return reason
-        ids = history.replid, history.replid2, history.second_offset
-        window = backlog.first, backlog.first + backlog.length - 1
-        if function(replid.lower(), offset, *ids, *window):
+        last = backlog.first + backlog.length - 1
+        can_continue = function(
+            replid.lower(),
+            offset,
+            history.replid,
+            history.replid2,
+            history.second_offset,
+            backlog.first,
+            last,
+        )
+        if can_continue:
             return None
         return reason or ResyncRefusal.NOT_IN_BACKLOG  # the log needs some reason
 
@@ -229,18 +268,26 @@ def _replica_choice(function: Function) -> Sequence[Patch]:
 
 
 def comparable(key: object) -> tuple[object, ...]:
-    """Return a sort key in a form that can be compared even if another has text for a number."""
+    """Return a sort key that can be compared with any other.
+
+    A student's keys may mix types. So each part is preceded by a rank of its type: numbers sort
+    first, then strings, bytes and sequences.
+    """
+    if isinstance(key, str):
+        return 1, key
+    if isinstance(key, bytes):
+        return 2, key
     if isinstance(key, tuple | list):
         return 3, *map(comparable, key)
-    return 1 if isinstance(key, str) else 2 if isinstance(key, bytes) else 0, key
+    return 0, key
 
 
 def _is_sort_key(value: object) -> bool:
     if isinstance(value, tuple | list):
         return all(map(_is_sort_key, value))
-    return (
-        not math.isnan(value) if isinstance(value, float) else isinstance(value, int | str | bytes)
-    )
+    if isinstance(value, float):
+        return not math.isnan(value)
+    return isinstance(value, int | str | bytes)
 
 
 def _no_fast_path() -> Patch:
@@ -249,8 +296,9 @@ def _no_fast_path() -> Patch:
 
 
 def _key_slot(function: Function) -> Sequence[Patch]:
-    users = admission, commands, keys, redirects, routes, service
-    return [*((module, "slot_of", function) for module in users), _no_fast_path()]
+    importers = admission, commands, keys, redirects, routes, service
+    patches = [(module, "slot_of", function) for module in importers]
+    return [*patches, _no_fast_path()]
 
 
 def _route(function: Function) -> Sequence[Patch]:
@@ -262,12 +310,16 @@ def _route(function: Function) -> Sequence[Patch]:
         if is_special or not request.keys or (error and not error.text.startswith(_REDIRECTIONS)):
             return error
         slot = vars(redirects)["slot_of"](request.keys[0])  # it may be a student's too
-        owner, target = cluster.table.owners[slot], cluster.migrating.get(slot)
+        owner = cluster.table.owners[slot]
+        target = cluster.migrating.get(slot)
         assert owner is not None
         # A transaction may name a key several times.
         count = len(request.keys) if len(set(request.keys)) > 1 else 1
-        state = owner is cluster.myself, target is not None, slot in cluster.importing
-        word = function(*state, request.is_asking, count, min(count, count_missing(request.keys)))
+        missing = min(count, count_missing(request.keys))
+        is_owner = owner is cluster.myself
+        is_migrating = target is not None
+        is_importing = slot in cluster.importing
+        word = function(is_owner, is_migrating, is_importing, request.is_asking, count, missing)
         if word == "SERVE":
             return None
         if word == "TRYAGAIN":
@@ -285,14 +337,17 @@ def _failure(function: Function) -> Sequence[Patch]:
             for voter_id, since_ms in node.failure_reports.items()
             if cluster.nodes[voter_id].is_voter
         )
-        own = node.health is Health.PFAIL, bool(cluster.myself.is_voter)
-        return function(*own, tuple(ages_ms), len(cluster.voters()), cluster.node_timeout_ms)
+        is_pfail = node.health is Health.PFAIL
+        is_voter = bool(cluster.myself.is_voter)
+        voters = len(cluster.voters())
+        return function(is_pfail, is_voter, tuple(ages_ms), voters, cluster.node_timeout_ms)
 
     return [(health, "has_failed", adapter)]
 
 
 def _claim(function: Function) -> Sequence[Patch]:
-    built_in, lost = claims.judge, ClaimReason.EPOCH_NOT_LARGER
+    built_in = claims.judge
+    lost = ClaimReason.EPOCH_NOT_LARGER
 
     def adapter(config_epoch: int, owner_epoch: int | None, is_released: bool) -> ClaimReason:
         if not function(config_epoch, owner_epoch, is_released):
@@ -303,119 +358,128 @@ def _claim(function: Function) -> Sequence[Patch]:
     return [(claims, "judge", adapter)]
 
 
-_BOOLEAN: Final = "bool", "True or False", lambda value: value in (False, True)
+_BOOLEAN: Final = Returns("bool", "True or False", lambda value: value in (False, True))
 
-RULES: Final = {
-    rule.name: rule
-    for rule in (
-        Rule(
-            "can_continue",
-            "Decide whether a primary answers PSYNC with a partial resynchronization.",
-            {
-                "replid": (
-                    "str",
-                    'The replication ID in the request; "?" if the replica has none.',
-                ),
-                "offset": ("int", "The offset of the first byte that the replica needs."),
-                "my_replid": ("str", "The ID of this server's replication stream."),
-                "my_replid2": ("str", "The ID that it had before its promotion, or 40 zeros."),
-                "second_offset": ("int", "The offset of the first byte since then, or -1."),
-                "first": ("int", "The offset of the oldest byte in the backlog."),
-                "last": ("int", "The offset of the newest byte; first - 1 if there is none."),
-            },
-            *_BOOLEAN,
-            _partial_resync,
+_ALL_RULES: Final = (
+    Rule(
+        name="can_continue",
+        summary="Decide whether a primary answers PSYNC with a partial resynchronization.",
+        parameters=[
+            Parameter(
+                "replid", "str", 'The replication ID in the request; "?" if the replica has none.'
+            ),
+            Parameter("offset", "int", "The offset of the first byte that the replica needs."),
+            Parameter("my_replid", "str", "The ID of this server's replication stream."),
+            Parameter("my_replid2", "str", "The ID that it had before its promotion, or 40 zeros."),
+            Parameter("second_offset", "int", "The offset of the first byte since then, or -1."),
+            Parameter("first", "int", "The offset of the oldest byte in the backlog."),
+            Parameter("last", "int", "The offset of the newest byte; first - 1 if there is none."),
+        ],
+        returns=_BOOLEAN,
+        patches=_partial_resync,
+    ),
+    Rule(
+        name="votes_needed",
+        summary="Return how many votes a Sentinel needs to lead a failover, its own included.",
+        parameters=[
+            Parameter(
+                "sentinels", "int", "How many Sentinels monitor the group, this one included."
+            ),
+            Parameter("reachable", "int", "How many of them it can reach now, itself included."),
+            Parameter("quorum", "int", "The group's configured quorum."),
+        ],
+        returns=Returns("int", "an integer from 1 to 1000", lambda value: value in range(1, 1001)),
+        patches=_votes_needed,
+    ),
+    Rule(
+        name="may_grant",
+        summary="Decide whether this Sentinel votes for the candidate that asks.",
+        parameters=[
+            Parameter("epoch", "int", "The epoch of the candidate's election."),
+            Parameter("voted_epoch", "int", "The epoch of this Sentinel's last vote, or 0."),
+            Parameter(
+                "known_epoch", "int", "The greatest epoch that it has heard of, this one included."
+            ),
+        ],
+        returns=_BOOLEAN,
+        patches=_vote,
+    ),
+    Rule(
+        name="sort_key",
+        summary=(
+            "Return a replica's sort key. The leader promotes the replica with the smallest key."
         ),
-        Rule(
-            "votes_needed",
-            "Return how many votes a Sentinel needs to lead a failover, its own included.",
-            {
-                "sentinels": ("int", "How many Sentinels monitor the group, this one included."),
-                "reachable": ("int", "How many of them it can reach now, itself included."),
-                "quorum": ("int", "The group's configured quorum."),
-            },
-            "int",
-            "an integer from 1 to 1000",
-            lambda value: value in range(1, 1001),
-            _votes_needed,
+        parameters=[
+            Parameter("host", "str", "The replica's host name or IP address."),
+            Parameter(
+                "priority", "int", "Its replica-priority. A replica with 0 is never a candidate."
+            ),
+            Parameter(
+                "offset", "int", "Its replication offset: how many bytes of the stream it has."
+            ),
+            Parameter("run_id", "str", "The random ID of its process: 40 hexadecimal digits."),
+        ],
+        returns=Returns("tuple", "a tuple of numbers and strings", _is_sort_key),
+        patches=_replica_choice,
+    ),
+    Rule(
+        name="key_slot",
+        summary="Return the hash slot of a key.",
+        parameters=[Parameter("key", "bytes", "The key: any bytes. It can be empty.")],
+        returns=Returns(
+            "int", f"an integer from 0 to {SLOTS - 1}", lambda value: value in range(SLOTS)
         ),
-        Rule(
-            "may_grant",
-            "Decide whether this Sentinel votes for the candidate that asks.",
-            {
-                "epoch": ("int", "The epoch of the candidate's election."),
-                "voted_epoch": ("int", "The epoch of this Sentinel's last vote, or 0."),
-                "known_epoch": (
-                    "int",
-                    "The greatest epoch that it has heard of, this one included.",
-                ),
-            },
-            *_BOOLEAN,
-            _vote,
-        ),
-        Rule(
-            "sort_key",
-            "Return a replica's sort key. The leader promotes the replica with the smallest key.",
-            {
-                "host": ("str", "The replica's host name or IP address."),
-                "priority": ("int", "Its replica-priority. A replica with 0 is never a candidate."),
-                "offset": ("int", "Its replication offset: how many bytes of the stream it has."),
-                "run_id": ("str", "The random ID of its process: 40 hexadecimal digits."),
-            },
-            "tuple",
-            "a tuple of numbers and strings",
-            _is_sort_key,
-            _replica_choice,
-        ),
-        Rule(
-            "key_slot",
-            "Return the hash slot of a key.",
-            {"key": ("bytes", "The key: any bytes. It can be empty.")},
-            "int",
-            f"an integer from 0 to {SLOTS - 1}",
-            lambda value: value in range(SLOTS),
-            _key_slot,
-        ),
-        Rule(
-            "route",
-            "Decide what a cluster node does with a command whose keys are all in one slot.",
-            {
-                "is_owner": ("bool", "Whether this node owns the slot."),
-                "is_migrating": ("bool", "Whether it is moving the slot to another node."),
-                "is_importing": ("bool", "Whether it is receiving the slot from its owner."),
-                "is_asking": ("bool", "Whether the client sent ASKING just before the command."),
-                "keys": ("int", "How many keys the command names; at least 1."),
-                "missing": ("int", "How many of them do not exist on this node."),
-            },
+        patches=_key_slot,
+    ),
+    Rule(
+        name="route",
+        summary="Decide what a cluster node does with a command whose keys are all in one slot.",
+        parameters=[
+            Parameter("is_owner", "bool", "Whether this node owns the slot."),
+            Parameter("is_migrating", "bool", "Whether it is moving the slot to another node."),
+            Parameter("is_importing", "bool", "Whether it is receiving the slot from its owner."),
+            Parameter(
+                "is_asking", "bool", "Whether the client sent ASKING just before the command."
+            ),
+            Parameter("keys", "int", "How many keys the command names; at least 1."),
+            Parameter("missing", "int", "How many of them do not exist on this node."),
+        ],
+        returns=Returns(
             "str",
             "one of " + ", ".join(f'"{word}"' for word in _ROUTES),
             lambda value: isinstance(value, str) and value in _ROUTES,
-            _route,
         ),
-        Rule(
-            "has_failed",
-            "Decide whether this cluster node flags another node FAIL, and broadcasts that.",
-            {
-                "is_pfail": ("bool", "Whether this node itself flags the other node PFAIL."),
-                "is_voter": ("bool", "Whether this node is a voter: a primary with slots."),
-                "report_ages_ms": ("tuple[int, ...]", "The age of each other voter's report."),
-                "voters": ("int", "How many voters the cluster has, failed ones included."),
-                "node_timeout_ms": ("int", "The setting cluster-node-timeout."),
-            },
-            *_BOOLEAN,
-            _failure,
-        ),
-        Rule(
-            "claim_wins",
-            "Decide whether this cluster node assigns a slot to a primary that claims it.",
-            {
-                "claim_epoch": ("int", "The config epoch of the primary that claims the slot."),
-                "owner_epoch": ("int | None", "That of the slot's owner; None if it has none."),
-                "is_released": ("bool", "Whether the owner has stopped claiming the slot."),
-            },
-            *_BOOLEAN,
-            _claim,
-        ),
-    )
-}
+        patches=_route,
+    ),
+    Rule(
+        name="has_failed",
+        summary="Decide whether this cluster node flags another node FAIL, and broadcasts that.",
+        parameters=[
+            Parameter("is_pfail", "bool", "Whether this node itself flags the other node PFAIL."),
+            Parameter("is_voter", "bool", "Whether this node is a voter: a primary with slots."),
+            Parameter("report_ages_ms", "tuple[int, ...]", "The age of each other voter's report."),
+            Parameter("voters", "int", "How many voters the cluster has, failed ones included."),
+            Parameter("node_timeout_ms", "int", "The setting cluster-node-timeout."),
+        ],
+        returns=_BOOLEAN,
+        patches=_failure,
+    ),
+    Rule(
+        name="claim_wins",
+        summary="Decide whether this cluster node assigns a slot to a primary that claims it.",
+        parameters=[
+            Parameter(
+                "claim_epoch", "int", "The config epoch of the primary that claims the slot."
+            ),
+            Parameter(
+                "owner_epoch", "int | None", "That of the slot's owner; None if it has none."
+            ),
+            Parameter("is_released", "bool", "Whether the owner has stopped claiming the slot."),
+        ],
+        returns=_BOOLEAN,
+        patches=_claim,
+    ),
+)
+
+RULES: Final = {rule.name: rule for rule in _ALL_RULES}
 """The rules, by the name of the student's function."""

@@ -5,7 +5,10 @@ first, and then a fixed sample of large ones. It has no arguments that a server 
 correct functions may differ on those.
 
 The specification of a plain exercise is a function in this module. That of a variant is a table of
-results, recorded from a solution, so that the solution itself need not be installed.
+results, recorded from a solution, so that the solution itself need not be installed. Such a table
+is valid only for the very same arguments, so a change to a generator here invalidates it.
+
+``rules.py`` documents the parameters of each function.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from functools import cache
 from itertools import combinations_with_replacement, groupby, pairwise, product
 from pathlib import Path
 from random import Random
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pyredis.cluster.model.slots import slot_of
 from pyredis.lab.exercises.model import ExerciseError, Write
@@ -27,7 +30,15 @@ from pyredis.lab.exercises.submission import Module
 Arguments = tuple[Any, ...]
 
 _BOOLEANS: Final = False, True
-_SAMPLE: Final = 1000
+_SAMPLE: Final = 1000  # large arguments for each function
+_NEVER_PROMOTED: Final = -1  # as a second offset
+
+
+class _Specification(NamedTuple):
+    """The arguments on which a function is compared, and the right result for them."""
+
+    arguments: Callable[[Random], Iterator[Arguments]]
+    result: Callable[..., object]
 
 
 def _large(rng: Random) -> int:
@@ -36,22 +47,27 @@ def _large(rng: Random) -> int:
 
 
 def _psync_requests(rng: Random) -> Iterator[Arguments]:
-    new, old, none = "a" * 40, "b" * 40, "0" * 40
+    new = "a" * 40
+    old = "b" * 40
+    none = "0" * 40
     asked = new, old, "c" * 40, "?", none
 
     def request(replid: str, offset: int, second: int, first: int, last: int) -> Arguments:
-        return replid, offset, new, none if second < 0 else old, second, first, last
+        replid2 = none if second == _NEVER_PROMOTED else old
+        return replid, offset, new, replid2, second, first, last
 
     for last in range(6):
-        for first, second in product(range(1, last + 2), (-1, *range(1, last + 2))):
+        offsets = range(1, last + 2)
+        for first, second in product(offsets, (_NEVER_PROMOTED, *offsets)):
             for replid, offset in product(asked, range(-1, last + 4)):
                 yield request(replid, offset, second, first, last)
+    near_misses = new[1:] + "c", old[1:] + "c", "c" + new[1:]
     for _ in range(_SAMPLE):
         first = _large(rng)
         last = first + _large(rng) - 2
-        second = rng.choice([-1, first, last + 1, rng.randint(1, last + 1)])
+        second = rng.choice([_NEVER_PROMOTED, first, last + 1, rng.randint(1, last + 1)])
         offset = rng.choice([first, second, last + 1, rng.randint(first, last + 1)])
-        replid = rng.choice([new, new, old, old, new[1:] + "c", old[1:] + "c", "c" + new[1:]])
+        replid = rng.choice([new, new, old, old, *near_misses])
         yield request(replid, offset + rng.randint(-1, 1), second, first, last)
 
 
@@ -73,6 +89,7 @@ def _vote_requests(rng: Random) -> Iterator[Arguments]:
 
 
 def _replicas(rng: Random) -> Iterator[Arguments]:
+    # These values expose numbers that are compared as text, or are rounded to floats.
     hosts = "east1", "west1", "east17", "central1", "northeast1"
     priorities = 1, 2, 3, 9, 10, 99, 100, 101, 1000, 2**31 - 1
     offsets = 0, 1, 2, 9, 10, 999, 1000, 2**32, 2**62, 2**62 + 1
@@ -85,6 +102,7 @@ def _replicas(rng: Random) -> Iterator[Arguments]:
 
 
 def _keys(rng: Random) -> Iterator[Arguments]:
+    """Yield all short keys of special bytes, each byte in each position, and longer keys."""
     for length in range(6):
         yield from ((bytes(key),) for key in product(b"a{}:\n", repeat=length))
     for byte, form in product(range(256), (b"%c", b"{%c}", b"%c{a}", b"a%cb:c:d")):
@@ -96,26 +114,34 @@ def _keys(rng: Random) -> Iterator[Arguments]:
 
 
 def _commands(rng: Random) -> Iterator[Arguments]:
-    # Only an owner migrates a slot, and only another node imports it.
-    states = (True, False, False), (True, True, False), (False, False, False), (False, False, True)
-    for keys, state, is_asking in product((*range(1, 13), 100), states, _BOOLEANS):
-        yield from ((*state, is_asking, keys, missing) for missing in range(keys + 1))
+    key_counts = *range(1, 13), 100
+    for keys, is_owner, is_moving, is_asking in product(
+        key_counts, (True, False), _BOOLEANS, _BOOLEANS
+    ):
+        # Only an owner migrates a slot, and only another node imports it.
+        is_migrating = is_moving and is_owner
+        is_importing = is_moving and not is_owner
+        for missing in range(keys + 1):
+            yield is_owner, is_migrating, is_importing, is_asking, keys, missing
 
 
 def _failure_reports(rng: Random) -> Iterator[Arguments]:
     for voters, is_pfail, is_voter, timeout in product(
         range(1, 7), _BOOLEANS, _BOOLEANS, (1000, 15000)
     ):
-        for count in range(voters - is_voter + 1):
-            ages = 0, timeout + 1, 2 * timeout, 2 * timeout + 1
+        ages = 0, timeout + 1, 2 * timeout, 2 * timeout + 1  # A report is valid for two timeouts.
+        other_voters = voters - 1 if is_voter else voters
+        for count in range(other_voters + 1):
             for reports in combinations_with_replacement(ages, count):
                 yield is_pfail, is_voter, reports, voters, timeout
     for _ in range(_SAMPLE):
-        voters, limit = rng.randint(7, 40), 2 * rng.randint(1, 10 ** rng.randint(1, 6))
+        voters = rng.randint(7, 40)
+        limit = 2 * rng.randint(1, 10 ** rng.randint(1, 6))
         valid = [rng.randint(0, limit) for _ in range(voters // 2 + rng.randint(-1, 1))]
         expired = [limit + rng.randint(1, 9 * limit) for _ in range(rng.randint(0, 2))]
-        flags = rng.random() < 0.8, rng.random() < 0.5
-        yield *flags, tuple(sorted(valid + expired)), voters, limit // 2
+        is_pfail = rng.random() < 0.8
+        is_voter = rng.random() < 0.5
+        yield is_pfail, is_voter, tuple(sorted(valid + expired)), voters, limit // 2
 
 
 def _claims(rng: Random) -> Iterator[Arguments]:
@@ -129,7 +155,20 @@ def _claims(rng: Random) -> Iterator[Arguments]:
 def _can_continue(
     replid: str, offset: int, new: str, old: str, second: int, first: int, last: int
 ) -> bool:
-    return (replid == new or (replid == old and offset <= second)) and first <= offset <= last + 1
+    shares_history = replid == new or (replid == old and offset <= second)
+    return shares_history and first <= offset <= last + 1
+
+
+def _votes_needed(sentinels: int, reachable: int, quorum: int) -> int:
+    return max(sentinels // 2 + 1, quorum)
+
+
+def _may_grant(epoch: int, voted_epoch: int, known_epoch: int) -> bool:
+    return epoch > voted_epoch and epoch == known_epoch
+
+
+def _sort_key(host: str, priority: int, offset: int, run_id: str) -> tuple[int, int, str]:
+    return priority, -offset, run_id
 
 
 def _route(
@@ -145,30 +184,32 @@ def _route(
 def _has_failed(
     is_pfail: bool, is_voter: bool, ages_ms: Sequence[int], voters: int, timeout_ms: int
 ) -> bool:
-    return is_pfail and is_voter + sum(age <= 2 * timeout_ms for age in ages_ms) > voters // 2
+    reports = sum(age_ms <= 2 * timeout_ms for age_ms in ages_ms)
+    if is_voter:
+        reports += 1
+    return is_pfail and reports > voters // 2
 
 
-_SPECIFICATIONS: Final[
-    dict[str, tuple[Callable[[Random], Iterator[Arguments]], Callable[..., object]]]
-] = {
-    "can_continue": (_psync_requests, _can_continue),
-    "votes_needed": (_elections, lambda sentinels, _, quorum: max(sentinels // 2 + 1, quorum)),
-    "may_grant": (_vote_requests, lambda epoch, voted, known: voted < epoch == known),
-    "sort_key": (_replicas, lambda _, priority, offset, run_id: (priority, -offset, run_id)),
-    "key_slot": (_keys, slot_of),
-    "route": (_commands, _route),
-    "has_failed": (_failure_reports, _has_failed),
-    "claim_wins": (
-        _claims,
-        lambda claim, owner, is_free: owner is None or is_free or claim > owner,
-    ),
+def _claim_wins(claim_epoch: int, owner_epoch: int | None, is_released: bool) -> bool:
+    return owner_epoch is None or is_released or claim_epoch > owner_epoch
+
+
+_SPECIFICATIONS: Final = {
+    "can_continue": _Specification(_psync_requests, _can_continue),
+    "votes_needed": _Specification(_elections, _votes_needed),
+    "may_grant": _Specification(_vote_requests, _may_grant),
+    "sort_key": _Specification(_replicas, _sort_key),
+    "key_slot": _Specification(_keys, slot_of),
+    "route": _Specification(_commands, _route),
+    "has_failed": _Specification(_failure_reports, _has_failed),
+    "claim_wins": _Specification(_claims, _claim_wins),
 }
 
 
 @cache
 def arguments_of(function: str) -> list[Arguments]:
     """Return the arguments on which a function is compared."""
-    return list(_SPECIFICATIONS[function][0](Random(0)))
+    return list(_SPECIFICATIONS[function].arguments(Random(0)))
 
 
 def difference(exercise: Write, own: Replacement) -> str:
@@ -176,27 +217,42 @@ def difference(exercise: Write, own: Replacement) -> str:
 
     Raises SubmissionError if the function fails, and ExerciseError.
     """
-    name, arguments = exercise.function, arguments_of(exercise.function)
+    name = exercise.function
+    arguments = arguments_of(exercise.function)
     if exercise.results:
         expected = _read_table(Path(exercise.results), name)
     else:
-        expected = [_SPECIFICATIONS[name][1](*each) for each in arguments]
+        expected = [_SPECIFICATIONS[name].result(*each) for each in arguments]
     found = own.call_each(name, arguments)
 
     def shown(index: int) -> str:
         return show_call(name, arguments[index], found[index])
 
-    if name != "sort_key":
-        wrong = (index for index, value in enumerate(found) if value != expected[index])
-        return next((f"{shown(each)} instead of {expected[each]!r}." for each in wrong), "")
-    # Only the order of keys matters. That of replicas with equal specified keys is free.
-    keys, rank = [comparable(each) for each in found], expected.__getitem__
-    ties = [list(each) for _, each in groupby(sorted(range(len(keys)), key=rank), rank)]
-    for better, worse in pairwise(ties):
-        last, first = max(better, key=keys.__getitem__), min(worse, key=keys.__getitem__)
-        if keys[last] >= keys[first]:
-            return f"{shown(last)} and {shown(first)}, but the first key must be the smaller one."
+    if name == "sort_key":
+        if pair := _misordered_pair(found, expected):
+            better, worse = map(shown, pair)
+            return f"{better} and {worse}, but the first key must be the smaller one."
+        return ""
+    for index, value in enumerate(found):
+        if value != expected[index]:
+            return f"{shown(index)} instead of {expected[index]!r}."
     return ""
+
+
+def _misordered_pair(found: Sequence[object], expected: Sequence[Any]) -> tuple[int, int] | None:
+    """Return the indexes of two sort keys of which the first should be the smaller, but is not.
+
+    Only the order of the keys matters. Replicas whose expected keys are equal may have any order.
+    """
+    keys = [comparable(key) for key in found]
+    ranking = sorted(range(len(keys)), key=lambda index: expected[index])
+    ties = [list(tie) for _, tie in groupby(ranking, key=lambda index: expected[index])]
+    for better, worse in pairwise(ties):
+        last_better = max(better, key=lambda index: keys[index])
+        first_worse = min(worse, key=lambda index: keys[index])
+        if keys[last_better] >= keys[first_worse]:
+            return last_better, first_worse
+    return None
 
 
 def table_of(function: str, solution: Module) -> str:
@@ -215,8 +271,10 @@ def _read_table(path: Path, function: str) -> list[Any]:
         if table["arguments"] == _digest(function):
             return list(table["results"])
         problem = "it was recorded for other arguments"
-    except (OSError, ValueError, LookupError, TypeError) as error:
-        problem = getattr(error, "strerror", "it is no table of results")
+    except OSError as error:
+        problem = str(error.strerror)
+    except (ValueError, LookupError, TypeError):
+        problem = "it is no table of results"
     raise ExerciseError(f"cannot use {path}: {problem} ('pyredis lab grade --specify' writes it)")
 
 

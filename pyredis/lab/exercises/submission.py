@@ -27,6 +27,7 @@ OUTPUT_MAX: Final = 100_000  # characters printed in that time
 TEXT_MAX: Final = 1000  # characters of a message or of printed output that are kept
 VALUE_MAX: Final = 100_000  # items and characters of a result
 _DEPTH_MAX: Final = 20  # of the containers in a result
+_INT_BITS_MAX: Final = 4096  # of a number in a result
 _LIBRARY_NAME: Final = "lab"
 _MODULE_NAME: Final = "submission"
 _COUNTER_NAME: Final = "<count step>"  # not an identifier, so no name in the file can hide it
@@ -83,7 +84,7 @@ def _plain(result: object) -> Any:
     def convert(value: Any, depth: int) -> Any:
         nonlocal size
         size += 1 + (len(value) if isinstance(value, str | bytes | bytearray) else 0)
-        is_huge = isinstance(value, int) and value.bit_length() > 4096
+        is_huge = isinstance(value, int) and value.bit_length() > _INT_BITS_MAX
         if size > VALUE_MAX or depth > _DEPTH_MAX or is_huge:
             raise _LimitReached("returned a value that is too large")
         if value is None or type(value) in (bool, int, float, str, bytes):
@@ -91,7 +92,7 @@ def _plain(result: object) -> Any:
         if isinstance(value, Enum):
             return convert(value.value, depth + 1)
         if isinstance(value, str):
-            return "".join(value)
+            return "".join(value)  # A subclass could override what ``str`` returns.
         if isinstance(value, bytes | bytearray):
             return bytes(value)
         if isinstance(value, tuple | list):
@@ -100,7 +101,8 @@ def _plain(result: object) -> Any:
         if isinstance(value, dict):
             return dict(convert(pair, depth) for pair in value.items())
         if fields := getattr(value, "__dataclass_fields__", None):  # they compare like tuples
-            return convert(tuple(getattr(value, n) for n in fields if fields[n].compare), depth)
+            compared = [name for name, field in fields.items() if field.compare]
+            return convert(tuple(getattr(value, name) for name in compared), depth)
         if hasattr(value, "as_integer_ratio"):  # a Fraction, a Decimal, or a subclass of a number
             return convert(int(value) if value % 1 == 0 else float(value), depth + 1)
         raise _LimitReached(f"returned an object of the type {type(value).__name__}, not a value")
@@ -121,9 +123,9 @@ def to_json(value: Any) -> Any:
 
 def from_json(value: Any, depth: int = 0) -> Any:
     """Undo ``to_json``. Raises ValueError or TypeError for a value that it cannot have returned."""
+    if depth > 4 * _DEPTH_MAX:
+        raise ValueError("too deep")
     match value:
-        case _ if depth > 4 * _DEPTH_MAX:
-            raise ValueError("too deep")
         case list():
             return [from_json(each, depth + 1) for each in value]
         case {"bytes": digits}:
@@ -152,7 +154,7 @@ def _with_counting(tree: ast.Module) -> ast.Module:
         if isinstance(node, ast.While | ast.For | ast.AsyncFor | ast.ExceptHandler):
             node.body.insert(0, ast.copy_location(ast.Expr(counter(node)), node))
         elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            at = int(ast.get_docstring(node) is not None)
+            at = 0 if ast.get_docstring(node) is None else 1
             node.body.insert(at, ast.copy_location(ast.Expr(counter(node)), node))
         elif isinstance(node, ast.comprehension):
             node.ifs.insert(0, counter(node.iter))
@@ -172,7 +174,8 @@ class LocalModule:
         function ``fresh_submission()``, which executes the file again and returns its new globals.
         """
         self._filename = filename
-        self._steps = self._caught = 0
+        self._steps = 0
+        self._caught = 0
         try:
             tree = _with_counting(ast.parse(source, filename))
             self._code = compile(tree, filename, "exec", dont_inherit=True)
@@ -187,7 +190,7 @@ class LocalModule:
             self._library = self._new_module(_LIBRARY_NAME, {"fresh_submission": self._execute})
             exec(compile(library, f"<{_LIBRARY_NAME}>", "exec", dont_inherit=True), self._library)
         self._namespace: dict[str, Any] = {}
-        self._run(lambda: setattr(self, "_namespace", self._execute()))
+        self._run(self._load)
         self.names: Sequence[str] = [
             name for name, value in self._namespace.items() if callable(value) and type(name) is str
         ]
@@ -206,6 +209,9 @@ class LocalModule:
                 results.append(self.call(name, each).value)
         return results
 
+    def _load(self) -> None:
+        self._namespace = self._execute()
+
     def _execute(self) -> dict[str, Any]:
         namespace = self._new_module(_MODULE_NAME, {_COUNTER_NAME: self._count_step})
         exec(self._code, namespace)
@@ -213,15 +219,20 @@ class LocalModule:
 
     def _new_module(self, name: str, names: dict[str, Any]) -> dict[str, Any]:
         """Create a module with these globals, and return all of them. Dataclasses look it up."""
-        module = self._modules[name] = sys.modules[name] = types.ModuleType(name)
+        module = types.ModuleType(name)
+        self._modules[name] = module
+        sys.modules[name] = module
         vars(module).update(names)
         return vars(module)
 
     def _count_step(self, is_handler: bool) -> bool:
+        """Count a step. The result is True, so that a comprehension can have it as a condition."""
         self._steps += 1
-        self._caught += is_handler
+        if is_handler:
+            self._caught += 1
         if is_handler and self._caught > CAUGHT_MAX:
-            if isinstance(error := sys.exception(), _LimitReached):
+            error = sys.exception()
+            if isinstance(error, _LimitReached):
                 raise error
             raise _LimitReached(f"caught over {CAUGHT_MAX:,} exceptions; the last was {error!r}")
         if self._steps > STEPS_MAX:
@@ -229,10 +240,15 @@ class LocalModule:
         return True
 
     def _run(self, action: Callable[[], object]) -> Answer:
-        self._steps, self._caught, output = 0, 0, _Output()
+        """Run the student's code with fresh limits and captured output. Raises SubmissionError."""
+        self._steps = 0
+        self._caught = 0
+        output = _Output()
         sys.modules.update(self._modules)  # several files can be loaded at once
         streams = sys.stdin, sys.stdout, sys.stderr
-        sys.stdin, sys.stdout, sys.stderr = io.StringIO(), output, output
+        sys.stdin = io.StringIO()
+        sys.stdout = output
+        sys.stderr = output
         try:
             return Answer(_plain(action()), output.getvalue()[-TEXT_MAX:])
         except KeyboardInterrupt:
@@ -244,7 +260,8 @@ class LocalModule:
 
     def _describe(self, error: BaseException) -> str:
         """Return a sentence about an exception, with the last line of the file that it passed."""
-        place, entry = self._filename, error.__traceback__
+        place = self._filename
+        entry = error.__traceback__
         while entry is not None:
             if entry.tb_frame.f_code.co_filename == self._filename:
                 place = f"{self._filename}, line {entry.tb_lineno}"
@@ -262,7 +279,8 @@ class LocalModule:
 
 def _serve() -> None:
     """Answer the requests of ``isolation.py``: marshaled tuples in, lines of JSON out."""
-    requests, replies = os.fdopen(os.dup(0), "rb"), os.fdopen(os.dup(1), "wb")
+    requests = os.fdopen(os.dup(0), "rb")
+    replies = os.fdopen(os.dup(1), "wb")
     for descriptor in (0, 1):  # keep the student's own input and output out of the protocol
         os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
     random.seed(0)
