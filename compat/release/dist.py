@@ -27,7 +27,8 @@ from pyredis.base.version import VERSION
 DIST: Final = ROOT / "dist"
 PACKAGES: Final = ("pyredis/", "sentinel/", "cluster/")
 DEPLOYED: Final = ("deploy/README.md", "deploy/monitoring/alerts.yml", "deploy/proxies/haproxy.cfg")
-FOR_THE_BUILD: Final = ("LICENSE", "MANIFEST.in", "README.md", "pyproject.toml", "setup.py")
+LICENSE_FILES: Final = ("LICENSE", "NOTICE")
+FOR_THE_BUILD: Final = (*LICENSE_FILES, "MANIFEST.in", "README.md", "pyproject.toml", "setup.py")
 
 Files = dict[str, bytes]
 
@@ -75,7 +76,8 @@ def check_wheel(wheel: Path, product: Files) -> None:
     with zipfile.ZipFile(wheel) as archive:
         found = {name: archive.read(name) for name in archive.namelist()}
     metadata = Metadata.from_email(found[f"{info}METADATA"], validate=True)
-    require(f"{info}licenses/LICENSE" in found, "the wheel has no license")
+    for name in LICENSE_FILES:
+        require(f"{info}licenses/{name}" in found, f"the wheel has no {name}")
     # Anybody could register the project's name, so it must not depend on that name.
     names = {each.name for each in metadata.requires_dist or ()}
     require(metadata.name not in names, f"an extra refers to {metadata.name}")
