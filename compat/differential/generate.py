@@ -54,7 +54,7 @@ from compat.differential.values import (
 )
 from compat.specs import in_reference
 from pyredis.protocol.specs.registry import Entry
-from pyredis.protocol.specs.releases import NEWEST
+from pyredis.protocol.specs.releases import NEWEST, VALKEY_ONLY
 from pyredis.protocol.specs.synopsis import Argument, arguments
 
 Maker = Callable[[Random, Argv], None]
@@ -90,11 +90,17 @@ _TRANSACTION: Final = ("MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH")
 class Generator:
     """Generates random sequences of the commands in a command table.
 
-    Commands and arguments that the reference does not have are omitted.
+    Commands and arguments that the reference does not have are omitted. ``with_valkey`` adds
+    Valkey's commands, for a test that does not compare with Redis.
     """
 
     def __init__(
-        self, entries: Iterable[Entry], only: Sequence[str] = (), skip: Sequence[str] = ()
+        self,
+        entries: Iterable[Entry],
+        only: Sequence[str] = (),
+        skip: Sequence[str] = (),
+        *,
+        with_valkey: bool = False,
     ) -> None:
         banned = _BANNED.split()
         self.weights = dict.fromkeys(_CREATORS.split(), 6.0) | _LOW_WEIGHTS
@@ -111,8 +117,10 @@ class Generator:
                 continue
             if parent == "CLIENT" and spec.name not in _CLIENT_ALLOWED:
                 continue
-            if spec.group in (*skip, "vectorset") or spec.name not in in_reference():
+            if spec.group in (*skip, "vectorset"):
                 continue  # vector sets have recipes
+            if not (spec.name in in_reference() or (with_valkey and spec.name in VALKEY_ONLY)):
+                continue
             if spec.name.split(" ")[-1] in _RARE:
                 self.weights[spec.name] = 0.1
             template = Template(entry, self.near)

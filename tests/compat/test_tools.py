@@ -9,7 +9,9 @@ from pathlib import Path
 import pytest
 
 from compat import command_matrix, programs, specs, suites
+from pyredis.cluster.server.commands import command_table as cluster_table
 from pyredis.commands.table import command_table
+from pyredis.protocol.specs.releases import VALKEY_ONLY
 
 
 @pytest.mark.parametrize(
@@ -67,6 +69,21 @@ def test_new_commands_have_the_version_of_their_spec() -> None:
         if name in since and version not in ("7.0", "Valkey"):
             hint = f'compat/redis-commands.txt has {name} in {version}: write since="{version}.0"'
             assert since[name].startswith(f"{version}."), hint
+
+
+def test_both_lists_of_the_commands_of_valkey_agree() -> None:
+    listed = {name for name, version in specs.names() if version == "Valkey"}
+    expected = {}
+    for entry in cluster_table().all():
+        name = entry.spec.name
+        container, _, subcommand = name.partition(" ")
+        is_covered_by_container = bool(subcommand) and container in listed
+        if name in listed and not is_covered_by_container:
+            expected[name] = entry.spec.since.rpartition(".")[0]
+    assert expected == VALKEY_ONLY, (
+        "VALKEY_ONLY in pyredis/protocol/specs/releases.py must have the commands that are under "
+        '"Valkey" in compat/redis-commands.txt, each with the release of its spec.'
+    )
 
 
 def test_the_matrix_gives_the_state_of_each_command() -> None:

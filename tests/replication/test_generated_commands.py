@@ -55,7 +55,7 @@ def run(primary: Member, steps: list[Step]) -> None:
 @pytest.mark.parametrize("lagging", [False, True], ids=["prompt", "lagging"])
 @pytest.mark.parametrize("limits", [{}, LOW_LIMITS], ids=["default limits", "low limits"])
 def test_replica_and_rdb_file_equal_the_primary(limits: dict[str, int], lagging: bool) -> None:
-    generator = Generator(command_table().all(with_families=True), skip=["acl"])
+    generator = Generator(command_table().all(with_families=True), skip=["acl"], with_valkey=True)
     for seed in range(SEQUENCES):
         steps = generator.sequence(Random(f"{seed} {bool(limits)} {lagging}"))
         group = Group()
