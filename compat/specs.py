@@ -15,7 +15,7 @@ from pyredis.protocol.specs.releases import NEWEST
 
 NAMES: Final = Path(__file__).with_name("redis-commands.txt")
 _INFO_FIELDS: Final = "name arity flags first last step categories tips key_specs".split()
-_FORMULA: Final = re.compile(rb"O\((?:[^()]|\([^()]*\))*\)")
+FORMULA: Final = re.compile(rb"O\((?:[^()]|\([^()]*\))*\)")
 _NOT_COMPARED: Final = {
     "bgsave": ("arguments", "history"),  # Valkey's CANCEL turns the argument into a choice
     "cluster|replicate": ("arguments", "arity"),  # and so does its NO ONE
@@ -70,7 +70,7 @@ def docs_facts(reply: Any) -> dict[str, Any]:
     ((name, docs),) = plain(reply).items()
     docs["history"] = [since for since, _ in docs.get("history", ()) if NEWEST.has(since.decode())]
     docs["arguments"] = _arguments(docs)
-    docs["complexity"] = sorted(set(_FORMULA.findall(docs.get("complexity", b""))))
+    docs["complexity"] = sorted(set(FORMULA.findall(docs.get("complexity", b""))))
     own = ("complexity",) if docs["group"] == b"array" else ()  # that of another data structure
     return _without(docs, ("summary", "subcommands", *own, *_NOT_COMPARED.get(name, ())))
 

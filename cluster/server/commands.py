@@ -193,7 +193,7 @@ def _perform(ctx: ClusterContext, function: Callable[..., Reply], *arguments: by
     flags="stale loading",
     tips="nondeterministic_output",
     since="8.2.0",
-    complexity="O(N log N) where N is the number of slots of this shard",
+    complexity="O(N log N) for a shard with N slots.",
     usage="<SLOTSRANGE start-slot end-slot|ORDERBY metric [LIMIT limit] [ASC|DESC]>",
 )
 def slot_stats(ctx: ClusterContext, *arguments: bytes) -> Reply:

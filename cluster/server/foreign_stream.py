@@ -55,7 +55,7 @@ def migration(ctx: ClusterContext, *arguments: bytes) -> Reply:
     arity=-3,
     flags=_FLAGS,
     since="8.4.0",
-    complexity="O(N) where N is the number of keys.",
+    complexity="O(N) to delete N keys.",
     usage="arg [arg ...]",
     internal=True,
 )
@@ -83,7 +83,7 @@ def syncslots(ctx: ClusterContext, *arguments: bytes) -> Reply:
     group="server",
     acl="keyspace dangerous",
     since="8.4.0",
-    complexity="O(N) where N is the number of keys.",
+    complexity="O(N) to delete N keys.",
     usage="RANGES numranges startslot endslot [startslot endslot ...]",
     internal=True,
 )

@@ -44,7 +44,7 @@ _LARGE_SLOTS_MAX: Final = 256  # each costs a pass over the key index
     acl="keyspace",
     tips="nondeterministic_output request_policy:special response_policy:special",
     since="9.1.0",
-    complexity="O(N) where N is the number of elements returned.",
+    complexity="O(N) to visit N keys.",
     usage="cursor:string [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]",
 )
 def clusterscan(ctx: ClusterContext, cursor: bytes, *args: bytes) -> Reply:
@@ -124,7 +124,7 @@ def _select(ctx: ClusterContext, names: list[bytes], options: ScanOptions) -> li
     flags="write admin no_async_loading",
     acl="keyspace",
     since="9.0.0",
-    complexity="O(N) where N is the number of keys in the target slot",
+    complexity="O(N) to delete N keys.",
     usage="slot [flush-type=<ASYNC | SYNC>]",
 )
 def flushslot(ctx: ClusterContext, number: bytes, *mode: bytes) -> Reply:

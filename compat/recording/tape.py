@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 from compat.differential.judge import Difference, Judge
 from compat.differential.propagation import Propagated
 from compat.differential.sequences import Argv, Step, read, text
+from compat.recording.prose import without_prose
 from compat.servers import CLOSED, Follower, NoReplyError, Wire, real_time_ms
 
 FILE: Final = Path(__file__).with_name("redis.json.xz")
@@ -81,7 +82,7 @@ def _record(case: Case, redis: Follower) -> Tape:
     redis.connect()
     wires, time_ms = redis.wires, real_time_ms()
     Judge(_SEED, [redis]).run(*case)
-    received = [wire.received.decode("latin-1") for wire in wires]
+    received = [without_prose(bytes(wire.received)).decode("latin-1") for wire in wires]
     stream = [(db, [word.decode("latin-1") for word in argv]) for db, argv in redis.propagated]
     return Tape(text(case.steps), case.small, case.streams, time_ms, received, redis.counts, stream)
 

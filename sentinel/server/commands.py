@@ -68,7 +68,7 @@ def subcommand(
 
     ``counted`` names what its time is proportional to, if that is not constant.
     """
-    complexity = f"O(N) where N is the number of {counted}" if counted else "O(1)"
+    complexity = f"O(N) for N {counted}." if counted else "O(1)"
     facts = {"since": since, "usage": usage, "complexity": complexity, **more}
     return command(f"SENTINEL {name}", arity=arity, flags="admin", **facts)
 

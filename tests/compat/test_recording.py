@@ -67,6 +67,16 @@ def test_a_new_recording_can_be_replayed() -> None:
     tape.replay(recorded)
 
 
+@pytest.mark.usefixtures("reference_server")
+def test_a_new_recording_keeps_the_formulas_but_no_prose() -> None:
+    (steps,) = read("HELLO 3\nCOMMAND DOCS lpush\nOBJECT HELP\nPING")
+    (recorded,) = tape.record([Case(steps)])
+    received = "".join(recorded.received)
+    assert "summary\r\n$0\r\n" in received
+    assert "\r\nO(1) O(N)\r\n" in received
+    assert "Subcommands are:\r\n+PONG" in received
+
+
 def test_the_cases_that_add_most_for_their_cost_are_chosen() -> None:
     reached: list[set[Hashable]] = [{1, 2, 3}, {1, 2}, {4}, {1, 2, 3, 4, 5}]
     assert reach.choose(reached, [1, 1, 1, 10], budget=2) == [0, 2]

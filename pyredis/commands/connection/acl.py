@@ -51,7 +51,7 @@ def acl(ctx: Context) -> Reply:
     flags="admin noscript loading stale",
     tips="request_policy:all_nodes response_policy:all_succeeded",
     since="6.0.0",
-    complexity="O(N). Where N is the number of rules provided.",
+    complexity="O(N) to apply N rules, plus a check of the connected clients.",
     usage="username [rule [rule ...]]",
     history=[
         ("6.2.0", "Added rules for Pub/Sub channels."),
@@ -75,7 +75,7 @@ def acl_setuser(ctx: NodeContext, name: bytes, *rules: bytes) -> Reply:
     flags="admin noscript loading stale",
     tips="request_policy:all_nodes response_policy:all_succeeded",
     since="6.0.0",
-    complexity="O(1) amortized time considering the typical user.",
+    complexity="O(1) per user, plus a check of the connected clients.",
     usage="username [username ...]",
     secrets=all_from(2),
 )
@@ -91,8 +91,7 @@ def acl_deluser(ctx: NodeContext, *names: bytes) -> Reply:
     arity=3,
     flags="admin noscript loading stale",
     since="6.0.0",
-    complexity="O(N). Where N is the number of password, command and pattern rules that the "
-    "user has.",
+    complexity="O(N) for a user with N rules and passwords.",
     usage="username",
     history=[
         ("6.2.0", "The reply includes channel patterns."),
@@ -131,7 +130,7 @@ def _selector(ctx: NodeContext, selector: Selector) -> dict[bytes, Reply]:
     arity=2,
     flags="admin noscript loading stale",
     since="6.0.0",
-    complexity="O(N). Where N is the number of configured users.",
+    complexity="O(N) for N users, after sorting them by name.",
 )
 def acl_list(ctx: NodeContext) -> Reply:
     """Returns the users with their rules, as lines of an ACL file."""
@@ -144,7 +143,7 @@ def acl_list(ctx: NodeContext) -> Reply:
     arity=2,
     flags="admin noscript loading stale",
     since="6.0.0",
-    complexity="O(N). Where N is the number of configured users.",
+    complexity="O(N) for N users, after sorting them by name.",
 )
 def acl_users(ctx: NodeContext) -> Reply:
     """Returns the names of all users."""
@@ -165,7 +164,7 @@ def acl_whoami(ctx: Context) -> Reply:
     arity=-2,
     flags="noscript loading stale",
     since="6.0.0",
-    complexity="O(1) since the categories and commands are a fixed set.",
+    complexity="O(1): at most one pass over the command table.",
     usage="[category]",
 )
 def acl_cat(ctx: NodeContext, *category: bytes) -> Reply:
@@ -229,7 +228,7 @@ def _dry_entry(ctx: Context, argv: tuple[bytes, ...]) -> Entry:
     arity=-2,
     flags="admin noscript loading stale",
     since="6.0.0",
-    complexity="O(N) with N being the number of entries shown.",
+    complexity="O(N) to list N entries.",
     usage="[count | RESET]",
     history=[("7.2.0", "Entries include an ID and the times of creation and last update.")],
 )
@@ -268,7 +267,7 @@ def _log_entry(ctx: Context, entry: AclLogEntry) -> dict[bytes, Reply]:
     arity=2,
     flags="admin noscript loading stale",
     since="6.0.0",
-    complexity="O(N). Where N is the number of configured users.",
+    complexity="O(N) for N users, plus a check of the connected clients.",
 )
 def acl_load(ctx: NodeContext) -> Reply:
     """Reloads the users from the ACL file. If the file has an error, nothing is changed."""
@@ -285,7 +284,7 @@ def acl_load(ctx: NodeContext) -> Reply:
     flags="admin noscript loading stale",
     tips="request_policy:all_nodes response_policy:all_succeeded",
     since="6.0.0",
-    complexity="O(N). Where N is the number of configured users.",
+    complexity="O(N) for N users, after sorting them by name.",
 )
 def acl_save(ctx: NodeContext) -> Reply:
     """Writes the users to the ACL file."""

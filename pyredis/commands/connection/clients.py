@@ -40,16 +40,13 @@ def client(ctx: Context) -> Reply:
     flags="admin noscript loading stale",
     tips="nondeterministic_output",
     since="2.4.0",
-    complexity="O(N) where N is the number of client connections",
+    complexity="O(N) to examine N connections.",
     usage="[TYPE <NORMAL | MASTER | REPLICA | PUBSUB>] [ID client-id [client-id ...]]",
     history=[
         ("2.8.12", "Added the unique `id` field."),
         ("5.0.0", "Added the `TYPE` filter."),
         ("6.0.0", "Added the `user` field."),
-        (
-            "6.2.0",
-            "Added the `argv-mem`, `tot-mem`, `laddr` and `redir` fields, and the `ID` filter.",
-        ),
+        ("6.2.0", "Takes the `ID` filter. Shows `laddr`, `redir`, `argv-mem` and `tot-mem`."),
         ("7.0.0", "Shows `resp`, `multi-mem`, `rbs` and `rbp`."),
         ("7.0.3", "Shows `ssub`."),
         ("7.2.0", "Shows `lib-name` and `lib-ver`."),
@@ -249,7 +246,7 @@ def client_import_source(ctx: Context, mode: bytes) -> Reply:
     arity=-3,
     flags="admin noscript loading stale",
     since="2.4.0",
-    complexity="O(N) where N is the number of client connections",
+    complexity="O(N) to examine N connections.",
     usage="filter=<old-format=ip:port | new-format=<[ID client-id] | "
     "[TYPE <NORMAL | MASTER | SLAVE | REPLICA | PUBSUB>] | [USER username] | [ADDR addr=ip:port] | "
     "[LADDR laddr=ip:port] | [SKIPME <YES | NO>] | [MAXAGE maxage] "
@@ -284,7 +281,7 @@ def client_kill(ctx: NodeContext, *filters: bytes) -> Reply:
     arity=-3,
     flags="admin noscript loading stale",
     since="5.0.0",
-    complexity="O(log N) where N is the number of client connections",
+    complexity="O(log N) at most, with N blocked clients. The ID is found in a hash table.",
     usage="client-id [TIMEOUT | ERROR]",
 )
 def client_unblock(ctx: Context, number: bytes, *reason: bytes) -> Reply:
@@ -334,7 +331,7 @@ def client_pause(ctx: Context, timeout: bytes, *mode: bytes) -> Reply:
     arity=2,
     flags="admin noscript loading stale",
     since="6.2.0",
-    complexity="O(N) Where N is the number of paused clients",
+    complexity="O(N) to resume N clients.",
 )
 def client_unpause(ctx: Context) -> Reply:
     """Resumes the clients that were paused by CLIENT PAUSE."""

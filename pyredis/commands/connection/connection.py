@@ -78,7 +78,7 @@ def echo(ctx: Context, message: bytes) -> Reply:
     arity=-2,
     flags="noscript loading stale fast no_auth allow_busy",
     since="1.0.0",
-    complexity="O(N) where N is the number of passwords defined for the user",
+    complexity="O(N) for a user with N passwords.",
     usage="[username] password",
     history=[("6.0.0", "Added the `username` argument, for ACL users.")],
     secrets=all_from(1),

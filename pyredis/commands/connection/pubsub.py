@@ -54,7 +54,7 @@ def _change(ctx: Context, word: bytes, change: Change, names: tuple[bytes, ...])
     arity=-2,
     flags="denyoom pubsub noscript loading stale",
     since="2.0.0",
-    complexity="O(N) where N is the number of channels to subscribe to.",
+    complexity="O(N) for N channels in the request.",
     usage="channel [channel ...]",
 )
 def subscribe(ctx: Context, *channels: bytes) -> Reply:
@@ -67,7 +67,7 @@ def subscribe(ctx: Context, *channels: bytes) -> Reply:
     arity=-1,
     flags="pubsub noscript loading stale",
     since="2.0.0",
-    complexity="O(N) where N is the number of clients already subscribed to a channel.",
+    complexity="O(N) to end N subscriptions.",
     usage="[channel [channel ...]]",
 )
 def unsubscribe(ctx: Context, *channels: bytes) -> Reply:
@@ -81,7 +81,7 @@ def unsubscribe(ctx: Context, *channels: bytes) -> Reply:
     arity=-2,
     flags="denyoom pubsub noscript loading stale",
     since="2.0.0",
-    complexity="O(N) where N is the number of patterns the client is already subscribed to.",
+    complexity="O(N) for N patterns in the request.",
     usage="pattern [pattern ...]",
 )
 def psubscribe(ctx: Context, *patterns: bytes) -> Reply:
@@ -94,7 +94,7 @@ def psubscribe(ctx: Context, *patterns: bytes) -> Reply:
     arity=-1,
     flags="pubsub noscript loading stale",
     since="2.0.0",
-    complexity="O(N) where N is the number of patterns.",
+    complexity="O(N) to end N subscriptions.",
     usage="[pattern [pattern ...]]",
 )
 def punsubscribe(ctx: Context, *patterns: bytes) -> Reply:
@@ -109,7 +109,7 @@ def punsubscribe(ctx: Context, *patterns: bytes) -> Reply:
     flags="denyoom pubsub noscript loading stale",
     keys=span("not_key"),
     since="7.0.0",
-    complexity="O(N) where N is the number of shard channels to subscribe to.",
+    complexity="O(N) for N channels in the request.",
     usage="shardchannel [shardchannel ...]",
 )
 def ssubscribe(ctx: Context, *channels: bytes) -> Reply:
@@ -125,7 +125,7 @@ def ssubscribe(ctx: Context, *channels: bytes) -> Reply:
     flags="pubsub noscript loading stale",
     keys=span("not_key"),
     since="7.0.0",
-    complexity="O(N) where N is the number of clients already subscribed to a shard channel.",
+    complexity="O(N) to end N subscriptions.",
     usage="[shardchannel [shardchannel ...]]",
 )
 def sunsubscribe(ctx: Context, *channels: bytes) -> Reply:
@@ -139,8 +139,7 @@ def sunsubscribe(ctx: Context, *channels: bytes) -> Reply:
     arity=3,
     flags="pubsub loading stale fast may_replicate",
     since="2.0.0",
-    complexity="O(N+M) where N is the number of clients subscribed to the receiving channel and "
-    "M is the total number of subscribed patterns (by any client).",
+    complexity="O(N+M) to reach N receivers, and to try all M patterns that have subscribers.",
     usage="channel message",
 )
 def publish(ctx: Context, channel: bytes, message: bytes) -> Reply:
@@ -156,7 +155,7 @@ def publish(ctx: Context, channel: bytes, message: bytes) -> Reply:
     flags="pubsub loading stale fast may_replicate",
     keys=first("not_key"),
     since="7.0.0",
-    complexity="O(N) where N is the number of clients subscribed to the receiving shard channel.",
+    complexity="O(N) to reach N receivers.",
     usage="shardchannel message",
 )
 def spublish(ctx: Context, channel: bytes, message: bytes) -> Reply:
@@ -185,8 +184,7 @@ def _matching(ctx: Context, names: Collection[bytes], pattern: tuple[bytes, ...]
     arity=-2,
     flags="pubsub loading stale",
     since="2.8.0",
-    complexity="O(N) where N is the number of active channels, and assuming constant time pattern "
-    "matching (relatively short channels and patterns)",
+    complexity="O(N) if N channels have subscribers.",
     usage="[pattern]",
 )
 def pubsub_channels(ctx: Context, *pattern: bytes) -> Reply:
@@ -199,8 +197,7 @@ def pubsub_channels(ctx: Context, *pattern: bytes) -> Reply:
     arity=-2,
     flags="pubsub loading stale",
     since="7.0.0",
-    complexity="O(N) where N is the number of active shard channels, and assuming constant time "
-    "pattern matching (relatively short shard channels).",
+    complexity="O(N) if N shard channels have subscribers.",
     usage="[pattern]",
 )
 def pubsub_shardchannels(ctx: Context, *pattern: bytes) -> Reply:
@@ -213,7 +210,7 @@ def pubsub_shardchannels(ctx: Context, *pattern: bytes) -> Reply:
     arity=-2,
     flags="pubsub loading stale",
     since="2.8.0",
-    complexity="O(N) for the NUMSUB subcommand, where N is the number of requested channels",
+    complexity="O(N) for N channels in the request.",
     usage="[channel [channel ...]]",
 )
 def pubsub_numsub(ctx: Context, *channels: bytes) -> Reply:
@@ -233,8 +230,7 @@ def _counts(subscribed: dict[bytes, dict[Session, None]], channels: tuple[bytes,
     arity=-2,
     flags="pubsub loading stale",
     since="7.0.0",
-    complexity="O(N) for the SHARDNUMSUB subcommand, where N is the number of requested shard "
-    "channels",
+    complexity="O(N) for N channels in the request.",
     usage="[shardchannel [shardchannel ...]]",
 )
 def pubsub_shardnumsub(ctx: Context, *channels: bytes) -> Reply:

@@ -26,7 +26,7 @@ _CACHING = {b"YES": "optin", b"NO": "optout"}
     arity=-3,
     flags="noscript loading stale",
     since="6.0.0",
-    complexity="O(1). Some options may introduce additional complexity.",
+    complexity="O(1), plus the time to sort and register the prefixes.",
     usage="status=<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] [BCAST] "
     "[OPTIN] "
     "[OPTOUT] [NOLOOP]",

@@ -51,7 +51,7 @@ def multi(ctx: Context) -> Reply:
     arity=1,
     flags="noscript loading stale skip_slowlog",
     since="1.2.0",
-    complexity="Depends on commands in the transaction",
+    complexity="The sum of the costs of the queued commands.",
 )
 def exec_(ctx: NodeContext) -> Reply:
     """Runs the queued commands and returns their replies, or null if a watched key changed."""
@@ -97,7 +97,7 @@ def _watched_expired(ctx: Context) -> bool:
     arity=1,
     flags="noscript loading stale fast allow_busy",
     since="2.0.0",
-    complexity="O(N), when N is the number of queued commands",
+    complexity="O(N) to drop N queued commands and watched keys.",
 )
 def discard(ctx: Context) -> Reply:
     """Drops the queued commands and the watched keys."""
@@ -113,7 +113,7 @@ def discard(ctx: Context) -> Reply:
     flags="noscript loading stale fast allow_busy",
     keys=span("RO"),
     since="2.2.0",
-    complexity="O(1) for every key.",
+    complexity="O(1) per key.",
     usage="key [key ...]",
 )
 def watch(ctx: Context, *keys: bytes) -> Reply:

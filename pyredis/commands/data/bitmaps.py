@@ -148,7 +148,8 @@ def _find(value: Bytes, bit: int, first: int, last: int) -> int:
     flags="write denyoom",
     keys=first("RW access update"),
     since="2.2.0",
-    complexity="O(1)",
+    complexity="O(1), unless the string must grow. The first change in place also copies the "
+    "string.",
     usage="key offset value:integer",
 )
 def setbit(ctx: Context, key: bytes, offset: bytes, value: bytes) -> Reply:
@@ -470,7 +471,7 @@ def _parse_steps(ctx: Context, words: tuple[bytes, ...]) -> tuple[list[_Step], i
     flags="write denyoom",
     keys=first("RW access update variable_flags"),
     since="3.2.0",
-    complexity="O(1) for each subcommand specified",
+    complexity="O(1) per operation.",
     usage="key [GET encoding offset|[OVERFLOW <WRAP|SAT|FAIL>] "
     "<SET encoding offset value:integer|INCRBY encoding offset increment> "
     "[GET encoding offset|[OVERFLOW <WRAP|SAT|FAIL>] "
@@ -526,7 +527,7 @@ def _load_all(ctx: Context, key: bytes, steps: list[_Step]) -> list[int]:
     flags="readonly fast",
     keys=first("RO access"),
     since="6.0.0",
-    complexity="O(1) for each subcommand specified",
+    complexity="O(1) per operation.",
     usage="key [GET encoding offset [GET encoding offset ...]]",
 )
 def bitfield_ro(ctx: Context, key: bytes, *words: bytes) -> Reply:

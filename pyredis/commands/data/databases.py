@@ -50,7 +50,7 @@ def dbsize(ctx: Context) -> Reply:
     flags="write",
     tips=_FLUSH_TIPS,
     since="1.0.0",
-    complexity="O(N) where N is the number of keys in the selected database",
+    complexity="O(N) to free the database's N keys.",
     usage="[ASYNC|SYNC]",
     history=_FLUSH_HISTORY,
 )
@@ -67,7 +67,7 @@ def flushdb(ctx: Context, *mode: bytes) -> Reply | Block:
     flags="write",
     tips=_FLUSH_TIPS,
     since="1.0.0",
-    complexity="O(N) where N is the total number of keys in all databases",
+    complexity="O(N) to free the server's N keys.",
     usage="[ASYNC|SYNC]",
     history=_FLUSH_HISTORY,
 )
@@ -123,8 +123,7 @@ def flush(ctx: Context, dbs: Iterable[Database], *, lazy: bool) -> None:
     arity=3,
     flags="write fast",
     since="4.0.0",
-    complexity="O(N) where N is the count of clients watching or blocking on keys from both "
-    "databases.",
+    complexity="O(N) for N watched keys and blocked clients. No data is copied.",
     usage="index1 index2",
 )
 def swapdb(ctx: Context, index1: bytes, index2: bytes) -> Reply:

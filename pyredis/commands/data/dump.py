@@ -25,11 +25,9 @@ _INVALID_PAYLOAD: Final = "ERR DUMP payload version or checksum are wrong"
 _BAD_FORMAT: Final = "ERR Bad data format"
 
 _COMPLEXITY: Final = (
-    "O(1) to create the new key and additional O(N*M) to reconstruct the serialized value, where "
-    "N is the number of Redis objects composing the value and M their average size. For small "
-    "string values the time complexity is thus O(1)+O(1*M) where M is small, so simply O(1). "
-    "However for sorted set values the complexity is O(N*M*log(N)) because inserting values into "
-    "sorted sets is O(log(N))."
+    "O(N*M) to decode N elements of M bytes each, and O(1) to store the key. A string is one "
+    "element, so O(1*M). A sorted set is sorted too, with O(log(N)) comparisons per member: "
+    "O(N*M*log(N))."
 )
 _HISTORY: Final = [
     ("3.0.0", "Added the `REPLACE` option."),
@@ -46,9 +44,8 @@ _USAGE: Final = "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] 
     keys=first("RO access"),
     tips="nondeterministic_output",
     since="2.6.0",
-    complexity="O(1) to access the key and additional O(N*M) to serialize it, where N is the "
-    "number of Redis objects composing the value and M their average size. For small string "
-    "values the time complexity is thus O(1)+O(1*M) where M is small, so simply O(1).",
+    complexity="O(N*M) to encode N elements of M bytes each, after a lookup in O(1). A string is "
+    "one element, so O(1*M).",
     usage="key",
 )
 def dump(ctx: Context, key: bytes) -> Reply:

@@ -41,12 +41,8 @@ _NO_MEMBER: Final = "ERR could not decode requested zset member"
 _DISTANCE: Final = itemgetter(0)
 _PAGE_MIN: Final = 32
 _SEARCH_COST: Final = (
-    "O(N+log(M)) where N is the number of elements in the grid-aligned bounding box area around "
-    "the shape provided as the filter and M is the number of items inside the shape"
-)
-_RADIUS_COST: Final = (
-    "O(N+log(M)) where N is the number of elements inside the bounding box of the circular area "
-    "delimited by center and radius and M is the number of items inside the index."
+    "O(N+log(M)) if the key has M members, and N of them lie in the geohash cells that cover the "
+    "area. Sorting the matches takes additional time."
 )
 _UNIT_HISTORY: Final = ("7.0.0", "Units may be written in upper case.")
 _ANY_HISTORY: Final = ("6.2.0", "Added the `ANY` option of `COUNT`.")
@@ -92,8 +88,7 @@ def _distance_text(distance: float) -> bytes:
     flags="write denyoom",
     keys=first("RW update"),
     since="3.2.0",
-    complexity="O(log(N)) for each item added, where N is the number of elements in the sorted "
-    "set.",
+    complexity="O(log(N)) per member, if the key holds N members.",
     usage="key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]",
     history=[("6.2.0", "Added the `CH`, `NX` and `XX` options.")],
 )
@@ -460,7 +455,7 @@ def geosearchstore(ctx: Context, destination: bytes, source: bytes, *args: bytes
     flags="write denyoom movablekeys",
     keys=first("RO access") + after("OW update", "STORE", 6) + after("OW update", "STOREDIST", 6),
     since="3.2.0",
-    complexity=_RADIUS_COST,
+    complexity=_SEARCH_COST,
     usage="key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] "
     "[COUNT count [ANY]] [ASC | DESC] [STORE storekey=key | STOREDIST storedistkey=key]",
     history=[_ANY_HISTORY, _UNIT_HISTORY],
@@ -486,7 +481,7 @@ def georadius(
     flags="readonly",
     keys=first("RO access"),
     since="3.2.10",
-    complexity=_RADIUS_COST,
+    complexity=_SEARCH_COST,
     usage="key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] "
     "[COUNT count [ANY]] [ASC | DESC]",
     history=[_ANY_HISTORY, _UNIT_HISTORY],
@@ -529,7 +524,7 @@ def _around_position(
     flags="write denyoom movablekeys",
     keys=first("RO access") + after("OW update", "STORE", 5) + after("OW update", "STOREDIST", 5),
     since="3.2.0",
-    complexity=_RADIUS_COST,
+    complexity=_SEARCH_COST,
     usage="key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] "
     "[COUNT count [ANY]] [ASC | DESC] [STORE storekey=key | STOREDIST storedistkey=key]",
     history=_BY_MEMBER_HISTORY,
@@ -549,7 +544,7 @@ def georadiusbymember(
     flags="readonly",
     keys=first("RO access"),
     since="3.2.10",
-    complexity=_RADIUS_COST,
+    complexity=_SEARCH_COST,
     usage="key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] "
     "[COUNT count [ANY]] [ASC | DESC]",
     history=_BY_MEMBER_HISTORY,

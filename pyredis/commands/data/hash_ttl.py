@@ -36,8 +36,11 @@ UNMET: Final = 0
 DONE: Final = 1
 DELETED: Final = 2
 
-_COMPLEXITY: Final = "O(N) where N is the number of specified fields"
+_COMPLEXITY: Final = "O(N) for N fields in the request."
 _FIELDS_USAGE: Final = "FIELDS numfields field [field ...]"
+_SETTING_COST: Final = (
+    "O(N) for N fields in the request. Each new TTL also enters a heap, in logarithmic time."
+)
 
 
 # Helpers
@@ -97,7 +100,7 @@ class _Outcome:
     flags="write fast",
     keys=first("RW update"),
     since="7.4.0",
-    complexity=_COMPLEXITY,
+    complexity=_SETTING_COST,
     usage=f"key seconds [NX|XX|GT|LT] {_FIELDS_USAGE}",
 )
 def hexpire(ctx: Context, key: bytes, seconds: bytes, *args: bytes) -> Reply:
@@ -111,7 +114,7 @@ def hexpire(ctx: Context, key: bytes, seconds: bytes, *args: bytes) -> Reply:
     flags="write fast",
     keys=first("RW update"),
     since="7.4.0",
-    complexity=_COMPLEXITY,
+    complexity=_SETTING_COST,
     usage=f"key milliseconds [NX|XX|GT|LT] {_FIELDS_USAGE}",
 )
 def hpexpire(ctx: Context, key: bytes, milliseconds: bytes, *args: bytes) -> Reply:
@@ -125,7 +128,7 @@ def hpexpire(ctx: Context, key: bytes, milliseconds: bytes, *args: bytes) -> Rep
     flags="write fast",
     keys=first("RW update"),
     since="7.4.0",
-    complexity=_COMPLEXITY,
+    complexity=_SETTING_COST,
     usage=f"key unix-time-seconds [NX|XX|GT|LT] {_FIELDS_USAGE}",
 )
 def hexpireat(ctx: Context, key: bytes, when: bytes, *args: bytes) -> Reply:
@@ -139,7 +142,7 @@ def hexpireat(ctx: Context, key: bytes, when: bytes, *args: bytes) -> Reply:
     flags="write fast",
     keys=first("RW update"),
     since="7.4.0",
-    complexity=_COMPLEXITY,
+    complexity=_SETTING_COST,
     usage=f"key unix-time-milliseconds [NX|XX|GT|LT] {_FIELDS_USAGE}",
 )
 def hpexpireat(ctx: Context, key: bytes, when: bytes, *args: bytes) -> Reply:
@@ -315,7 +318,7 @@ def _report_ttls(
     flags="write fast",
     keys=first("RW access update"),
     since="8.0.0",
-    complexity=_COMPLEXITY,
+    complexity=_SETTING_COST,
     usage="key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|"
     f"PERSIST] {_FIELDS_USAGE}",
 )
@@ -390,7 +393,7 @@ def hgetdel(ctx: Context, key: bytes, *args: bytes) -> Reply:
     flags="write denyoom fast",
     keys=first("RW update"),
     since="8.0.0",
-    complexity="O(N) where N is the number of fields being set.",
+    complexity=_SETTING_COST,
     usage="key [FNX|FXX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|"
     "PXAT unix-time-milliseconds|KEEPTTL] FIELDS numfields field value [field value ...]",
 )

@@ -38,8 +38,7 @@ _PAIRS_MAX: Final = INT64_MAX // 2
     flags="write denyoom fast",
     keys=first("RW update"),
     since="2.0.0",
-    complexity="O(1) for each field/value pair added, so O(N) to add N field/value pairs when "
-    "the command is called with multiple field/value pairs.",
+    complexity="O(N) for N fields in the request: O(1) each.",
     usage="key field value [field value ...]",
     history=[("4.0.0", "Accepts multiple `field` and `value` pairs.")],
 )
@@ -71,7 +70,7 @@ def hset(ctx: Context, key: bytes, *pairs: bytes) -> Reply:
     flags="write denyoom fast",
     keys=first("RW update"),
     since="2.0.0",
-    complexity="O(N) where N is the number of fields being set.",
+    complexity="O(N) for N fields in the request.",
     usage="key field value [field value ...]",
     deprecated="`HSET` with multiple field-value pairs",
     deprecated_since="4.0.0",
@@ -131,7 +130,7 @@ def hget(ctx: Context, key: bytes, field: bytes) -> Reply:
     flags="readonly fast",
     keys=first("RO access"),
     since="2.0.0",
-    complexity="O(N) where N is the number of fields being requested.",
+    complexity="O(N) for N fields in the request.",
     usage="key field [field ...]",
 )
 def hmget(ctx: Context, key: bytes, *fields: bytes) -> Reply:
@@ -152,7 +151,7 @@ def hmget(ctx: Context, key: bytes, *fields: bytes) -> Reply:
     keys=first("RO access"),
     tips="nondeterministic_output_order",
     since="2.0.0",
-    complexity="O(N) where N is the size of the hash.",
+    complexity="O(N) for a hash of N fields.",
     usage="key",
 )
 def hgetall(ctx: Context, key: bytes) -> Reply:
@@ -168,7 +167,7 @@ def hgetall(ctx: Context, key: bytes) -> Reply:
     flags="write fast",
     keys=first("RW delete"),
     since="2.0.0",
-    complexity="O(N) where N is the number of fields to be removed.",
+    complexity="O(N) for N fields in the request.",
     usage="key field [field ...]",
     history=[("2.4.0", "Accepts multiple `field` arguments.")],
 )
@@ -239,7 +238,7 @@ def hexists(ctx: Context, key: bytes, field: bytes) -> Reply:
     keys=first("RO access"),
     tips="nondeterministic_output_order",
     since="2.0.0",
-    complexity="O(N) where N is the size of the hash.",
+    complexity="O(N) for a hash of N fields.",
     usage="key",
 )
 def hkeys(ctx: Context, key: bytes) -> Reply:
@@ -255,7 +254,7 @@ def hkeys(ctx: Context, key: bytes) -> Reply:
     keys=first("RO access"),
     tips="nondeterministic_output_order",
     since="2.0.0",
-    complexity="O(N) where N is the size of the hash.",
+    complexity="O(N) for a hash of N fields.",
     usage="key",
 )
 def hvals(ctx: Context, key: bytes) -> Reply:
@@ -335,7 +334,8 @@ def hincrbyfloat(ctx: Context, key: bytes, field: bytes, increment: bytes) -> Re
     keys=first("RO access"),
     tips="nondeterministic_output",
     since="6.2.0",
-    complexity="O(N) where N is the number of fields returned",
+    complexity="O(N) to draw N fields. The first draw from a large hash also indexes all its "
+    "fields.",
     usage="key [count [WITHVALUES]]",
 )
 def hrandfield(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) -> Reply:
@@ -386,8 +386,9 @@ def _flat(value: Hash, fields: list[bytes]) -> list[bytes]:
     keys=first("RO access"),
     tips="nondeterministic_output",
     since="2.8.0",
-    complexity="O(1) for every call. O(N) for a complete iteration, including enough command "
-    "calls for the cursor to return back to 0. N is the number of elements inside the collection.",
+    complexity="O(1) for a page of fixed COUNT, and O(N) to visit all N fields. The first scan of "
+    "a large hash also builds an index, in O(N). Any page costs O(N) while expired fields await "
+    "deletion.",
     usage="key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
 )
 def hscan(ctx: Context, key: bytes, cursor: bytes, *args: bytes) -> Reply:

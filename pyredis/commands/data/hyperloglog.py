@@ -59,7 +59,7 @@ def _created(ctx: Context, key: bytes) -> bytearray:
     flags="write denyoom fast",
     keys=first("RW insert"),
     since="2.8.9",
-    complexity="O(1) to add every element.",
+    complexity="O(1) per element.",
     usage="key [element [element ...]]",
 )
 def pfadd(ctx: Context, key: bytes, *elements: bytes) -> Reply:
@@ -90,9 +90,8 @@ def pfadd(ctx: Context, key: bytes, *elements: bytes) -> Reply:
     flags="readonly may_replicate",
     keys=span("RW access"),
     since="2.8.9",
-    complexity="O(1) with a very small average constant time when called with a single key. "
-    "O(N) with N being the number of keys, and much bigger constant times, when called with "
-    "multiple keys.",
+    complexity="O(1) for one key, whose estimate is cached until it changes. O(N) for N keys, "
+    "whose registers are merged on every call.",
     usage="key [key ...]",
 )
 def pfcount(ctx: Context, key: bytes, *others: bytes) -> Reply:
@@ -125,7 +124,7 @@ def pfcount(ctx: Context, key: bytes, *others: bytes) -> Reply:
     flags="write denyoom",
     keys=first("RW access insert") + span("RO access", at=2),
     since="2.8.9",
-    complexity="O(N) to merge N HyperLogLogs, but with high constant times.",
+    complexity="O(N) for N keys, each with 16,384 registers.",
     usage="destkey [sourcekey [sourcekey ...]]",
 )
 def pfmerge(ctx: Context, destkey: bytes, *sourcekeys: bytes) -> Reply:

@@ -39,10 +39,8 @@ _MANY = "request_policy:multi_shard response_policy:agg_sum"
     keys=span("RM delete"),
     tips=_MANY,
     since="1.0.0",
-    complexity="O(N) where N is the number of keys that will be removed. When a key to remove "
-    "holds a value other than a string, the individual complexity for this key is O(M) where M "
-    "is the number of elements in the list, set, sorted set or hash. Removing a single key that "
-    "holds a string value is O(1).",
+    complexity="O(N) for N keys, plus the time to free their values: O(1) for a string, O(M) for "
+    "a collection of M elements.",
     usage="key [key ...]",
 )
 def del_(ctx: Context, *keys: bytes) -> Reply:
@@ -57,9 +55,8 @@ def del_(ctx: Context, *keys: bytes) -> Reply:
     keys=span("RM delete"),
     tips=_MANY,
     since="4.0.0",
-    complexity="O(1) for each key removed regardless of its size. Then the command does O(N) "
-    "work in a different thread in order to reclaim memory, where N is the number of allocations "
-    "the deleted objects where composed of.",
+    complexity="O(1) per key. A large value of N elements is freed later, in short steps that add "
+    "up to O(N).",
     usage="key [key ...]",
 )
 def unlink(ctx: Context, *keys: bytes) -> Reply:
@@ -87,7 +84,7 @@ def _delete(ctx: Context, keys: tuple[bytes, ...], *, lazy: bool) -> int:
     keys=span("RO"),
     tips=_MANY,
     since="1.0.0",
-    complexity="O(N) where N is the number of keys to check.",
+    complexity="O(N) for N keys in the request.",
     usage="key [key ...]",
     history=[("3.0.3", "Accepts multiple `key` arguments.")],
 )
@@ -122,7 +119,7 @@ def type_(ctx: Context, key: bytes) -> Reply:
     keys=span("RO"),
     tips=_MANY,
     since="3.2.1",
-    complexity="O(N) where N is the number of keys that will be touched.",
+    complexity="O(N) for N keys in the request.",
     usage="key [key ...]",
 )
 def touch(ctx: Context, *keys: bytes) -> Reply:
@@ -143,8 +140,7 @@ def touch(ctx: Context, *keys: bytes) -> Reply:
     acl="keyspace dangerous",
     tips="request_policy:all_shards nondeterministic_output_order",
     since="1.0.0",
-    complexity="O(N) with N being the number of keys in the database, under the assumption that "
-    "the key names in the database and the given pattern have limited length.",
+    complexity="O(N) for a database of N keys, since the pattern is tried on each.",
     usage="pattern",
 )
 def keys_(ctx: Context, pattern: bytes) -> Reply:
@@ -161,8 +157,8 @@ def keys_(ctx: Context, pattern: bytes) -> Reply:
     flags="readonly",
     tips="nondeterministic_output request_policy:special response_policy:special",
     since="2.8.0",
-    complexity="O(1) for every call. O(N) for a complete iteration, including enough command "
-    "calls for the cursor to return back to 0. N is the number of elements inside the collection.",
+    complexity="O(1) for a page of fixed COUNT, and O(N) to visit all N keys. The first scan also "
+    "builds an index, in O(N).",
     usage="cursor [MATCH pattern] [COUNT count] [TYPE type]",
     history=[("6.0.0", "Added the `TYPE` filter.")],
 )
@@ -192,7 +188,7 @@ def scan(ctx: Context, cursor: bytes, *args: bytes) -> Reply:
     flags="readonly",
     tips="request_policy:all_shards response_policy:special nondeterministic_output",
     since="1.0.0",
-    complexity="O(1)",
+    complexity="O(1), once the first call has indexed all keys.",
 )
 def randomkey(ctx: Context) -> Reply:
     """Picks a key at random."""
@@ -263,8 +259,8 @@ def _rename(ctx: Context, key: bytes, newkey: bytes, *, replace: bool) -> bool:
     flags="write denyoom",
     keys=first("RO access") + first("OW update", at=2),
     since="6.2.0",
-    complexity="O(N) worst case for collections, where N is the number of nested items. "
-    "O(1) for string values.",
+    complexity="O(N) for a value of N elements. A string is shared in O(1), unless it has been "
+    "modified in place.",
     usage="source destination [DB destination-db] [REPLACE]",
 )
 def copy(ctx: Context, source: bytes, destination: bytes, *options: bytes) -> Reply:

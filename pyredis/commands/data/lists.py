@@ -57,8 +57,7 @@ _ZERO_RANK: Final = (
     flags="write denyoom fast",
     keys=first("RW insert"),
     since="1.0.0",
-    complexity="O(1) for each element added, so O(N) to add N elements when the command is "
-    "called with multiple arguments.",
+    complexity="O(N) to push N elements: O(1) each.",
     usage="key element [element ...]",
     history=[("2.4.0", "Accepts multiple `element` arguments.")],
 )
@@ -82,8 +81,7 @@ def lpush(ctx: Context, key: bytes, *values: bytes) -> Reply:
     flags="write denyoom fast",
     keys=first("RW insert"),
     since="1.0.0",
-    complexity="O(1) for each element added, so O(N) to add N elements when the command is "
-    "called with multiple arguments.",
+    complexity="O(N) to push N elements: O(1) each.",
     usage="key element [element ...]",
     history=[("2.4.0", "Accepts multiple `element` arguments.")],
 )
@@ -107,8 +105,7 @@ def rpush(ctx: Context, key: bytes, *values: bytes) -> Reply:
     flags="write denyoom fast",
     keys=first("RW insert"),
     since="2.2.0",
-    complexity="O(1) for each element added, so O(N) to add N elements when the command is "
-    "called with multiple arguments.",
+    complexity="O(N) to push N elements: O(1) each.",
     usage="key element [element ...]",
     history=[("4.0.0", "Accepts multiple `element` arguments.")],
 )
@@ -128,8 +125,7 @@ def lpushx(ctx: Context, key: bytes, *values: bytes) -> Reply:
     flags="write denyoom fast",
     keys=first("RW insert"),
     since="2.2.0",
-    complexity="O(1) for each element added, so O(N) to add N elements when the command is "
-    "called with multiple arguments.",
+    complexity="O(N) to push N elements: O(1) each.",
     usage="key element [element ...]",
     history=[("4.0.0", "Accepts multiple `element` arguments.")],
 )
@@ -152,7 +148,7 @@ def rpushx(ctx: Context, key: bytes, *values: bytes) -> Reply:
     flags="write fast",
     keys=first("RW access delete"),
     since="1.0.0",
-    complexity="O(N) where N is the number of elements returned",
+    complexity="O(N) to pop N elements.",
     usage="key [count]",
     history=[("6.2.0", "Added the `count` argument.")],
 )
@@ -180,7 +176,7 @@ def lpop(ctx: Context, key: bytes, *count: bytes) -> Reply:
     flags="write fast",
     keys=first("RW access delete"),
     since="1.0.0",
-    complexity="O(N) where N is the number of elements returned",
+    complexity="O(N) to pop N elements.",
     usage="key [count]",
     history=[("6.2.0", "Added the `count` argument.")],
 )
@@ -208,8 +204,7 @@ def rpop(ctx: Context, key: bytes, *count: bytes) -> Reply:
     flags="write movablekeys",
     keys=counted("RW access delete", at=1),
     since="7.0.0",
-    complexity="O(N+M) where N is the number of provided keys and M is the number of elements "
-    "returned.",
+    complexity="O(N+M) to try N keys and pop M elements.",
     usage="numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
 )
 def lmpop(ctx: Context, *args: bytes) -> Reply:
@@ -242,8 +237,7 @@ def llen(ctx: Context, key: bytes) -> Reply:
     flags="readonly",
     keys=first("RO access"),
     since="1.0.0",
-    complexity="O(N) where N is the number of elements to traverse to get to the element at "
-    "index. This makes asking for the first or the last element of the list O(1).",
+    complexity="O(N) at a distance of N from the nearer end, so O(1) at both ends.",
     usage="key index",
 )
 def lindex(ctx: Context, key: bytes, index: bytes) -> Reply:
@@ -262,9 +256,7 @@ def lindex(ctx: Context, key: bytes, index: bytes) -> Reply:
     flags="readonly",
     keys=first("RO access"),
     since="1.0.0",
-    complexity="O(S+N) where S is the distance of start offset from HEAD for small lists, from "
-    "nearest end (HEAD or TAIL) for large lists; and N is the number of elements in the "
-    "specified range.",
+    complexity="O(S+N) to read N elements that lie at a distance of S from the nearer end.",
     usage="key start stop",
 )
 def lrange(ctx: Context, key: bytes, start: bytes, stop: bytes) -> Reply:
@@ -283,9 +275,8 @@ def lrange(ctx: Context, key: bytes, start: bytes, stop: bytes) -> Reply:
     flags="readonly",
     keys=first("RO access"),
     since="6.0.6",
-    complexity="O(N) where N is the number of elements in the list, for the average case. When "
-    "searching for elements near the head or the tail of the list, or when the MAXLEN option "
-    "is provided, the command may run in constant time.",
+    complexity="O(N) to compare N elements. The search ends at the last wanted match, or at "
+    "MAXLEN.",
     usage="key element [RANK rank] [COUNT num-matches] [MAXLEN len]",
 )
 def lpos(ctx: Context, key: bytes, element: bytes, *options: bytes) -> Reply:
@@ -324,8 +315,7 @@ def lpos(ctx: Context, key: bytes, element: bytes, *options: bytes) -> Reply:
     flags="write denyoom",
     keys=first("RW update"),
     since="1.0.0",
-    complexity="O(N) where N is the length of the list. Setting either the first or the last "
-    "element of the list is O(1).",
+    complexity="O(N) at a distance of N from the nearer end, so O(1) at both ends.",
     usage="key index element",
 )
 def lset(ctx: Context, key: bytes, index: bytes, element: bytes) -> Reply:
@@ -350,9 +340,7 @@ def lset(ctx: Context, key: bytes, index: bytes, element: bytes) -> Reply:
     flags="write denyoom",
     keys=first("RW insert"),
     since="2.2.0",
-    complexity="O(N) where N is the number of elements to traverse before seeing the value "
-    "pivot. This means that inserting somewhere on the left end on the list (head) can be "
-    "considered O(1) and inserting somewhere on the right end (tail) is O(N).",
+    complexity="O(N) if N elements precede the pivot, so O(1) at the head.",
     usage="key <BEFORE | AFTER> pivot element",
 )
 def linsert(ctx: Context, key: bytes, where: bytes, pivot: bytes, element: bytes) -> Reply:
@@ -381,7 +369,7 @@ def linsert(ctx: Context, key: bytes, where: bytes, pivot: bytes, element: bytes
     flags="write",
     keys=first("RW delete"),
     since="1.0.0",
-    complexity="O(N+M) where N is the length of the list and M is the number of elements removed.",
+    complexity="O(N+M) to search N elements and remove M of them.",
     usage="key count element",
 )
 def lrem(ctx: Context, key: bytes, count: bytes, element: bytes) -> Reply:
@@ -403,7 +391,7 @@ def lrem(ctx: Context, key: bytes, count: bytes, element: bytes) -> Reply:
     flags="write",
     keys=first("RW delete"),
     since="1.0.0",
-    complexity="O(N) where N is the number of elements to be removed by the operation.",
+    complexity="O(N) to discard N elements.",
     usage="key start stop",
 )
 def ltrim(ctx: Context, key: bytes, start: bytes, stop: bytes) -> Reply:
@@ -468,7 +456,7 @@ def rpoplpush(ctx: Context, source: bytes, destination: bytes) -> Reply:
     flags="write blocking",
     keys=span("RW access delete", last=-2),
     since="2.0.0",
-    complexity="O(N) where N is the number of provided keys.",
+    complexity="O(N) for N keys in the request.",
     usage="key [key ...] timeout:double",
     history=[("6.0.0", "`timeout` may be a floating-point number.")],
 )
@@ -483,7 +471,7 @@ def blpop(ctx: Context, *args: bytes) -> Reply | Block:
     flags="write blocking",
     keys=span("RW access delete", last=-2),
     since="2.0.0",
-    complexity="O(N) where N is the number of provided keys.",
+    complexity="O(N) for N keys in the request.",
     usage="key [key ...] timeout:double",
     history=[("6.0.0", "`timeout` may be a floating-point number.")],
 )
@@ -498,8 +486,7 @@ def brpop(ctx: Context, *args: bytes) -> Reply | Block:
     flags="write blocking movablekeys",
     keys=counted("RW access delete", at=2),
     since="7.0.0",
-    complexity="O(N+M) where N is the number of provided keys and M is the number of elements "
-    "returned.",
+    complexity="O(N+M) to try N keys and pop M elements.",
     usage="timeout:double numkeys key [key ...] <LEFT | RIGHT> [COUNT count]",
 )
 def blmpop(ctx: Context, timeout: bytes, *args: bytes) -> Reply | Block:

@@ -41,9 +41,8 @@ _ONE_KEY_ONLY: Final = (
     keys=(*first("RW access delete", at=3), _KEYS),
     tips="nondeterministic_output",
     since="2.6.0",
-    complexity="This command actually executes a DUMP+DEL in the source instance, and a RESTORE in "
-    "the target instance. See the pages of these commands for time complexity. Also an O(N) data "
-    "transfer between the two instances is performed.",
+    complexity="O(N) to send N bytes, plus the costs of DUMP, RESTORE and DEL for each key. No "
+    "other client is served meanwhile.",
     usage='host port <key | ""> destination-db timeout [COPY] [REPLACE] '
     "[AUTH auth=password | AUTH2 username password] [KEYS keys=key [key ...]]",
     history=[

@@ -25,6 +25,10 @@ from pyredis.protocol.specs.registry import CommandGroup, counted, first, span
 command = CommandGroup("set", acl="set")
 
 _SREM_MAX: Final = 1024  # members in one propagated SREM
+_DRAW_COST: Final = (
+    "O(N) to draw N members: O(1) each. The first draw from a large set also indexes all its "
+    "members."
+)
 
 
 @command(
@@ -33,8 +37,7 @@ _SREM_MAX: Final = 1024  # members in one propagated SREM
     flags="write denyoom fast",
     keys=first("RW insert"),
     since="1.0.0",
-    complexity="O(1) for each element added, so O(N) to add N elements when the command is "
-    "called with multiple arguments.",
+    complexity="O(N) for N members in the request: O(1) each.",
     usage="key member [member ...]",
     history=[("2.4.0", "Accepts multiple `member` arguments.")],
 )
@@ -59,7 +62,7 @@ def sadd(ctx: Context, key: bytes, *members: bytes) -> Reply:
     flags="write fast",
     keys=first("RW delete"),
     since="1.0.0",
-    complexity="O(N) where N is the number of members to be removed.",
+    complexity="O(N) for N members in the request.",
     usage="key member [member ...]",
     history=[("2.4.0", "Accepts multiple `member` arguments.")],
 )
@@ -89,7 +92,7 @@ def _left(ctx: Context, key: bytes, value: Set, event: str, count: int) -> None:
     keys=first("RO access"),
     tips="nondeterministic_output_order",
     since="1.0.0",
-    complexity="O(N) where N is the set cardinality.",
+    complexity="O(N) for a set of N members. A small set of integers is sorted first.",
     usage="key",
 )
 def smembers(ctx: Context, key: bytes) -> Reply:
@@ -119,7 +122,7 @@ def sismember(ctx: Context, key: bytes, member: bytes) -> Reply:
     flags="readonly fast",
     keys=first("RO access"),
     since="6.2.0",
-    complexity="O(N) where N is the number of elements being checked for membership",
+    complexity="O(N) for N members in the request.",
     usage="key member [member ...]",
 )
 def smismember(ctx: Context, key: bytes, *members: bytes) -> Reply:
@@ -180,8 +183,7 @@ def smove(ctx: Context, source: bytes, destination: bytes, member: bytes) -> Rep
     keys=first("RW access delete"),
     tips="nondeterministic_output",
     since="1.0.0",
-    complexity="Without the count argument O(1), otherwise O(N) where N is the value of the "
-    "passed count.",
+    complexity=_DRAW_COST,
     usage="key [count]",
     history=[("3.2.0", "Added the `count` argument.")],
 )
@@ -232,8 +234,7 @@ def _pop_many(ctx: Context, key: bytes, count: int) -> Reply:
     keys=first("RO access"),
     tips="nondeterministic_output",
     since="1.0.0",
-    complexity="Without the count argument O(1), otherwise O(N) where N is the absolute value "
-    "of the passed count.",
+    complexity=_DRAW_COST,
     usage="key [count]",
     history=[("2.6.0", "Added the `count` argument.")],
 )
@@ -281,8 +282,7 @@ def _store(ctx: Context, key: bytes, result: Set, event: str) -> int:
     keys=span("RO access"),
     tips="nondeterministic_output_order",
     since="1.0.0",
-    complexity="O(N*M) worst case where N is the cardinality of the smallest set and M is the "
-    "number of sets.",
+    complexity="O(N*M) at most, for M sets of which the smallest has N members.",
     usage="key [key ...]",
 )
 def sinter(ctx: Context, *keys: bytes) -> Reply:
@@ -296,8 +296,7 @@ def sinter(ctx: Context, *keys: bytes) -> Reply:
     flags="write denyoom",
     keys=first("OW update") + span("RO access", at=2),
     since="1.0.0",
-    complexity="O(N*M) worst case where N is the cardinality of the smallest set and M is the "
-    "number of sets.",
+    complexity="O(N*M) at most, for M sets of which the smallest has N members.",
     usage="destination key [key ...]",
 )
 def sinterstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
@@ -312,8 +311,7 @@ def sinterstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
     flags="readonly movablekeys",
     keys=counted("RO access", at=1),
     since="7.0.0",
-    complexity="O(N*M) worst case where N is the cardinality of the smallest set and M is the "
-    "number of sets.",
+    complexity="O(N*M) at most, for M sets of which the smallest has N members.",
     usage="numkeys key [key ...] [LIMIT limit]",
 )
 def sintercard(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
@@ -337,7 +335,7 @@ def sintercard(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
     keys=span("RO access"),
     tips="nondeterministic_output_order",
     since="1.0.0",
-    complexity="O(N) where N is the total number of elements in all given sets.",
+    complexity="O(N) if the sets have N members together.",
     usage="key [key ...]",
 )
 def sunion(ctx: Context, *keys: bytes) -> Reply:
@@ -351,7 +349,7 @@ def sunion(ctx: Context, *keys: bytes) -> Reply:
     flags="write denyoom",
     keys=first("OW update") + span("RO access", at=2),
     since="1.0.0",
-    complexity="O(N) where N is the total number of elements in all given sets.",
+    complexity="O(N) if the sets have N members together.",
     usage="destination key [key ...]",
 )
 def sunionstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
@@ -367,7 +365,7 @@ def sunionstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
     keys=span("RO access"),
     tips="nondeterministic_output_order",
     since="1.0.0",
-    complexity="O(N) where N is the total number of elements in all given sets.",
+    complexity="O(N) if the sets have N members together.",
     usage="key [key ...]",
 )
 def sdiff(ctx: Context, *keys: bytes) -> Reply:
@@ -382,7 +380,7 @@ def sdiff(ctx: Context, *keys: bytes) -> Reply:
     flags="write denyoom",
     keys=first("OW update") + span("RO access", at=2),
     since="1.0.0",
-    complexity="O(N) where N is the total number of elements in all given sets.",
+    complexity="O(N) if the sets have N members together.",
     usage="destination key [key ...]",
 )
 def sdiffstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
@@ -399,8 +397,8 @@ def sdiffstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
     keys=first("RO access"),
     tips="nondeterministic_output",
     since="2.8.0",
-    complexity="O(1) for every call. O(N) for a complete iteration, including enough command "
-    "calls for the cursor to return back to 0. N is the number of elements inside the collection.",
+    complexity="O(1) for a page of fixed COUNT, and O(N) to visit all N members. The first scan "
+    "of a large set also builds an index, in O(N).",
     usage="key cursor [MATCH pattern] [COUNT count]",
 )
 def sscan(ctx: Context, key: bytes, cursor: bytes, *args: bytes) -> Reply:

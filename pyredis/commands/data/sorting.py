@@ -37,9 +37,9 @@ from pyredis.protocol.specs.registry import CommandGroup, KeySpec, first
 
 command = CommandGroup("generic", acl="set sortedset list dangerous")
 
-_COMPLEXITY = (
-    "O(N+M*log(M)) where N is the number of elements in the list or set to sort, and M the "
-    "number of returned elements. When the elements are not sorted, complexity is O(N)."
+_COMPLEXITY: Final = (
+    "O(N+M*log(M)) to read N elements and sort M. All are sorted, even with LIMIT. O(N) if the BY "
+    "pattern turns sorting off."
 )
 _USAGE = (
     "key [BY by-pattern=pattern] [LIMIT offset count] "

@@ -58,7 +58,7 @@ _AUTOCLAIM_COUNT_MAX: Final = INT64_MAX // 16
     flags="write fast",
     keys=first("RW update"),
     since="5.0.0",
-    complexity="O(1) for each message ID processed.",
+    complexity="O(1) per ID, after a binary search of the pending entries.",
     usage="key group id [id ...]",
 )
 def xack(ctx: Context, key: bytes, name: bytes, *ids: bytes) -> Reply:
@@ -82,7 +82,7 @@ def xack(ctx: Context, key: bytes, name: bytes, *ids: bytes) -> Reply:
     flags="write fast",
     keys=first("RW update"),
     since="8.8.0",
-    complexity="O(1) for each message ID processed.",
+    complexity="O(1) per ID, after a binary search of the pending entries.",
     usage="key group mode=<SILENT | FAIL | FATAL> IDS numids id [id ...] [RETRYCOUNT count] "
     "[FORCE]",
 )
@@ -152,11 +152,8 @@ def _nack_options(args: Sequence[bytes]) -> tuple[list[int], int | None, bool]:
     keys=first("RO access"),
     tips="nondeterministic_output",
     since="5.0.0",
-    complexity="O(N) with N being the number of elements returned, so asking for a small fixed "
-    "number of entries per call is O(1). O(M), where M is the total number of entries scanned "
-    "when used with the IDLE filter. When the command returns just the summary and the list of "
-    "consumers is small, it runs in O(1) time; otherwise, an additional O(N) time for iterating "
-    "every consumer.",
+    complexity="O(N) to list N entries, each in O(1), plus a step per block of later entries. "
+    "IDLE may examine all M entries in the range: O(M). The summary sorts the consumers by name.",
     usage="key group [[IDLE min-idle-time] start:string end:string count [consumer]]",
     history=[("6.2.0", "Added the `IDLE` option and exclusive ranges.")],
 )
@@ -275,7 +272,7 @@ class _Claim:
     keys=first("RW update"),
     tips="nondeterministic_output",
     since="5.0.0",
-    complexity="O(log N) with N being the number of messages in the PEL of the consumer group.",
+    complexity="O(log N) per ID, if the stream and the pending list have up to N entries.",
     usage="key group consumer min-idle-time:string id [id ...] [IDLE ms] "
     "[TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]",
 )
@@ -363,7 +360,8 @@ class _ClaimOptions:
     keys=first("RW delete"),
     tips="nondeterministic_output",
     since="6.2.0",
-    complexity="O(1) if COUNT is small.",
+    complexity="O(1) binary searches for a fixed COUNT, plus a step per block of pending entries "
+    "after the start.",
     usage="key group consumer min-idle-time:string start:string [COUNT count] [JUSTID]",
     history=[
         (

@@ -35,6 +35,10 @@ command = CommandGroup("stream", acl="stream")
 _NOTHING: Final = -1
 _DELETED: Final = 1
 _STILL_NEEDED: Final = 2
+_COMPLEXITY: Final = (
+    "O(1) per ID, after binary searches for the entry. DELREF and ACKED also search the pending "
+    "list of every group."
+)
 
 
 @command(
@@ -43,7 +47,7 @@ _STILL_NEEDED: Final = 2
     flags="write fast",
     keys=first("RW delete"),
     since="8.2.0",
-    complexity="O(1) for each single item to delete in the stream, regardless of the stream size.",
+    complexity=_COMPLEXITY,
     usage="key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
 )
 def xdelex(ctx: Context, key: bytes, *args: bytes) -> Reply:
@@ -72,7 +76,7 @@ def xdelex(ctx: Context, key: bytes, *args: bytes) -> Reply:
     flags="write fast",
     keys=first("RW update delete"),
     since="8.2.0",
-    complexity="O(1) for each entry ID processed.",
+    complexity=_COMPLEXITY,
     usage="key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
 )
 def xackdel(ctx: Context, key: bytes, name: bytes, *args: bytes) -> Reply:

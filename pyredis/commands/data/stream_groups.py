@@ -102,7 +102,7 @@ def xgroup_create(ctx: Context, key: bytes, name: bytes, place: bytes, *options:
     history=[("7.0.0", "Added the ENTRIESREAD option.")],
 )
 def xgroup_setid(ctx: Context, key: bytes, name: bytes, place: bytes, *options: bytes) -> Reply:
-    """Sets the last delivered ID of a consumer group."""
+    """Moves a consumer group, so that it next reads the entries after an ID."""
     count = UNKNOWN
     for at in range(0, len(options), 2):
         if options[at].upper() != b"ENTRIESREAD" or at + 1 == len(options):
@@ -123,7 +123,7 @@ def xgroup_setid(ctx: Context, key: bytes, name: bytes, place: bytes, *options: 
     flags="write",
     keys=first("RW delete", at=2),
     since="5.0.0",
-    complexity="O(N) where N is the number of entries in the group's pending entries list (PEL).",
+    complexity="O(N) to free N pending entries and consumers.",
     usage="key group",
 )
 def xgroup_destroy(ctx: Context, key: bytes, name: bytes) -> Reply:
@@ -161,7 +161,7 @@ def xgroup_createconsumer(ctx: Context, key: bytes, name: bytes, consumer: bytes
     flags="write",
     keys=first("RW delete", at=2),
     since="5.0.0",
-    complexity="O(1)",
+    complexity="O(1), plus a binary search for each pending entry of the consumer.",
     usage="key group consumer",
 )
 def xgroup_delconsumer(ctx: Context, key: bytes, name: bytes, consumer: bytes) -> Reply:

@@ -45,7 +45,8 @@ def xinfo(ctx: Context) -> Reply:
     flags="readonly",
     keys=first("RO access", at=2),
     since="5.0.0",
-    complexity="O(1)",
+    complexity="O(1) for a stream without idempotent producers. FULL visits all groups and "
+    "consumers.",
     usage="key [FULL [COUNT count]]",
     history=[
         ("6.0.0", "Added the `FULL` option."),
@@ -167,7 +168,7 @@ def _first(pending: Pending, count: int) -> list[tuple[int, Any]]:
     flags="readonly",
     keys=first("RO access", at=2),
     since="5.0.0",
-    complexity="O(1)",
+    complexity="O(1) per group, after sorting them by name.",
     usage="key",
     history=[("7.0.0", "Added the `entries-read` and `lag` fields.")],
 )
@@ -196,7 +197,7 @@ def xinfo_groups(ctx: Context, key: bytes) -> Reply:
     keys=first("RO access", at=2),
     tips="nondeterministic_output",
     since="5.0.0",
-    complexity="O(1)",
+    complexity="O(1) per consumer, after sorting them by name.",
     usage="key group",
     history=[("7.2.0", "Added the `inactive` field.")],
 )

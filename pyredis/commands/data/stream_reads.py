@@ -109,10 +109,8 @@ def _start(ctx: Context, key: bytes, place: bytes) -> int:
     flags="write blocking movablekeys",
     keys=_keys(4),
     since="5.0.0",
-    complexity="For each stream mentioned: O(M) with M being the number of elements returned. "
-    "If M is constant (e.g. always asking for the first 10 elements with COUNT), you can "
-    "consider it O(1). On the other side when XREADGROUP blocks, XADD will pay the O(N) time in "
-    "order to serve the N clients blocked on the stream getting new data.",
+    complexity="O(M) to deliver M entries, each in O(1), after a binary search. CLAIM also sorts "
+    "the idle pending entries. A new entry retries all N blocked readers of its stream, in O(N).",
     usage="GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] "
     "[NOACK] STREAMS key [key ...] id [id ...]",
 )

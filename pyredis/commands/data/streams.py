@@ -65,8 +65,7 @@ _IDENTITY_VALUES: Final = {b"IDMP": 2, b"IDMPAUTO": 1}  # how many values follow
     ),
     tips="nondeterministic_output",
     since="5.0.0",
-    complexity="O(1) when adding a new entry, O(N) when trimming where N being the number of "
-    "entries evicted.",
+    complexity="O(1) to append, plus O(N) to trim N entries.",
     usage="key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] "
     "[idmp=<IDMPAUTO pid | IDMP pid iid>] "
     "[<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]",
@@ -171,9 +170,8 @@ def _new_id(arg: bytes) -> tuple[int, bool]:
     keys=first("RW delete"),
     tips="nondeterministic_output",
     since="5.0.0",
-    complexity="O(N), with N being the number of evicted entries. Constant times are very "
-    "small however, since entries are organized in macro nodes containing multiple entries "
-    "that can be released with a single deallocation.",
+    complexity="O(N) to remove N entries. DELREF and ACKED also look up each candidate in every "
+    "group.",
     usage="key <<MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]>",
     history=[
         ("6.2.0", "Takes `MINID` and `LIMIT`."),
@@ -350,7 +348,7 @@ def _length(arg: bytes) -> int:
     flags="write fast",
     keys=first("RW delete"),
     since="5.0.0",
-    complexity="O(1) for each single item to delete in the stream, regardless of the stream size.",
+    complexity="O(1) per ID, after a binary search of the stream.",
     usage="key id [id ...]",
 )
 def xdel(ctx: Context, key: bytes, *ids: bytes) -> Reply:
@@ -441,8 +439,7 @@ def xlen(ctx: Context, key: bytes) -> Reply:
     flags="readonly",
     keys=first("RO access"),
     since="5.0.0",
-    complexity="O(N) with N being the number of elements being returned. If N is constant (e.g. "
-    "always asking for the first 10 elements with COUNT), you can consider it O(1).",
+    complexity="O(N) to read N entries, each in O(1), after a binary search.",
     usage="key start:string end:string [COUNT count]",
     history=[("6.2.0", "Added exclusive bounds, written `(id`.")],
 )
@@ -457,8 +454,7 @@ def xrange(ctx: Context, key: bytes, start: bytes, end: bytes, *options: bytes) 
     flags="readonly",
     keys=first("RO access"),
     since="5.0.0",
-    complexity="O(N) with N being the number of elements returned. If N is constant (e.g. "
-    "always asking for the first 10 elements with COUNT), you can consider it O(1).",
+    complexity="O(N) to read N entries, each in O(1), after a binary search.",
     usage="key end:string start:string [COUNT count]",
     history=[("6.2.0", "Added exclusive bounds, written `(id`.")],
 )

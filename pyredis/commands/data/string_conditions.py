@@ -40,7 +40,7 @@ _NUMKEYS_MAX: Final = (1 << 31) - 1
     flags="readonly fast",
     keys=first("RO access"),
     since="8.4.0",
-    complexity="O(N) where N is the length of the string value.",
+    complexity="O(N) to hash a string of N bytes.",
     usage="key",
 )
 def digest(ctx: Context, key: bytes) -> Reply:
@@ -55,8 +55,7 @@ def digest(ctx: Context, key: bytes) -> Reply:
     flags="write fast",
     keys=first("RW delete variable_flags"),
     since="8.4.0",
-    complexity="O(1) for IFEQ/IFNE, O(N) for IFDEQ/IFDNE where N is the length of the string "
-    "value.",
+    complexity="O(1), plus O(N) to compare or hash a string of N bytes.",
     usage="key [IFEQ ifeq-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest]",
 )
 def delex(ctx: Context, key: bytes, *args: bytes) -> Reply:
@@ -108,7 +107,7 @@ def _delete(ctx: Context, key: bytes) -> int:
     keys=(KeySpec(("OW", "update"), ("index", 1), ("keynum", 0, 1, 2)),),
     tips="request_policy:multi_shard response_policy:all_succeeded",
     since="8.4.0",
-    complexity="O(N) where N is the number of keys to set.",
+    complexity="O(N) for N keys in the request.",
     usage="numkeys key value [key value ...] [NX|XX] [EX seconds|PX milliseconds|"
     "EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",
 )

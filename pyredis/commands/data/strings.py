@@ -446,7 +446,7 @@ def getex(ctx: Context, key: bytes, *words: bytes) -> Reply:
     keys=span("RO access"),
     tips="request_policy:multi_shard",
     since="1.0.0",
-    complexity="O(N) where N is the number of keys to retrieve.",
+    complexity="O(N) for N keys in the request.",
     usage="key [key ...]",
 )
 def mget(ctx: Context, *keys: bytes) -> Reply:
@@ -467,7 +467,7 @@ def mget(ctx: Context, *keys: bytes) -> Reply:
     keys=span("OW update", step=2),
     tips="request_policy:multi_shard response_policy:all_succeeded",
     since="1.0.1",
-    complexity="O(N) where N is the number of keys to set.",
+    complexity="O(N) for N keys in the request.",
     usage="key value [key value ...]",
 )
 def mset(ctx: Context, *pairs: bytes) -> Reply:
@@ -486,7 +486,7 @@ def mset(ctx: Context, *pairs: bytes) -> Reply:
     flags="write denyoom",
     keys=span("OW insert", step=2),
     since="1.0.1",
-    complexity="O(N) where N is the number of keys to set.",
+    complexity="O(N) for N keys in the request.",
     usage="key value [key value ...]",
 )
 def msetnx(ctx: Context, *pairs: bytes) -> Reply:
@@ -508,10 +508,8 @@ def msetnx(ctx: Context, *pairs: bytes) -> Reply:
     flags="write denyoom fast",
     keys=first("RW insert"),
     since="2.0.0",
-    complexity=(
-        "O(1). Appending a small value takes amortized O(1) time, regardless of the size of the "
-        "string, because its buffer grows in proportion."
-    ),
+    complexity="O(1) per appended byte, amortized. The first change in place also copies the "
+    "string.",
     usage="key value",
 )
 def append(ctx: Context, key: bytes, value: bytes) -> Reply:
@@ -551,8 +549,8 @@ def strlen(ctx: Context, key: bytes) -> Reply:
     flags="write denyoom",
     keys=first("RW update"),
     since="2.2.0",
-    complexity="O(1) for a short value, without the time to copy it into place. Otherwise O(M)"
-    " where M is the length of the value.",
+    complexity="O(M) to write or pad M bytes: O(1) each. The first change in place also copies "
+    "the string.",
     usage="key offset value",
 )
 def setrange(ctx: Context, key: bytes, offset: bytes, value: bytes) -> Reply:
@@ -575,10 +573,7 @@ def setrange(ctx: Context, key: bytes, offset: bytes, value: bytes) -> Reply:
     return len(buffer)
 
 
-_RANGE_COMPLEXITY: Final = (
-    "O(N) where N is the length of the returned string. For short strings this can be considered "
-    "O(1)."
-)
+_RANGE_COMPLEXITY: Final = "O(N) to copy N bytes, which are located in O(1)."
 
 
 @command(
@@ -631,7 +626,7 @@ def substr(ctx: Context, key: bytes, start: bytes, end: bytes) -> Reply:
     flags="readonly",
     keys=span("RO access", last=1),
     since="7.0.0",
-    complexity="O(N*M) where N and M are the lengths of s1 and s2, respectively",
+    complexity="O(N*M) for strings of N and M bytes.",
     usage="key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]",
 )
 def lcs(ctx: Context, key1: bytes, key2: bytes, *words: bytes) -> Reply:

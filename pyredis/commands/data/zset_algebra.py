@@ -48,16 +48,15 @@ _UNMERGED_SOURCES_MAX: Final = 64
 _HISTORY: Final = [("8.8.0", "Added the aggregate `COUNT`.")]
 
 _UNION_COST: Final = (
-    "O(N)+O(M*log(M)) with N being the sum of the sizes of the input sorted sets, and M being "
-    "the number of elements in the resulting sorted set."
+    "O(N)+O(M*log(M)) to read the N members of all inputs, and sort the M distinct ones."
 )
 _INTER_COST: Final = (
-    "O(N*K)+O(M*log(M)) worst case with N being the smallest input sorted set, K being the "
-    "number of input sorted sets and M being the number of elements in the resulting sorted set."
+    "O(N*K)+O(M*log(M)) to look up the N members of the smallest input in all K inputs, and sort "
+    "the M common ones."
 )
 _DIFF_COST: Final = (
-    "O(L + (N-K)log(N)) worst case where L is the total number of elements in all the sets, N "
-    "is the size of the first set, and K is the size of the result set."
+    "O(L + (N-K)log(N)) if the inputs have L members together, and the first loses K of its N "
+    "members. The rest are sorted."
 )
 
 
@@ -303,8 +302,8 @@ def zdiff(ctx: Context, *args: bytes) -> Reply:
     flags="write denyoom movablekeys",
     keys=first("OW update") + counted("RO access", at=2),
     since="2.0.0",
-    complexity="O(N)+O(M log(M)) with N being the sum of the sizes of the input sorted sets, "
-    "and M being the number of elements in the resulting sorted set.",
+    complexity="O(N)+O(M log(M)) to read the N members of all inputs, and sort the M distinct "
+    "ones.",
     usage="destination numkeys key [key ...] [WEIGHTS weight [weight ...]] "
     "[AGGREGATE <SUM | MIN | MAX | COUNT>]",
     history=_HISTORY,
@@ -355,8 +354,7 @@ def zdiffstore(ctx: Context, destination: bytes, *args: bytes) -> Reply:
     flags="readonly movablekeys",
     keys=counted("RO access", at=1),
     since="7.0.0",
-    complexity="O(N*K) worst case with N being the smallest input sorted set, K being the "
-    "number of input sorted sets.",
+    complexity="O(N*K) at most, for K inputs of which the smallest has N members.",
     usage="numkeys key [key ...] [LIMIT limit]",
 )
 def zintercard(ctx: Context, *args: bytes) -> Reply:

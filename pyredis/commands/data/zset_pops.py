@@ -31,8 +31,7 @@ _POPPED: Final = {False: "zpopmin", True: "zpopmax"}
     flags="write fast",
     keys=first("RW access delete"),
     since="5.0.0",
-    complexity="O(log(N)*M) with N being the number of elements in the sorted set, and M being "
-    "the number of elements popped.",
+    complexity="O(log(N)*M) at most, to pop M of N members.",
     usage="key [count]",
 )
 def zpopmin(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) -> Reply:
@@ -59,8 +58,7 @@ def zpopmin(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) 
     flags="write fast",
     keys=first("RW access delete"),
     since="5.0.0",
-    complexity="O(log(N)*M) with N being the number of elements in the sorted set, and M being "
-    "the number of elements popped.",
+    complexity="O(log(N)*M) at most, to pop M of N members.",
     usage="key [count]",
 )
 def zpopmax(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) -> Reply:
@@ -96,8 +94,7 @@ def _pop_many(
     flags="write movablekeys",
     keys=counted("RW access delete", at=1),
     since="7.0.0",
-    complexity="O(K) + O(M*log(N)) where K is the number of provided keys, N being the number "
-    "of elements in the sorted set, and M being the number of elements popped.",
+    complexity="O(K) + O(M*log(N)) to try K keys, and pop M of N members.",
     usage="numkeys key [key ...] <MIN | MAX> [COUNT count]",
 )
 def zmpop(ctx: Context, *args: bytes) -> Reply:
@@ -112,8 +109,7 @@ def zmpop(ctx: Context, *args: bytes) -> Reply:
     flags="write blocking movablekeys",
     keys=counted("RW access delete", at=2),
     since="7.0.0",
-    complexity="O(K) + O(M*log(N)) where K is the number of provided keys, N being the number "
-    "of elements in the sorted set, and M being the number of elements popped.",
+    complexity="O(K) + O(M*log(N)) to try K keys, and pop M of N members.",
     usage="timeout:double numkeys key [key ...] <MIN | MAX> [COUNT count]",
 )
 def bzmpop(ctx: Context, timeout: bytes, *args: bytes) -> Reply | Block:
@@ -145,7 +141,7 @@ def _pop_first(ctx: Context, keys: Sequence[bytes], highest: bool, count: int) -
     flags="write blocking fast",
     keys=span("RW access delete", last=-2),
     since="5.0.0",
-    complexity="O(log(N)) with N being the number of elements in the sorted set.",
+    complexity="O(log(N)) for a sorted set of N members.",
     usage="key [key ...] timeout:double",
     history=[("6.0.0", "`timeout` may be a floating-point number.")],
 )
@@ -163,7 +159,7 @@ def bzpopmin(ctx: Context, *args: bytes) -> Reply | Block:
     flags="write blocking fast",
     keys=span("RW access delete", last=-2),
     since="5.0.0",
-    complexity="O(log(N)) with N being the number of elements in the sorted set.",
+    complexity="O(log(N)) for a sorted set of N members.",
     usage="key [key ...] timeout:double",
     history=[("6.0.0", "`timeout` may be a floating-point number.")],
 )

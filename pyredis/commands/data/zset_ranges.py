@@ -26,19 +26,12 @@ _MISSING: Final = ZSet(), 0, 0  # the range of a missing key; this set is never 
 _LIMIT_BY_RANK: Final = (
     "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX"
 )
-_RANGE_COST: Final = (
-    "O(log(N)+M) with N being the number of elements in the sorted set and M the number of "
-    "elements returned."
-)
+_RANGE_COST: Final = "O(log(N)+M) to read M of N members."
 _LIMITED_COST: Final = (
-    "O(log(N)+M) with N being the number of elements in the sorted set and M the number of "
-    "elements being returned. If M is constant (e.g. always asking for the first 10 elements "
-    "with LIMIT), you can consider it O(log(N))."
+    "O(log(N)+M) to read M of N members. The first is found in O(log(N)), whatever the offset of "
+    "LIMIT."
 )
-_REMOVAL_COST: Final = (
-    "O(log(N)+M) with N being the number of elements in the sorted set and M the number of "
-    "elements removed by the operation."
-)
+_REMOVAL_COST: Final = "O(log(N)+M) to remove M of N members."
 
 By = Literal["rank", "score", "lex"]
 """The kind of a range's bounds. Looking up a member of an Enum would cost 0.1 µs each time."""
@@ -254,8 +247,7 @@ def zrevrangebylex(ctx: Context, key: bytes, high: bytes, low: bytes, *options: 
     flags="write denyoom",
     keys=first("OW update") + first("RO access", at=2),
     since="6.2.0",
-    complexity="O(log(N)+M) with N being the number of elements in the sorted set and M the "
-    "number of elements stored into the destination key.",
+    complexity="O(log(N)+M) to copy M of N members.",
     usage="dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]",
 )
 def zrangestore(
@@ -277,7 +269,7 @@ def zrangestore(
     flags="readonly fast",
     keys=first("RO access"),
     since="2.0.0",
-    complexity="O(log(N)) with N being the number of elements in the sorted set.",
+    complexity="O(log(N)) to find the ranks of both bounds among N members.",
     usage="key min:double max:double",
 )
 def zcount(ctx: Context, key: bytes, low: bytes, high: bytes) -> Reply:
@@ -292,7 +284,7 @@ def zcount(ctx: Context, key: bytes, low: bytes, high: bytes) -> Reply:
     flags="readonly fast",
     keys=first("RO access"),
     since="2.8.9",
-    complexity="O(log(N)) with N being the number of elements in the sorted set.",
+    complexity="O(log(N)) to find the ranks of both bounds among N members.",
     usage="key min max",
 )
 def zlexcount(ctx: Context, key: bytes, low: bytes, high: bytes) -> Reply:

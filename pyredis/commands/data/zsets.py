@@ -89,8 +89,7 @@ _ANY: Final = _Conditions(False, False, False, False)
     flags="write denyoom fast",
     keys=first("RW update"),
     since="1.2.0",
-    complexity="O(log(N)) for each item added, where N is the number of elements in the sorted "
-    "set.",
+    complexity="O(log(N)) per member, if the key holds N members.",
     usage="key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]",
     history=[
         ("2.4.0", "Accepts multiple pairs."),
@@ -99,7 +98,7 @@ _ANY: Final = _Conditions(False, False, False, False)
     ],
 )
 def zadd(ctx: Context, key: bytes, score: bytes, member: bytes, *more: bytes) -> Reply:
-    """Adds members to a sorted set, or updates their scores.
+    """Sets the scores of members in a sorted set, adding those that are new.
 
     Returns the number of members added; with CH, the number added or changed. With INCR it returns
     the new score, or null if a condition prevented the change.
@@ -131,7 +130,7 @@ def zadd(ctx: Context, key: bytes, score: bytes, member: bytes, *more: bytes) ->
     flags="write denyoom fast",
     keys=first("RW access update"),
     since="1.2.0",
-    complexity="O(log(N)) where N is the number of elements in the sorted set.",
+    complexity="O(log(N)) for a sorted set of N members.",
     usage="key increment member",
 )
 def zincrby(ctx: Context, key: bytes, increment: bytes, member: bytes) -> Reply:
@@ -248,8 +247,7 @@ def _convert_for(ctx: Context, zset: ZSet, member: bytes) -> None:
     flags="write fast",
     keys=first("RW delete"),
     since="1.2.0",
-    complexity="O(M*log(N)) with N being the number of elements in the sorted set and M the "
-    "number of elements to be removed.",
+    complexity="O(M*log(N)) to remove M of N members.",
     usage="key member [member ...]",
     history=[("2.4.0", "Accepts multiple members.")],
 )
@@ -303,7 +301,7 @@ def zscore(ctx: Context, key: bytes, member: bytes) -> Reply:
     flags="readonly fast",
     keys=first("RO access"),
     since="6.2.0",
-    complexity="O(N) where N is the number of members being requested.",
+    complexity="O(N) for N members in the request.",
     usage="key member [member ...]",
 )
 def zmscore(ctx: Context, key: bytes, *members: bytes) -> Reply:
@@ -364,7 +362,8 @@ def _rank(ctx: Context, name: str, key: bytes, member: bytes, options: tuple[byt
     keys=first("RO access"),
     tips="nondeterministic_output",
     since="6.2.0",
-    complexity="O(N) where N is the number of elements returned",
+    complexity="O(N) lookups by rank to draw N members. Each takes logarithmic time in a large "
+    "set.",
     usage="key [count [WITHSCORES]]",
 )
 def zrandmember(ctx: Context, key: bytes, count: bytes | None = None, *options: bytes) -> Reply:
@@ -400,9 +399,8 @@ def zrandmember(ctx: Context, key: bytes, count: bytes | None = None, *options: 
     keys=first("RO access"),
     tips="nondeterministic_output",
     since="2.8.0",
-    complexity="O(1) for every call. O(N) for a complete iteration, including enough command "
-    "calls for the cursor to return back to 0. N is the number of elements inside the "
-    "collection.",
+    complexity="O(1) for a page of fixed COUNT, and O(N) to visit all N members. The first scan "
+    "of a large set also builds an index, in O(N).",
     usage="key cursor [MATCH pattern] [COUNT count] [NOSCORES]",
     history=[("9.1.0", "Takes `NOSCORES`, as in Valkey.")],
 )

@@ -16,10 +16,8 @@ from pyredis.protocol.specs.registry import CommandGroup
 command = CommandGroup("cluster")
 
 _CHANGES: Final = "admin stale no_async_loading"
-_SLOT_LIST_COST: Final = "O(N) where N is the total number of hash slot arguments"
-_SLOT_RANGE_COST: Final = (
-    "O(N) where N is the total number of the slots between the start slot and end slot arguments."
-)
+_SLOT_LIST_COST: Final = "O(N) for N slots in the request."
+_SLOT_RANGE_COST: Final = "O(N) if the ranges cover N slots."
 
 
 def _disabled() -> NoReturn:
@@ -124,11 +122,11 @@ def bumpepoch(ctx: Context) -> Reply:
     flags="admin loading stale",
     tips="nondeterministic_output",
     since="3.0.0",
-    complexity="O(N) where N is the number of failure reports",
+    complexity="O(N) for N reports about the node.",
     usage="node-id",
 )
 def count_failure_reports(ctx: Context, *arguments: bytes) -> Reply:
-    """Returns the number of active failure reports for a node."""
+    """Counts the unexpired reports in which other nodes suspect a node."""
     return _disabled()
 
 
@@ -137,7 +135,7 @@ def count_failure_reports(ctx: Context, *arguments: bytes) -> Reply:
     arity=3,
     flags="stale",
     since="3.0.0",
-    complexity="O(1)",
+    complexity="O(1), once the first such request has indexed all keys by slot.",
     usage="slot",
 )
 def countkeysinslot(ctx: Context, *arguments: bytes) -> Reply:
@@ -215,7 +213,7 @@ def forget(ctx: Context, *arguments: bytes) -> Reply:
     flags="stale",
     tips="nondeterministic_output",
     since="3.0.0",
-    complexity="O(N) where N is the number of requested keys",
+    complexity="O(N) to list N keys, once the first such request has indexed all keys by slot.",
     usage="slot count",
 )
 def getkeysinslot(ctx: Context, *arguments: bytes) -> Reply:
@@ -241,7 +239,7 @@ def info(ctx: Context) -> Reply:
     arity=3,
     flags="loading stale",
     since="3.0.0",
-    complexity="O(N) where N is the number of bytes in the key",
+    complexity="O(N) for a key of N bytes.",
     usage="key:string",
 )
 def keyslot(ctx: Context, *arguments: bytes) -> Reply:
@@ -255,7 +253,7 @@ def keyslot(ctx: Context, *arguments: bytes) -> Reply:
     flags="loading stale",
     tips="nondeterministic_output",
     since="7.0.0",
-    complexity="O(N) where N is the total number of Cluster nodes",
+    complexity="O(N) for a cluster of N nodes.",
 )
 def links(ctx: Context) -> Reply:
     """Lists the connections to the other nodes."""
@@ -307,7 +305,7 @@ def myshardid(ctx: Context) -> Reply:
     flags="loading stale",
     tips="nondeterministic_output",
     since="3.0.0",
-    complexity="O(N) where N is the total number of Cluster nodes",
+    complexity="O(N) for N nodes and ranges of slots.",
 )
 def nodes(ctx: Context) -> Reply:
     """Lists all known nodes, one per line."""
@@ -320,7 +318,7 @@ def nodes(ctx: Context) -> Reply:
     flags="admin loading stale",
     tips="nondeterministic_output",
     since="5.0.0",
-    complexity="O(N) where N is the number of replicas",
+    complexity="O(N) to describe N replicas.",
     usage="node-id",
 )
 def replicas(ctx: Context, *arguments: bytes) -> Reply:
@@ -355,8 +353,7 @@ def is_no_one(*arguments: bytes) -> bool:
     arity=-2,
     flags="admin noscript stale",
     since="3.0.0",
-    complexity="O(N) where N is the number of known nodes. "
-    "The command may execute a FLUSHALL as a side effect.",
+    complexity="O(N) to forget N nodes. A replica also deletes all its keys.",
     usage="[HARD|SOFT]",
 )
 def reset(ctx: Context, *arguments: bytes) -> Reply:
@@ -408,7 +405,7 @@ def setslot(ctx: Context, *arguments: bytes) -> Reply:
     flags="loading stale",
     tips="nondeterministic_output",
     since="7.0.0",
-    complexity="O(N) where N is the total number of cluster nodes",
+    complexity="O(N) for N nodes and ranges of slots.",
 )
 def shards(ctx: Context) -> Reply:
     """Lists the shards, each with its slots and nodes."""
@@ -421,7 +418,7 @@ def shards(ctx: Context) -> Reply:
     flags="admin loading stale",
     tips="nondeterministic_output",
     since="3.0.0",
-    complexity="O(N) where N is the number of replicas",
+    complexity="O(N) to describe N replicas.",
     usage="node-id",
     deprecated="`CLUSTER REPLICAS`",
     deprecated_since="5.0.0",
@@ -437,7 +434,7 @@ def slaves(ctx: Context, *arguments: bytes) -> Reply:
     flags="loading stale",
     tips="nondeterministic_output",
     since="3.0.0",
-    complexity="O(N) where N is the total number of Cluster nodes",
+    complexity="O(N) for N nodes and ranges of slots.",
     history=[
         ("4.0.0", "The reply includes node IDs."),
         ("7.0.0", "The reply includes additional network metadata."),

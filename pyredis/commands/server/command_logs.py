@@ -57,7 +57,7 @@ def slowlog(ctx: Context) -> Reply:
     flags="admin loading stale",
     tips="request_policy:all_nodes nondeterministic_output",
     since="2.2.12",
-    complexity="O(N) where N is the number of entries returned",
+    complexity="O(N) to list N entries.",
     usage="[count]",
     history=[("4.0.0", "Entries include the client's address and name.")],
 )
@@ -89,7 +89,7 @@ def slowlog_len(ctx: Context) -> Reply:
     flags="admin loading stale",
     tips="request_policy:all_nodes response_policy:all_succeeded",
     since="2.2.12",
-    complexity="O(N) where N is the number of entries in the slowlog",
+    complexity="O(N) to discard N entries.",
 )
 def slowlog_reset(ctx: Context) -> Reply:
     """Empties the slow log."""
@@ -121,7 +121,7 @@ def commandlog(ctx: Context) -> Reply:
     flags="admin loading stale",
     tips="request_policy:all_nodes nondeterministic_output",
     since="8.1.0",
-    complexity="O(N) where N is the number of entries returned",
+    complexity="O(N) to list N entries.",
     usage=f"count {_TYPE}",
 )
 def commandlog_get(ctx: Context, count: bytes, kind: bytes) -> Reply:
@@ -150,7 +150,7 @@ def commandlog_len(ctx: Context, kind: bytes) -> Reply:
     flags="admin loading stale",
     tips="request_policy:all_nodes response_policy:all_succeeded",
     since="8.1.0",
-    complexity="O(N) where N is the number of entries in the log",
+    complexity="O(N) to discard N entries.",
     usage=_TYPE,
 )
 def commandlog_reset(ctx: Context, kind: bytes) -> Reply:

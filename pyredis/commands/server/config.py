@@ -47,7 +47,7 @@ def config(ctx: Context) -> Reply:
     arity=-3,
     flags="admin noscript loading stale",
     since="2.0.0",
-    complexity="O(N) when N is the number of configuration parameters provided",
+    complexity="O(N) for N patterns. One with a wildcard is tried on every directive.",
     usage="parameter [parameter ...]",
     history=[("7.0.0", "Accepts multiple patterns.")],
 )
@@ -76,7 +76,7 @@ def _secret_values(table: Table, argv: Sequence[bytes]) -> Iterator[int]:
     flags="admin noscript loading stale",
     tips="request_policy:all_nodes response_policy:all_succeeded",
     since="2.0.0",
-    complexity="O(N) when N is the number of configuration parameters provided",
+    complexity="O(N) for N directives, plus the work of applying them.",
     usage="parameter value [parameter value ...]",
     history=[("7.0.0", "Accepts multiple parameters.")],
     secrets=_secret_values,

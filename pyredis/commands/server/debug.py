@@ -577,8 +577,9 @@ _SAMPLES: Final[dict[bytes, Reply]] = {
 
 @_sub("PROTOCOL", 1, usage="<type>")
 def _protocol(ctx: Context, kind: bytes) -> Reply:
-    """Reply with a sample of a type: string, integer, double, bignum, null, array, set, map,
-    attrib, push, verbatim, true or false."""
+    """Reply with a sample of a RESP type: array, attrib, bignum, double, false, integer, map, null,
+    push, set, string, true or verbatim.
+    """
     name = kind.lower()
     if name not in _SAMPLES:
         names = "|".join(each.decode() for each in _SAMPLES)

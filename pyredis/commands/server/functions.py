@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 command = CommandGroup("scripting", acl="scripting")
 
 _FLAGS = "noscript stale skip_monitor no_mandatory_keys movablekeys"
-_COMPLEXITY = "Depends on the function that is executed."
+_COMPLEXITY = "That of the function's code, and of the commands that it calls."
 _UNKNOWN_USE = "A function may access its keys in any way, so all kinds of access are assumed."
 _TO_ALL = "request_policy:all_shards response_policy:all_succeeded"
 
@@ -96,7 +96,7 @@ def _changed(ctx: DataContext) -> None:
     flags="write denyoom noscript",
     tips=_TO_ALL,
     since="7.0.0",
-    complexity="O(1) (considering compilation time is redundant)",
+    complexity="O(1), plus the time to compile and run the library's code.",
     usage="[REPLACE] function-code",
 )
 def function_load(ctx: DataContext, *args: bytes) -> Reply:
@@ -132,7 +132,7 @@ def function_delete(ctx: DataContext, name: bytes) -> Reply:
     flags="write noscript",
     tips=_TO_ALL,
     since="7.0.0",
-    complexity="O(N) where N is the number of functions deleted",
+    complexity="O(N) for N loaded functions.",
     usage="[ASYNC | SYNC]",
 )
 def function_flush(ctx: DataContext, *mode: bytes) -> Reply:
@@ -150,7 +150,7 @@ def function_flush(ctx: DataContext, *mode: bytes) -> Reply:
     arity=2,
     flags="noscript",
     since="7.0.0",
-    complexity="O(N) where N is the number of functions",
+    complexity="O(N) for N loaded functions.",
 )
 def function_dump(ctx: DataContext) -> Reply:
     """Serializes all libraries."""
@@ -163,7 +163,7 @@ def function_dump(ctx: DataContext) -> Reply:
     flags="write denyoom noscript",
     tips=_TO_ALL,
     since="7.0.0",
-    complexity="O(N) where N is the number of functions on the payload",
+    complexity="O(N) to compile and register N functions.",
     usage="serialized-value [FLUSH | APPEND | REPLACE]",
 )
 def function_restore(ctx: DataContext, payload: bytes, *policy: bytes) -> Reply:
@@ -187,7 +187,7 @@ def function_restore(ctx: DataContext, payload: bytes, *policy: bytes) -> Reply:
     flags="noscript",
     tips="nondeterministic_output_order",
     since="7.0.0",
-    complexity="O(N) where N is the number of functions",
+    complexity="O(N) for N loaded functions.",
     usage="[LIBRARYNAME library-name-pattern] [WITHCODE]",
 )
 def function_list(ctx: DataContext, *args: bytes) -> Reply:

@@ -130,7 +130,7 @@ def hotkeys_reset(ctx: Context) -> Reply:
     flags=_FLAGS,
     tips=f"nondeterministic_output {_TIPS} response_policy:special",
     since="8.6.0",
-    complexity="O(K) where K is the number of hotkeys returned.",
+    complexity="O(K) to list K keys, after ranking the tracked ones.",
 )
 def hotkeys_get(ctx: Context) -> Reply:
     """Returns the totals and the hottest keys of the current or last session, or null."""

@@ -46,7 +46,7 @@ _FLAGS: Final = tuple(
     flags="loading stale",
     tips="nondeterministic_output_order",
     since="2.8.13",
-    complexity="O(N) where N is the total number of Redis commands",
+    complexity="O(N) for a server with N commands.",
 )
 def command_(ctx: DataContext) -> Reply:
     """Describes all commands of the server."""
@@ -71,7 +71,7 @@ def command_count(ctx: Context) -> Reply:
     flags="loading stale",
     tips="nondeterministic_output_order",
     since="7.0.0",
-    complexity="O(N) where N is the total number of Redis commands",
+    complexity="O(N) for a server with N commands.",
     usage="[FILTERBY <MODULE module-name | ACLCAT category | PATTERN pattern>]",
 )
 def command_list(ctx: Context, *words: bytes) -> Reply:
@@ -100,7 +100,7 @@ def command_list(ctx: Context, *words: bytes) -> Reply:
     flags="loading stale",
     tips="nondeterministic_output_order",
     since="2.8.13",
-    complexity="O(N) where N is the number of commands to look up",
+    complexity="O(N) to describe N commands.",
     usage="[command-name [command-name ...]]",
     history=[("7.0.0", "Describes all commands if no names are given.")],
 )
@@ -119,7 +119,7 @@ def command_info(ctx: DataContext, *names: bytes) -> Reply:
     flags="loading stale",
     tips="nondeterministic_output_order",
     since="7.0.0",
-    complexity="O(N) where N is the number of commands to look up",
+    complexity="O(N) to describe N commands.",
     usage="[command-name [command-name ...]]",
 )
 def command_docs(ctx: DataContext, *names: bytes) -> Reply:
@@ -134,7 +134,7 @@ def command_docs(ctx: DataContext, *names: bytes) -> Reply:
     arity=-3,
     flags="loading stale",
     since="2.8.13",
-    complexity="O(N) where N is the number of arguments to the command",
+    complexity="O(N) for a request of N arguments.",
     usage="command [arg [arg ...]]",
     secrets=of_request(2),
 )
@@ -148,7 +148,7 @@ def command_getkeys(ctx: Context, *argv: bytes) -> Reply:
     arity=-3,
     flags="loading stale",
     since="7.0.0",
-    complexity="O(N) where N is the number of arguments to the command",
+    complexity="O(N) for a request of N arguments.",
     usage="command [arg [arg ...]]",
     secrets=of_request(2),
 )

@@ -115,7 +115,7 @@ def latency_doctor(ctx: Context) -> Reply:
     flags=_FLAGS,
     tips=_TIPS,
     since="7.0.0",
-    complexity="O(N) where N is the number of commands with latency information being retrieved.",
+    complexity="O(N) to describe N commands.",
     usage="[command [command ...]]",
 )
 def latency_histogram(ctx: Context, *names: bytes) -> Reply:

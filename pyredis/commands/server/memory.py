@@ -47,7 +47,7 @@ def memory(ctx: Context) -> Reply:
     flags="readonly",
     keys=first("RO", at=2),
     since="4.0.0",
-    complexity="O(N) where N is the number of samples.",
+    complexity="O(N) to measure N elements.",
     usage="key [SAMPLES count]",
 )
 def memory_usage(ctx: Context, key: bytes, *options: bytes) -> Reply:
@@ -168,7 +168,7 @@ def _findings(view: Overview, clients: int) -> list[str]:
     arity=2,
     tips="request_policy:all_shards response_policy:all_succeeded",
     since="4.0.0",
-    complexity="Depends on how much memory is allocated, could be slow",
+    complexity="Grows with the size of the heap.",
 )
 def memory_purge(ctx: Context) -> Reply:
     """Asks the C library to return free memory to the operating system."""
@@ -181,7 +181,7 @@ def memory_purge(ctx: Context) -> Reply:
     arity=2,
     tips=_TIPS,
     since="4.0.0",
-    complexity="Depends on how much memory is allocated, could be slow",
+    complexity="Constant, since the reply is a fixed text.",
 )
 def memory_malloc_stats(ctx: Context) -> Reply:
     """Reports that allocator statistics are not supported: the interpreter does not expose them."""

@@ -61,7 +61,7 @@ def module_help(ctx: Context) -> Reply:
     flags="admin noscript",
     tips="nondeterministic_output_order",
     since="4.0.0",
-    complexity="O(N) where N is the number of loaded modules.",
+    complexity="O(N) to list N modules.",
 )
 def module_list(ctx: Context) -> Reply:
     """Returns the Redis modules whose commands this server has."""

@@ -15,7 +15,7 @@ command = CommandGroup("server")
     arity=1,
     flags="admin noscript no_async_loading no_multi",
     since="1.0.0",
-    complexity="O(N) where N is the total number of keys in all databases",
+    complexity="O(N) for a dataset of size N.",
 )
 def save(ctx: DataContext) -> Reply:
     """Saves the dataset to the RDB file synchronously, blocking all clients."""

@@ -13,7 +13,7 @@ from pyredis.scripting.manager import NO_SCRIPT
 command = CommandGroup("scripting", acl="scripting")
 
 _FLAGS = "noscript stale skip_monitor no_mandatory_keys movablekeys"
-_COMPLEXITY = "Depends on the script that is executed."
+_COMPLEXITY = "That of the script's code, and of the commands that it calls."
 _KEYS = (("index", 2), ("keynum", 0, 1, 1))
 _UNKNOWN_USE = "A script may access its keys in any way, so all kinds of access are assumed."
 
@@ -139,7 +139,7 @@ def script(ctx: Context) -> Reply:
     flags="noscript stale",
     tips="request_policy:all_nodes response_policy:all_succeeded",
     since="2.6.0",
-    complexity="O(N) with N being the length in bytes of the script body.",
+    complexity="O(N) to hash and compile N bytes of source.",
     usage="script",
 )
 def script_load(ctx: DataContext, script: bytes) -> Reply:
@@ -154,8 +154,7 @@ def script_load(ctx: DataContext, script: bytes) -> Reply:
     flags="noscript",
     tips="request_policy:all_shards response_policy:agg_logical_and",
     since="2.6.0",
-    complexity="O(N) with N being the number of scripts to check (so checking a single script "
-    "is an O(1) operation).",
+    complexity="O(N) for N digests: O(1) each.",
     usage="sha1 [sha1 ...]",
 )
 def script_exists(ctx: DataContext, *shas: bytes) -> Reply:
@@ -191,7 +190,7 @@ def flush_mode(command_name: str, args: tuple[bytes, ...]) -> None:
     flags="noscript",
     tips="request_policy:all_nodes response_policy:all_succeeded",
     since="2.6.0",
-    complexity="O(N) with N being the number of scripts in cache",
+    complexity="O(N) to discard N scripts.",
     usage="[ASYNC | SYNC]",
     history=[("6.2.0", "Takes `ASYNC` and `SYNC`.")],
 )

@@ -117,8 +117,7 @@ def _next_generation(rule: int, cells: list[int]) -> list[int]:
     arity=-1,
     flags="admin noscript loading stale no_multi allow_busy",
     since="1.0.0",
-    complexity="O(N) when saving, where N is the total number of keys in all databases when "
-    "saving data, otherwise O(1)",
+    complexity="O(1), or O(N) if a dataset of size N is saved first.",
     usage="[NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]",
     history=[
         ("7.0.0", "Takes `NOW`, `FORCE` and `ABORT`."),

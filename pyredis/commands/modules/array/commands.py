@@ -21,9 +21,9 @@ command = FamilyCommands("array", since="8.8.0", is_module=False)
 _RANGE_MAX: Final = 1_000_000
 _UPDATE: Final = first("RW update")
 _DELETE: Final = first("RW delete")
-_PER_INDEX: Final = "O(N) where N is the number of indices"
-_PER_VALUE: Final = "O(N) where N is the number of values"
-_PER_ELEMENT: Final = "O(N) where N is the number of existing elements in the range"
+_PER_INDEX: Final = "O(N) for N indices"
+_PER_VALUE: Final = "O(N) for N values"
+_PER_ELEMENT: Final = "O(N) if the range holds N elements"
 
 
 def _index(word: bytes, highest: int = INDEX_MAX) -> int:
@@ -155,7 +155,7 @@ def arcount(ctx: Context, key: bytes) -> Reply:
 # Ranges. They are read backwards if the start is greater than the end.
 
 
-@command.read("ARGETRANGE", 4, "key start end", "O(N) where N is the length of the range")
+@command.read("ARGETRANGE", 4, "key start end", "O(N) for a range of N positions")
 def argetrange(ctx: Context, key: bytes, start: bytes, end: bytes) -> Reply:
     """Returns every position of an array in a range, with nil for the empty ones."""
     ends = _index(start), _index(end)
@@ -297,7 +297,7 @@ def arseek(ctx: Context, key: bytes, index: bytes) -> Reply:
     return 1
 
 
-@command.read("ARLASTITEMS", -3, "key count [REV]", "O(N) where N is the count")
+@command.read("ARLASTITEMS", -3, "key count [REV]", "O(N) to read N positions")
 def arlastitems(ctx: Context, key: bytes, count: bytes, *options: bytes) -> Reply:
     """Returns the positions of an array before its cursor, oldest first or in reverse order."""
     wanted = integer(count, "ERR invalid COUNT")

@@ -22,8 +22,8 @@ from pyredis.protocol.resp import OK, Error, Reply
 
 command = FamilyCommands("bloom", since="1.0.0")
 
-_ONE: Final = "O(K) where K is the number of hash functions"
-_MANY: Final = "O(K * N) where K is the number of hash functions and N the number of items"
+_ONE: Final = "O(K) per table, with K hash functions"
+_MANY: Final = "O(K * N) per table, for N items and K hash functions"
 _SCALING: Final = {b"EXPANSION": True, b"NONSCALING": False}
 _INFO_FIELDS: Final = (b"CAPACITY", b"SIZE", b"FILTERS", b"ITEMS", b"EXPANSION")
 
@@ -74,7 +74,7 @@ def _add(
     "BF.RESERVE",
     -4,
     "key error-rate:double capacity:integer [EXPANSION expansion:integer] [NONSCALING]",
-    "O(M) where M is the size of the filter",
+    "O(M) for a filter of M bytes",
 )
 def bf_reserve(ctx: Context, key: bytes, error: bytes, capacity: bytes, *words: bytes) -> Reply:
     """Creates an empty Bloom filter with an error rate and an initial capacity."""
@@ -178,15 +178,13 @@ def bf_debug(ctx: Context, key: bytes) -> Reply:
     ]
 
 
-@command.read("BF.SCANDUMP", 3, "key iterator:integer", "O(M) where M is the size of the chunk")
+@command.read("BF.SCANDUMP", 3, "key iterator:integer", "O(M) for a chunk of M bytes")
 def bf_scandump(ctx: Context, key: bytes, cursor: bytes) -> Reply:
     """Returns the next chunk of a Bloom filter, for BF.LOADCHUNK."""
     return list(filters.scan_dump(existing(ctx, key, BloomFilter), cursor))
 
 
-@command.write(
-    "BF.LOADCHUNK", 4, "key iterator:integer data", "O(M) where M is the size of the filter"
-)
+@command.write("BF.LOADCHUNK", 4, "key iterator:integer data", "O(M) for a filter of M bytes")
 def bf_loadchunk(ctx: Context, key: bytes, cursor: bytes, chunk: bytes) -> Reply:
     """Restores a chunk of a Bloom filter from BF.SCANDUMP."""
     return filters.load_chunk(ctx, key, BloomFilter, cursor, chunk, "bf.loadchunk")

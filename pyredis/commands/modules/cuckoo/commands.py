@@ -106,7 +106,7 @@ def _insert(ctx: Context, name: str, key: bytes, words: Sequence[bytes], if_new:
     -3,
     "key capacity:integer [BUCKETSIZE bucketsize:integer] [MAXITERATIONS maxiterations:integer] "
     "[EXPANSION expansion:integer]",
-    "O(M) where M is the size of the filter",
+    "O(M) for a filter of M bytes",
 )
 def cf_reserve(ctx: Context, key: bytes, capacity: bytes, *words: bytes) -> Reply:
     """Creates an empty Cuckoo filter with an initial capacity."""
@@ -157,7 +157,7 @@ def cf_del(ctx: Context, key: bytes, item: bytes) -> Reply:
     return is_deleted
 
 
-@command.write("CF.COMPACT", 2, "key", "O(M) where M is the size of the filter", flags="")
+@command.write("CF.COMPACT", 2, "key", "O(M) for a filter of M bytes", flags="")
 def cf_compact(ctx: Context, key: bytes) -> Reply:
     """Frees the newest tables of a Cuckoo filter, as far as the older ones have room."""
     value = ctx.db.write_as(key, CuckooFilter)
@@ -213,7 +213,7 @@ def cf_debug(ctx: Context, key: bytes) -> Reply:
     ).encode()
 
 
-@command.read("CF.SCANDUMP", 3, "key iterator:integer", "O(M) where M is the size of the chunk")
+@command.read("CF.SCANDUMP", 3, "key iterator:integer", "O(M) for a chunk of M bytes")
 def cf_scandump(ctx: Context, key: bytes, cursor: bytes) -> Reply:
     """Returns the next chunk of a Cuckoo filter, for CF.LOADCHUNK."""
     value = existing(ctx, key, CuckooFilter)
@@ -221,9 +221,7 @@ def cf_scandump(ctx: Context, key: bytes, cursor: bytes) -> Reply:
     return [following, data] if following and value.count else [0, None]
 
 
-@command.write(
-    "CF.LOADCHUNK", 4, "key iterator:integer data", "O(M) where M is the size of the filter"
-)
+@command.write("CF.LOADCHUNK", 4, "key iterator:integer data", "O(M) for a filter of M bytes")
 def cf_loadchunk(ctx: Context, key: bytes, cursor: bytes, chunk: bytes) -> Reply:
     """Restores a chunk of a Cuckoo filter from CF.SCANDUMP."""
     return filters.load_chunk(ctx, key, CuckooFilter, cursor, chunk, "cf.loadchunk")

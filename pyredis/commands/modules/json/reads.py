@@ -30,7 +30,7 @@ _TYPE_NAMES: Final = {
     dict: "object",
 }
 PER_MATCH: Final = "O(1) for each match, plus O(N) for a query on a document of size N"
-BY_SIZE: Final = "O(M) where M is the size of the values, plus O(N) for a query on a document"
+BY_SIZE: Final = "O(M) for values of size M, plus O(N) for a query on a document of size N"
 _OPEN_OBJECT, _OPEN_ARRAY, _TRUE, _FALSE = map(Simple, (b"{", b"[", b"true", b"false"))
 
 
@@ -214,8 +214,8 @@ def json_debug(ctx: Context, subcommand: bytes, *rest: bytes) -> Reply:
     """Returns the estimated memory of the values at a path, in bytes."""
     if subcommand.upper() == b"HELP":
         return [
-            b"MEMORY <key> [path] - reports memory usage",
-            b"HELP - this message",
+            b"MEMORY <key> [path] - estimates the memory of the values at a path",
+            b"HELP - lists the subcommands",
         ]
     if subcommand.upper() != b"MEMORY":
         raise Error("ERR unknown subcommand - try `JSON.DEBUG HELP`")

@@ -87,7 +87,7 @@ def tdigest_add(ctx: Context, key: bytes, *words: bytes) -> Reply:
     "TDIGEST.MERGE",
     -4,
     "destination numkeys source [source ...] [COMPRESSION compression:integer] [OVERRIDE]",
-    "O(N log N) where N is the number of centroids in all digests",
+    "O(N log N) to sort the N centroids of all digests",
     keys=first("RW access update") + counted("RO access", 2),
 )
 def tdigest_merge(ctx: Context, key: bytes, numkeys: bytes, *words: bytes) -> Reply:

@@ -44,8 +44,8 @@ _LABELS: Final = "labels=[WITHLABELS | SELECTED_LABELS label [label ...]]"
 _FILTER: Final = "FILTER filter [filter ...]"
 _RANGE: Final = f"key {_SELECTION} {_AGGREGATION}"
 _MRANGE: Final = f"{_SELECTION} {_LABELS} {_AGGREGATION} {_FILTER} [GROUPBY label REDUCE reducer]"
-_BY_SAMPLES: Final = "O(N) where N is the number of samples in the range"
-_BY_SERIES: Final = "O(N) where N is the number of series that match the most selective filter"
+_BY_SAMPLES: Final = "O(N) if the range holds N samples"
+_BY_SERIES: Final = "O(N) if N series match the most selective filter, plus sorting the result"
 
 
 # Replies

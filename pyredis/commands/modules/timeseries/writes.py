@@ -236,7 +236,7 @@ def ts_decrby(ctx: Context, key: bytes, value: bytes, *words: bytes) -> Reply:
     "TS.DEL",
     4,
     "key from-timestamp to-timestamp",
-    "O(N) where N is the number of samples removed",
+    "O(N) to remove N samples",
     flags="",
     keys=first("RW delete"),
     since="1.6.0",

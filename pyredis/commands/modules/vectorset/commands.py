@@ -325,7 +325,7 @@ def vlinks(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
     return layers
 
 
-@command.read("VRANDMEMBER", -2, "key [count]", "O(N) where N is the absolute value of the count")
+@command.read("VRANDMEMBER", -2, "key [count]", "O(N) lookups by rank to draw N elements")
 def vrandmember(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Returns random elements of a vector set. With a negative count they may repeat."""
     if len(words) > 1:
