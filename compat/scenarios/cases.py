@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from pyredis.lab.course.experiments import scenario_text
 from pyredis.lab.course.library import installed
+from pyredis.lab.scenario.actions.operator import Switch
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
@@ -76,7 +77,8 @@ def _obstacle(scenario: Scenario) -> str:
         return str(error).rpartition(": ")[2]
     if any(each.text.startswith("startup-guard ") for each in scenario.config):
         return "Redis has no directive startup-guard"
-    for words in (step.words for step in scenario.steps):
-        if scenario.sentinels and (words[0] == "switch" or "COORDINATED" in words):
-            return "Redis' Sentinel has no coordinated failover"
+    has_switch = any(isinstance(step.action, Switch) for step in scenario.steps)
+    is_coordinated = has_switch or any("COORDINATED" in each.argv for each in scenario.commands)
+    if scenario.sentinels and is_coordinated:
+        return "Redis' Sentinel has no coordinated failover"
     return ""

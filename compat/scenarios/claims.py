@@ -27,6 +27,7 @@ from compat.scenarios.cases import make_case
 from pyredis.lab.course import library
 from pyredis.lab.course.document import Document, Prediction, parse_document
 from pyredis.lab.course.experiments import Result, run_experiment, scenario_text
+from pyredis.lab.scenario.actions.process import PowerOff, Start
 from pyredis.lab.scenario.model import Expectation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.trace import Trace
@@ -79,8 +80,8 @@ def _obstacle(document: Document, name: str) -> str:
     text = scenario_text(document, name, with_expectations=False)
     if document["experiments"][name]["without"] or "ha-extensions" in text:
         return _ABOUT_PYREDIS
-    steps = [step.words for step in parse_scenario(text).steps]
-    if any(words[0] == "power-off" and ("start", words[1]) in steps for words in steps):
+    actions = [step.action for step in parse_scenario(text).steps]
+    if any(isinstance(each, PowerOff) and Start(each.node) in actions for each in actions):
         return "a real disk cannot lose power"
     if "protected-mode yes" in text and "requirepass" not in text:
         return "protected mode admits the lab's clients, since all of 127.0.0.0/8 is local"

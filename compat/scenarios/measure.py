@@ -93,9 +93,9 @@ def aliases(scenario: Scenario) -> dict[str, str]:
     def treatment(node: str) -> object:
         mention = re.compile(rf"\b{re.escape(node)}\b")
         steps = [
-            (step.time_us, [mention.search(word) is not None or word for word in step.words])
+            (step.time_us, [mention.search(word) is not None or word for word in text.split()])
             for step in scenario.steps
-            if mention.search(" ".join(step.words[1:]))
+            if mention.search(text := str(step.action))
         ]
         return (
             scenario.directives(node),

@@ -1,7 +1,10 @@
-"""Carries out the actions of scenarios on a group of real processes.
+"""Carries out the actions of scenarios on real processes, for ``lab run --real`` and ``up``.
 
-An action is given as the words of a ``Step``. Some take time: a procedure such as ``switch``, or a
-``restart``, which has to see the old process end. These continue while the caller waits.
+Each family of actions has one ``match`` that ends in ``assert_never``, so mypy reports a verb that
+has no case. ``lab/run/actions.py`` does the same in the simulator.
+
+Some actions take time: a procedure such as ``switch``, or a ``restart``, which has to see the old
+process end. These continue while the caller waits, and so do the timers of the group's event loop.
 """
 
 from __future__ import annotations
@@ -11,13 +14,67 @@ import contextlib
 import itertools
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final, assert_never
 
+from pyredis.lab.scenario.actions import Action
+from pyredis.lab.scenario.actions.base import ServerAction
+from pyredis.lab.scenario.actions.cluster import ClusterAction
+from pyredis.lab.scenario.actions.disk import (
+    CutWrite,
+    DiskAction,
+    Erase,
+    FillDisk,
+    FreeDisk,
+    SlowDisk,
+)
+from pyredis.lab.scenario.actions.host import (
+    BreakResolver,
+    ClockJump,
+    Drift,
+    HostAction,
+    NewAddress,
+    RepairResolver,
+    SlowResolver,
+)
+from pyredis.lab.scenario.actions.network import (
+    Cut,
+    Delay,
+    Heal,
+    Hold,
+    NetworkAction,
+    Partition,
+    Release,
+    SetNetwork,
+)
+from pyredis.lab.scenario.actions.operator import (
+    Command,
+    OperatorAction,
+    PauseActor,
+    ResumeActor,
+    Switch,
+    TimeOut,
+)
+from pyredis.lab.scenario.actions.process import (
+    Kill,
+    KillChild,
+    Pause,
+    PowerOff,
+    ProcessAction,
+    Restart,
+    Resume,
+    Start,
+    Stop,
+)
+from pyredis.lab.scenario.actions.targets import names_of
+from pyredis.lab.scenario.network_settings import configure_network
 from pyredis.lab.scenario.procedure import WAIT_MS, Procedure, RunningProcedure, arguments
 from pyredis.lab.scenario.switch import switch
 from pyredis.protocol.client.replies import NO_ANSWER, Reply
+from pyredis.testbed import cluster
 from pyredis.testbed.group import DirectConnection, ObservedGroup
-from pyredis.testbed.routes import ROUTE_ACTIONS
+
+if TYPE_CHECKING:
+    from pyredis.testbed.run import RealRun
 
 POLL_S: Final = 0.1
 _PROCEDURE_POLL_S: Final = 0.005
@@ -27,32 +84,47 @@ class Operator:
     """The actions on one group that are in progress."""
 
     def __init__(
-        self, group: ObservedGroup, on_failure: Callable[[tuple[str, ...], str], None]
+        self,
+        group: ObservedGroup,
+        on_failure: Callable[[Action, str], None],
+        run: RealRun | None = None,
     ) -> None:
-        """``on_failure`` is called with an action that could not be completed, and the reason."""
+        """``on_failure`` is called with an action that could not be completed, and the reason.
+
+        ``run`` is needed for the actions that only scenarios have.
+        """
         self.procedures: deque[Iterator[None]] = deque()
         self._group = group
         self._on_failure = on_failure
-        self._connections: dict[str, DirectConnection] = {}  # named connections, such as a/me
+        self._run = run
+        self._connections: dict[tuple[str, str], DirectConnection] = {}  # by node and actor
         self._commands: set[asyncio.Task[None]] = set()  # commands that await replies
         self._restarting: set[str] = set()  # servers to start as soon as they have exited
 
     def close(self) -> None:
-        """Close the named connections."""
+        """Close the connections of the actors."""
         for connection in self._connections.values():
             connection.close()
 
-    def apply(self, verb: str, *args: str) -> None:
-        """Begin an action on the network or on a process. Raises StartError."""
-        group = self._group
-        if verb in ROUTE_ACTIONS:
-            group.change_routes(verb, *args)
-        elif verb == "cut":
-            group.cut(*args)
-        elif verb == "switch":
-            self.perform((verb, *args), switch(group, group.kind, args[0], group.ip_and_port))
+    def apply(self, action: Action) -> None:
+        """Begin an action whose primaries are resolved, unless its server is in the wrong state.
+
+        Raises StartError.
+        """
+        if isinstance(action, ServerAction) and not self._has_effect(action):
+            return
+        if isinstance(action, ProcessAction):
+            self._apply_to_process(action.name, action)
+        elif isinstance(action, DiskAction | HostAction):
+            self._apply_to_host(action.name, action)
+        elif isinstance(action, NetworkAction):
+            self._apply_to_network(action)
+        elif isinstance(action, OperatorAction):
+            self._operate(action)
+        elif isinstance(action, ClusterAction):
+            self._perform(action, cluster.plan(self._scenario_run, action))
         else:
-            self._apply_to_process(verb, *args)
+            assert_never(action)
 
     def wait(self, seconds: float) -> None:
         """Wait for ``seconds``, and continue the actions in progress. Raises StartError."""
@@ -79,56 +151,137 @@ class Operator:
             self.wait(min(POLL_S, end_s - loop.time()))
         return reason
 
+    @property
+    def _scenario_run(self) -> RealRun:
+        assert self._run is not None, "an action that needs a scenario must be SCENARIOS_ONLY"
+        return self._run
+
+    def _has_effect(self, action: ServerAction) -> bool:
+        if isinstance(action, Start) and self._group.processes[action.name].is_stopping:
+            return True  # A real shutdown takes longer than the scenario has allowed for.
+        return self._group.state_of(action.name) in action.spec.acts_on
+
+    # The families of actions
+
+    def _apply_to_process(self, name: str, action: ProcessAction) -> None:
+        group = self._group
+        match action:
+            case Kill():
+                group.kill(name)
+            case PowerOff():
+                self._scenario_run.power_off(name)
+            case Stop():
+                self._shut_down(action)
+            case Start():
+                self._start_when_down(name)
+            case Restart():
+                self._restart(action)
+            case Pause():
+                group.pause(name)
+            case Resume():
+                group.resume(name)
+            case KillChild():
+                self._scenario_run.server(name).kill_child()
+            case _:
+                assert_never(action)
+
+    def _apply_to_host(self, name: str, action: DiskAction | HostAction) -> None:
+        match action:
+            case FillDisk():
+                self._scenario_run.server(name).fill_disk(is_full=True)
+            case FreeDisk():
+                self._scenario_run.server(name).fill_disk(is_full=False)
+            case Erase():
+                self._scenario_run.server(name).erase()
+            case (
+                SlowDisk()
+                | CutWrite()
+                | ClockJump()
+                | Drift()
+                | NewAddress()
+                | SlowResolver()
+                | BreakResolver()
+                | RepairResolver()
+            ):
+                raise NotImplementedError(action.spec.runs_on.why_not_real)
+            case _:
+                assert_never(action)
+
+    def _apply_to_network(self, action: NetworkAction) -> None:
+        match action:
+            case Partition() | Hold() | Release() | Delay() | Heal():
+                self._group.change_routes(action)
+            case Cut():
+                self._group.cut(*names_of(action.hosts()))
+            case SetNetwork(setting):
+                configure_network(self._scenario_run.network.settings, setting)
+            case _:
+                assert_never(action)
+
+    def _operate(self, action: OperatorAction) -> None:
+        group = self._group
+        match action:
+            case Command():  # ``up`` sends its commands itself, since they may block.
+                self._scenario_run.send([action])
+            case Switch():
+                self._perform(action, switch(group, group.kind, action.name, group.ip_and_port))
+            case TimeOut():
+                raise NotImplementedError(action.spec.runs_on.why_not_real)
+            case PauseActor() | ResumeActor():
+                pass
+            case _:
+                assert_never(action)
+
     # Processes
 
-    def _apply_to_process(self, verb: str, name: str) -> None:
-        group, process = self._group, self._group.processes[name]
-        if not process.is_up:
-            if verb in ("start", "restart"):
-                group.launch(name)
-        elif verb == "kill":
-            group.kill(name)
-        elif verb in ("pause", "resume"):
-            group.hub.report("status", name, change=verb)
-            (process.pause if verb == "pause" else process.resume)()
-        elif verb in ("stop", "restart"):
-            self._stop(verb, name)
-        elif verb != "start":
-            raise NotImplementedError(verb)
-        elif process.is_stopping:
+    def _start_when_down(self, name: str) -> None:
+        if self._group.is_up(name):
             self._restarting.add(name)
+        else:
+            self._group.launch(name)
 
-    def _stop(self, verb: str, name: str) -> None:
+    def _restart(self, action: Restart) -> None:
+        if self._group.is_up(action.name):
+            self._restarting.add(action.name)
+            self._shut_down(action)
+        else:
+            self._group.launch(action.name)
+
+    def _shut_down(self, action: ProcessAction) -> None:
         """Send SHUTDOWN. A reply comes only if the server refuses."""
+        name = action.name
         process = self._group.processes[name]
 
         def on_refusal(_: int, reply: Reply) -> None:
             process.is_stopping = False
             self._restarting.discard(name)
-            self._on_failure((verb, name), f"{name} refuses to shut down: {reply}")
+            self._on_failure(action, f"{name} refuses to shut down: {reply}")
 
         process.is_stopping = True
-        if verb == "restart":
-            self._restarting.add(name)
         self.send(name, [["SHUTDOWN"]], on_refusal)
 
     # Commands
 
     def send(
-        self, place: str, requests: Sequence[Sequence[str]], on_reply: Callable[[int, Reply], None]
+        self,
+        name: str,
+        requests: Sequence[Sequence[str]],
+        on_reply: Callable[[int, Reply], None],
+        actor: str = "",
     ) -> None:
-        """Send requests to ``node`` or ``node/connection``; pass on each reply with its index.
+        """Send requests to a node, and pass on each reply with its index.
 
-        The next action should follow the replies, but a command may block, so the wait is short.
+        The connection of an ``actor`` stays open. The next action should follow the replies, but a
+        command may block, so the wait for them is short.
         """
-        name, loop = place.partition("/")[0], self._group.loop
+        loop = self._group.loop
         connection = DirectConnection(self._group.processes[name].target)
-        if place != name:
-            connection = self._connections.setdefault(place, connection)
+        if actor:
+            connection = self._connections.setdefault((name, actor), connection)
 
         async def ask() -> None:
             indexes = itertools.count()
-            with contextlib.closing(connection) if place == name else contextlib.nullcontext():
+            with contextlib.nullcontext() if actor else contextlib.closing(connection):
                 async for reply in connection.ask(requests):
                     if reply is not NO_ANSWER:
                         on_reply(next(indexes), reply)
@@ -145,9 +298,9 @@ class Operator:
 
     # Procedures
 
-    def perform(self, words: tuple[str, ...], procedure: Procedure) -> None:
-        """Begin the procedure for the action ``words``."""
-        self.procedures.append(self._steps_of(RunningProcedure(words, procedure)))
+    def _perform(self, action: Action, procedure: Procedure) -> None:
+        """Begin the procedure for an action."""
+        self.procedures.append(self._steps_of(RunningProcedure(action, procedure)))
 
     def _steps_of(self, job: RunningProcedure) -> Iterator[None]:
         """Run a procedure, and yield after each of its commands."""
@@ -165,4 +318,4 @@ class Operator:
                     yield
             yield
         if job.error:
-            self._on_failure(job.words, job.error)
+            self._on_failure(job.action, job.error)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.lab.cluster import operator
 from pyredis.lab.cluster.operator_context import NodeView, OperatorContext
+from pyredis.lab.scenario.actions.cluster import ClusterAction
 from pyredis.lab.scenario.procedure import Procedure
 from pyredis.protocol.client.replies import Failure, text
 from pyredis.protocol.nodes import read_line
@@ -19,9 +20,9 @@ if TYPE_CHECKING:
     from pyredis.testbed.run import RealRun
 
 
-def plan(run: RealRun, words: tuple[str, ...]) -> Procedure:
+def plan(run: RealRun, action: ClusterAction) -> Procedure:
     """Return the operator's procedure for a scenario step."""
-    return operator.plan(OperatorContext(run, partial(_views, run), lambda: True), words)
+    return operator.plan(OperatorContext(run, partial(_views, run), lambda: True), action)
 
 
 def _views(run: RealRun) -> dict[str, NodeView]:

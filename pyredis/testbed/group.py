@@ -20,6 +20,8 @@ from typing import Final
 
 from pyredis.base.system.watchdog import Watchdog
 from pyredis.config.kinds import encode
+from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.scenario.actions.network import RouteChange
 from pyredis.local import Member, NodeSpec, State
 from pyredis.local.process import START_S
 from pyredis.protocol.client.blocking import Target, tls_context
@@ -146,9 +148,21 @@ class ObservedGroup(ABC):
             self._on_exit(name, "killed")  # first, so that the story has it before its effects
             self.processes[name].kill()
 
-    def change_routes(self, verb: str, *args: str) -> None:
-        """Apply a step of ``ROUTE_ACTIONS`` to ``routes``. A subclass extends this."""
-        self.routes = self.routes.after(verb, *args)
+    def pause(self, name: str) -> None:
+        """Suspend a node's process, if it is running."""
+        if self.state_of(name) is ProcessState.UP:
+            self.hub.report("status", name, change="pause")
+            self.processes[name].pause()
+
+    def resume(self, name: str) -> None:
+        """Let a node's process continue, if it is suspended."""
+        if self.state_of(name) is ProcessState.PAUSED:
+            self.hub.report("status", name, change="resume")
+            self.processes[name].resume()
+
+    def change_routes(self, action: RouteChange) -> None:
+        """Apply an action to ``routes``. A subclass extends this."""
+        self.routes = self.routes.after(action)
         self.hub.report("state", **self.routes.state())
 
     @abstractmethod
@@ -188,6 +202,13 @@ class ObservedGroup(ABC):
     def is_up(self, node: str) -> bool:
         """Return whether a node's process exists, running or paused."""
         return node in self.processes and self.processes[node].is_up
+
+    def state_of(self, name: str) -> ProcessState:
+        """Return the state of a node's process, in the simulator's terms."""
+        process = self.processes[name]
+        if not process.is_up:
+            return ProcessState.DOWN
+        return ProcessState.PAUSED if process.state is State.PAUSED else ProcessState.UP
 
     def monitors(self) -> list[str]:
         """Return the names of all Sentinels or, without Sentinels, of all data nodes."""

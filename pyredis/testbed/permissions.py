@@ -16,6 +16,7 @@ from typing import Final
 from pyredis.commands.table import command_table
 from pyredis.config.kinds import Text, decode, encode
 from pyredis.config.table import BY_NAME
+from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.conditions import CommandReply
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS
 from pyredis.lab.scenario.model import Scenario, ScenarioError
@@ -90,7 +91,7 @@ def _hazards(scenario: Scenario) -> Iterator[tuple[int, str, str]]:
     for each in scenario.config:
         yield each.line, each.text, rules.of_line(each.text)
     commands = [
-        (each.line, each.words[3:]) for each in scenario.steps if each.words[0] == "command"
+        (step.line, step.action.argv) for step in scenario.steps if isinstance(step.action, Command)
     ]
     for expectation in scenario.expectations:
         if isinstance(expectation.condition, CommandReply):

@@ -43,7 +43,7 @@ class ServerProcess(Member):
     def launch(self) -> None:
         """Start the process without waiting for it to accept connections. Raises StartError."""
         super().launch()
-        self.fill_disk(self._is_disk_full)
+        self.fill_disk(is_full=self._is_disk_full)
 
     def kill(self) -> None:
         """Send SIGKILL to the server and its children, and wait for the server to exit."""
@@ -59,7 +59,7 @@ class ServerProcess(Member):
                     for pid in path.read_text().split():
                         os.kill(int(pid), signal.SIGKILL)
 
-    def fill_disk(self, is_full: bool) -> None:
+    def fill_disk(self, *, is_full: bool) -> None:
         """Make all writes to files fail, also after a restart; or let them succeed again."""
         self._is_disk_full = is_full
         import resource  # Windows lacks it, and must get as far as ``check_possible``

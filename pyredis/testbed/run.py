@@ -27,12 +27,19 @@ from pyredis.base.system import IS_LINUX
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import NEVER_US, ReplyPosition, SimClient
 from pyredis.lab.clients.counters import client_count
+from pyredis.lab.scenario.actions import Action
+from pyredis.lab.scenario.actions.base import ServerAction
+from pyredis.lab.scenario.actions.cluster import ClusterAction
+from pyredis.lab.scenario.actions.operator import Command, Switch
+from pyredis.lab.scenario.actions.process import Kill, PowerOff
+from pyredis.lab.scenario.actions.targets import Primary
 from pyredis.lab.scenario.conditions import CheckCount, Condition, Count, Settled
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
-from pyredis.lab.scenario.groups import resolve_target, running_primary
-from pyredis.lab.scenario.model import OPERATIONS, Expectation, Scenario, Step
-from pyredis.lab.scenario.render import render, show_action, show_expectation
+from pyredis.lab.scenario.groups import resolve_primaries, running_primary
+from pyredis.lab.scenario.model import Expectation, Scenario, Step
+from pyredis.lab.scenario.network_settings import configure_network
+from pyredis.lab.scenario.render import render, show_expectation
 from pyredis.lab.scenario.shards import disagreement
 from pyredis.lab.scenario.vocabulary import CLIENT_COUNTERS
 from pyredis.lab.simulator import KINDS
@@ -42,36 +49,15 @@ from pyredis.lab.world.world import US_PER_S, World
 from pyredis.local import StartError
 from pyredis.local.process import START_S
 from pyredis.protocol.client.replies import Failure, Reply
-from pyredis.testbed import cluster
 from pyredis.testbed.actions import POLL_S, Operator
 from pyredis.testbed.addresses import HOSTS_MAX, PORT
 from pyredis.testbed.group import exit_reason
 from pyredis.testbed.ledgers import lost_writes
-from pyredis.testbed.processes import ServerProcess
 from pyredis.testbed.servers import Servers
 from pyredis.testbed.world import RealWorld
 
-_UNSUPPORTED: Final = {
-    "clock": "all processes have the same clock",
-    "drift": "all processes have the same clock",
-    "slow-disk": "the disk cannot be slowed down",
-    "cut-write": "the disk cannot lose power",
-    "time-out": "the timers of a process cannot be set",
-    "new-address": "a process keeps the address that it listens on",
-    **dict.fromkeys(
-        ("slow-resolver", "break-resolver", "repair-resolver"), "the hosts have no names"
-    ),
-}
 _SIMULATOR_COUNTERS: Final = ("unexplained-writes", "unavailable-writes", "split-writes")
 """Counters that only the simulator has."""
-_PROCESS_FAULTS: Final[dict[str, Callable[[ServerProcess], None]]] = {
-    "fill-disk": lambda process: process.fill_disk(True),
-    "free-disk": lambda process: process.fill_disk(False),
-    "kill-child": ServerProcess.kill_child,
-    "erase": ServerProcess.erase,
-}
-_STOPPING_ACTIONS: Final = ("kill", "power-off", "stop", "restart", "pause")
-"""The actions before which a server's sync counters are read."""
 _PROGRESS_S: Final = 5.0
 _HANDSHAKE_S: Final = 10.0
 _OPERATION_S: Final = 10.0
@@ -104,9 +90,11 @@ def check_possible(scenario: Scenario) -> None:
             "the hosts of real processes have neither names nor IPv6 addresses"
         )
     for step in scenario.steps:
-        what, why = step.words[0], _UNSUPPORTED.get(step.words[0])
-        if "announce-hostnames" in step.words:
-            what, why = "announce-hostnames", "the hosts have no names that could be resolved"
+        what = step.action.spec.verb
+        why = step.action.spec.runs_on.why_not_real
+        if isinstance(step.action, Command) and "announce-hostnames" in step.action.argv:
+            what = "announce-hostnames"
+            why = "the hosts have no names that could be resolved"
         if why:
             place = f"line {step.line}" if step.line else "random faults"
             raise SimulationOnlyError(
@@ -139,10 +127,10 @@ class RealRun(Servers):
         self._trace = trace
         self._outcome = Outcome(seed, scenario)
         self.history = self._outcome.history
-        self._operator = Operator(self, self._on_failure)
+        self._operator = Operator(self, self._on_failure, run=self)
         self._replies: dict[str, Reply] = {}
-        first = (step.words for step in scenario.steps if not step.time_us)
-        self._absent = {words[1] for words in first if words[0] in ("kill", "power-off")}
+        first = (step.action for step in scenario.steps if not step.time_us)
+        self._absent = {str(each.node) for each in first if isinstance(each, Kill | PowerOff)}
         self._undecided = [
             each for each in scenario.expectations if not _needs_simulator(each.condition)
         ]
@@ -161,8 +149,8 @@ class RealRun(Servers):
         """Run the scenario to its end, or to the first violation. Raises StartError, OSError."""
         with contextlib.closing(self):
             with self.world.stopped():
-                for words in self.scenario.network:
-                    self.network.settings.set(words)
+                for setting in self.scenario.network:
+                    configure_network(self.network.settings, setting)
                 for name in self.scenario.servers:
                     program = self._setup.programs.get(name)
                     self.add_server(name, program, has_probes and not program)
@@ -206,11 +194,11 @@ class RealRun(Servers):
 
     def _let_lead(self, name: str) -> None:
         """Wait for a Raft group's first leader, and have it hand over to ``name``, if need be."""
-        if self._await(lambda: "" if running_primary(self, ()) else "no leader", START_S):
+        if self._await(lambda: "" if running_primary(self, Primary()) else "no leader", START_S):
             raise StartError("the group has elected no leader")
-        if running_primary(self, ()) != name:
-            self._operator.apply("switch", name)
-            self._await(lambda: "busy" if self._operator.procedures else "", START_S)
+        if running_primary(self, Primary()) != name:
+            self._operator.apply(Switch(name))
+            self._await_procedures(START_S)
 
     def _unconnected(self) -> str:
         """Return "" once the primaries list all replicas, whose syncs may be yet to come."""
@@ -289,65 +277,57 @@ class RealRun(Servers):
 
         Consecutive starts run together, and so do consecutive commands on one connection.
         """
+        resolved = (resolve_primaries(self, step.action) for step in steps)
+        actions = [each for each in resolved if each is not None]
+        self.count_syncs(
+            each.name
+            for each in actions
+            if isinstance(each, ServerAction) and each.spec.stops_replies
+        )
+        for _, batch in itertools.groupby(actions, _batch_key):
+            self._run_batch(list(batch))
 
-        def batch(words: tuple[str, ...]) -> tuple[str, ...]:
-            return words[: 2 if words[0] == "command" else 1]
+    def _run_batch(self, actions: Sequence[Action]) -> None:
+        """Carry out actions that have the same ``_batch_key``, with the clock stopped."""
+        for action in actions:
+            self._note("fault", str(action))
+            self.step(str(action))
+        pipeline = [each for each in actions if isinstance(each, Command) and each.actor]
+        with self.world.stopped():
+            if pipeline:
+                self.send(pipeline)
+                return
+            if isinstance(actions[0], ClusterAction):
+                self._await_procedures(_OPERATION_S)  # In the simulator they have ended by now.
+            for action in actions:
+                self._operator.apply(action)
+            self.await_starts()
 
-        taken = [words for step in steps if (words := resolve_target(self, step.words))]
-        self.count_syncs(words[1] for words in taken if words[0] in _STOPPING_ACTIONS)
-        for (verb, *place), group in itertools.groupby(taken, batch):
-            actions = list(group)
-            for action in map(show_action, actions):
-                self._note("fault", action)
-                self.step(action)
-            if verb == "actor":
-                continue  # the scenario itself plays an actor
-            with self.world.stopped():
-                if place and "/" in place[0]:
-                    self._send(place[0], [words[2:] for words in actions])
-                    continue
-                if verb in OPERATIONS:  # in the simulator, earlier procedures have ended by now
-                    self._await(lambda: "busy" if self._operator.procedures else "", _OPERATION_S)
-                for words in actions:
-                    self._run_action(*words)
-                self.await_starts()
+    def _await_procedures(self, seconds: float) -> None:
+        self._await(lambda: "busy" if self._operator.procedures else "", seconds)
 
-    def _run_action(self, verb: str, *args: str) -> None:
-        """Carry out an action that only scenarios have, or pass it to the operator."""
-        if verb == "command":
-            self._send(args[0], [args[1:]])
-        elif verb == "network":
-            self.network.settings.set(args)
-        elif verb in OPERATIONS:
-            self._operator.perform((verb, *args), cluster.plan(self, (verb, *args)))
-        elif verb == "power-off":
-            self.network.unpowered.add(args[0])
-            self.kill(args[0])
-        elif verb in _PROCESS_FAULTS:
-            _PROCESS_FAULTS[verb](cast(ServerProcess, self.processes[args[0]]))
-        else:
-            self._operator.apply(verb, *args)
+    def _on_failure(self, action: Action, why: str) -> None:
+        self.remark(f"{action}: stopped: {why}")
 
-    def _on_failure(self, words: tuple[str, ...], why: str) -> None:
-        self.remark(f"{' '.join(words)}: stopped: {why}")
-
-    def _send(self, place: str, commands: Sequence[Sequence[str]]) -> None:
-        """Send commands, and store their replies. Each is a label, or "", and the arguments."""
-        name = place.partition("/")[0]
+    def send(self, commands: Sequence[Command]) -> None:
+        """Send commands with the same node and actor in one piece, and store their replies."""
+        name = commands[0].name
         if self.is_up(name):
-            requests = [self.arguments(argv) for _, *argv in commands]
-            self._operator.send(place, requests, partial(self._on_reply, name, commands))
+            requests = [self.arguments(each.argv) for each in commands]
+            on_reply = partial(self._on_reply, commands)
+            self._operator.send(name, requests, on_reply, commands[0].actor)
         else:
-            for _, *argv in commands:
-                self._outcome.refused(self.world.now_us, name, argv, f"{name} is down")
+            for each in commands:
+                self._outcome.refused(self.world.now_us, name, each.argv, f"{name} is down")
 
-    def _on_reply(self, name: str, commands: Sequence[Sequence[str]], at: int, raw: Reply) -> None:
-        (label, *argv), reply = commands[at], self.network.addresses.as_simulated(raw)
-        self._note("ask", name, " ".join(argv), show_reply(argv, reply))
-        if label:
-            self._replies[label] = reply
+    def _on_reply(self, commands: Sequence[Command], index: int, raw: Reply) -> None:
+        command = commands[index]
+        reply = self.network.addresses.as_simulated(raw)
+        self._note("ask", command.name, " ".join(command.argv), show_reply(command.argv, reply))
+        if command.label:
+            self._replies[command.label] = reply
         elif isinstance(reply, Failure):
-            self._outcome.refused(self.world.now_us, name, argv, reply)
+            self._outcome.refused(self.world.now_us, command.name, command.argv, reply)
 
     # Conditions
 
@@ -486,6 +466,11 @@ def _needs_simulator(condition: Condition) -> bool:
     if isinstance(condition, Count):
         return condition.counter in _SIMULATOR_COUNTERS
     return isinstance(condition, CheckCount | Settled)
+
+
+def _batch_key(action: Action) -> object:
+    """Return what consecutive actions must share to run together: the connection or the verb."""
+    return (action.node, action.actor) if isinstance(action, Command) else type(action)
 
 
 def _span(each: Expectation) -> tuple[int, int]:

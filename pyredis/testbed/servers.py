@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from pyredis.lab.cluster.bootstrap import initial_nodes_conf
+from pyredis.lab.scenario.actions.network import Release, RouteChange
 from pyredis.lab.scenario.configuration import (
     ADDRESS_COMMANDS,
     CLUSTER_DEFAULTS,
@@ -113,12 +114,23 @@ class Servers(ObservedGroup):
         super()._on_exit(name, reason)
         self.network.refuse(name)
 
-    def change_routes(self, verb: str, *args: str) -> None:
-        """Apply a step of ``ROUTE_ACTIONS`` to the proxies."""
-        super().change_routes(verb, *args)
+    def power_off(self, name: str) -> None:
+        """Kill a server, and make its host silent until the next start."""
+        self.network.unpowered.add(name)
+        self.kill(name)
+
+    def server(self, name: str) -> ServerProcess:
+        """Return the process of a server, with the faults of its disk and its children."""
+        process = self.processes[name]
+        assert isinstance(process, ServerProcess)
+        return process
+
+    def change_routes(self, action: RouteChange) -> None:
+        """Apply an action to the proxies."""
+        super().change_routes(action)
         self.network.routes = self.routes
-        if verb == "release":
-            self.network.resend(between(*args))
+        if isinstance(action, Release):
+            self.network.resend(between(action.sources, action.targets))
 
     def cut(self, *names: str) -> None:
         """Reset the connections of one host, or those between two."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.lab.scenario.render import render, show_action
+from pyredis.lab.scenario.render import render
 from tests.cluster.scenes import run
 from tests.lab.campaigns.cluster import random_scenario
 from tests.support.scenarios import parse_demanding
@@ -58,13 +58,13 @@ def test_an_erased_node_replaces_its_former_id() -> None:
 
 def test_the_campaign_draws_everything_that_operators_do() -> None:
     scenarios = [random_scenario(seed) for seed in range(1, 201)]
-    texts = ["\n".join(show_action(step.words) for step in each.steps) for each in scenarios]
+    texts = ["\n".join(str(step.action) for step in each.steps) for each in scenarios]
     for action in (
         *("reshard", "abort", "fix", "add-node", "add-replica", "del-node", "restart", "stop"),
         *("erase", "new-address", "delay {", "RESET", "BUMPEPOCH", "FAILOVER"),
     ):
         assert sum(action in text for text in texts) >= 4, action
     for each in scenarios[:20]:
-        assert [step.words for step in parse_demanding(render(each)).steps] == [
-            step.words for step in each.steps
+        assert [step.action for step in parse_demanding(render(each)).steps] == [
+            step.action for step in each.steps
         ]

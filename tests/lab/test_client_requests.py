@@ -9,6 +9,7 @@ import pytest
 from pyredis.lab.clients.client import Load, ReplyPosition, SimClient
 from pyredis.lab.cluster.client import SimClusterClient
 from pyredis.lab.history.operations import History
+from pyredis.lab.scenario.network_settings import Latency, configure_network
 from pyredis.lab.world.network import Endpoint, SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS as MS
@@ -37,7 +38,7 @@ class Servers:
         self.log: list[str] = []
         self.waits: list[tuple[str, int, int]] = []
         network = SimNetwork(self.world, Trace())
-        network.settings.set(["delay", "0", "0"])
+        configure_network(network.settings, Latency(0, 0))
         for name in "ab":
             network.host(name).ports[6379] = self.accept
         kind = SimClient if load.slot is None else SimClusterClient

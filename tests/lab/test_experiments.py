@@ -9,6 +9,8 @@ import pytest
 
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.compare import ASCII_BARS, Measurement, chart, statistics
+from pyredis.lab.scenario.actions import Action
+from pyredis.lab.scenario.actions.network import Hold, Partition
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
@@ -123,8 +125,12 @@ def test_a_step_without_a_primary_is_reported() -> None:
 
 def test_an_action_on_a_host_acts_on_its_members() -> None:
     text = f"{GROUP}host h: a s x\nat 1s partition h\nat 2s clock h +1s\nat 3s power-off h"
-    assert [" ".join(step.words) for step in parse_scenario(text).steps] == [
-        *("partition a,s,x b", "clock a 1000000", "clock s 1000000", "power-off a", "power-off s")
+    assert [str(step.action) for step in parse_scenario(text).steps] == [
+        "partition {a,s,x} from {b}",
+        "clock a +1s",
+        "clock s +1s",
+        "power-off a",
+        "power-off s",
     ]
 
 
@@ -229,11 +235,12 @@ def test_new_copies_a_scenario_and_overwrites_nothing(tmp_path: Path) -> None:
 
 
 def test_sets_hold_and_to_are_shorthands() -> None:
-    def steps(*actions: str) -> list[tuple[str, ...]]:
+    def steps(*actions: str) -> list[Action]:
         text = "\n".join(["nodes a b c", *(f"at 1s {each}" for each in actions)])
-        return [step.words for step in parse_scenario(text).steps]
+        return [step.action for step in parse_scenario(text).steps]
 
     assert steps("kill {a,c}") == steps("kill a", "kill c")
-    assert steps("partition a to b") == steps("partition a -> b") == [("block", "a", "b")]
-    assert steps("hold a -> b") == [("block", "a", "b", "hold")]
+    assert steps("partition a to b") == steps("partition a -> b")
+    assert steps("partition a -> b") == [Partition(("a",), ("b",), is_one_way=True)]
+    assert steps("hold a -> b") == [Hold(("a",), ("b",))]
     assert steps("delay a to {b,c} 1s") == steps("delay a -> {b,c} 1s")

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from pyredis.lab.scenario.network_settings import Latency, TcpTimeout, configure_network
 from pyredis.lab.world.network import (
     CLOSED,
     REFUSED,
@@ -265,8 +266,8 @@ def test_a_slow_route_delays_one_direction_until_it_is_healed() -> None:
 def exact() -> Net:
     """Return a network whose delay is always 1 ms, and whose connections time out after 1000 s."""
     net = Net()
-    net.network.settings.set(["delay", "1000", "1000"])
-    net.network.settings.set(["timeout", str(1000 * US_PER_S)])
+    configure_network(net.network.settings, Latency(1000, 1000))
+    configure_network(net.network.settings, TcpTimeout(1000 * US_PER_S))
     return net
 
 
@@ -375,7 +376,7 @@ def test_more_data_does_not_hasten_the_retransmission_to_a_vanished_peer() -> No
 
 @pytest.mark.parametrize(("delay_us", "is_late"), [(50_000, False), (50_001, True)])
 def test_a_delay_of_more_than_50_ms_is_recorded(net: Net, delay_us: int, is_late: bool) -> None:
-    net.network.settings.set(["delay", str(delay_us), str(delay_us)])
+    configure_network(net.network.settings, Latency(delay_us, delay_us))
     net.endpoint.send(b"x")
     assert net.endpoint.route.late_us == (net.world.now_us + delay_us) * is_late
 

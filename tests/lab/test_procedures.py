@@ -7,6 +7,7 @@ import pytest
 from pyredis.cluster.model.slots import ALL
 from pyredis.lab.cluster.operator import plan
 from pyredis.lab.cluster.operator_context import NodeView, OperatorContext
+from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.procedure import RunningProcedure
 from pyredis.protocol.client.replies import Failure, Reply
 from tests.lab.checks.stubs import Stub
@@ -77,12 +78,14 @@ class Nodes:
             del keys[words[1]]
         return "OK"
 
+    def begin(self, action: str) -> RunningProcedure:
+        (step,) = parse_scenario(f"cluster\nnodes {' '.join(self.words)}\nat 0s {action}").steps
+        context = OperatorContext(self, self.views, lambda: True)
+        return RunningProcedure(step.action, plan(context, step.action))
+
     def perform(self, action: str) -> list[str]:
         """Return the commands that change something in the first round, and why it stopped."""
-        words = tuple(action.split())
-        running = RunningProcedure(
-            words, plan(OperatorContext(self, self.views, lambda: True), words)
-        )
+        running = self.begin(action)
         reply: Reply = None
         while request := running.advance(reply):
             name, *commands = request
@@ -193,7 +196,6 @@ def test_commands_of_an_action(action: str, nodes: str, expected: str) -> None:
     ],
 )
 def test_the_operator_gives_up(action: str, nodes: str, waits: int, error: str) -> None:
-    run, words = Nodes(nodes), tuple(action.split())
-    running = RunningProcedure(words, plan(OperatorContext(run, run.views, lambda: True), words))
+    running = Nodes(nodes).begin(action)
     requests = list(iter(lambda: running.advance(None), None))
     assert (requests.count(()), running.error) == (waits, error)

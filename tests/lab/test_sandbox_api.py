@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from pyredis.lab.scenario.actions.network import Partition
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.recorder import LiveRecording, record
@@ -123,7 +124,7 @@ def test_a_step_is_appended_and_a_late_one_extends_the_run(time_us: int, expecte
 
 def test_an_earlier_partition_applies_to_a_new_client() -> None:
     (step,) = parse_scenario(editing.add_client("nodes a b\nat 1s partition a", 2_000_000)).steps
-    assert step.words == ("partition", "a", "b,w1")
+    assert step.action == Partition(("a",), ("b", "w1"))
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.lab.scenario.actions.host import ClockJump
+from pyredis.lab.scenario.actions.network import Heal, Partition
+from pyredis.lab.scenario.actions.operator import Command
+from pyredis.lab.scenario.actions.process import Kill, Pause, Start
 from pyredis.lab.scenario.comparison import Comparison
 from pyredis.lab.scenario.conditions import (
     CommandReply,
@@ -15,6 +19,7 @@ from pyredis.lab.scenario.conditions import (
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import count_events
 from pyredis.lab.scenario.model import Expectation, ScenarioError, Step
+from pyredis.lab.scenario.network_settings import Latency, PacketLoss
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.scenario.vocabulary import CLUSTER_EVENTS, SENTINEL_EVENTS
@@ -72,8 +77,8 @@ def test_all_statements_are_parsed() -> None:
     scenario = parse_scenario(EXAMPLE)
     assert scenario.nodes == ("a", "b", "c")
     assert scenario.directives("b") == ["replicaof {a}", 'save ""']
-    assert scenario.network[0] == ("delay", "1000", "5000")
-    assert scenario.network[1] == ("loss", "5000")
+    assert scenario.network[0] == Latency(1000, 5000)
+    assert scenario.network[1] == PacketLoss(ppm=5000)
     w, v = scenario.loads
     assert (w.targets, w.interval_us, w.mix, w.wait) == (
         ("a",),
@@ -85,13 +90,13 @@ def test_all_statements_are_parsed() -> None:
     assert v.finds_primary
     assert v.targets == ("a", "b")
     assert scenario.end_us == 40 * US_PER_S
-    steps = {step.words for step in scenario.steps}
-    assert ("partition", "a,b", "c") in steps
-    assert ("partition", "c", "a,b,w,v") in steps
-    assert ("block", "a", "b,c") in steps
-    assert ("command", "a/x", "set", "SET", "a key", "#1") in steps
-    assert ("clock", "c", str(-3600 * US_PER_S)) in steps
-    assert sum(step.words == ("command", "c", "", "PING") for step in scenario.steps) == 3
+    actions = [step.action for step in scenario.steps]
+    assert Partition(("a", "b"), ("c",)) in actions
+    assert Partition(("c",), ("a", "b", "w", "v")) in actions
+    assert Partition(("a",), ("b", "c"), is_one_way=True) in actions
+    assert Command("a", ("SET", "a key", "#1"), actor="x", label="set") in actions
+    assert ClockJump("c", -3600 * US_PER_S) in actions
+    assert actions.count(Command("c", ("PING",))) == 3
     assert scenario.expectations[0] == Expectation(EqualData(("a", "b")), 5 * US_PER_S, line=29)
     assert scenario.expectations[3].condition == CommandReply(
         "a", ("GET", "a key"), Comparison("==", "#1")
@@ -103,8 +108,8 @@ def test_render_and_parse_round_trip(text: str) -> None:
     rendered = render(parse_scenario(text))
     again = parse_scenario(rendered)
     assert render(again) == rendered
-    assert [step.words for step in again.steps] == [
-        step.words for step in parse_scenario(text).steps
+    assert [step.action for step in again.steps] == [
+        step.action for step in parse_scenario(text).steps
     ]
 
 
@@ -112,8 +117,8 @@ def test_render_and_parse_round_trip(text: str) -> None:
 def test_random_scenarios_round_trip(seed: int) -> None:
     scenario = random_scenario(seed)
     again = parse_scenario(render(scenario))
-    assert [(s.time_us, s.words) for s in again.steps] == [
-        (s.time_us, s.words) for s in scenario.steps
+    assert [(s.time_us, s.action) for s in again.steps] == [
+        (s.time_us, s.action) for s in scenario.steps
     ]
     assert again.loads == scenario.loads
     assert (again.config, again.network, again.end_us) == (
@@ -129,7 +134,7 @@ def test_random_scenarios_round_trip(seed: int) -> None:
         ("frobnicate", "line 3: expected one of title, nodes"),
         ("at 5 heal", "line 3: expected a time such as 5s, 200ms or 1.5m, found '5'"),
         ("at 5s", "expected an action, found 'the end of the line'"),
-        ("at 5s explode a", "expected an action (NODE: COMMAND, partition, delay, heal"),
+        ("at 5s explode a", "expected an action (NODE: COMMAND, kill, power-off, stop"),
         ("at 5s kill z", "expected one of a, b, found 'z'"),
         ("at 5s kill", "expected a node"),
         ("at 5s heal now", "expected the end of the line, found 'now'"),
@@ -266,7 +271,7 @@ def test_braces_are_part_of_a_word() -> None:
         'at 1s a/c: SET "->" {b.port}\n'
     )
     assert scenario.directives("b") == ["hz 20"]
-    assert [step.words[3:] for step in scenario.steps] == [
+    assert [step.action.argv for step in scenario.steps] == [
         ("SET", "{user}1", '{"x": 1}'),
         ("SET", "->", "{b.port}"),
     ]
@@ -286,7 +291,7 @@ def test_random_faults_become_steps_that_end_in_time() -> None:
     assert first.faults == ()
     assert len(first.steps) > 40
     assert draw_faults(scenario, 2).steps != first.steps
-    assert {step.words[0] for step in first.steps} >= {"kill", "start", "pause", "heal", "command"}
+    assert {type(step.action) for step in first.steps} >= {Kill, Start, Pause, Heal, Command}
     assert all(step.time_us <= 20 * US_PER_S for step in first.steps)
     assert list(first.steps) == sorted(first.steps, key=lambda step: step.time_us)
     assert isinstance(first.steps[0], Step)

@@ -7,6 +7,8 @@ import pytest
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.run.shrink import Shrinker, signature
 from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.scenario.actions.network import Partition
+from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
@@ -38,7 +40,7 @@ def test_a_failing_run_shrinks_to_its_cause() -> None:
     assert found.nodes == ("b",)
     assert found.loads == ()
     assert found.config == ()
-    assert [step.words for step in found.steps] == [("power-off", "b")]
+    assert [step.action for step in found.steps] == [PowerOff("b")]
     assert len(found.expectations) == 1
     again = Simulation(parse_scenario(render(found)), 5).run()
     assert again.violations[0].text == shrinker.violation.text
@@ -72,7 +74,7 @@ def test_a_shrunk_scenario_can_be_parsed() -> None:
 
     def partitioned(scenario: Scenario) -> Outcome:
         outcome = Outcome(5, scenario)
-        if any(step.words[0] == "partition" for step in scenario.steps) and scenario.config:
+        if any(isinstance(step.action, Partition) for step in scenario.steps) and scenario.config:
             outcome.violations.append(Violation("planted", "", 1))
         return outcome
 
@@ -88,9 +90,9 @@ def test_a_shrunk_scenario_can_be_parsed() -> None:
 
 def planted(scenario: Scenario) -> Outcome:
     """Stand in for a simulation that fails if the scenario pauses a, kills b and has a client."""
-    words = [step.words for step in scenario.steps]
+    actions = [step.action for step in scenario.steps]
     outcome = Outcome(5, scenario)
-    if ("pause", "a") in words and ("kill", "b") in words and scenario.loads:
+    if Pause("a") in actions and Kill("b") in actions and scenario.loads:
         outcome.violations.append(Violation("planted", "both", 9_000_000))
     return outcome
 
@@ -100,8 +102,8 @@ def test_several_faults_may_be_needed() -> None:
     lines += [f"at {n}s cut a b\nat {n}s kill c\nat {n}s start c" for n in range(1, 9)]
     lines += ["at 3s pause a", "at 4s kill b", "at 5s start b", "at 6s resume a", "end 20s"]
     found = Shrinker(parse_scenario("\n".join(lines)), 5, planted).shrink()
-    words = {step.words for step in found.steps}
-    assert words == {("pause", "a"), ("kill", "b")}
+    actions = {step.action for step in found.steps}
+    assert actions == {Pause("a"), Kill("b")}
     assert len(found.loads) == 1
     assert found.loads[0].mix == ()
     assert found.end_us == 9_000_000
@@ -136,4 +138,4 @@ def test_a_failure_that_needs_a_fault_keeps_what_the_fault_destroys() -> None:
     text = "nodes a\nat 1s a: SET k v\nat 1s a: SET j v\nat 2s kill a\nat 3s start a\n"
     scenario = parse_scenario(f"{text}expect a: GET k == v\nend 4s")
     found = Shrinker(scenario, 5, simulate, keeps_cause=True).shrink()
-    assert [step.words[-2:] for step in found.steps] == [("k", "v"), ("kill", "a"), ("start", "a")]
+    assert [str(step.action) for step in found.steps] == ["a: SET k v", "kill a", "start a"]

@@ -135,7 +135,7 @@ def test_every_action_has_its_effect() -> None:
         """
     )
     assert outcome.succeeded, outcome.violations
-    assert outcome.scenario.steps[0].words[1] == "a/one"
+    assert outcome.scenario.commands[0].actor == "one"
 
 
 def test_trace_does_not_depend_on_the_sizes_of_objects(monkeypatch: pytest.MonkeyPatch) -> None:

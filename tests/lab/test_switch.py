@@ -8,13 +8,11 @@ import pytest
 
 from pyredis.base.system import IS_LINUX
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.scenario.actions import ACTIONS
-from pyredis.lab.scenario.model import OPERATIONS
+from pyredis.lab.scenario.actions import ACTION_TYPES
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from pyredis.testbed.run import Setup, check_possible, run_real
 from pyredis.tools.up.command import HELP
-from pyredis.tools.up.options import NETWORK_ACTIONS, NODE_ACTIONS, SCENARIO_ONLY
 from tests.support.scenarios import parse_demanding
 
 NODES = "nodes a b c\nconfig {b,c}: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\n"
@@ -100,21 +98,16 @@ end 1s"""
     assert not outcome.violations
 
 
-def test_every_action_of_scenarios_is_in_up_or_known_to_be_missing() -> None:
-    in_up = [*NODE_ACTIONS, *NETWORK_ACTIONS]
-    assert sorted([*in_up, *SCENARIO_ONLY]) == sorted([*ACTIONS, *OPERATIONS])
-
-
 @pytest.mark.parametrize(
     ("setup", "primary"), [(NODES, "primary"), ("cluster {a,b}\n", "primary of slot 7")]
 )
 def test_every_action_in_the_help_of_up_is_a_line_of_a_scenario(setup: str, primary: str) -> None:
-    forms = re.findall(r"pyredis up (.+?)  ", HELP.partition("The actions are")[2])
-    assert {each.split()[0] for each in forms} == {*NODE_ACTIONS, *NETWORK_ACTIONS, "NODE:"}
+    forms = re.findall(r"pyredis up (.+?)(?:  |\n)", HELP.partition("The actions are")[2])
+    assert forms == [each.spec.syntax for each in ACTION_TYPES if each.spec.runs_on.up]
     for form in forms:
         line = re.sub(r"[][]", "", form).replace("TIME", "1s").replace("COMMAND", "PING")
         line = re.sub("NODES?", "b" if "switch" in line else primary, line, count=1)
         scenario = parse_demanding(f"{setup}at 1s {re.sub('NODES?', 'b', line)}")
-        assert parse_demanding(render(scenario)).steps[0].words == scenario.steps[0].words
+        assert parse_demanding(render(scenario)).steps[0].action == scenario.steps[0].action
         if IS_LINUX:
             check_possible(scenario)

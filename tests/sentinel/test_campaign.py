@@ -160,8 +160,8 @@ def test_a_random_scenario_can_be_printed_and_run_again() -> None:
     for seed in range(1, 60):
         drawn = random_scenario(seed)
         parsed = parse_scenario(render(drawn))
-        assert [(s.time_us, s.words) for s in parsed.steps] == [
-            (s.time_us, s.words) for s in drawn.steps
+        assert [(s.time_us, s.action) for s in parsed.steps] == [
+            (s.time_us, s.action) for s in drawn.steps
         ]
         assert parsed.config == drawn.config
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.lab.scenario.actions.process import Start
 from pyredis.local import NodeSpec, StartError, State, free_port
 from pyredis.testbed import group as group_module
 from pyredis.testbed.actions import Operator
@@ -34,7 +35,7 @@ def test_nodes_that_never_answer_are_killed_and_reported_once(
         operator = Operator(group, lambda _, why: pytest.fail(why))
         for name in "ab":
             group.add(NodeSpec(silent, free_port(), name=name), has_probe=False)
-            operator.apply("start", name)
+            operator.apply(Start(name))
         with pytest.raises(StartError, match="a cannot start"):
             operator.wait(0)
         operator.wait(0)

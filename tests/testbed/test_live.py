@@ -24,6 +24,8 @@ from pyredis.base.interfaces.machine import (
 )
 from pyredis.base.system import IS_LINUX
 from pyredis.lab.clients.client import Load
+from pyredis.lab.scenario.actions import network
+from pyredis.lab.scenario.actions.network import Delay, Heal, Partition, Release
 from pyredis.lab.story import format as story_format
 from pyredis.lab.story.summary import causes, states_at
 from pyredis.testbed import probe
@@ -140,16 +142,16 @@ def test_healing_does_not_resume_a_link_that_its_owner_holds(wire: Wire) -> None
 
 
 def test_routes_follow_the_steps() -> None:
-    routes = Routes().after("delay", "a", "a,b", "500000").after("partition", "a", "b,c")
+    routes = Routes().after(Delay(("a",), ("a", "b"), 500000)).after(Partition(("a",), ("b", "c")))
     assert routes.delays("a", "b") == routes.delays("c", "a") == (BLOCKED, BLOCKED)
     assert routes.delays("b", "c") == routes.delays("a", "a") == (0, 0)
-    routes = routes.after("release", "a,c", "b,a").after("block", "b", "c")
+    routes = routes.after(Release(("a", "c"), ("b", "a"))).after(network.Hold(("b",), ("c",)))
     assert routes.delays("a", "b") == (0.5, BLOCKED)
     assert routes.state() == {
         "blocked": [["a", "c"], ["b", "a"], ["b", "c"]],
         "slow": [["a", "b", 500_000]],
     }
-    assert routes.after("heal") == Routes()
+    assert routes.after(Heal()) == Routes()
 
 
 def test_directory_names_addresses_bus_ports_and_ids() -> None:
@@ -168,7 +170,9 @@ def hub() -> Iterator[Hub]:
 
 def test_hub_answers_only_probes_with_its_token(hub: Hub) -> None:
     port, token = hub.environment[HUB_VARIABLE].split()
-    hub.set_routes(routes := Routes().after("block", "a", "b").after("delay", "b", "a", "7"))
+    hub.set_routes(
+        routes := Routes().after(network.Hold(("a",), ("b",))).after(Delay(("b",), ("a",), 7))
+    )
 
     def first_line(hello: object) -> bytes:
         with socket.create_connection(("127.0.0.1", int(port)), 10) as link:

@@ -245,7 +245,7 @@ def test_a_server_that_crashed_is_reported() -> None:
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize(
-    "place", [(RealRun, "_run_action"), (RealRun, "_on_reply"), (ProxyLink, "_transit")]
+    "place", [(RealRun, "_run_batch"), (RealRun, "_on_reply"), (ProxyLink, "_transit")]
 )
 def test_an_internal_error_fails_the_run(
     place: tuple[type, str], monkeypatch: pytest.MonkeyPatch

@@ -26,7 +26,7 @@ linearizability.)
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -39,6 +39,7 @@ from pyredis.lab.checks.write_sets import from_ledger, numbers
 from pyredis.lab.clients.client import ReplyPosition, SimClient, missing_writes, writer_of
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import SimDataNode
+from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.world.network import Endpoint
 from pyredis.lab.world.world import US_PER_S
 from pyredis.persistence.aof.manager import ON
@@ -111,11 +112,17 @@ class Checkers(CommonCheckers):
         # A script that withholds a write from the replicas asks for errors of its own commands.
         command = text.rstrip("'").rpartition("'")[2].upper()
         if _STREAM_ERROR not in text or not any(
-            "redis.set_repl" in step.words[4] and f"'{command}'" in step.words[4].upper()
-            for step in self._run.scenario.steps
-            if step.words[3:4] == ("EVAL",) and step.words[4:] and step.time_us <= self._now_us()
+            "redis.set_repl" in script and f"'{command}'" in script.upper()
+            for script in self._scripts_sent()
         ):
             self.fail("defect", text)
+
+    def _scripts_sent(self) -> Iterator[str]:
+        """Yield the scripts that the scenario's steps have sent so far."""
+        for step in self._run.scenario.steps:
+            match step.action:
+                case Command(argv=["EVAL", script, *_]) if step.time_us <= self._now_us():
+                    yield script
 
     def on_command(self, node: SimNode, argv: list[bytes]) -> None:
         """Record an operator's command that a server is about to execute."""

@@ -12,6 +12,7 @@ from pyredis.lab.checks.losses import seconds
 from pyredis.lab.checks.periods import PeerSnapshot
 from pyredis.lab.checks.write_sets import Writes, from_numbers, numbers
 from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.scenario.actions.host import NewAddress
 from pyredis.lab.world.network import SLOW_US
 
 if TYPE_CHECKING:
@@ -86,7 +87,7 @@ def _describe_fault(model: FailoverModel, peer: DataCopy, since_us: int) -> str:
 def _has_new_address(run: CheckedRun, peer: DataCopy) -> bool:
     """Return whether a server's address has changed since it took its current role."""
     return any(
-        step.words == ("new-address", peer.node.name)
+        step.action == NewAddress(peer.node.name)
         for step in run.scenario.steps
         if peer.role_since_us <= step.time_us <= run.world.now_us
     )

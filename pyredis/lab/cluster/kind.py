@@ -13,6 +13,8 @@ from pyredis.lab.cluster.narrator import ClusterNarrator
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.cluster.safeguards import SAFEGUARDS
 from pyredis.lab.run.kinds import DeploymentKind
+from pyredis.lab.scenario.actions.cluster import ClusterAction
+from pyredis.lab.scenario.actions.operator import TimeOut
 
 if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
@@ -42,10 +44,11 @@ class SimClusterKind(DeploymentKind):
         """Return the failover and migration rules by which lost writes are classified."""
         return ClusterFailoverModel(run)
 
-    def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
+    def operate(self, run: Simulation, action: ClusterAction | TimeOut) -> None:
         """Start an administrative procedure of a scenario, such as ``reshard``."""
         assert isinstance(run.kind_checks, ClusterChecks)
-        operator.perform(run, run.kind_checks.liveness, words)
+        assert isinstance(action, ClusterAction)
+        operator.perform(run, run.kind_checks.liveness, action)
 
 
 CLUSTERS: Final = SimClusterKind()

@@ -60,7 +60,6 @@ if TYPE_CHECKING:
 
 _SLACK_MS: Final = 600  # for the delays of the network, and the period of these checks
 _HEALTHY_PERIOD_US: Final = 2 * US_PER_S  # how often a cluster that is healthy is checked
-_HARMLESS: Final = ("start", "resume", "repair")  # steps that count by their effect only
 
 
 def bounds_ms(config: Config, needs_election: bool = False) -> dict[str, int]:
@@ -105,7 +104,7 @@ class ClusterLiveness:
         run.for_each_step(self._expect_step)
 
     def _expect_step(self, step: Step) -> None:
-        if step.words[0] not in _HARMLESS:
+        if step.action.spec.disturbs:
             self._world.at(step.time_us, self._disturb)
 
     def is_settled(self) -> bool:

@@ -16,13 +16,22 @@ same slot. Those for slots are in ``resharding.py``.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, assert_never, cast
 
-from pyredis.cluster.model.slots import ALL, members, parse, ranges
+from pyredis.cluster.model.slots import ALL, parse, ranges, span
 from pyredis.lab.cluster import resharding
 from pyredis.lab.cluster.operator_context import NodeView, OperatorContext, send_to_all
+from pyredis.lab.scenario.actions.cluster import (
+    Abort,
+    AddNode,
+    AddReplica,
+    ClusterAction,
+    DeleteNode,
+    Fix,
+    Repair,
+    Reshard,
+)
 from pyredis.lab.scenario.procedure import WAIT, Procedure, ProcedureError
 
 if TYPE_CHECKING:
@@ -32,21 +41,28 @@ if TYPE_CHECKING:
 
 _JOIN_WAITS: Final = 20
 _REPAIR_ROUNDS: Final = 8
+_MEMBERSHIP: Final = ALL + 1  # the bit after those of the slots
 
 
-def plan(context: OperatorContext, words: tuple[str, ...]) -> Procedure:
+def plan(context: OperatorContext, action: ClusterAction) -> Procedure:
     """Return the procedure for a scenario action. It raises ProcedureError if it cannot finish."""
-    verb, *args = words
-    procedures: dict[str, Callable[[], Procedure]] = {
-        "reshard": lambda: resharding.reshard(context, members(parse(args[0])), args[2]),
-        "abort": lambda: resharding.abort(context, members(parse(args[0]))),
-        "fix": lambda: resharding.fix(context),
-        "add-node": lambda: _add_node(context, args[0]),
-        "add-replica": lambda: _add_replica(context, args[0], args[2]),
-        "del-node": lambda: _delete_node(context, args[0]),
-        "repair": lambda: _repair(context),
-    }
-    return procedures[verb]()
+    match action:
+        case Reshard():
+            return resharding.reshard(context, action.slots, action.node)
+        case Abort():
+            return resharding.abort(context, action.slots)
+        case Fix():
+            return resharding.fix(context)
+        case AddNode():
+            return _add_node(context, action.node)
+        case AddReplica():
+            return _add_replica(context, action.node, action.shard_of)
+        case DeleteNode():
+            return _delete_node(context, action.node)
+        case Repair():
+            return _repair(context)
+        case _:
+            assert_never(action)
 
 
 # Members
@@ -179,18 +195,26 @@ def _cover(views: dict[str, NodeView], uncovered: int) -> Procedure:
 # In the simulator
 
 
-def perform(run: Simulation, liveness: ClusterLiveness, words: tuple[str, ...]) -> None:
+def perform(run: Simulation, liveness: ClusterLiveness, action: ClusterAction) -> None:
     """Start the procedure for an action, once the earlier ones for its slots have ended."""
     context = OperatorContext(run, partial(_views, run), liveness.is_settled)
-    on_end = liveness.on_repaired if words == ("repair",) else None
-    run.operator.perform(words, plan(context, words), _slots_of(words), on_end)
+    on_end = liveness.on_repaired if action == Repair() else None
+    run.operator.perform(action, plan(context, action), _claims_of(action), on_end)
 
 
-def _slots_of(words: tuple[str, ...]) -> int:
-    """Return a bit mask of the slots that an action may change; bit 16384 means the node list."""
-    if words[0] in ("reshard", "abort"):
-        return parse(words[1])
-    return {"fix": ALL, "repair": -1}.get(words[0], ALL + 1)
+def _claims_of(action: ClusterAction) -> int:
+    """Return a bit mask of what an action may change: slots, and the cluster's membership."""
+    match action:
+        case Reshard(slots=slots) | Abort(slots=slots):
+            return span(slots[0], slots[-1])
+        case Fix():
+            return ALL
+        case AddNode() | AddReplica() | DeleteNode():
+            return _MEMBERSHIP
+        case Repair():
+            return ALL | _MEMBERSHIP
+        case _:
+            assert_never(action)
 
 
 def _views(run: Simulation) -> dict[str, NodeView]:

@@ -42,6 +42,7 @@ from pyredis.lab.exercises.model import (
 )
 from pyredis.lab.exercises.submission import SubmissionError
 from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.scenario.actions.targets import Primary
 from pyredis.lab.scenario.expect import check_condition
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
@@ -232,8 +233,9 @@ def _check_budget(sheet: Sheet, exercise: Attack, scenario: Scenario) -> None:
             "a step on a set counts once for each node"
         )
     # "primary" counts as a node of its own, since it can be another one in each step.
-    words = [word for each in steps for word in ",".join(each.words[1:]).split(",")]
-    nodes = len({*words} & {*scenario.servers}) + sum(each.startswith("primary") for each in words)
+    hosts = [host for each in steps for host in each.action.hosts()]
+    primaries = [host for host in hosts if isinstance(host, Primary)]
+    nodes = len(set(hosts).intersection(scenario.servers)) + len(primaries)
     if 0 < exercise.nodes < nodes:
         raise SubmissionError(
             f"{sheet.filename} may touch {exercise.nodes} of the servers, but can touch {nodes}"

@@ -18,21 +18,13 @@ from typing import Any, ClassVar, Final, NamedTuple
 
 from pyredis.lab.exercises.rules import RULES, comparable
 from pyredis.lab.run.validation import check_config
+from pyredis.lab.scenario.actions import BY_VERB
 from pyredis.lab.scenario.conditions import Condition
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS
 
 VALUE: Final = re.compile(r"[\w.-]{1,20}", re.ASCII)  # of a setting or a prediction
-_ACTIONS: Final = {
-    "kill": "`kill NODE` ends a process at once. Its host resets its connections.",
-    "power-off": "`power-off NODE` stops a host silently. Data that is not synced to disk is lost.",
-    "start": "`start NODE` starts a process again, from its files.",
-    "pause": "`pause NODE` suspends a process, like SIGSTOP.",
-    "resume": "`resume NODE` lets a suspended process continue.",
-    "partition": "`partition {x,y} from {z}` lets no bytes pass between two groups of nodes.",
-    "heal": "`heal` ends all partitions.",
-}
 
 
 class ExerciseError(Exception):
@@ -328,7 +320,13 @@ class Attack(Exercise):
             f"before {self.after} s.\nA step such as `kill {{x,y}}` counts once for each node. "
             "The actions are:"
         )
-        yield "\n".join(f"- {_ACTIONS.get(each, f'`{each}`')}" for each in self.actions)
+        yield "\n".join(f"- {_describe_action(each)}" for each in self.actions)
+
+
+def _describe_action(verb: str) -> str:
+    if verb not in BY_VERB:  # a command, such as "n1:"
+        return f"`{verb}`"
+    return f"`{BY_VERB[verb].spec.syntax}` {BY_VERB[verb].description()}"
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -10,6 +10,8 @@ from pyredis.lab.raft.narrator import RaftNarrator
 from pyredis.lab.raft.process import SimRaftNode
 from pyredis.lab.raft.safeguards import SAFEGUARDS
 from pyredis.lab.run.kinds import DeploymentKind
+from pyredis.lab.scenario.actions.cluster import ClusterAction
+from pyredis.lab.scenario.actions.operator import TimeOut
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.raft.rules import Raft
 
@@ -48,9 +50,10 @@ class SimRaftKind(DeploymentKind):
         run.world.after(_POLL_US, _prefer_first, run.checkers.members)
         return Liveness(run, run.checkers)
 
-    def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
+    def operate(self, run: Simulation, action: ClusterAction | TimeOut) -> None:
         """Carry out ``time-out NODE``."""
-        node = run.nodes[words[1]]
+        assert isinstance(action, TimeOut)
+        node = run.nodes[action.name]
         assert isinstance(node, SimRaftNode)
         node.time_out()
 

@@ -20,6 +20,8 @@ from pyredis.lab.checks.recovery import ReplicationChecks
 from pyredis.lab.clients.client import SimClient
 from pyredis.lab.nodes.server import SimDataNode
 from pyredis.lab.run.narrator import Narrator
+from pyredis.lab.scenario.actions.cluster import ClusterAction
+from pyredis.lab.scenario.actions.operator import TimeOut
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
@@ -82,7 +84,7 @@ class DeploymentKind:
         """Return the model of this deployment's failovers, by which lost writes are checked."""
         return FailoverModel(run)
 
-    def operate(self, run: Simulation, words: tuple[str, ...]) -> None:
+    def operate(self, run: Simulation, action: ClusterAction | TimeOut) -> None:
         """Start an action that only this kind has, such as ``reshard``."""
         raise NotImplementedError
 

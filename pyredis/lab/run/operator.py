@@ -12,6 +12,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from pyredis.lab.nodes.node import SimNode
+from pyredis.lab.scenario.actions import Action
 from pyredis.lab.scenario.procedure import WAIT_MS, Procedure, RunningProcedure, arguments
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.client.replies import Failure, Reply
@@ -32,7 +33,7 @@ class SimOperator:
         self,
         world: World,
         servers: Mapping[str, SimNode],
-        on_command: Callable[[tuple[str, ...], str, str], None],
+        on_command: Callable[[Action, str, str], None],
         remark: Callable[[str], None],
     ) -> None:
         """``on_command`` is called with the action, the server and the text of each request."""
@@ -47,17 +48,17 @@ class SimOperator:
 
     def perform(
         self,
-        words: tuple[str, ...],
+        action: Action,
         procedure: Procedure,
         claims: int = 0,
         on_end: Callable[[str], None] | None = None,
     ) -> None:
-        """Start the procedure for the action ``words``.
+        """Start the procedure for an action.
 
         ``claims`` is a bit mask of what it may change; it waits for the earlier procedures that
         claim any of the same bits. ``on_end`` is called with why it has stopped early, or with "".
         """
-        self._jobs.append(job := _Job(RunningProcedure(words, procedure), claims, on_end))
+        self._jobs.append(job := _Job(RunningProcedure(action, procedure), claims, on_end))
         self._start(job)
 
     def _start(self, job: _Job) -> None:
@@ -82,7 +83,7 @@ class SimOperator:
     def _send(self, job: _Job, name: str, *commands: str) -> None:
         number = self._awaited[job] = next(self._numbers)
         node, on_reply = self._servers[name], partial(self._on_reply, job, number)
-        self._on_command(job.procedure.words, name, "; ".join(commands))
+        self._on_command(job.procedure.action, name, "; ".join(commands))
         # A new connection for each pipeline, so that a MULTI without EXEC affects no other.
         connection = f"operator {number}" if commands[1:] else ""
         for left, command in enumerate(commands, 1 - len(commands)):

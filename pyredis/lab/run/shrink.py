@@ -27,6 +27,7 @@ from typing import Any, Final, TypeVar
 from pyredis.config.file import FatalConfigError
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import Load
+from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.conditions import EventCount, ValueCondition, mentions
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
@@ -38,19 +39,7 @@ from pyredis.server.assembly import StartError
 T = TypeVar("T")
 Run = Callable[[Scenario], Outcome]
 
-_REPAIRS: Final = {
-    "kill": ("start", "restart"),
-    "power-off": ("start", "restart"),
-    "stop": ("start", "restart"),
-    "pause": ("resume",),
-    "partition": ("heal",),
-    "block": ("heal",),
-    "delay": ("heal",),
-    "slow-disk": ("slow-disk",),
-    "slow-resolver": ("slow-resolver",),
-    "break-resolver": ("repair-resolver",),
-    "clock": (),
-}
+
 _NUMBER: Final = re.compile(r"found '(-?\d+(?:\.\d+)?)'")
 _ROUNDING_STEPS_US: Final = (US_PER_S, 100 * US_PER_MS, 10 * US_PER_MS, US_PER_MS)
 
@@ -134,7 +123,7 @@ class Shrinker:
 
     def _needs_faults(self, scenario: Scenario) -> bool:
         """Return whether the failure is gone if the only steps are the commands."""
-        commands = tuple(step for step in scenario.steps if step.words[0] == "command")
+        commands = tuple(step for step in scenario.steps if isinstance(step.action, Command))
         if commands == scenario.steps or self.runs >= self._runs_max:
             return False
         return self._failure(replace(scenario, steps=commands)) is None
@@ -259,16 +248,7 @@ def removable_units(steps: Iterable[Step]) -> Iterator[tuple[Step, ...]]:
     left = list(steps)
     while left:
         first = left.pop(0)
-        ends = _REPAIRS.get(first.words[0], ())
-        end = next(
-            (
-                step
-                for step in left
-                if step.words[0] in ends
-                and (step.words[0] == "heal" or step.words[1] == first.words[1])
-            ),
-            None,
-        )
+        end = next((step for step in left if first.action.is_undone_by(step.action)), None)
         if end is None:
             yield (first,)
         else:
@@ -312,13 +292,10 @@ def _steps_without(steps: Iterable[Step], gone: Sequence[str]) -> tuple[Step, ..
     """Return the steps with all references to the nodes and clients in ``gone`` removed."""
     left = []
     for step in steps:
-        verb, *args = step.words
-        if verb in ("partition", "block", "delay", "release"):
-            sides = [",".join(n for n in arg.split(",") if n not in gone) for arg in args[:2]]
-            if all(sides):
-                left.append(replace(step, words=(verb, *sides, *args[2:])))
-        elif not any(_names(arg, name) for arg in args for name in gone):
-            left.append(step)
+        action = step.action.with_hosts(dict.fromkeys(gone))
+        argv = action.argv if isinstance(action, Command) else ()
+        if action is not None and not any(_names(word, name) for word in argv for name in gone):
+            left.append(replace(step, action=action))
     return tuple(left)
 
 

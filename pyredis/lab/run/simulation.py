@@ -17,7 +17,7 @@ A run can also be driven in parts, and be given more steps meanwhile:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Final, Protocol
 
@@ -29,16 +29,21 @@ from pyredis.lab.clients.client import SimClient
 from pyredis.lab.clients.counters import client_count
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import PORT, SimDataNode
+from pyredis.lab.run.actions import apply_action
 from pyredis.lab.run.kinds import REPLICATION, DeploymentKind
 from pyredis.lab.run.operator import SimOperator
+from pyredis.lab.scenario.actions import Action
+from pyredis.lab.scenario.actions.base import NodeAction, ServerAction
+from pyredis.lab.scenario.actions.network import Cut, Heal, RouteAction
+from pyredis.lab.scenario.actions.operator import Command, Switch
 from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, directives, resolve
 from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
 from pyredis.lab.scenario.faults import draw_faults
-from pyredis.lab.scenario.groups import resolve_target
-from pyredis.lab.scenario.model import OPERATIONS, Expectation, Scenario, ScenarioError, Step
+from pyredis.lab.scenario.groups import resolve_primaries
+from pyredis.lab.scenario.model import Expectation, Scenario, ScenarioError, Step
+from pyredis.lab.scenario.network_settings import configure_network
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import render, show_action, show_expectation, with_steps
-from pyredis.lab.scenario.switch import switch
+from pyredis.lab.scenario.render import render, show_expectation, with_steps
 from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.scenario.vocabulary import CLIENT_COUNTERS
 from pyredis.lab.world.dns import expand_addresses
@@ -51,19 +56,7 @@ _POLL_US: Final = 100 * US_PER_MS
 _SAMPLES: Final = 12
 _COMPARE_US: Final = 250 * US_PER_MS
 _KEYS_COMPARED: Final = 1000  # each multiple of this adds one interval between comparisons
-_RUNNING: Final = (ProcessState.UP, ProcessState.PAUSED)
-_ACTS_ON: Final = {
-    "kill": _RUNNING,
-    "stop": _RUNNING,
-    "kill-child": _RUNNING,
-    "start": (ProcessState.DOWN,),
-    "pause": (ProcessState.UP,),
-    "resume": (ProcessState.PAUSED,),
-    "erase": (ProcessState.DOWN,),
-}
-"""The states of a process in which an action has an effect."""
 _REPLICAS_WAIT_US: Final = 500 * US_PER_MS
-_DEFAULT_SYNC_US: Final = 100
 _EXIT_MAX_US: Final = 50_000  # unrealistically long, so that events arrive while a process exits
 
 
@@ -76,8 +69,8 @@ class RunObserver(Protocol):
     def after_step(self) -> None:
         """Handle the completion of a scenario step."""
 
-    def on_operator_command(self, words: tuple[str, ...], node: str, command: str) -> None:
-        """Handle a command that the procedure for the action ``words`` sends to a node."""
+    def on_operator_command(self, action: Action, node: str, command: str) -> None:
+        """Handle a command that the procedure for an action sends to a node."""
 
 
 class Simulation:
@@ -111,8 +104,8 @@ class Simulation:
         self._undecided: list[Expectation] = []
         self._without_effect: set[int] = set()  # lines whose steps had no effect
         self._digests: dict[str, tuple[object, str]] = {}  # by node, with the version of its data
-        for words in self.scenario.network:
-            self.network.settings.set(words)
+        for setting in self.scenario.network:
+            configure_network(self.network.settings, setting)
         if kind.name != scenario.kind:
             raise ValueError(f"{scenario.source} is of the kind {scenario.kind}, not {kind.name}")
         self.nodes: dict[str, SimDataNode] = {}
@@ -289,152 +282,74 @@ class Simulation:
 
     def _run_step(self, step: Step) -> None:
         """Carry out a step of the scenario."""
-        if len(step.words) > 1 and step.words[1].partition("/")[0] not in self.nodes:
-            self.boot_sentinels()  # the step may need them
-        words = resolve_target(self, step.words)
-        if not words:
+        if self._may_need_sentinels(step.action):
+            self.boot_sentinels()
+        action = resolve_primaries(self, step.action)
+        if action is None:
             if step.line:
-                self.remark(f"{show_action(step.words)}: no effect, because no such primary runs")
+                self.remark(f"{step.action}: no effect, because no such primary runs")
             return
-        step = replace(step, words=words)
-        verb, *args = step.words
-        state = self.servers[args[0]].state if verb in _ACTS_ON else None
-        if (
-            state is not None
-            and state not in _ACTS_ON[verb]
-            and step.line not in self._without_effect
-        ):
-            self._without_effect.add(step.line)  # random faults have no line
-            if step.line:
-                self._outcome.remarks.append(
-                    f"no effect at {self.world.now_us / US_PER_S:g}s: "
-                    f"{show_action(step.words)}: {args[0]} is {state.value}"
-                )
-        self.trace.add(self.world.now_us, "fault", show_action(step.words))
+        if step.line and isinstance(action, ServerAction):
+            self._remark_if_without_effect(action, step.line)
+        self.trace.add(self.world.now_us, "fault", str(action))
         if self.observer is not None:
-            self.observer.on_step(step)
-        self._apply(verb, args)
+            self.observer.on_step(replace(step, action=action))
+        apply_action(self, action)
         if self.observer is not None:
             self.observer.after_step()
 
-    def _apply(self, verb: str, args: list[str]) -> None:
-        if verb == "command":
-            self._command(*args)
-        elif verb == "partition":
-            ones, others = args[0].split(","), args[1].split(",")
-            self.network.block(ones, others)
-            self.network.block(others, ones)
-        elif verb == "block":
-            self.network.block(args[0].split(","), args[1].split(","))
-        elif verb == "delay":
-            self.network.delay(args[0].split(","), args[1].split(","), int(args[2]))
-        elif verb == "release":
-            self.network.release(args[0].split(","), args[1].split(","))
-        elif verb == "heal":
-            self.network.heal()
-        elif verb == "cut":
-            for other in args[1:] or [*self.servers, *self.clients]:
-                self.network.cut(args[0], other)
-        elif verb == "network":
-            self.network.settings.set(args)
-        elif verb == "switch":
-            procedure = switch(self, self.scenario.kind, args[0], self.ip_and_port)
-            self.operator.perform((verb, *args), procedure)
-        elif verb == "actor":
-            pass  # the scenario itself plays an actor, and gives a paused one no command
-        elif verb in (*OPERATIONS, "time-out"):
-            self.kind.operate(self, (verb, *args))
-        else:
-            self._apply_to_node(verb, self.servers[args[0]], args[1:])
+    def _may_need_sentinels(self, action: Action) -> bool:
+        """Return whether the subject of an action is anything but one data node, given by name."""
+        match action:
+            case Heal():
+                return False
+            case NodeAction(node=subject) | Cut(host=subject) | RouteAction(sources=[subject]):
+                return subject not in self.nodes
+            case _:
+                return True
 
-    def _apply_to_node(self, verb: str, node: SimNode, args: list[str]) -> None:
-        if verb == "kill":
-            node.kill()
-        elif verb == "power-off":
-            node.power_off()
-        elif verb == "start":
-            node.boot()
-        elif verb == "stop":
-            self._stop(node)
-        elif verb == "restart":
-            self._stop(node)
-            self._boot_when_down(node)
-        elif verb == "pause":
-            node.pause()
-        elif verb == "resume":
-            node.resume()
-        elif verb == "kill-child":
-            if node.name in self.nodes:
-                self.nodes[node.name].end_child()
-        elif verb in ("fill-disk", "free-disk"):
-            node.record_fault()
-            node.fill_disk(verb == "fill-disk")
-        elif verb == "cut-write":
-            node.state_disk.cut_in = int(args[0]) - 1 if args[0] != "0" else None
-        elif verb == "new-address":
-            node.record_fault()
-            self.network.readdress(node.name)
-        elif verb.endswith("-resolver"):
-            resolver = node.host.resolver
-            # A lookup in progress still ends in the old way.
-            resolver.changed_us = max(resolver.changed_us, self.world.now_us + resolver.delay_us)
-            if verb == "slow-resolver":
-                resolver.delay_us = int(args[0])
-            else:
-                resolver.fails = verb == "break-resolver"
-        elif verb == "erase":
-            node.erase()
-        elif verb == "clock":
-            node.record_fault()
-            node.clock.jump(int(args[0]))
-        elif verb == "drift":
-            node.clock.drift(int(args[0]))
-        else:
-            node.record_fault()
-            node.sync_us = int(args[0]) or _DEFAULT_SYNC_US
+    def _remark_if_without_effect(self, action: ServerAction, line: int) -> None:
+        """Tell the user, once for each line, that an action finds its server in the wrong state."""
+        state = self.servers[action.name].state
+        if state not in action.spec.acts_on and line not in self._without_effect:
+            self._without_effect.add(line)
+            self._outcome.remarks.append(
+                f"no effect at {self.world.now_us / US_PER_S:g}s: "
+                f"{action}: {action.name} is {state.value}"
+            )
 
-    def _on_operator_command(self, words: tuple[str, ...], name: str, command: str) -> None:
+    def _on_operator_command(self, action: Action, name: str, command: str) -> None:
         self.trace.add(self.world.now_us, "fault", f"{name}: {command}")
         if self.observer is not None:
-            self.observer.on_operator_command(words, name, command)
-        if words[0] == "switch":  # the checks expect no failover without a fault or a command
+            self.observer.on_operator_command(action, name, command)
+        if isinstance(action, Switch):  # The checks expect no failover without a fault or command.
             self.servers[name].last_command_us = self.world.now_us
 
-    def _stop(self, node: SimNode) -> None:
-        """Send SHUTDOWN. A reply comes only if the server refuses."""
+    def host_names(self) -> list[str]:
+        """Return the names of all servers and clients."""
+        return [*self.servers, *self.clients]
 
-        def on_refusal(reply: Reply) -> None:
-            self._outcome.refused(self.world.now_us, node.name, ["SHUTDOWN"], show(reply))
-
-        node.ask([b"SHUTDOWN"], on_refusal)
-
-    def _boot_when_down(self, node: SimNode) -> None:
-        if node.state is ProcessState.DOWN:
-            node.boot()
-        else:
-            self.world.after(_POLL_US, self._boot_when_down, node)
-
-    def _command(self, place: str, label: str, *argv: str) -> None:
-        """Send a command to ``place`` (node or node/connection); store the reply as ``label``."""
-        name, _, connection = place.partition("/")
-        arguments = self._arguments(argv)
-        if argv[0].upper() in ADDRESS_COMMANDS:
-            by_address = argv[0].upper() == "FAILOVER"  # FAILOVER TO matches replicas by IP address
-            arguments = self._arguments(
-                " ".join(self._address(a, by_address) for a in argv).split()
-            )
+    def send(self, command: Command) -> None:
+        """Send a command of the scenario, and store its reply if it has a label."""
+        name = command.name
+        argv = command.argv
 
         def on_reply(reply: Reply) -> None:
             self.trace.add(self.world.now_us, "ask", name, " ".join(argv), show_reply(argv, reply))
-            if label:
-                self.replies[label] = reply
-            elif isinstance(reply, Failure) and self._outcome.succeeded:  # else it may be an effect
-                self._outcome.refused(self.world.now_us, name, argv, reply)
+            if command.label:
+                self.replies[command.label] = reply
+            elif isinstance(reply, Failure) and self._outcome.succeeded:
+                self.note_refusal(name, argv, reply)  # After a violation, errors are no news.
 
+        arguments = self._arguments(self._with_addresses(argv))
         self.servers[name].last_command_us = self.world.now_us
-        wire = [arg.encode("utf-8", "surrogateescape") for arg in arguments]
-        if not self.servers[name].ask(wire, on_reply, connection):
-            self._outcome.refused(self.world.now_us, name, argv, f"{name} is down")
+        wire = [each.encode("utf-8", "surrogateescape") for each in arguments]
+        if not self.servers[name].ask(wire, on_reply, command.actor):
+            self.note_refusal(name, argv, f"{name} is down")
+
+    def note_refusal(self, name: str, argv: Sequence[str], reason: str) -> None:
+        """Add to the run's result that a server has not carried out a command."""
+        self._outcome.refused(self.world.now_us, name, argv, reason)
 
     def _arguments(self, argv: Iterable[str]) -> list[str]:
         """Expand the placeholders in a command; ``{n1}`` becomes two arguments, host and port."""
@@ -444,12 +359,19 @@ class Simulation:
             found += words.split() if arg[1:-1] in self.servers and arg[0] == "{" else [words]
         return found
 
-    def _address(self, word: str, by_address: bool) -> str:
-        if word not in self.nodes:
-            return word
-        if by_address and not (self.scenario.sentinels or self.scenario.is_raft):
-            return self.ip_and_port(word)
-        return f"{word} {PORT}"
+    def _with_addresses(self, argv: Sequence[str]) -> Sequence[str]:
+        """Replace the names of data nodes with host and port, in a command such as REPLICAOF."""
+        command = argv[0].upper()
+        if command not in ADDRESS_COMMANDS:
+            return argv
+        # FAILOVER TO needs the address that a replica announces: with Sentinels, that is its name.
+        needs_ip = command == "FAILOVER" and not self.scenario.sentinels
+        arguments: list[str] = []
+        for word in argv:
+            if word in self.nodes:
+                word = self.ip_and_port(word) if needs_ip else f"{word} {PORT}"
+            arguments += word.split()
+        return arguments
 
     def ip_and_port(self, name: str) -> str:
         """Return a data node's ``IP port``, for use as two arguments of a command."""

@@ -7,17 +7,35 @@ is an ordinary scenario, which can be printed, rerun and shrunk.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from random import Random
-from typing import Final
+from typing import Final, NamedTuple
 
+from pyredis.lab.scenario.actions import Action
+from pyredis.lab.scenario.actions.disk import SlowDisk
+from pyredis.lab.scenario.actions.host import ClockJump
+from pyredis.lab.scenario.actions.network import Cut, Heal, Partition
+from pyredis.lab.scenario.actions.operator import Command
+from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff, Restart, Resume, Start, Stop
 from pyredis.lab.scenario.model import RandomFaults, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
-from pyredis.lab.world.world import US_PER_S, World
+from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
 _CLOCK_MAX_S: Final = 3600
 _SLOW_MAX_US: Final = 300_000
-_REPAIR: Final = {"kill": "start", "power-off": "start", "pause": "resume", "stop": "restart"}
+
+
+class _Episode(NamedTuple):
+    """When and where one fault happens."""
+
+    start_us: int
+    end_us: int
+    nodes: tuple[str, ...]  # in random order; a fault of one node takes the first
+
+    def steps(self, fault: Action, repair: Action) -> list[Step]:
+        """Return the steps of a fault that lasts for the whole episode."""
+        return [Step(self.start_us, fault), Step(self.end_us, repair)]
 
 
 def draw_faults(scenario: Scenario, seed: int) -> Scenario:
@@ -37,32 +55,59 @@ def _steps(block: RandomFaults, rng: Random) -> Iterator[Step]:
         kind = block.kinds[rng.randrange(len(block.kinds))]
         if time_us >= block.end_us:
             return
-        yield from _fault(kind, block.nodes, time_us, min(until_us, block.end_us), rng)
+        nodes = list(block.nodes)
+        rng.shuffle(nodes)
+        episode = _Episode(time_us, min(until_us, block.end_us), tuple(nodes))
+        yield from FAULT_KINDS[kind](episode, rng)
 
 
-def _fault(
-    kind: str, nodes: tuple[str, ...], time_us: int, until_us: int, rng: Random
-) -> Iterator[Step]:
-    order = list(nodes)
-    rng.shuffle(order)
-    one = order[0]
-    if kind == "cut":
-        yield Step(time_us, ("cut", *order[:2]))
-    elif kind in ("partition", "one-way"):
-        size = 1 + rng.randrange(len(order) - 1)
-        sides = (",".join(order[:size]), ",".join(order[size:]))
-        yield Step(time_us, ("partition" if kind == "partition" else "block", *sides))
-        yield Step(until_us, ("heal",))
-    elif kind in _REPAIR:
-        yield Step(time_us, (kind, one))
-        yield Step(until_us, (_REPAIR[kind], one))
-    elif kind == "clock":
-        change_s = rng.randrange(-_CLOCK_MAX_S, _CLOCK_MAX_S + 1)
-        yield Step(time_us, ("clock", one, str(change_s * US_PER_S)))
-    elif kind == "slow-disk":
-        yield Step(time_us, ("slow-disk", one, str(rng.randrange(1000, _SLOW_MAX_US))))
-        yield Step(until_us, ("slow-disk", one, "0"))
-    elif kind == "promote":
-        yield Step(time_us, ("command", one, "", "REPLICAOF", "NO", "ONE"))
-        for other in order[1:]:
-            yield Step(time_us, ("command", other, "", "REPLICAOF", one))
+def _cut(episode: _Episode, rng: Random) -> list[Step]:
+    return [Step(episode.start_us, Cut(*episode.nodes[:2]))]
+
+
+def _partition(episode: _Episode, rng: Random, *, is_one_way: bool) -> list[Step]:
+    nodes = episode.nodes
+    size = 1 + rng.randrange(len(nodes) - 1)
+    return episode.steps(Partition(nodes[:size], nodes[size:], is_one_way=is_one_way), Heal())
+
+
+def _outage(
+    fault: Callable[[str], Action], repair: Callable[[str], Action], episode: _Episode, rng: Random
+) -> list[Step]:
+    node = episode.nodes[0]
+    return episode.steps(fault(node), repair(node))
+
+
+def _clock_jump(episode: _Episode, rng: Random) -> list[Step]:
+    offset_s = rng.randrange(-_CLOCK_MAX_S, _CLOCK_MAX_S + 1)
+    return [Step(episode.start_us, ClockJump(episode.nodes[0], offset_s * US_PER_S))]
+
+
+def _slow_disk(episode: _Episode, rng: Random) -> list[Step]:
+    node = episode.nodes[0]
+    return episode.steps(SlowDisk(node, rng.randrange(US_PER_MS, _SLOW_MAX_US)), SlowDisk(node, 0))
+
+
+def _promote(episode: _Episode, rng: Random) -> list[Step]:
+    return [Step(episode.start_us, each) for each in promotion(episode.nodes[0], episode.nodes)]
+
+
+def promotion(primary: str, nodes: Iterable[str]) -> list[Command]:
+    """Return the commands that make one of ``nodes`` the primary of the others."""
+    redirections = [Command(each, ("REPLICAOF", primary)) for each in nodes if each != primary]
+    return [Command(primary, ("REPLICAOF", "NO", "ONE")), *redirections]
+
+
+FAULT_KINDS: Final[dict[str, Callable[[_Episode, Random], list[Step]]]] = {
+    "cut": _cut,
+    "partition": partial(_partition, is_one_way=False),
+    "one-way": partial(_partition, is_one_way=True),
+    "kill": partial(_outage, Kill, Start),
+    "power-off": partial(_outage, PowerOff, Start),
+    "stop": partial(_outage, Stop, Restart),  # A start has no effect during a slow shutdown.
+    "pause": partial(_outage, Pause, Resume),
+    "clock": _clock_jump,
+    "slow-disk": _slow_disk,
+    "promote": _promote,
+}
+"""The kinds that ``faults random`` accepts, each with the function that draws its steps."""

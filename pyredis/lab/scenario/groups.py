@@ -6,16 +6,16 @@ down is skipped. One that is up but does not reply makes the condition fail.
 
 from __future__ import annotations
 
-import re
 from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final, Protocol
 
+from pyredis.lab.scenario.actions import Action
+from pyredis.lab.scenario.actions.network import RouteAction
+from pyredis.lab.scenario.actions.targets import Primary, Target
 from pyredis.protocol.client.replies import Reply, text
 
 SENTINEL_PORT: Final = 26379
-_ON_SIDES: Final = ("partition", "block", "delay", "release")
-_MONITOR: Final = re.compile(r"sentinel\s+monitor\s+(\S+)", re.IGNORECASE)
 
 
 class GroupQueries(Protocol):
@@ -32,12 +32,6 @@ class GroupQueries(Protocol):
 
     def node_at(self, host: str, port: str) -> str:
         """Return the name of the node at an address, or "host:port" if there is none."""
-
-
-def monitored(lines: Iterable[str]) -> list[str]:
-    """Return the group names of the ``sentinel monitor`` directives among these lines."""
-    found = (_MONITOR.match(line) for line in lines)
-    return [match[1] for match in found if match is not None]
 
 
 def describe(run: GroupQueries, kind: str, group: str) -> tuple[str, str]:
@@ -59,58 +53,59 @@ def describe(run: GroupQueries, kind: str, group: str) -> tuple[str, str]:
     return next(iter(reported.values())), ""
 
 
-def resolve_target(run: GroupQueries, words: tuple[str, ...]) -> tuple[str, ...]:
-    """Replace ``primary`` in an action with the server that most Sentinels or nodes name.
+def resolve_primaries(run: GroupQueries, action: Action) -> Action | None:
+    """Replace each ``primary`` in an action with the server that most Sentinels or nodes name.
 
-    Return an empty tuple if they name no server, or one that is down.
+    Return None if they name no running server, or if that leaves a network fault with one side.
     """
-    if words[0] in _ON_SIDES:
-        return _resolve_sides(run, words)
-    names = words[1 : 3 if words[0] == "cut" else 2]
-    found = [
-        running_primary(run, tuple(each.split()[2:])) if each.split()[0] == "primary" else each
-        for each in names
-    ]
-    return (words[0], *found, *words[1 + len(names) :]) if all(found) else ()
+    primaries = [each for each in action.hosts() if isinstance(each, Primary)]
+    if not primaries:
+        return action
+    replacements: dict[Target, str | None] = {}
+    for primary in primaries:
+        name = running_primary(run, primary)
+        if not name:
+            return None
+        replacements[primary] = name
+        if isinstance(action, RouteAction):
+            replacements[name] = None  # The primary must not be on the other side too.
+    return action.with_hosts(replacements)
 
 
-def _resolve_sides(run: GroupQueries, words: tuple[str, ...]) -> tuple[str, ...]:
-    """Resolve the two sides of a network fault. A primary leaves the side that has its name."""
-    verb, *sides = (each.split(",") for each in words[:3])
-    phrases = [each for side in sides for each in side if each.split()[0] == "primary"]
-    found = {each: running_primary(run, tuple(each.split()[2:])) for each in phrases}
-    resolved = [
-        ",".join(found.get(each, each) for each in side if each not in found.values())
-        for side in sides
-    ]
-    return (*verb, *resolved, *words[3:]) if all([*found.values(), *resolved]) else ()
-
-
-def running_primary(run: GroupQueries, of: tuple[str, ...]) -> str:
-    """Return the primary that most Sentinels or nodes name; "" if that server is not running.
-
-    ``of`` is ``("slot", NUMBER)`` in a cluster, ``(GROUP,)`` with Sentinels, and otherwise empty.
-    """
-    asked = filter(run.is_up, run.monitors())
-    named = Counter(name for each in asked if (name := _named_primary(run, each, of)))
-    # ``node_at`` returns host and port for an address that no server has.
-    return next(
-        (name for name, _ in named.most_common(1) if ":" not in name and run.is_up(name)), ""
-    )
-
-
-def _named_primary(run: GroupQueries, node: str, of: tuple[str, ...]) -> str:
-    """Return the primary that a node reports for a group, a slot or itself; "" if none."""
-    if len(of) == 1:
-        fields = as_fields(run.ask(node, ["SENTINEL", "MASTER", of[0]]))
-        return run.node_at(fields["ip"], fields["port"]) if fields else ""
-    reply = run.ask(node, ["CLUSTER", "SLOTS"] if of else ["ROLE"])
-    if not isinstance(reply, list):
+def running_primary(run: GroupQueries, primary: Primary) -> str:
+    """Return the primary that most Sentinels or nodes name; "" if that server is not running."""
+    reported = [_named_primary(run, each, primary) for each in run.monitors() if run.is_up(each)]
+    votes = Counter(name for name in reported if name)
+    if not votes:
         return ""
-    if not of:
-        return node if reply[0] == b"master" else run.node_at(text(reply[1]), text(reply[2]))
-    owners = (owner for first, last, owner, *_ in reply if first <= int(of[1]) <= last)
-    return next((run.node_at(text(host), text(port)) for host, port, *_ in owners), "")
+    [(name, _)] = votes.most_common(1)
+    is_server = ":" not in name  # ``node_at`` returns host:port for an address that no server has.
+    return name if is_server and run.is_up(name) else ""
+
+
+def _named_primary(run: GroupQueries, node: str, primary: Primary) -> str:
+    """Return the primary that a node reports for a group, a slot or itself; "" if none."""
+    if primary.group:
+        fields = as_fields(run.ask(node, ["SENTINEL", "MASTER", primary.group]))
+        return run.node_at(fields["ip"], fields["port"]) if fields else ""
+    if primary.slot is not None:
+        return _named_owner(run, node, primary.slot)
+    match run.ask(node, ["ROLE"]):
+        case [b"master", *_]:
+            return node
+        case [_, host, port, *_]:
+            return run.node_at(text(host), text(port))
+        case _:
+            return ""
+
+
+def _named_owner(run: GroupQueries, node: str, slot: int) -> str:
+    ranges = run.ask(node, ["CLUSTER", "SLOTS"])
+    if isinstance(ranges, list):
+        for first, last, (host, port, *_), *_ in ranges:
+            if first <= slot <= last:
+                return run.node_at(text(host), text(port))
+    return ""
 
 
 def disagreement(run: GroupQueries, group: str) -> str:

@@ -2,61 +2,29 @@
 
 Users write scenarios as text. The README of this package describes the language, and ``parser.py``
 reads it. Campaigns build scenarios directly. ``render.py`` converts a scenario back to text.
-
-Actions are tuples of words, close to the text of the file. That makes them easy to
-compare, to print, and for the shrinker to change.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
-from typing import Final
+from dataclasses import dataclass
 
 from pyredis.lab.clients.client import Load
+from pyredis.lab.scenario.actions import Action
+from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.conditions import Condition, Count, Down
+from pyredis.lab.scenario.network_settings import NetworkSetting
+from pyredis.lab.scenario.scope import NodeDirective, ScenarioError
 
-FAULT_KINDS: Final = (
-    *("cut", "partition", "one-way", "kill", "power-off", "stop", "pause", "clock", "slow-disk"),
-    "promote",
-)
-OPERATIONS: Final[dict[str, tuple[str, ...]]] = {
-    "reshard": ("SLOTS", "to", "NODE"),
-    "abort": ("SLOTS",),
-    "fix": (),
-    "add-node": ("NODE",),
-    "add-replica": ("NODE", "to", "NODE"),
-    "del-node": ("NODE",),
-    "repair": (),
-}
-"""The operator's actions on a cluster, with their syntax: see ``lab/cluster/operator.py``."""
-
-
-class ScenarioError(Exception):
-    """An error in a scenario file. The message names the file and the line."""
+__all__ = ["Expectation", "NodeDirective", "RandomFaults", "Scenario", "ScenarioError", "Step"]
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """An action scheduled for a virtual time. ``words`` is the parsed action.
-
-    A command is ``("command", node, label, argument, ...)``. A partition is ``("block", sources,
-    targets)`` for one direction and ``("partition", ones, others)`` for both, with comma-separated
-    names; "hold" follows if that was the action. Times are in microseconds. ``primary of slot 7``
-    is one name, until the step runs.
-    """
+    """An action scheduled for a virtual time."""
 
     time_us: int
-    words: tuple[str, ...]
-    line: int = 0
-
-
-@dataclass(frozen=True, slots=True)
-class NodeDirective:
-    """A line of a node's configuration file."""
-
-    node: str
-    text: str
-    line: int = field(default=0, compare=False)
+    action: Action
+    line: int = 0  # in the scenario's file; 0 for a random fault
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +62,7 @@ class Scenario:
     nodes: tuple[str, ...] = ()  # servers with data
     sentinels: tuple[str, ...] = ()
     config: tuple[NodeDirective, ...] = ()
-    network: tuple[tuple[str, ...], ...] = ()
+    network: tuple[NetworkSetting, ...] = ()
     loads: tuple[Load, ...] = ()
     steps: tuple[Step, ...] = ()
     faults: tuple[RandomFaults, ...] = ()
@@ -124,6 +92,11 @@ class Scenario:
         """The names of the data nodes that start as replicas."""
         lines = (each for each in self.config if each.text.startswith(("replicaof ", "slaveof ")))
         return {name for shard in self.shards for name in shard[1:]} | {each.node for each in lines}
+
+    @property
+    def commands(self) -> list[Command]:
+        """The commands that the steps send, in order."""
+        return [step.action for step in self.steps if isinstance(step.action, Command)]
 
     def directives(self, node: str) -> list[str]:
         """Return the scenario's configuration lines for a node."""

@@ -1,6 +1,6 @@
 """The parser of scenario files. The lab's README describes the language.
 
-Each statement has a method here. ``actions.py`` and ``conditions.py`` parse the actions and
+Each statement has a method here. ``actions/`` and ``conditions.py`` parse the actions and
 conditions inside statements, and ``scope.py`` validates names. ``render.py`` converts a scenario
 back to text.
 """
@@ -16,18 +16,19 @@ from pyredis.lab.clients.cache import CacheSettings
 from pyredis.lab.clients.client import NEVER_US, Load
 from pyredis.lab.clients.recording import FUNCTIONS, Calls
 from pyredis.lab.clients.workload import CLUSTER_MIX, CORE_MIX, DEFAULT_MIX, FAMILIES, MODULE_MIX
-from pyredis.lab.scenario.actions import parse_actions, parse_network
+from pyredis.lab.scenario.actions import parse_actions
+from pyredis.lab.scenario.actions.operator import Command, PauseActor, ResumeActor
 from pyredis.lab.scenario.conditions import LabelledReply, parse_condition
-from pyredis.lab.scenario.groups import monitored
+from pyredis.lab.scenario.faults import FAULT_KINDS
 from pyredis.lab.scenario.model import (
-    FAULT_KINDS,
     Expectation,
     NodeDirective,
     RandomFaults,
     Scenario,
     Step,
 )
-from pyredis.lab.scenario.scope import Scope
+from pyredis.lab.scenario.network_settings import NetworkSetting, parse_network_setting
+from pyredis.lab.scenario.scope import Scope, monitored
 from pyredis.lab.scenario.tokenizer import Words, parse_number, split_words, unquote
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.protocol.nodes import SLOTS
@@ -76,7 +77,7 @@ class _Parser(Scope):
         super().__init__(source)
         self.title: str | None = None
         self.shards: list[tuple[str, ...]] = []
-        self.network: list[tuple[str, ...]] = []
+        self.network: list[NetworkSetting] = []
         self.steps: list[Step] = []
         self.faults: list[RandomFaults] = []
         self.expectations: list[Expectation] = []
@@ -95,7 +96,7 @@ class _Parser(Scope):
             "config": self._config,
             "host": self._host,
             "set": self._set,
-            "network": lambda words: self.network.append(parse_network(self, words)),
+            "network": lambda words: self.network.append(parse_network_setting(self, words)),
             "load": self._load,
             "at": self._at,
             "every": self._every,
@@ -176,14 +177,16 @@ class _Parser(Scope):
 
     def _check_actors(self) -> None:
         """Refuse a command of an actor that is paused at that time."""
-        is_paused: dict[str, bool] = {}
+        paused: set[str] = set()
         for step in sorted(self.steps, key=lambda step: step.time_us):
-            verb, *args = step.words
-            if verb == "actor":
-                is_paused[args[1]] = args[0] == "pause"
-            elif verb == "command" and is_paused.get(actor := args[0].partition("/")[2]):
-                self.line = step.line
-                self.fail(f"'resume {actor}' before this command")
+            match step.action:
+                case PauseActor(actor):
+                    paused.add(actor)
+                case ResumeActor(actor):
+                    paused.discard(actor)
+                case Command(actor=actor) if actor in paused:
+                    self.line = step.line
+                    self.fail(f"'resume {actor}' before this command")
 
     # Statements
 

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Any, Final
 
+from pyredis.lab.scenario.actions import Action
+from pyredis.lab.scenario.actions.cluster import Operation
 from pyredis.protocol.client.replies import Failure, Reply, show
 
 Request = tuple[str, ...]
@@ -31,18 +33,19 @@ class ProcedureError(Exception):
 class RunningProcedure:
     """An operator procedure in progress, which is advanced one request at a time."""
 
-    def __init__(self, words: tuple[str, ...], procedure: Procedure) -> None:
-        """Prepare to run ``procedure``, which carries out the action ``words``."""
-        self.words = words
+    def __init__(self, action: Action, procedure: Procedure) -> None:
+        """Prepare to run ``procedure``, which carries out ``action``."""
+        self.action = action
         self.error = ""  # why it has stopped early
         self._procedure = procedure
-        self._left = int(words[-1]) if words[-2:-1] == ("steps",) else -1
+        self._requests_max = action.commands_max if isinstance(action, Operation) else None
+        self._requests_sent = 0
         self._request = WAIT
 
     @property
     def remark(self) -> str:
         """The sentence that tells the user why it has stopped early."""
-        return f"{' '.join(self.words)}: stopped: {self.error}"
+        return f"{self.action}: stopped: {self.error}"
 
     def advance(self, reply: Reply) -> Request | None:
         """Pass in the reply to the last request; return the next request, or None at the end."""
@@ -59,9 +62,10 @@ class RunningProcedure:
         except ProcedureError as error:
             self.error = str(error)
             return None
-        if not self._left:
+        if self._requests_sent == self._requests_max:
             return None
-        self._left -= bool(self._request)
+        if self._request != WAIT:
+            self._requests_sent += 1
         return self._request
 
 

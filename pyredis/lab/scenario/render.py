@@ -26,9 +26,9 @@ def render(scenario: Scenario) -> str:
     if scenario.sentinels:
         lines.append("sentinels " + " ".join(scenario.sentinels))
     lines += (f"config {each.node}: {each.text}" for each in scenario.config)
-    lines += ("network " + _shown_settings(each) for each in scenario.network)
+    lines += (f"network {each}" for each in scenario.network)
     lines += map(_shown_load, scenario.loads)
-    lines += (f"at {show_time(step.time_us)} {show_action(step.words)}" for step in scenario.steps)
+    lines += (f"at {show_time(step.time_us)} {step.action}" for step in scenario.steps)
     for block in scenario.faults:
         low, high = map(show_time, block.every_us)
         shortest, longest = map(show_time, block.last_us)
@@ -44,32 +44,6 @@ def render(scenario: Scenario) -> str:
     return "\n".join(lines) + "\n"
 
 
-def show_action(words: tuple[str, ...]) -> str:
-    """Format an action in the syntax of scenario files."""
-    verb, *args = words
-    if verb == "command":
-        node, label, *argv = args
-        return f"{node}: {' '.join(map(quote, argv))}" + (f" -> {label}" if label else "")
-    if verb == "actor":
-        return " ".join(args)
-    if verb == "partition":
-        return f"partition {{{args[0]}}} from {{{args[1]}}}"
-    if verb == "block":
-        return f"{'hold' if args[2:] else 'partition'} {{{args[0]}}} -> {{{args[1]}}}"
-    if verb == "release":
-        return f"release {{{args[0]}}} -> {{{args[1]}}}"
-    if verb == "delay":
-        return f"delay {{{args[0]}}} -> {{{args[1]}}} {show_time(int(args[2]))}"
-    if verb == "clock":
-        change_us = int(args[1])
-        return f"clock {args[0]} {'+' if change_us >= 0 else '-'}{show_time(abs(change_us))}"
-    if verb in ("slow-disk", "slow-resolver"):
-        return f"{verb} {args[0]} {show_time(int(args[1]))}"
-    if verb == "network":
-        return "network " + _shown_settings(tuple(args))
-    return " ".join(words)
-
-
 def show_expectation(each: Expectation) -> str:
     """Format an expectation in the syntax of scenario files."""
     text = str(each.condition)
@@ -80,15 +54,6 @@ def show_expectation(each: Expectation) -> str:
         return f"expect {when}{text}"
     when = "" if each.time_us is None else f"from {show_time(each.time_us)} "
     return f"eventually {when}within {show_time(each.within_us)} {text}"
-
-
-def _shown_settings(words: tuple[str, ...]) -> str:
-    what, *values = words
-    if what == "delay":
-        return f"delay {show_time(int(values[0]))}..{show_time(int(values[1]))}"
-    if what == "loss":
-        return f"loss {int(values[0]) / 10_000:g}%"
-    return f"{what} {show_time(int(values[0])) if what == 'timeout' else values[0]}"
 
 
 def _shown_load(load: Load) -> str:

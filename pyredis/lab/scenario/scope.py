@@ -7,22 +7,40 @@ ScenarioError with the file, the line, what was expected and what was found.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
 from typing import Final, NoReturn
 
 from pyredis.lab.clients.client import Load
-from pyredis.lab.scenario.groups import monitored
-from pyredis.lab.scenario.model import NodeDirective, ScenarioError
 from pyredis.protocol.nodes import SLOTS
 
 _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
-_KEYWORDS: Final = (
-    *("primary", "equal", "offsets", "reply", "log", "up", "down", "acked", "checks"),
-    *("sentinels", "cluster", "agree", "events", "served", "owner", "slot", "settled"),
-    "outage",
-)
+_MONITOR: Final = re.compile(r"sentinel\s+monitor\s+(\S+)", re.IGNORECASE)
+_KEYWORDS: Final = """
+    primary equal offsets reply log up down acked checks sentinels cluster agree events served
+    owner slot settled outage
+""".split()
 """Words that cannot be names of nodes and clients."""
 _QUOTED_MAX: Final = 60  # the maximum length of the input quoted in an error
+
+
+class ScenarioError(Exception):
+    """An error in a scenario file. The message names the file and the line."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeDirective:
+    """A line of a node's configuration file."""
+
+    node: str
+    text: str
+    line: int = field(default=0, compare=False)
+
+
+def monitored(lines: Iterable[str]) -> list[str]:
+    """Return the group names of the ``sentinel monitor`` directives among these lines."""
+    found = (_MONITOR.match(line) for line in lines)
+    return [match[1] for match in found if match is not None]
 
 
 class Scope:
@@ -34,7 +52,8 @@ class Scope:
         self.line = 0  # counted from 1; 0 for an error about the whole file
         self.nodes: list[str] = []
         self.sentinels: list[str] = []
-        self.is_cluster = self.is_raft = False
+        self.is_cluster = False
+        self.is_raft = False
         self.config: list[NodeDirective] = []
         self.loads: list[Load] = []
         self.colocated: dict[str, tuple[str, ...]] = {}  # the members of each ``host`` statement

@@ -40,6 +40,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.scenario.actions.base import ServerAction
+from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.client.replies import text
@@ -66,7 +68,6 @@ SLACK_US: Final = 1500 * US_PER_MS
 _PERIOD_US: Final = US_PER_S  # interval of the periodic check
 _LINK_DOWN_FACTOR: Final = 8  # Sentinel allows 10 x down-after; the rest covers rounding
 _PROMPT: Final = frozenset(("fast-failover", "quick-retry"))
-_STALLING: Final = ("pause", "clock", "drift", "slow-disk")
 
 
 @dataclass
@@ -121,8 +122,11 @@ class GroupLiveness:
         self._world.after(_PERIOD_US, self._check_periodically)
 
     def _expect_step(self, step: Step) -> None:
-        if step.words[0] in _STALLING or "SLEEP" in step.words:
-            self._stalled.add(step.words[1].partition("/")[0])
+        match step.action:
+            case ServerAction(node=str(name), spec=spec) if spec.stalls:
+                self._stalled.add(name)
+            case Command(node=str(name), argv=argv) if "SLEEP" in argv:
+                self._stalled.add(name)
 
     # Events of the Sentinels
 

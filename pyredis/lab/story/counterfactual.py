@@ -258,7 +258,7 @@ class Inquiry:
         """Return the sets in which these steps are left out: one by one, or a whole ``every``."""
         repeated: dict[object, list[int]] = defaultdict(list)
         for id_, step in self._steps.items():
-            repeated[(step.line, step.words) if step.line else id_].append(id_)
+            repeated[(step.line, step.action) if step.line else id_].append(id_)
         whole = {id_: ids for ids in repeated.values() if len(ids) > _SINGLE_MAX for id_ in ids}
         return [*dict.fromkeys(frozenset(whole.get(each, [each])) for each in steps)]
 

@@ -16,15 +16,22 @@ from collections.abc import Mapping, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.scenario.actions import BY_VERB
+from pyredis.lab.scenario.actions.base import ServerAction
+
 if TYPE_CHECKING:
     from pyredis.lab.story.format import Event
 
-_REQUESTS: Final = {
-    "up": re.compile(r"(start|restart|resume) "),
-    "down": re.compile(r"(kill|power-off|stop|restart) |\S+: (?i:shutdown)"),
-    "paused": re.compile(r"pause "),
-}
-"""The steps that ask for each status of a process."""
+_SHUTDOWN: Final = re.compile(r"\S+: shutdown", re.IGNORECASE)
+
+
+def _leads_to(action: str, status: str) -> bool:
+    """Return whether the action with this text asks for a process to be up, paused or down."""
+    action_type = BY_VERB.get(action.partition(" ")[0])
+    if action_type is not None and issubclass(action_type, ServerAction):
+        return ProcessState(status) in action_type.spec.leads_to
+    return status == "down" and _SHUTDOWN.match(action) is not None
 
 
 def subject(event: Event) -> str:
@@ -56,7 +63,7 @@ class CauseFinder:
         same = (each["id"] for each in reversed(own) if each.get("status") == event["status"])
         since = next(same, -1)
         for step in self.steps:
-            is_request = name in step["nodes"] and _REQUESTS[event["status"]].match(step["action"])
+            is_request = name in step["nodes"] and _leads_to(step["action"], event["status"])
             if is_request and step["id"] > since:
                 event["cause"] = step["id"]
         own.append(event)

@@ -23,7 +23,10 @@ from pyredis.lab.checks.losses import ranges, seconds
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.clients.outages import longest_outage_us
 from pyredis.lab.history.picture import judge, picture
-from pyredis.lab.scenario.render import render, show_action
+from pyredis.lab.scenario.actions import Action
+from pyredis.lab.scenario.actions.operator import ActorAction, Command
+from pyredis.lab.scenario.actions.targets import names_of
+from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.builder import STATUS, StoryBuilder
 from pyredis.lab.story.data import DataSampler, acknowledgements
@@ -145,7 +148,7 @@ class _Recorder(StoryBuilder):
         self._journal: Journal = Journal(run.network)
         super().__init__(self._journal, run.scenario.kind, run.kind.narrator)
         self._messages = MessageRecorder(self._journal, run.clients, self._narrator)
-        self._operations: dict[tuple[str, ...], int] = {}  # event IDs of steps, by their words
+        self._operations: dict[Action, int] = {}  # event IDs of steps, by their words
         self._labelled: dict[tuple[str, str], int] = {}  # those of unanswered commands with labels
         self._data = DataSampler(self._narrator.has_streams)
         self._data.show_keys(each.user.key for each in run.clients.values() if each.user)
@@ -163,28 +166,32 @@ class _Recorder(StoryBuilder):
 
     def on_step(self, step: Step) -> None:
         """Record a step of the scenario, just before it is carried out."""
-        verb, *args = step.words
-        words = re.split("[,/]", ",".join(args[:1] if verb == "command" else args))
-        nodes = [each for each in words if each in self._run.servers or each in self._run.clients]
-        action, node = show_action(step.words), nodes[0] if len(nodes) == 1 else ""
-        event = self._add_fault(action, nodes, step.line)
-        self._operations[step.words] = event["id"]
+        action = step.action
+        hosts = names_of(action.hosts())
+        if isinstance(action, Command | ActorAction):
+            hosts.append(action.actor)  # It may have the name of a client.
+        nodes = [each for each in hosts if each in self._run.servers or each in self._run.clients]
+        event = self._add_fault(str(action), nodes, step.line)
+        self._operations[action] = event["id"]
         self._sample_data()
-        if verb == "command":
-            self._data.show_keys(args[3:])
-            self._journal.inputs[node] = event["id"]
-            if args[1]:
-                self._labelled[node, " ".join(args[2:])] = event["id"]
+        if isinstance(action, Command):
+            self._data.show_keys(action.argv[1:])
+            self._journal.inputs[event["node"]] = event["id"]
+            if action.label:
+                self._labelled[event["node"], " ".join(action.argv)] = event["id"]
 
     def after_step(self) -> None:
         """Record the state of the network, which only steps change."""
         self._update_state("", network_state(self._run.network.routes))
 
-    def on_operator_command(self, words: tuple[str, ...], node: str, command: str) -> None:
-        """Record a command sent to a node by the step ``words``, such as a ``reshard``."""
+    def on_operator_command(self, action: Action, node: str, command: str) -> None:
+        """Record a command sent to a node by an action such as ``reshard``."""
         journal = self._journal
         command = journal.named(re.sub(r"([\d.]+) 6379", r"\1:6379", command))
-        text, cause = f"operator to {node}: {short_command([command])}", self._operations.get(words)
+        text, cause = (
+            f"operator to {node}: {short_command([command])}",
+            self._operations.get(action),
+        )
         is_major = "KEYSINSLOT" not in command
         event = journal.add("command", node, text, cause, is_major, command=command)
         journal.inputs[node] = event["id"]

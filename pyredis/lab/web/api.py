@@ -292,7 +292,7 @@ def _check_limits(scenario: Scenario) -> None:
     ):
         if excess:
             raise RequestError(f"The sandbox allows at most {limit}; use 'pyredis lab run'.")
-    commands = [step.words[3].upper() for step in scenario.steps if step.words[0] == "command"]
+    commands = [each.argv[0].upper() for each in scenario.commands]
     has_scripts = any("scripts" in load.mix for load in scenario.loads)
     needs_lua = has_scripts or any(each.startswith(_LUA_COMMANDS) for each in commands)
     if needs_lua and find_spec("lupa") is None:

@@ -11,8 +11,8 @@ from itertools import count
 from typing import Final
 
 from pyredis.base.quorum import majority
-from pyredis.lab.scenario.groups import monitored
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.scope import monitored
 from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.wording import counted
 from pyredis.lab.world.world import US_PER_MS, US_PER_S

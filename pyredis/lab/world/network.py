@@ -90,21 +90,6 @@ class NetworkSettings:
         self.window_bytes = 1 << 20
         self.give_up_us = 900 * US_PER_S
 
-    def set(self, words: Iterable[str]) -> None:
-        """Apply a parsed ``network`` statement: the name of a parameter, followed by its values."""
-        what, *values = words
-        numbers = [int(value) for value in values]
-        if what == "delay":
-            self.delay_min_us, self.delay_max_us = numbers
-        elif what == "loss":
-            self.loss_ppm = numbers[0]
-        elif what == "rate":
-            self.rate_bytes_s = numbers[0]
-        elif what == "buffer":
-            self.window_bytes = max(1, numbers[0])
-        else:
-            self.give_up_us = numbers[0]
-
 
 class NetworkHost:
     """A host on the network, with its address, listening ports and open connections."""

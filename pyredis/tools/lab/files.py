@@ -14,6 +14,7 @@ from pyredis.lab.course.experiments import scenario_text
 from pyredis.lab.course.library import Kind, find
 from pyredis.lab.display import echo
 from pyredis.lab.run.validation import check_config
+from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.tokenizer import show_time
@@ -77,8 +78,8 @@ def _warnings(scenario: Scenario) -> Iterator[str]:
     last_us = max([scenario.end_us, *ends])  # an undecided expectation prolongs the run
     printed = set()
     for step in scenario.steps:
-        if step.words[0] == "command" and step.words[3].upper() not in known:
-            warning = f"unknown command {step.words[3]}"
+        if isinstance(step.action, Command) and step.action.argv[0].upper() not in known:
+            warning = f"unknown command {step.action.argv[0]}"
         elif step.time_us > last_us:
             warning = f"this step is after the end of the run ({show_time(last_us)})"
         else:

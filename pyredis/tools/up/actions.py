@@ -15,7 +15,12 @@ from queue import SimpleQueue
 from typing import Final, NoReturn
 
 from pyredis.lab.clients.client import Load
-from pyredis.lab.scenario.actions import parse_actions
+from pyredis.lab.scenario.actions import Action, parse_actions
+from pyredis.lab.scenario.actions.base import DOWN, PAUSED, UP, NodeAction, ServerAction
+from pyredis.lab.scenario.actions.network import Cut, Heal, NetworkAction, RouteAction, RouteChange
+from pyredis.lab.scenario.actions.operator import Switch
+from pyredis.lab.scenario.actions.process import Restart, Resume, Start, Stop
+from pyredis.lab.scenario.actions.targets import Primary
 from pyredis.lab.scenario.groups import running_primary
 from pyredis.lab.scenario.scope import Scope
 from pyredis.lab.scenario.tokenizer import Words
@@ -26,13 +31,12 @@ from pyredis.protocol.client.blocking import Client
 from pyredis.testbed.actions import POLL_S, Operator
 from pyredis.tools.console import ToolError
 from pyredis.tools.up.group import WatchedGroup
-from pyredis.tools.up.options import LOAD, NETWORK_ACTIONS
+from pyredis.tools.up.options import LOAD
 from pyredis.tools.up.watch import ServerStatus
 
 SWITCH_S: Final = 15.0
 _PRIMARY: Final = re.compile(rf"\bprimary\b(?: of slot (\w+)| of {GROUP_NAME}\b)?")
 _ADDRESS: Final = re.compile(r"\b[\d.]+:\d+\b")
-_DONE: Final = {"kill": "killed", "stop": "stopped", "pause": "paused", "resume": "resumed"}
 
 
 class Actions:
@@ -102,52 +106,114 @@ class Actions:
         raise ToolError("No primary is running" + (f" for slot {slot}" if slot else ""))
 
     def _find_primary(self, slot: int) -> str:
-        of = {"cluster": ("slot", str(slot)), "sentinels": (GROUP_NAME,)}
-        return running_primary(self._group, of.get(self._group.kind, ()))
+        primaries = {"cluster": Primary(slot=slot), "sentinels": Primary(group=GROUP_NAME)}
+        return running_primary(self._group, primaries.get(self._group.kind, Primary()))
 
-    def _act(self, verb: str, text: str) -> str:
-        group, scope = self._group, self._scope(f"pyredis up {verb}")
+    def _act(self, verb: str, arguments: str) -> str:
+        scope = self._scope(f"pyredis up {verb}")
         if verb == "load":
-            return self._load(scope, Words(text.split(), scope.fail))
-        if verb == "start" and not text:
-            text = " ".join(itertools.filterfalse(group.is_up, group.processes))
-            if not text:
-                raise ToolError("All nodes are running")
-        arguments = self._named(text).split()
-        if verb != "cut":
-            arguments = _as_sets(arguments, scope.hosts())
-        action, words = " ".join([verb, *arguments]), Words([verb, *arguments], scope.fail)
-        steps = parse_actions(scope, words)
+            return self._load(scope, Words(arguments.split(), scope.fail))
+        line = self._scenario_line(scope, verb, arguments)
+        words = Words(line, scope.fail)
+        actions = parse_actions(scope, words)[: 1 if verb == "cut" else None]
         words.end()
-        if verb in NETWORK_ACTIONS:
-            return self._change_network(action, steps[0])
-        processes = [group.processes[name] for _, name in steps]
-        for process in processes:
-            _check_state(verb, process)
-        group.step(action)
-        return "\n".join(f"{each.name} is {self._change(verb, each)}" for each in processes)
+        for action in actions:
+            self._check(action)
+        self._group.step(" ".join(line))
+        confirmations = [self._carry_out(action) for action in actions]
+        return "\n".join(dict.fromkeys(confirmations))
 
-    # Processes
+    def _scenario_line(self, scope: Scope, verb: str, arguments: str) -> list[str]:
+        """Return the words with which a scenario would say the same as a command line."""
+        group = self._group
+        if verb == Start.spec.verb and not arguments:
+            arguments = " ".join(name for name in group.processes if not group.is_up(name))
+            if not arguments:
+                raise ToolError("All nodes are running")
+        words = self._named(arguments).split()
+        if verb != Cut.spec.verb:  # There, two names are the two ends of a connection.
+            words = _as_sets(words, scope.hosts())
+        return [verb, *words]
 
-    def _change(self, verb: str, process: Member) -> str:
-        """Apply an action to a process, wait for its effect, and return what the node now is."""
-        operator, name = self._operator, process.name
+    # Refusals
+
+    def _check(self, action: Action) -> None:
+        """Raise ToolError if an action is impossible now, or would have no effect."""
+        if isinstance(action, ServerAction):
+            self._check_state(action)
+        elif isinstance(action, NodeAction):
+            _require_answers(self._group.processes[action.name])
+        elif isinstance(action, NetworkAction):
+            self._check_network(action)
+
+    def _check_state(self, action: ServerAction) -> None:
+        name = action.name
+        state = self._group.state_of(name)
+        if state in action.spec.acts_on:
+            return
+        if UP in action.spec.acts_on:
+            problem = "is not running" if state is DOWN else "is already paused"
+        elif PAUSED in action.spec.acts_on:
+            problem = "is not paused"
+        else:
+            instead = Resume(name) if state is PAUSED else Restart(name)
+            problem = f"is {self._group.processes[name].state}; try: pyredis up {instead}"
+        raise ToolError(f"{name} {problem}")
+
+    def _check_network(self, action: NetworkAction) -> None:
+        group = self._group
+        if not group.layout.is_pyredis:
+            raise ToolError(
+                "The links of another server cannot be controlled; "
+                "use a scenario with: pyredis lab run FILE --real --server PROGRAM"
+            )
+        if isinstance(action, RouteChange) and group.routes.after(action) == group.routes:
+            raise ToolError("This changes nothing" if group.network else "The network has no fault")
+
+    # Effects
+
+    def _carry_out(self, action: Action) -> str:
+        """Apply an action, wait for its effect, and return a confirmation."""
         self._failures.clear()
-        if verb in ("stop", "restart") and process.state is State.PAUSED:
-            operator.apply("resume", name)
-        operator.apply(verb, name)
-        while operator.procedures:
-            operator.wait(POLL_S)
-        self._await_exit(process)
+        if isinstance(action, Stop | Restart):
+            self._group.resume(action.name)  # A paused process would not see SHUTDOWN.
+        self._operator.apply(action)
+        while self._operator.procedures:
+            self._operator.wait(POLL_S)
+        if isinstance(action, ServerAction):
+            self._await_exit(self._group.processes[action.name])
         if self._failures:
             raise ToolError(self._failures[0])
-        if verb == "switch":
-            self._await(lambda: self._is_promoted(process), SWITCH_S, f"{name} is a primary")
-            return "a primary now" if self._group.kind == "cluster" else "the primary now"
-        if verb not in _DONE:
-            operator.wait(0)  # a restart continues there
-            self._await(process.is_ready, START_S, f"{name} is ready")
-        return _DONE.get(verb, "running")
+        return self._confirm(action)
+
+    def _confirm(self, action: Action) -> str:
+        """Wait until the group is as an action should leave it, and describe that state."""
+        group = self._group
+        match action:
+            case Resume(name=name):
+                return f"{name} is resumed"
+            case ServerAction(name=name, spec=spec):
+                if spec.leads_to and spec.leads_to[-1] is UP:
+                    self._await_ready(group.processes[name])
+                return f"{name} is {group.processes[name].state}"
+            case Switch(name=name):
+                self._await(lambda: self._is_promoted(name), SWITCH_S, f"{name} is a primary")
+                return f"{name} is {'a' if group.kind == 'cluster' else 'the'} primary now"
+            case Cut():
+                return "The connections are reset"
+            case RouteAction() | Heal():
+                faults = "; ".join(group.network)
+                return f"In effect: {faults}" if faults else "The network is healed"
+            case _:
+                return f"Done: {action}"
+
+    def _await_ready(self, process: Member) -> None:
+        def is_ready() -> bool:
+            # Asking a paused process would block this thread, whose timers may have to resume it.
+            return process.state is not State.PAUSED and process.is_ready()
+
+        self._operator.wait(0)  # This starts the new process of a restart.
+        self._await(is_ready, START_S, f"{process.name} is ready")
 
     def _await_exit(self, process: Member) -> None:
         """Wait until a node that was sent SHUTDOWN has exited. Raises ToolError if it is killed."""
@@ -158,52 +224,34 @@ class Actions:
         if self._operator.wait_for(obstacle, STOP_S):
             process.terminate()  # SHUTDOWN may not have arrived, as after a change of the port
             if self._operator.wait_for(obstacle, STOP_S):
-                self._operator.apply("kill", process.name)
+                self._group.kill(process.name)
                 raise ToolError(f"{process.name} did not shut down, and was killed without saving.")
 
-    def _is_promoted(self, process: Member) -> bool:
+    def _is_promoted(self, name: str) -> bool:
         """Return whether the display and the next action take a node for a primary."""
-        group, seen = self._group, self._group.seen[process.name]
+        seen = self._group.seen[name]
         if not isinstance(seen, ServerStatus) or seen.primary:
             return False
         if seen.member is None:
-            names = [node.name for node in group.primaries()]
-            return names == [process.name] and self._find_primary(0) == process.name
+            names = [node.name for node in self._group.primaries()]
+            return names == [name] and self._find_primary(0) == name
         slots = [int(each.partition("-")[0]) for each in seen.member.slots[:1]]
-        return all(self._find_primary(slot) == process.name for slot in slots)
+        return all(self._find_primary(slot) == name for slot in slots)
 
     def _await(self, condition: Callable[[], bool], seconds: float, what: str) -> None:
         if self._operator.wait_for(lambda: "" if condition() else what, seconds):
             raise ToolError(f"Timed out after {seconds:g} seconds, waiting until {what}")
 
+    # Commands and the load
+
     def _command(self, process: Member, argv: Sequence[str]) -> str:
-        _require(process, process.can_answer, f"is {process.state}")
+        _require_answers(process)
         if not argv:
             raise ToolError(f"Add a command, as in: pyredis up {process.name}: PING")
         with Client(process.target) as client:
             # Only the command's name is recorded, since its arguments may be secret.
             self._group.step(f"{process.name}: {argv[0].upper()}")
             return replies.text(client.call(*argv)).rstrip()
-
-    # The network and the load
-
-    def _change_network(self, action: str, words: tuple[str, ...]) -> str:
-        """Apply a parsed step to the network; ``action`` is its text."""
-        group = self._group
-        if not group.layout.is_pyredis:
-            raise ToolError(
-                "The links of another server cannot be controlled; "
-                "use a scenario with: pyredis lab run FILE --real --server PROGRAM"
-            )
-        if words[0] != "cut" and group.routes.after(*words) == group.routes:
-            raise ToolError("This changes nothing" if group.network else "The network has no fault")
-        group.step(action)
-        self._operator.apply(*words)
-        if words[0] == "cut":
-            return "The connections are reset"
-        return (
-            f"In effect: {'; '.join(group.network)}" if group.network else "The network is healed"
-        )
 
     def _load(self, scope: Scope, words: Words) -> str:
         writers = self._group.writers
@@ -234,22 +282,6 @@ def _as_sets(words: list[str], names: Sequence[str]) -> list[str]:
     return found
 
 
-def _check_state(verb: str, process: Member) -> None:
-    """Raise ToolError unless the action ``verb`` applies to a process in its current state."""
-    is_paused = process.state is State.PAUSED
-    if verb == "start":
-        other = "resume" if is_paused else "restart"
-        problem = f"is {process.state}; try: pyredis up {other} {process.name}"
-        _require(process, not process.is_up, problem)
-    elif verb == "resume":
-        _require(process, is_paused, "is not paused")
-    elif verb == "switch":
-        _require(process, process.can_answer, f"is {process.state}")
-    elif verb != "restart":
-        _require(process, process.is_up, "is not running")
-        _require(process, verb != "pause" or not is_paused, "is already paused")
-
-
-def _require(process: Member, condition: bool, problem: str) -> None:
-    if not condition:
-        raise ToolError(f"{process.name} {problem}")
+def _require_answers(process: Member) -> None:
+    if not process.can_answer:
+        raise ToolError(f"{process.name} is {process.state}")

@@ -9,26 +9,46 @@ import shlex
 import shutil
 import sys
 import tempfile
+import textwrap
 import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from pyredis.base.system.processes import start_detached
+from pyredis.lab.scenario.actions import ACTION_TYPES, BY_VERB
+from pyredis.lab.scenario.actions.base import NodeAction
+from pyredis.lab.scenario.actions.network import NetworkAction
+from pyredis.lab.scenario.actions.process import Start
 from pyredis.local import WaitTimeoutError, wait_until
 from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up import control, production
 from pyredis.tools.up.layout import PORT_MAX, address_in_use
 from pyredis.tools.up.options import (
     KINDS,
-    NETWORK_ACTIONS,
-    NODE_ACTIONS,
-    SCENARIO_ONLY,
     Description,
     parse,
 )
 
-HELP: Final = """\
+_HELP_COLUMN: Final = 33
+_HELP_WIDTH: Final = 80
+
+
+def _help_on_actions() -> str:
+    """Return the syntax of each action that ``up`` has, with the first sentence about it."""
+    indent = " " * _HELP_COLUMN
+    lines = []
+    for action_type in (each for each in ACTION_TYPES if each.spec.runs_on.up):
+        usage = f"  pyredis up {action_type.spec.syntax}  ".ljust(_HELP_COLUMN)
+        if len(usage) > _HELP_COLUMN:
+            lines.append(usage.rstrip())
+            usage = indent
+        summary = action_type.description().partition(". ")[0].removesuffix(".")
+        lines += textwrap.wrap(usage + summary, _HELP_WIDTH, subsequent_indent=indent)
+    return "\n".join(lines)
+
+
+HELP: Final = f"""\
   pyredis up                     a standalone node
   pyredis up sentinel            a primary, two replicas, and three Sentinels
   pyredis up cluster             a cluster of three primaries, each with a replica
@@ -42,25 +62,13 @@ Ctrl-C ends a group, and leaves nothing behind. From a second terminal:
   pyredis up env                 print how to connect, as variables for a shell
   pyredis up logs [NODE] [-f]    show the group's events, or a node's log
   pyredis up load [rate N|stop]  write all the time; count outages and losses
+  pyredis up start               start all nodes that are down
   pyredis up stop                end the group, as Ctrl-C does
   pyredis why                    ask the nodes about failovers
 
 The actions are those of the lab's scenarios:
 
-  pyredis up kill NODES          send SIGKILL, as in a crash
-  pyredis up stop NODES          shut down in an orderly way
-  pyredis up start [NODES]       start these nodes, or all that are down
-  pyredis up restart NODES       stop, and start again
-  pyredis up pause NODES         send SIGSTOP, as if the host were frozen
-  pyredis up resume NODES        send SIGCONT
-  pyredis up partition NODES [from NODES]    pass no bytes between both sides
-  pyredis up hold NODES to NODES             pass none in this direction
-  pyredis up release NODES to NODES          open this direction again
-  pyredis up delay NODES to NODES TIME       make this direction slow
-  pyredis up heal                end all partitions and delays
-  pyredis up cut NODE [NODE]     reset the connections of a node, or between two
-  pyredis up switch NODE         promote a replica without losing a write
-  pyredis up NODE: COMMAND       send a command
+{_help_on_actions()}
 
 A node is a name (node-2, sentinel-1), an address (127.0.0.2:6379), "primary",
 or in a cluster "primary of slot 7". With several groups, add --port N.
@@ -80,18 +88,26 @@ def main(arguments: Sequence[str], program: str) -> int:
     if verb in KINDS:
         _start(f"{program} {verb}".rstrip(), verb, words)
         return 0
-    if verb in SCENARIO_ONLY:
+    if verb in BY_VERB and not BY_VERB[verb].spec.runs_on.up:
         raise ToolError(
             f"{program}: only the lab's scenarios have {verb!r}; see pyredis lab --help"
         )
     while verb.startswith("primary") and not verb.endswith(":") and words:
         verb += f" {words.pop(0)}"  # primary of slot 7: COMMAND
-    known = ("status", "env", "logs", "load", *NODE_ACTIONS, *NETWORK_ACTIONS)
+    known = ("status", "env", "logs", "load", *BY_VERB)
     if verb not in known and not verb.endswith(":"):
         raise ToolError(f"{program}: unknown command {verb!r}; see {program} --help")
     if "-h" in words or "--help" in words:
         print(HELP, end="")
         return 0
+    _control(program, verb, words)
+    return 0
+
+
+# Commands for a running group
+
+
+def _control(program: str, verb: str, words: list[str]) -> None:
     port = _take_port(program, words)
     if not verb.endswith(":"):
         words = ["primary" if each == "leader" else each for each in words]
@@ -108,19 +124,22 @@ def main(arguments: Sequence[str], program: str) -> int:
         _print_log(words, port)
     elif verb == "stop" and not words:
         _stop(control.choose((), port))
-    elif verb in NODE_ACTIONS and verb != "start" and not words:
+    else:
+        if verb in BY_VERB:
+            _check_arguments(program, verb, words)
+        home = control.choose([verb.removesuffix(":"), *words], port)
+        print(control.request(home, "act", verb, *words, limit_s=control.COMMAND_S))
+
+
+def _check_arguments(program: str, verb: str, words: Sequence[str]) -> None:
+    """Raise ToolError for the mistakes in an action that need more help than the parser gives."""
+    action_type = BY_VERB[verb]
+    if issubclass(action_type, NodeAction) and action_type is not Start and not words:
         raise ToolError(f"{program} {verb}: name a node, as in: {program} {verb} node-1")
-    elif verb in NETWORK_ACTIONS and "-" in words:
+    if issubclass(action_type, NetworkAction) and "-" in words:
         raise ToolError(
             "The shell took '->' for a redirection, and made a file; write 'to' instead"
         )
-    else:
-        home = control.choose([verb.removesuffix(":"), *words], port)
-        print(control.request(home, "act", verb, *words, limit_s=control.COMMAND_S))
-    return 0
-
-
-# Commands for a running group
 
 
 def _take_port(program: str, words: list[str]) -> int:

@@ -15,6 +15,7 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.lab.scenario.actions.network import RouteChange
 from pyredis.lab.wording import counted, duration
 from pyredis.local import NodeSpec, State
 from pyredis.testbed.group import ObservedGroup, exit_reason
@@ -55,7 +56,7 @@ class WatchedGroup(ObservedGroup):
         self.on_poll: Callable[[], None] = lambda: None  # called a few times a second
         self._poll_s = 0.0  # when the next poll is due
         self.writers = new_writers(layout, self.hub)
-        self._faults: list[tuple[str, tuple[str, ...]]] = []  # the text and the words of each
+        self._faults: list[tuple[str, RouteChange]] = []  # each with the user's own text
         self.alerts: tuple[str, ...] = ()  # those that Prometheus reports as firing
         self._ready_us: int | None = None
         # A kept cluster may have been left incomplete, and must run so that it can be repaired.
@@ -195,16 +196,16 @@ class WatchedGroup(ObservedGroup):
         self._last_step = Event(time.time(), "", action)
         self._events.put(self._last_step)
 
-    def change_routes(self, verb: str, *args: str) -> None:
-        """Apply a step of ``ROUTE_ACTIONS`` to the probes, after ``step`` has recorded it."""
-        super().change_routes(verb, *args)
+    def change_routes(self, action: RouteChange) -> None:
+        """Apply an action to the probes, after ``step`` has recorded it."""
+        super().change_routes(action)
         self.hub.set_routes(self.routes)
         assert self._last_step is not None
-        self._faults.append((self._last_step.text, (verb, *args)))
+        self._faults.append((self._last_step.text, action))
         for fault in self._faults:
             others, routes = [each for each in self._faults if each is not fault], Routes()
-            for _, words in others:
-                routes = routes.after(*words)
+            for _, other in others:
+                routes = routes.after(other)
             if routes == self.routes:  # it has been undone or replaced
                 self._faults = others
 

@@ -14,20 +14,11 @@ from typing import Final, NamedTuple, NoReturn
 from pyredis.config.config import Config
 from pyredis.config.kinds import ConfigError, quoted
 from pyredis.config.table import BY_NAME
-from pyredis.lab.scenario.model import OPERATIONS
 from pyredis.lab.scenario.tokenizer import parse_time
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.tools.console import ToolError
 from pyredis.tools.up.layout import PORT_MAX, Layout, clustered, monitored, raft, single
 
-NODE_ACTIONS: Final = ("kill", "stop", "start", "restart", "pause", "resume", "switch")
-NETWORK_ACTIONS: Final = ("partition", "hold", "release", "delay", "cut", "heal")
-SCENARIO_ONLY: Final = (
-    *("power-off", "erase", "fill-disk", "free-disk", "slow-disk", "cut-write", "kill-child"),
-    *("clock", "drift", "new-address", "slow-resolver", "break-resolver", "repair-resolver"),
-    *("network", *OPERATIONS),
-)
-"""The actions of scenarios that ``up`` does not have. Most need a host that the lab controls."""
 _NUMBER: Final = re.compile("[0-9]{1,10}")
 _OWN_DIRECTIVES: Final = re.compile(
     "bind|dir|daemonize|logfile|replicaof|tls-.*|(replica|cluster)-announce-.*"

@@ -26,17 +26,22 @@ from pyredis.cluster.model.slots import tag_of
 from pyredis.config import ha_extensions
 from pyredis.lab.clients.client import Load
 from pyredis.lab.clients.workload import CLUSTER_MIX
+from pyredis.lab.scenario.actions.cluster import Repair
+from pyredis.lab.scenario.actions.disk import FreeDisk
+from pyredis.lab.scenario.actions.network import Heal
+from pyredis.lab.scenario.actions.process import PowerOff, Start
 from pyredis.lab.scenario.comparison import Comparison
 from pyredis.lab.scenario.conditions import (
     CheckCount,
     SlotsServed,
 )
 from pyredis.lab.scenario.model import Expectation, NodeDirective, Scenario, Step
+from pyredis.lab.scenario.network_settings import Latency, NetworkSetting, PacketLoss
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.nodes import divide_slots
 from tests.lab.campaigns.cluster_maintenance import Maintenance
-from tests.lab.campaigns.faults import Extensions
+from tests.lab.campaigns.faults import Extensions, block
 
 Episode = Callable[[int], Iterator[Step]]
 
@@ -145,13 +150,13 @@ class _ScenarioGenerator(Maintenance):
                 own.append("cluster-replica-no-failover yes")
             yield from (NodeDirective(node, line) for line in own)
 
-    def _network(self) -> Iterator[tuple[str, ...]]:
+    def _network(self) -> Iterator[NetworkSetting]:
         low_us = self.one_of(50, 200, 2000)
-        yield "delay", str(low_us), str(low_us * self.rng.randrange(2, 10))
+        yield Latency(low_us, low_us * self.rng.randrange(2, 10))
         if self.theme is Theme.MOVES and self.chance(3):
-            yield "loss", str(self.rng.randrange(5000, 30_000))
+            yield PacketLoss(self.rng.randrange(5000, 30_000))
         elif self.theme is not Theme.ONE_LOSS and self.chance(8):
-            yield "loss", str(self.rng.randrange(1, 5000))
+            yield PacketLoss(self.rng.randrange(1, 5000))
 
     def _loads(self) -> Iterator[Load]:
         """Yield a client for the first slot of each shard. Some know only its initial primary."""
@@ -204,16 +209,16 @@ class _ScenarioGenerator(Maintenance):
         (slot, primary), shard = self.one_of(*zip(self.owners.items(), self.shards, strict=True))
         if self.chance(2):
             if len(shard) > 2 and self.chance(2):  # this one has no error, but misses more writes
-                yield Step(time_us - US_PER_S, ("block", primary, shard[-1]))
-                yield Step(time_us + 1, ("heal",))
+                yield Step(time_us - US_PER_S, block(primary, shard[-1]))
+                yield Step(time_us + 1, Heal())
             yield from self.diverge(primary, time_us - US_PER_S // 2, tag_of(slot).decode())
         else:
             for replica in shard[1:]:  # an erased disk would also lose the node's identity
-                yield Step(time_us + 1, ("power-off", replica))
-                yield Step(self.soon(time_us + 2, 500), ("start", replica))
-        yield Step(time_us, (self.one_of("kill", "power-off"), primary))
+                yield Step(time_us + 1, PowerOff(replica))
+                yield Step(self.soon(time_us + 2, 500), Start(replica))
+        yield Step(time_us, self.crash(primary))
         if self.chance(4):
-            yield Step(self.soon(time_us + 1, 5 * self.timeout_ms), ("start", primary))
+            yield Step(self.soon(time_us + 1, 5 * self.timeout_ms), Start(primary))
 
     def _crisis(self, time_us: int) -> Iterator[Step]:
         """Yield a real or apparent loss of a primary, and further faults during the election."""
@@ -230,7 +235,7 @@ class _ScenarioGenerator(Maintenance):
 
     def _repairs(self) -> Iterator[Step]:
         """Yield the steps that end all faults, and a ``repair`` step that waits for recovery."""
-        yield from (Step(self.end_us, ("free-disk", node)) for node in self.nodes)
+        yield from (Step(self.end_us, FreeDisk(node)) for node in self.nodes)
         yield from self.repairs()
-        yield from (Step(self.end_us + _SHUTDOWN_US, ("start", node)) for node in self.nodes)
-        yield Step(self.end_us, ("repair",))
+        yield from (Step(self.end_us + _SHUTDOWN_US, Start(node)) for node in self.nodes)
+        yield Step(self.end_us, Repair())

@@ -9,9 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import permutations
 
+from pyredis.lab.scenario.actions.disk import CutWrite, FillDisk
+from pyredis.lab.scenario.actions.host import ClockJump
+from pyredis.lab.scenario.actions.network import Delay, Heal, Partition
+from pyredis.lab.scenario.actions.operator import Command
+from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff, Resume, Start
 from pyredis.lab.scenario.model import Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
-from tests.lab.campaigns.faults import FaultGenerator
+from tests.lab.campaigns.faults import FaultGenerator, block
 
 
 class ClusterFaults(FaultGenerator):
@@ -41,18 +46,18 @@ class ClusterFaults(FaultGenerator):
 
     def lose_permanently(self, time_us: int) -> Iterator[Step]:
         """Kill or power off a primary until the final repairs."""
-        yield Step(time_us, (self.one_of("kill", "power-off"), self.one_of(*self.shards)[0]))
+        yield Step(time_us, self.crash(self.one_of(*self.shards)[0]))
 
     def lose_several(self, time_us: int) -> Iterator[Step]:
         """Kill several nodes at once: primaries, or a shard whose replicas return first."""
         if self.one_of(True, False, False):
             primary, *replicas = self.one_of(*self.shards)
-            yield from self.inject(primary, "kill", time_us, 8000)
+            yield from self.inject(primary, Kill, time_us, 8000)
             for replica in replicas:
-                yield from self.inject(replica, "kill", time_us, 500)
+                yield from self.inject(replica, Kill, time_us, 500)
             return
         for primary in {self.likely_primary(): None for _ in range(self.one_of(2, 2, 3))}:
-            yield from self.inject(primary, "kill", time_us, 3000, 8000)
+            yield from self.inject(primary, Kill, time_us, 3000, 8000)
 
     def cut_off_one(self, time_us: int) -> Iterator[Step]:
         """Cut some links of one node, in one or both directions; its client still reaches it."""
@@ -68,26 +73,26 @@ class ClusterFaults(FaultGenerator):
         primary, *replicas = self.one_of(*self.shards)
         others = [node for node in self.nodes if node != primary]
         back_us = self._replaced_us(time_us)
-        yield Step(time_us, ("partition", primary, ",".join(others)))
-        yield Step(back_us, ("heal",))
+        yield Step(time_us, Partition((primary,), tuple(others)))
+        yield Step(back_us, Heal())
         if self.one_of(True, False):
-            yield Step(back_us + 1, ("partition", primary, ",".join(replicas)))
+            yield Step(back_us + 1, Partition((primary,), tuple(replicas)))
 
     def hang(self, time_us: int) -> Iterator[Step]:
         """Pause a node until it is replaced; sometimes also drop the messages sent to it."""
         primary, back_us = self.likely_primary(), self._replaced_us(time_us)
-        yield Step(time_us, ("pause", primary))
-        yield Step(back_us, ("resume", primary))
+        yield Step(time_us, Pause(primary))
+        yield Step(back_us, Resume(primary))
         if self.one_of(True, False):
             others = [node for node in self.nodes if node != primary]
-            yield Step(time_us, ("partition", primary, ",".join(others)))
-            yield Step(self.until(back_us, 1000), ("heal",))
+            yield Step(time_us, Partition((primary,), tuple(others)))
+            yield Step(self.until(back_us, 1000), Heal())
 
     def competing_failovers(self, time_us: int) -> Iterator[Step]:
         """Force two replicas to fail over at once; sometimes crash a voter meanwhile."""
         mode = self.one_of("FORCE", "FORCE", "TAKEOVER")
         for node in self.rng.sample([node for shard in self.shards for node in shard[1:]], 2):
-            yield Step(time_us, ("command", node, "", "CLUSTER", "FAILOVER", mode))
+            yield Step(time_us, Command(node, ("CLUSTER", "FAILOVER", mode)))
         if self.one_of(True, False):
             yield from self.crash_voter(time_us + self.rng.randrange(30) * US_PER_MS)
 
@@ -95,28 +100,28 @@ class ClusterFaults(FaultGenerator):
         """Make a replica miss the last writes of a primary, then power the primary off."""
         primary, *replicas = self.one_of(*self.shards)
         lag_us = self.rng.randrange(150, self.timeout_ms) * US_PER_MS
-        yield Step(time_us - lag_us, ("block", primary, self.one_of(*replicas)))
-        yield Step(time_us - 1, ("heal",))
-        yield Step(time_us, ("power-off", primary))
-        yield Step(self._replaced_us(time_us), ("start", primary))
+        yield Step(time_us - lag_us, block(primary, self.one_of(*replicas)))
+        yield Step(time_us - 1, Heal())
+        yield Step(time_us, PowerOff(primary))
+        yield Step(self._replaced_us(time_us), Start(primary))
 
     def freeze(self, time_us: int) -> Iterator[Step]:
         """Pause some nodes, and shift the wall clock of others by up to an hour."""
         until_us = self.until(time_us, 1000, 5000)
         for node in self.nodes:
-            what = self.one_of("pause", "clock", "", "")
-            if what == "pause":
-                yield Step(time_us, ("pause", node))
-                yield Step(until_us, ("resume", node))
-            elif what == "clock":
+            what = self.one_of(Pause, ClockJump, None, None)
+            if what is Pause:
+                yield Step(time_us, Pause(node))
+                yield Step(until_us, Resume(node))
+            elif what is ClockJump:
                 change_us = self.rng.randrange(-3600, 3600) * US_PER_S
-                yield Step(time_us, ("clock", node, str(change_us)))
+                yield Step(time_us, ClockJump(node, change_us))
 
     def crash_voter(self, time_us: int) -> Iterator[Step]:
         """Briefly crash a likely voter or fill its disk, possibly while it saves its vote."""
         node = self.likely_primary()
-        how = self.one_of("kill", "power-off", "cut-write", "fill-disk")
-        yield from self.inject(node, how, time_us, 40, 400, 4000)
+        fault = self.one_of(Kill, PowerOff, CutWrite, FillDisk)
+        yield from self.inject(node, fault, time_us, 40, 400, 4000)
 
     def slow_links(self, time_us: int) -> Iterator[Step]:
         """Delay traffic from other shards to some nodes, then between some primaries."""
@@ -124,7 +129,7 @@ class ClusterFaults(FaultGenerator):
 
         def delay(start_us: int, sources: Iterable[str], target: str) -> Step:
             lag_us = self.rng.randrange(longest_ms // 2, longest_ms) * US_PER_MS
-            return Step(start_us, ("delay", ",".join(sources), target, str(lag_us)))
+            return Step(start_us, Delay(tuple(sources), (target,), lag_us))
 
         for shard in self.shards:
             for node in shard:
@@ -133,4 +138,4 @@ class ClusterFaults(FaultGenerator):
         for ones, others in permutations(self.shards, 2):
             if self.chance(3):
                 yield delay(self.soon(time_us, 20, 200), ones[:1], others[0])
-        yield Step(self.soon(time_us + 500 * US_PER_MS, 1500), ("heal",))
+        yield Step(self.soon(time_us + 500 * US_PER_MS, 1500), Heal())

@@ -10,7 +10,21 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from pyredis.lab.scenario.actions.cluster import (
+    Abort,
+    AddNode,
+    AddReplica,
+    DeleteNode,
+    Fix,
+    Reshard,
+)
+from pyredis.lab.scenario.actions.disk import Erase
+from pyredis.lab.scenario.actions.host import NewAddress
+from pyredis.lab.scenario.actions.network import SetNetwork
+from pyredis.lab.scenario.actions.operator import Command
+from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff, Restart, Start, Stop
 from pyredis.lab.scenario.model import Step
+from pyredis.lab.scenario.network_settings import Latency, NetworkSetting
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from tests.lab.campaigns.cluster_faults import ClusterFaults
 
@@ -18,7 +32,7 @@ _NEW_ADDRESSES_MAX: Final = 2  # nodes that have moved find each other through t
 
 
 def _command(time_us: int, node: str, text: str) -> Step:
-    return Step(time_us, ("command", node, "", *text.split()))
+    return Step(time_us, Command(node, tuple(text.split())))
 
 
 class Maintenance(ClusterFaults):
@@ -26,7 +40,7 @@ class Maintenance(ClusterFaults):
 
     owners: dict[int, str]  # the slots of the clients, each with the primary that should have it
     spares: list[str]  # nodes that are not in the cluster yet
-    network: tuple[tuple[str, ...], ...]  # its lines; the first has the delays
+    network: tuple[NetworkSetting, ...]  # the first is the latency
     _new_addresses = 0
 
     def _replica(self) -> str:
@@ -44,8 +58,10 @@ class Maintenance(ClusterFaults):
     def _move(self, time_us: int, slot: int, target: str) -> Step:
         """Migrate a client's slot, sometimes with its neighbors."""
         self.owners[slot] = target
-        last = slot + self.chance(8) * self.one_of(1, 3)
-        return Step(time_us, ("reshard", f"{slot}-{last}", "to", target))
+        has_neighbors = self.chance(8)
+        neighbors = self.one_of(1, 3)
+        last = slot + neighbors if has_neighbors else slot
+        return Step(time_us, Reshard(target, range(slot, last + 1)))
 
     def rebalance(self, time_us: int) -> Iterator[Step]:
         """Migrate several slots, at once or in turn."""
@@ -83,25 +99,26 @@ class Maintenance(ClusterFaults):
 
     def _interrupt(self, time_us: int, slot: int, *commands: int) -> Step:
         """Reshard a slot, but stop the tool after a number of commands drawn from ``commands``."""
-        words = "reshard", f"{slot}-{slot}", "to", self._other_primary(slot)
-        return Step(time_us, (*words, "steps", str(self.one_of(*commands))))
+        target = self._other_primary(slot)
+        commands_max = self.one_of(*commands)
+        return Step(time_us, Reshard(target, range(slot, slot + 1), commands_max=commands_max))
 
     def cancel_migration(self, time_us: int) -> Iterator[Step]:
         """Interrupt a migration, and then abort it, fix it, or leave it open."""
         slot = self.one_of(*self.owners)
         yield self._interrupt(time_us, slot, 1, 2, 2, 3, 4, 4, 5, 6, 7)
-        if words := self.one_of(("abort", f"{slot}-{slot}"), ("fix",), ("fix",), ()):
-            yield Step(self.soon(time_us, 100, 1000), words)
+        if action := self.one_of(Abort(range(slot, slot + 1)), Fix(), Fix(), None):
+            yield Step(self.soon(time_us, 100, 1000), action)
 
     def lose_source(self, time_us: int) -> Iterator[Step]:
         """Kill a primary after it has migrated keys of a slot that it still owns."""
         slot = self.one_of(*self.owners)
         yield self._interrupt(time_us, slot, 4)
-        yield from self.inject(self.owners[slot], "kill", time_us + 100 * US_PER_MS, 8000)
+        yield from self.inject(self.owners[slot], Kill, time_us + 100 * US_PER_MS, 8000)
 
     def lose_source_permanently(self, time_us: int) -> Iterator[Step]:
         """Kill the source of a migration until the final repairs, so that it is replaced."""
-        return (step for step in self.lose_source(time_us) if step.words[0] != "start")
+        return (step for step in self.lose_source(time_us) if not isinstance(step.action, Start))
 
     def bump_epoch(self, time_us: int) -> Iterator[Step]:
         """Send CLUSTER BUMPEPOCH to one or two primaries."""
@@ -115,16 +132,16 @@ class Maintenance(ClusterFaults):
         primary, *replicas = self.one_of(*self.shards)
         replica = self.one_of(*replicas)
         if self.chance(2) and time_us + US_PER_S < self.end_us:
-            yield Step(time_us, ("network", "delay", "30000", "45000"))
-            yield Step(time_us + US_PER_S // 2, ("network", *self.network[0]))
+            yield Step(time_us, SetNetwork(Latency(30 * US_PER_MS, 45 * US_PER_MS)))
+            yield Step(time_us + US_PER_S // 2, SetNetwork(self.network[0]))
         for node in (replica, self.one_of(*self.nodes))[: self.one_of(1, 1, 2)]:
             mode = self.one_of("", "", "", "", "FORCE", "TAKEOVER")
             yield _command(self.soon(time_us, 3), node, f"CLUSTER FAILOVER {mode}")
         fault_us = self.soon(time_us, 2, 10, 150)
         fault = self.one_of("", "", "", "node", "link")
         if fault == "node":
-            how = self.one_of("kill", "pause", "power-off")
-            yield from self.inject(self.one_of(primary, replica), how, fault_us, 1000, 7000)
+            failure = self.one_of(Kill, Pause, PowerOff)
+            yield from self.inject(self.one_of(primary, replica), failure, fault_us, 1000, 7000)
         elif fault == "link":
             yield from self.cut_off(self.one_of(primary, replica), fault_us, (1000, 7000))
 
@@ -139,9 +156,9 @@ class Maintenance(ClusterFaults):
         gap_us = self.rng.randrange(20, 1000 if is_rolling else 200) * US_PER_MS
         start_us = self.until(time_us + gap_us * len(nodes), 500)
         for number, node in enumerate(nodes):
-            yield Step(time_us + number * gap_us, ("restart" if is_rolling else "stop", node))
+            yield Step(time_us + number * gap_us, Restart(node) if is_rolling else Stop(node))
             if not is_rolling:
-                yield Step(self.soon(start_us, 1, 300), ("start", node))
+                yield Step(self.soon(start_us, 1, 300), Start(node))
 
     # Members
 
@@ -150,16 +167,17 @@ class Maintenance(ClusterFaults):
         if not self.spares:
             yield from self.rejoin(time_us)
         elif self.chance(2):
-            yield Step(time_us, ("add-replica", self.spares.pop(), "to", self.likely_primary()))
+            yield Step(time_us, AddReplica(self.spares.pop(), self.likely_primary()))
         else:
-            yield Step(time_us, ("add-node", node := self.spares.pop()))
+            node = self.spares.pop()
+            yield Step(time_us, AddNode(node))
             move_us = self.soon(time_us + 200 * US_PER_MS, 500)
             yield self._move(move_us, self.one_of(*self.owners), node)
 
     def shrink(self, time_us: int) -> Iterator[Step]:
         """Remove a replica, sometimes stopping the tool halfway."""
-        steps = ("steps", str(self.rng.randrange(1, 4))) if self.chance(4) else ()
-        yield Step(time_us, ("del-node", self._replica(), *steps))
+        commands_max = self.rng.randrange(1, 4) if self.chance(4) else None
+        yield Step(time_us, DeleteNode(self._replica(), commands_max=commands_max))
 
     def drain(self, time_us: int) -> Iterator[Step]:
         """Take the slots from a primary that ``grow`` has added, and remove it; else a replica."""
@@ -170,36 +188,34 @@ class Maintenance(ClusterFaults):
         node = self.one_of(*added)
         for slot in [slot for slot, owner in self.owners.items() if owner == node]:
             yield self._move(time_us, slot, self._other_primary(slot))
-        yield Step(self.soon(time_us + 100 * US_PER_MS, 1000), ("del-node", node))
+        yield Step(self.soon(time_us + 100 * US_PER_MS, 1000), DeleteNode(node))
 
     def rejoin(self, time_us: int) -> Iterator[Step]:
         """Reset a replica and add it again, possibly to another shard."""
         node = self._replica()
         yield _command(time_us, node, f"CLUSTER RESET {self.one_of('SOFT', 'HARD')}")
-        yield Step(
-            self.soon(time_us, 100, 2000), ("add-replica", node, "to", self.likely_primary())
-        )
+        yield Step(self.soon(time_us, 100, 2000), AddReplica(node, self.likely_primary()))
 
     def replace_disk(self, time_us: int) -> Iterator[Step]:
         """Restart a host with an empty disk, and so with a new ID, and add it as a replica."""
         shard = self.one_of(*self.shards)
         node, sibling = self.rng.sample(shard, 2)
         start_us = self.until(time_us, self.timeout_ms, 4 * self.timeout_ms)
-        yield Step(time_us, (self.one_of("kill", "power-off"), node))
-        yield Step(time_us, ("erase", node))
+        yield Step(time_us, self.crash(node))
+        yield Step(time_us, Erase(node))
         if self.chance(4):
             yield from self._readdress(time_us, node)
-        yield Step(start_us, ("start", node))
-        yield Step(self.soon(start_us, 100, 2000), ("add-replica", node, "to", sibling))
+        yield Step(start_us, Start(node))
+        yield Step(self.soon(start_us, 100, 2000), AddReplica(node, sibling))
 
     def relocate(self, time_us: int) -> Iterator[Step]:
         """Give one or two hosts new addresses, while they run or with a restart."""
         for node in self.rng.sample(self.nodes, self.one_of(1, 1, 2)):
             if self.chance(2):
-                yield from self.inject(node, "kill", time_us, 200, 3000)
+                yield from self.inject(node, Kill, time_us, 200, 3000)
             yield from self._readdress(time_us, node)
 
     def _readdress(self, time_us: int, node: str) -> Iterator[Step]:
         self._new_addresses += 1
         if self._new_addresses <= _NEW_ADDRESSES_MAX:
-            yield Step(time_us, ("new-address", node))
+            yield Step(time_us, NewAddress(node))

@@ -12,20 +12,25 @@ from random import Random
 from typing import Any, Final, NamedTuple
 
 from pyredis.config import ha_extensions
+from pyredis.lab.scenario.actions.base import ServerAction
+from pyredis.lab.scenario.actions.disk import CutWrite, Erase
+from pyredis.lab.scenario.actions.network import Heal, Partition
+from pyredis.lab.scenario.actions.operator import Command
+from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff, Resume, Start, Stop
 from pyredis.lab.scenario.model import NodeDirective, Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
-_REPAIR: Final = {
-    **dict.fromkeys(("kill", "power-off", "stop", "cut-write"), "start"),
-    "pause": "resume",
-    "fill-disk": "free-disk",
-}
 _FAILING_SCRIPT: Final = (
     "redis.set_repl(redis.REPL_AOF) redis.call('SET', '{key}1', 1) redis.set_repl(redis.REPL_ALL) "
     "redis.call('RENAME', '{key}1', '{key}2') redis.call('DEL', '{key}2')"
 )
 """Its RENAME fails on a replica, which lacks the key. It leaves the data as it was."""
 _WRITE_STEPS: Final = 6  # disk operations in one rewrite of a configuration file
+
+
+def block(source: str, *targets: str) -> Partition:
+    """Return a partition that stops only the bytes from ``source`` to ``targets``."""
+    return Partition((source,), targets, is_one_way=True)
 
 
 class Extensions(NamedTuple):
@@ -74,21 +79,31 @@ class FaultGenerator:
         lasts_us = self.rng.randrange(20, self.one_of(*longest_ms)) * US_PER_MS
         return max(time_us, min(self.end_us, time_us + lasts_us))
 
-    def inject(self, name: str, how: str, time_us: int, *longest_ms: int) -> Iterator[Step]:
-        """Yield the fault ``how`` (such as "kill") for one host, and its later repair."""
-        step = (str(1 + self.rng.randrange(_WRITE_STEPS)),) if how == "cut-write" else ()
-        yield Step(time_us, (how, name, *step))
-        yield Step(self.until(time_us, *longest_ms), (_REPAIR[how], name))
+    def inject(
+        self, name: str, fault: type[ServerAction], time_us: int, *longest_ms: int
+    ) -> Iterator[Step]:
+        """Yield a fault of one host, such as ``Kill``, and its later repair."""
+        if fault is CutWrite:
+            yield Step(time_us, CutWrite(name, 1 + self.rng.randrange(_WRITE_STEPS)))
+            repair = Start  # if the host has lost power by then
+        else:
+            yield Step(time_us, fault(name))
+            repair = fault.spec.undone_by[0]
+        yield Step(self.until(time_us, *longest_ms), repair(name))
+
+    def crash(self, name: str) -> Kill | PowerOff:
+        """Return a crash of a server's process, or of its whole host."""
+        return self.one_of(Kill, PowerOff)(name)
 
     def lose(self, primary: str, time_us: int) -> Iterator[Step]:
         """Yield a temporary failure of a primary; one replica may have missed the last writes."""
         if self.one_of(True, False):
             behind = self.one_of(*(node for node in self.nodes if node != primary))
             lag_us = self.rng.randrange(50, 1000) * US_PER_MS
-            yield Step(time_us - lag_us, ("block", primary, behind))
-            yield Step(time_us + 1, ("heal",))
-        how = self.one_of("kill", "kill", "power-off", "stop", "pause")
-        yield from self.inject(primary, how, time_us, 1000, 8000)
+            yield Step(time_us - lag_us, block(primary, behind))
+            yield Step(time_us + 1, Heal())
+        fault = self.one_of(Kill, Kill, PowerOff, Stop, Pause)
+        yield from self.inject(primary, fault, time_us, 1000, 8000)
 
     def cut_off(
         self, primary: str, time_us: int, longest_ms: tuple[int, ...] = (8000,)
@@ -96,8 +111,9 @@ class FaultGenerator:
         """Yield a temporary one-way or two-way partition between a primary and some other hosts."""
         others = [each for each in self.servers if each != primary]
         some = [each for each in others if self.one_of(True, True, False)] or others
-        yield Step(time_us, (self.one_of("partition", "block"), primary, ",".join(some)))
-        yield Step(self.until(time_us, *longest_ms), ("heal",))
+        is_one_way = self.one_of(False, True)
+        yield Step(time_us, Partition((primary,), tuple(some), is_one_way=is_one_way))
+        yield Step(self.until(time_us, *longest_ms), Heal())
 
     def split(self, time_us: int) -> Iterator[Step]:
         """Yield a temporary partition of all hosts into two random groups."""
@@ -105,8 +121,8 @@ class FaultGenerator:
         for each in self.servers:
             sides[self.rng.randrange(2)].append(each)
         if all(sides):
-            yield Step(time_us, ("partition", *map(",".join, sides)))
-            yield Step(self.until(time_us, 3000, 8000), ("heal",))
+            yield Step(time_us, Partition(tuple(sides[0]), tuple(sides[1])))
+            yield Step(self.until(time_us, 3000, 8000), Heal())
 
     def diverge(self, primary: str, time_us: int, tag: str = "tag") -> Iterator[Step]:
         """Yield a write that fails on all replicas, whose full syncs are then postponed.
@@ -115,25 +131,23 @@ class FaultGenerator:
         """
         script = _FAILING_SCRIPT.replace("{key}", f"{{{tag}}}")
         yield self.postpone_syncs(primary, time_us)
-        yield Step(time_us, ("command", primary, "", "EVAL", script, "0"))
+        yield Step(time_us, Command(primary, ("EVAL", script, "0")))
 
     def postpone_syncs(self, primary: str, time_us: int) -> Step:
         """Return the step after which a primary begins a full sync as late as by default."""
-        return Step(
-            time_us, ("command", primary, "", "CONFIG", "SET", "repl-diskless-sync-delay", "5")
-        )
+        return Step(time_us, Command(primary, ("CONFIG", "SET", "repl-diskless-sync-delay", "5")))
 
     def restart_empty(self, node: str, time_us: int) -> Iterator[Step]:
         """Yield a crash of a server, and its immediate start with an empty disk."""
-        yield from (
-            Step(time_us + n, (verb, node)) for n, verb in enumerate(("kill", "erase", "start"))
-        )
+        yield Step(time_us, Kill(node))
+        yield Step(time_us + 1, Erase(node))
+        yield Step(time_us + 2, Start(node))
 
     def repairs(self) -> Iterator[Step]:
         """Yield the steps that end all faults. Starts are repeated, as a shutdown may take time."""
-        yield Step(self.end_us, ("heal",))
+        yield Step(self.end_us, Heal())
         for each in self.servers:
-            yield Step(self.end_us, ("cut-write", each, "0"))
-            yield Step(self.end_us, ("resume", each))
+            yield Step(self.end_us, CutWrite(each, 0))
+            yield Step(self.end_us, Resume(each))
             for delay_us in (0, US_PER_S, 5 * US_PER_S):
-                yield Step(self.end_us + delay_us, ("start", each))
+                yield Step(self.end_us + delay_us, Start(each))

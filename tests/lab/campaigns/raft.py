@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
-from pyredis.lab.scenario.model import FAULT_KINDS, Scenario
+from pyredis.lab.scenario.faults import FAULT_KINDS
+from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 
 _KINDS = [each for each in FAULT_KINDS if each != "promote"]

@@ -22,6 +22,10 @@ from typing import Final
 
 from pyredis.lab.clients.client import Load
 from pyredis.lab.clients.workload import DEFAULT_MIX, MODULE_MIX
+from pyredis.lab.scenario.actions.disk import Erase
+from pyredis.lab.scenario.actions.network import Heal
+from pyredis.lab.scenario.actions.operator import Command
+from pyredis.lab.scenario.actions.process import Kill, Pause, Restart, Resume, Start
 from pyredis.lab.scenario.comparison import Comparison
 from pyredis.lab.scenario.conditions import (
     EqualData,
@@ -31,14 +35,20 @@ from pyredis.lab.scenario.conditions import (
 )
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.model import Expectation, NodeDirective, RandomFaults, Scenario, Step
+from pyredis.lab.scenario.network_settings import (
+    Bandwidth,
+    Latency,
+    NetworkSetting,
+    PacketLoss,
+    Window,
+)
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
 _NAMES: Final = "abcde"
 _FAULTS_FROM_US: Final = 1500 * US_PER_MS
 _KINDS: Final = (
-    *("cut", "cut", "partition", "one-way", "kill", "power-off", "pause", "clock", "slow-disk"),
-    *("stop", "promote"),
+    "cut cut partition one-way kill power-off pause clock slow-disk stop promote".split()
 )
 _REPEATS_US: Final = (0, 3 * US_PER_S, 10 * US_PER_S)
 _RECOVERY_US: Final = 60 * US_PER_S
@@ -81,7 +91,7 @@ def random_scenario(seed: int) -> Scenario:
     )
     steps = [
         *_operations(nodes, rng, end_us),
-        *(Step(fault_free_us, ("start", node)) for node in nodes),
+        *(Step(fault_free_us, Start(node)) for node in nodes),
         *_repair(nodes, rng, fault_free_us + bound_us + US_PER_S // 2),
     ]
     return with_steps(draw_faults(scenario, seed), steps)
@@ -106,15 +116,15 @@ def _manual_failover(nodes: tuple[str, ...], rng: Random, time_us: int) -> Itera
     primary, target = nodes[:2]
     timeout = "TIMEOUT", str(rng.randrange(50, 1000))
     forms = (timeout, ("TO", target, *timeout), ("TO", target, "FORCE", *timeout))
-    yield Step(time_us, ("command", primary, "", "FAILOVER", *forms[rng.randrange(len(forms))]))
-    fault, repair = (("", ""), ("pause", "resume"), ("kill", "start"))[rng.randrange(3)]
+    yield Step(time_us, Command(primary, ("FAILOVER", *forms[rng.randrange(len(forms))])))
+    fault, repair = rng.choice([(None, None), (Pause, Resume), (Kill, Start)])
     if fault:
         fault_us = time_us + rng.randrange(-200, 5) * US_PER_MS
-        yield Step(fault_us, (fault, target))
-        yield Step(fault_us + rng.randrange(100, 1500) * US_PER_MS, (repair, target))
+        yield Step(fault_us, fault(target))
+        yield Step(fault_us + rng.randrange(100, 1500) * US_PER_MS, repair(target))
     if not rng.randrange(4):
         abort_us = time_us + rng.randrange(1, 1000) * US_PER_MS
-        yield Step(abort_us, ("command", primary, "", "FAILOVER", "ABORT"))
+        yield Step(abort_us, Command(primary, ("FAILOVER", "ABORT")))
 
 
 def _rolling_restart(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
@@ -122,16 +132,16 @@ def _rolling_restart(nodes: tuple[str, ...], rng: Random, time_us: int) -> Itera
     order = list(nodes)
     rng.shuffle(order)
     for node in order:
-        yield Step(time_us, ("restart", node))
+        yield Step(time_us, Restart(node))
         time_us += rng.randrange(50, 400) * US_PER_MS
 
 
 def _replace_disk(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]:
     """Yield steps that kill a random server and restart it with an empty disk."""
     node = nodes[rng.randrange(len(nodes))]
-    yield Step(time_us, ("kill", node))
-    yield Step(time_us + 1, ("erase", node))
-    yield Step(time_us + rng.randrange(50, 1500) * US_PER_MS, ("start", node))
+    yield Step(time_us, Kill(node))
+    yield Step(time_us + 1, Erase(node))
+    yield Step(time_us + rng.randrange(50, 1500) * US_PER_MS, Start(node))
 
 
 def _config(nodes: tuple[str, ...], rng: Random) -> Iterator[tuple[str, str]]:
@@ -170,15 +180,15 @@ def _saved(config: Iterable[NodeDirective]) -> Iterator[Expectation]:
             yield Expectation(condition, within_us=_RECOVERY_US, line=3)
 
 
-def _network(rng: Random) -> Iterator[tuple[str, ...]]:
+def _network(rng: Random) -> Iterator[NetworkSetting]:
     low_us = (50, 200, 5000)[rng.randrange(3)]
-    yield "delay", str(low_us), str(low_us * rng.randrange(2, 20))
+    yield Latency(low_us, low_us * rng.randrange(2, 20))
     if not rng.randrange(3):
-        yield "loss", str(rng.randrange(1, 20_000))
+        yield PacketLoss(rng.randrange(1, 20_000))
     if not rng.randrange(4):
-        yield "rate", str(rng.randrange(20_000, 1_000_000))
+        yield Bandwidth(rng.randrange(20_000, 1_000_000))
     if not rng.randrange(4):
-        yield "buffer", str(rng.randrange(2_000, 100_000))
+        yield Window(rng.randrange(2_000, 100_000))
 
 
 def _loads(
@@ -203,9 +213,9 @@ def _repair(nodes: tuple[str, ...], rng: Random, time_us: int) -> Iterator[Step]
     """Yield steps that heal the network and arrange the servers in a random replication tree."""
     order = list(nodes)
     rng.shuffle(order)
-    yield Step(time_us, ("heal",))
+    yield Step(time_us, Heal())
     upstream = {node: order[rng.randrange(number)] for number, node in enumerate(order) if number}
     for delay_us in _REPEATS_US:  # a server rejects REPLICAOF while it is loading
-        yield Step(time_us + delay_us, ("command", order[0], "", "REPLICAOF", "NO", "ONE"))
+        yield Step(time_us + delay_us, Command(order[0], ("REPLICAOF", "NO", "ONE")))
         for node, primary in upstream.items():
-            yield Step(time_us + delay_us, ("command", node, "", "REPLICAOF", primary))
+            yield Step(time_us + delay_us, Command(node, ("REPLICAOF", primary)))

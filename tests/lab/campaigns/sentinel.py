@@ -26,6 +26,17 @@ from random import Random
 from typing import Final
 
 from pyredis.config import ha_extensions
+from pyredis.lab.scenario.actions.disk import CutWrite, Erase, FillDisk
+from pyredis.lab.scenario.actions.host import (
+    BreakResolver,
+    ClockJump,
+    NewAddress,
+    RepairResolver,
+    SlowResolver,
+)
+from pyredis.lab.scenario.actions.network import Cut, Delay, Heal, Partition
+from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff, Restart, Resume, Start, Stop
+from pyredis.lab.scenario.actions.targets import Primary
 from pyredis.lab.scenario.comparison import Comparison
 from pyredis.lab.scenario.conditions import (
     EventCount,
@@ -34,7 +45,7 @@ from pyredis.lab.scenario.conditions import (
 from pyredis.lab.scenario.model import Expectation, Scenario, Step
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
-from tests.lab.campaigns.faults import Extensions
+from tests.lab.campaigns.faults import Extensions, block
 from tests.lab.campaigns.sentinel_deployment import NAMED, Deployment, command
 
 _START_US: Final = 3 * US_PER_S  # discovery is complete by then
@@ -159,15 +170,15 @@ class _ScenarioGenerator(Deployment):
     def _replace_disk(self, time_us: int) -> Iterator[Step]:
         """Restart a host with an empty disk and its original configuration file."""
         server = self.one_of(*self.nodes, *self.sentinels)
-        yield Step(time_us, (self.one_of("kill", "power-off"), server))
-        yield Step(time_us + 1, ("erase", server))
-        yield Step(self.until(time_us, 300, 3000), ("start", server))
+        yield Step(time_us, self.crash(server))
+        yield Step(time_us + 1, Erase(server))
+        yield Step(self.until(time_us, 300, 3000), Start(server))
 
     def _rolling_restart(self, time_us: int) -> Iterator[Step]:
         """Perform a rolling restart of the data nodes, the Sentinels, or both."""
         servers = self.one_of(self.nodes, self.sentinels, (*self.nodes, *self.sentinels))
         for server in self._some(servers, len(servers)):
-            yield Step(time_us, ("restart", server))
+            yield Step(time_us, Restart(server))
             time_us += self._ms(150, 1500)
 
     def _change_announced_name(self, time_us: int) -> Iterator[Step]:
@@ -178,7 +189,7 @@ class _ScenarioGenerator(Deployment):
                 yield command(time_us, server, "SENTINEL", "CONFIG", "SET", "announce-ip", host)
             else:
                 yield command(time_us, server, "CONFIG", "SET", "replica-announce-ip", host)
-                yield Step(time_us + 1, ("cut", server))
+                yield Step(time_us + 1, Cut(server))
             time_us += self._ms(0, 500)
 
     def _disturb_resolvers(self, time_us: int) -> Iterator[Step]:
@@ -187,20 +198,20 @@ class _ScenarioGenerator(Deployment):
         delay_us, fails = self.one_of(0, self._ms(10, 500), self._ms(500, 5000)), self.chance(1, 2)
         for server in self.one_of(self.sentinels, self._some(self.servers)):
             if delay_us:
-                yield Step(time_us, ("slow-resolver", server, str(delay_us)))
-                yield Step(until_us, ("slow-resolver", server, "0"))
+                yield Step(time_us, SlowResolver(server, delay_us))
+                yield Step(until_us, SlowResolver(server, 0))
             if fails or not delay_us:
-                yield Step(time_us, ("break-resolver", server))
-                yield Step(until_us, ("repair-resolver", server))
-        yield Step(time_us + self._ms(1, 500), ("cut", self.one_of(self.primary, *self.nodes)))
+                yield Step(time_us, BreakResolver(server))
+                yield Step(until_us, RepairResolver(server))
+        yield Step(time_us + self._ms(1, 500), Cut(self.one_of(self.primary, *self.nodes)))
 
     def _move(self, time_us: int) -> Iterator[Step]:
         """Give a host a new IP address, with or without a restart, as happens to containers."""
         server = self.one_of(*self.nodes, *self.sentinels)
         if self.chance(1, 2):
-            yield Step(time_us, ("kill", server))
-            yield Step(self.until(time_us, 300, 3000), ("start", server))
-        yield Step(time_us + 1, ("new-address", server))
+            yield Step(time_us, Kill(server))
+            yield Step(self.until(time_us, 300, 3000), Start(server))
+        yield Step(time_us + 1, NewAddress(server))
 
     # Crises
 
@@ -227,10 +238,10 @@ class _ScenarioGenerator(Deployment):
         if self.chance(1, 4):
             yield from self.split(election_us - self._ms(0, 500))
         elif self.chance(1, 6):
-            ones, others = (",".join(self._some(self.servers)) for _ in range(2))
+            ones, others = (tuple(self._some(self.servers)) for _ in range(2))
             start_us = election_us - self._ms(0, 500)
-            yield Step(start_us, ("delay", ones, others, str(self._ms(20, 800))))
-            yield Step(self.until(start_us, 3000, 8000), ("heal",))
+            yield Step(start_us, Delay(ones, others, self._ms(20, 800)))
+            yield Step(self.until(start_us, 3000, 8000), Heal())
         if self.naming in NAMED and self.chance(1, 8):
             yield from self._disturb_resolvers(election_us - self._ms(0, 1000))
         for _ in range(self.one_of(0, 0, 1, 2)):
@@ -247,12 +258,12 @@ class _ScenarioGenerator(Deployment):
 
         The primary returns at a random time, often last.
         """
-        yield Step(time_us, (self.one_of("kill", "power-off"), self.primary))
+        yield Step(time_us, self.crash(self.primary))
         steps = list(self._zone(time_us))
         yield from steps
         late_us = steps[-1].time_us + 2 * self.down_after_ms * US_PER_MS
         back_us = self.one_of(late_us, self.rng.randrange(time_us + 1, late_us))
-        yield Step(back_us, ("start", self.primary))
+        yield Step(back_us, Start(self.primary))
 
     def _zone(self, time_us: int) -> Iterator[Step]:
         """Fail a replica and some Sentinels, often too many for a failover; restart them singly."""
@@ -260,17 +271,17 @@ class _ScenarioGenerator(Deployment):
         replica = self.one_of(*replicas, *(node for node in replicas if node in self.attached))
         too_many = len(self.sentinels) - self.majority + 1
         order = self._some(self.sentinels, self.one_of(1, too_many, too_many, self.majority))
-        how = self.one_of("kill", "power-off")
+        fault = self.one_of(Kill, PowerOff)
         # A replica that fails first misses the last writes.
-        yield Step(time_us - self._ms(0, 800), (how, replica))
-        yield from (Step(time_us, (how, sentinel)) for sentinel in order)
+        yield Step(time_us - self._ms(0, 800), fault(replica))
+        yield from (Step(time_us, fault(sentinel)) for sentinel in order)
         if self.chance(1, 3):
-            yield Step(time_us + 1, ("erase", replica))
+            yield Step(time_us + 1, Erase(replica))
         order.insert(self.one_of(0, self.rng.randrange(len(order) + 1)), replica)
         time_us += self.one_of(0, 3, 3, 3) * self.down_after_ms * US_PER_MS // 2
         for server in order:
             time_us += self._ms(20, 1500)
-            yield Step(time_us, ("start", server))
+            yield Step(time_us, Start(server))
 
     def _request_failover(self, time_us: int, sentinel: str, *mode: str) -> Step:
         return command(time_us, sentinel, "SENTINEL", "FAILOVER", self.name, *mode)
@@ -287,11 +298,11 @@ class _ScenarioGenerator(Deployment):
         """Make two partitioned Sentinels request the same voter's vote, and crash that voter."""
         one, other, voter = self._some(self.sentinels, 3)
         rest = [each for each in self.servers if each not in (other, voter)]
-        yield Step(time_us, ("partition", other, ",".join(rest)))
+        yield Step(time_us, Partition((other,), tuple(rest)))
         for sentinel in (one, other):
             yield self._request_failover(time_us + self.rng.randrange(self.delay_us), sentinel)
         yield from self._crash(voter, time_us + self.rng.randrange(2, 12) * self.delay_us, 40)
-        yield Step(self.until(time_us, 1000, 8000), ("heal",))
+        yield Step(self.until(time_us, 1000, 8000), Heal())
 
     def _freeze(self, time_us: int) -> Iterator[Step]:
         """Pause one or all Sentinels, or make their wall clocks jump, possibly several times."""
@@ -304,11 +315,11 @@ class _ScenarioGenerator(Deployment):
             until_us = max(time_us, min(self.end_us, time_us + lasts_us))
             for sentinel in frozen:
                 if self.chance(2, 3):
-                    yield Step(time_us, ("pause", sentinel))
-                    yield Step(until_us, ("resume", sentinel))
+                    yield Step(time_us, Pause(sentinel))
+                    yield Step(until_us, Resume(sentinel))
                 else:
                     change_us = self.rng.randrange(-3600, 3600) * US_PER_S
-                    yield Step(time_us, ("clock", sentinel, str(change_us)))
+                    yield Step(time_us, ClockJump(sentinel, change_us))
             time_us = until_us + self.rng.randrange(1, 4) * round_us  # the PING schedule restarts
 
     def _crash_sentinel(self, time_us: int) -> Iterator[Step]:
@@ -316,8 +327,8 @@ class _ScenarioGenerator(Deployment):
 
     def _crash(self, sentinel: str, time_us: int, *longest_ms: int) -> Iterator[Step]:
         """Crash a Sentinel, possibly while it saves its vote, and restart it soon."""
-        how = self.one_of("kill", "power-off", "cut-write")
-        yield from self.inject(sentinel, how, time_us, *longest_ms)
+        fault = self.one_of(Kill, PowerOff, CutWrite)
+        yield from self.inject(sentinel, fault, time_us, *longest_ms)
 
     # The last two phases
 
@@ -330,9 +341,9 @@ class _ScenarioGenerator(Deployment):
             self.renamed = "FAILOVER"
         elif obstacle == "target":
             mode = self.one_of((), mode)
-            how = self.one_of("kill", "power-off", "pause")
+            fault = self.one_of(Kill, PowerOff, Pause)
             fails_us = time_us + self.rng.randrange(12 * self.delay_us)
-            yield from self.inject(self.one_of(*self.nodes[1:]), how, fails_us, 1000, 7000)
+            yield from self.inject(self.one_of(*self.nodes[1:]), fault, fails_us, 1000, 7000)
         else:
             mode = () if obstacle == "promotion" else mode
             begin, end = _OBSTACLES[obstacle]
@@ -346,13 +357,13 @@ class _ScenarioGenerator(Deployment):
 
     def _final_loss(self, time_us: int) -> Iterator[Step]:
         """Fail the primary permanently; with several groups, usually all primaries."""
-        how = self.one_of("kill", "kill", "power-off", "stop")
-        if how == "power-off" and len(self.nodes) > 2:  # one replica misses the last writes
+        fault = self.one_of(Kill, Kill, PowerOff, Stop)
+        if fault is PowerOff and len(self.nodes) > 2:  # one replica misses the last writes
             behind = next(node for node in reversed(self.nodes) if node != self.primary)
-            yield Step(time_us - _LAG_US, ("block", self.primary, behind))
-            yield Step(time_us + 1, ("heal",))
+            yield Step(time_us - _LAG_US, block(self.primary, behind))
+            yield Step(time_us + 1, Heal())
         for name in self.groups if self.chance(4, 5) else (self.name,):
-            yield Step(time_us, (how, f"primary of {name}"))
+            yield Step(time_us, fault(Primary(group=name)))
         election_us = time_us + self.down_after_ms * US_PER_MS
         self.end_us = election_us + US_PER_S
         spare = len(self.sentinels) - max(self.majority, self.quorum)
@@ -363,10 +374,10 @@ class _ScenarioGenerator(Deployment):
         elif self.chance(1, 4):
             yield from self._side_faults(election_us)
             for sentinel in self.sentinels:
-                yield Step(self.end_us, ("cut-write", sentinel, "0"))
-                yield Step(self.end_us + 1, ("start", sentinel))
+                yield Step(self.end_us, CutWrite(sentinel, 0))
+                yield Step(self.end_us + 1, Start(sentinel))
         elif spare and self.chance(1, 5):
-            yield Step(time_us + self._ms(0, 2 * self.down_after_ms), (how, self.sentinels[-1]))
+            yield Step(time_us + self._ms(0, 2 * self.down_after_ms), fault(self.sentinels[-1]))
 
     # A poor choice
 
@@ -377,22 +388,20 @@ class _ScenarioGenerator(Deployment):
         hardship = self.one_of("diverged", "diverged", "empty", "empty", "syncing", "disks")
         if hardship == "diverged":
             if others and self.chance(1, 2):  # the others have no error, but miss more writes
-                yield Step(
-                    time_us - self._ms(1200, 2000), ("block", self.primary, ",".join(others))
-                )
-                yield Step(time_us + 1, ("heal",))
+                yield Step(time_us - self._ms(1200, 2000), block(self.primary, *others))
+                yield Step(time_us + 1, Heal())
             yield from self.diverge(self.primary, time_us - self._ms(100, 1000))
         elif hardship == "empty":  # the hosts of the others are gone for good
-            yield from (Step(time_us - self._ms(0, 2000), ("power-off", node)) for node in others)
+            yield from (Step(time_us - self._ms(0, 2000), PowerOff(node)) for node in others)
             yield from self.restart_empty(last, time_us + self._ms(1, 200))
         elif hardship == "syncing":
             yield self.postpone_syncs(self.primary, time_us - 2 * US_PER_S)
             yield from self.restart_empty(last, time_us - self._ms(100, 1500))
         else:
             full = self._some(self.sentinels, len(self.sentinels) - self.majority + 1)
-            yield from (Step(time_us - US_PER_S, ("fill-disk", sentinel)) for sentinel in full)
-        yield Step(time_us, (self.one_of("kill", "power-off"), self.primary))
+            yield from (Step(time_us - US_PER_S, FillDisk(sentinel)) for sentinel in full)
+        yield Step(time_us, self.crash(self.primary))
         self.end_us = time_us + self.down_after_ms * US_PER_MS
         if self.chance(1, 3):
             self.end_us += self._ms(0, 5 * self.down_after_ms)
-            yield Step(self.end_us, ("start", self.primary))
+            yield Step(self.end_us, Start(self.primary))

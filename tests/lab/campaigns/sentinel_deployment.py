@@ -11,7 +11,9 @@ from random import Random
 from typing import Final
 
 from pyredis.lab.clients.client import Load
+from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.model import NodeDirective, Step
+from pyredis.lab.scenario.network_settings import Latency, NetworkSetting, PacketLoss
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from tests.lab.campaigns.faults import FaultGenerator
 
@@ -133,11 +135,11 @@ class Deployment(FaultGenerator):
                 address = self.spelled(primary), f"{{{primary}.port}}"
                 yield command(_ATTACH_US, node, "REPLICAOF", *address)
 
-    def network(self) -> Iterator[tuple[str, ...]]:
+    def network(self) -> Iterator[NetworkSetting]:
         """Yield the network settings: the range of delays, and possibly a packet loss rate."""
-        yield "delay", str(self.delay_us), str(self.delay_us * self.rng.randrange(2, 10))
+        yield Latency(self.delay_us, self.delay_us * self.rng.randrange(2, 10))
         if self.is_lossy:
-            yield "loss", str(self.rng.randrange(1, 5000))
+            yield PacketLoss(self.rng.randrange(1, 5000))
 
     def loads(self, end_us: int) -> Iterator[Load]:
         """Yield the client workloads, which run until ``end_us``.
@@ -159,4 +161,4 @@ class Deployment(FaultGenerator):
 
 def command(time_us: int, server: str, *argv: str) -> Step:
     """Return the scenario step that sends the command ``argv`` to a host at ``time_us``."""
-    return Step(time_us, ("command", server, "", *argv))
+    return Step(time_us, Command(server, argv))

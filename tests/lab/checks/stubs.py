@@ -20,6 +20,7 @@ from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, Ope
 from pyredis.lab.checks.losses import Verdict
 from pyredis.lab.clients.client import ReplyPosition
 from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.network import NetworkSettings, SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import World
@@ -229,7 +230,7 @@ class Run:
         self.violations.append(f"{kind}: {text}")
 
     def add_step(self, time_us: int, line: str) -> None:
-        step = Stub(time_us=time_us, words=tuple(line.split()))
+        (step,) = parse_scenario(f"nodes {' '.join(self.servers)}\nat {time_us}us {line}").steps
         self.scenario.steps.append(step)
         for callback in self._step_callbacks:
             callback(step)

@@ -375,7 +375,7 @@ MINORITY = acknowledged("minority", "5.600", "it was cut off from the majority")
 def test_a_primary_in_a_minority_stops_acknowledging(changes: Changes, expected: str) -> None:
     run = Cluster()
     case = run.apply(changes, spent_us=5600 * MS + 1, then={}, lines=[])
-    run.add_step(NOW, "partition")
+    run.add_step(NOW, "partition a")
     run.world.run(NOW + 1)
     run.apply(case.then)
     run.world.run(NOW + 200 * MS)

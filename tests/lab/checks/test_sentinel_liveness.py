@@ -99,8 +99,8 @@ def fail_primary(run: Deployment, failed_us: int) -> None:
     (TILT | {"step": "pause t"}, SLOW),
     ({"step": "pause s"}, SLOW),
     (TILT | {"step": "pause s"}, SKIPPED),
-    (TILT | {"step": "command s/me DEBUG SLEEP 3"}, SKIPPED),
-    (TILT | {"step": "clock s 5", "failed_us": TICK + S}, SLOW),
+    (TILT | {"step": "s/me: DEBUG SLEEP 3"}, SKIPPED),
+    (TILT | {"step": "clock s +5us", "failed_us": TICK + S}, SLOW),
 )
 def test_only_a_healthy_group_must_fail_over_in_time(changes: Changes, expected: str) -> None:
     run = Deployment()

@@ -47,7 +47,7 @@ def test_a_failure_is_shrunk_and_recorded_beside_the_reference() -> None:
     result = grade(resync_with(replace(CUT, scenario=steps)), RESYNC.mistaken("up-to-date"))
     assert ReplicationHistory.why_no_partial_resync is built_in
     small = parse_scenario(result["scenario"])
-    assert (small.nodes, [step.words[0] for step in small.steps]) == (("n1", "n3"), ["cut"])
+    assert (small.nodes, [step.action.spec.verb for step in small.steps]) == (("n1", "n3"), ["cut"])
     assert Runner().run(small, result["seed"]).succeeded
     own, reference = (loads(dumps(story)) for story in result["stories"])
     assert (own["passed"], reference["passed"]) == (False, True)

@@ -9,7 +9,6 @@ from functools import cached_property
 from typing import NamedTuple
 
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import show_action
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.counterfactual import Inquiry, finish
 from pyredis.lab.story.recorder import record
@@ -207,8 +206,8 @@ class Judge:
                 if text == action and is_rounded(when or "0", t * bool(when))
             ]
             named = [each for each in steps if each.time_us in times]
-            named = [each for each in named if show_action(each.words) == action] or [
-                each for each in named if each.words[0] == action.partition(" ")[0]
+            named = [each for each in named if str(each.action) == action] or [
+                each for each in named if each.action.spec.verb == action.partition(" ")[0]
             ]
             kept = tuple(each for each in steps if each not in named and each.time_us < until_us)
             scenario = replace(self._scenario, steps=kept, faults=(), expectations=())

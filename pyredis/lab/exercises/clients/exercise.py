@@ -133,7 +133,7 @@ class Client(Exercise):
         for text in level.faults:
             shift_us = rng.randrange(_SHIFT_MAX_US // US_PER_MS) * US_PER_MS
             steps = parse_scenario(f"{self.setup}\n{text}").steps
-            faults.append(tuple(Step(each.time_us + shift_us, each.words) for each in steps))
+            faults.append(tuple(Step(each.time_us + shift_us, each.action) for each in steps))
         title = f"{self.title}: {level.name}"
         scenario = replace(parse_scenario(self.setup, self.name), title=title)
         return Trial(self, level, seed, scenario).with_faults(faults)

@@ -77,11 +77,10 @@ class ClientRun(Simulation):
         self._outcome.counters["acked"] = 0
         self._outcome.trace_hash = self.trace.digest()
 
-    def _apply(self, verb: str, args: list[str]) -> None:
-        if verb == "cut" and len(args) == 1:
-            for load in self.session.trial.scenario.loads:
-                self.network.cut(args[0], load.name)
-        super()._apply(verb, args)
+    def host_names(self) -> list[str]:
+        """Return the names of all hosts, with those of the student's clients."""
+        clients = [load.name for load in self.session.trial.scenario.loads]
+        return clients + super().host_names()
 
 
 def simulate(trial: Trial, modules: Modules) -> Session:

@@ -1,0 +1,126 @@
+"""The actions by which a scenario plays an operator or a client: commands and failovers."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Self
+
+from pyredis.lab.scenario.actions.base import (
+    EVERYWHERE,
+    SCENARIOS_ONLY,
+    BaseAction,
+    NodeAction,
+    Spec,
+    simulator_only,
+)
+from pyredis.lab.scenario.actions.targets import (
+    parse_target,
+)
+from pyredis.lab.scenario.tokenizer import Words, quote, unquote
+
+if TYPE_CHECKING:
+    from pyredis.lab.scenario.scope import Scope
+
+
+@dataclass(frozen=True)
+class Command(NodeAction):
+    """Sends a command to a server.
+
+    The full form is ``NODE/ACTOR: COMMAND -> LABEL``.
+    """
+
+    spec = Spec("NODE: COMMAND", runs_on=EVERYWHERE, undone_by=(), disturbs=True)
+
+    argv: tuple[str, ...]
+    actor: str = ""  # The commands of one actor to one server share a connection.
+    label: str = ""  # Conditions refer to the reply by this name.
+
+    @classmethod
+    def parse(cls, scope: Scope, words: Words) -> Self:
+        """Parse the whole action, since it has no verb. Raises ScenarioError."""
+        actor = ""
+        if words.peek() in ("primary", "primary:"):
+            words.split_colon()
+            node = parse_target(scope, words, scope.server)
+            words.require(":")
+        else:
+            name, _, actor = words.next("a node").removesuffix(":").partition("/")
+            node = scope.server(name)
+        if actor:
+            scope.actors.add(actor)
+        argv = words.rest()
+        label = ""
+        if "->" in argv:
+            if argv.index("->") != len(argv) - 2:
+                scope.fail("one label at the end, after '->'")
+            *argv, _, label = argv
+            scope.labels.add(label)
+        if not argv:
+            scope.fail("a command")
+        return cls(node, tuple(unquote(argv)), actor, label)
+
+    def __str__(self) -> str:
+        actor = f"/{self.actor}" if self.actor else ""
+        label = f" -> {self.label}" if self.label else ""
+        return f"{self.node}{actor}: {' '.join(map(quote, self.argv))}{label}"
+
+
+class Switch(NodeAction):
+    """Promotes a replica without losing a write."""
+
+    spec = Spec("switch NODE", runs_on=EVERYWHERE, undone_by=(), disturbs=True)
+
+    @classmethod
+    def parse(cls, scope: Scope, words: Words) -> Self:
+        return cls(scope.node(words.next("a replica")))
+
+
+class TimeOut(NodeAction):
+    """Makes the election timer of a member of a Raft group expire."""
+
+    spec = Spec(
+        "time-out NODE",
+        runs_on=simulator_only("the timers of a process cannot be set"),
+        undone_by=(),
+        disturbs=True,
+    )
+
+    @classmethod
+    def is_available(cls, scope: Scope) -> bool:
+        return scope.is_raft
+
+    @classmethod
+    def parse(cls, scope: Scope, words: Words) -> Self:
+        return cls(scope.node(words.next("a member")))
+
+
+@dataclass(frozen=True)
+class ActorAction(BaseAction):
+    """An action on an *actor*: a client that the scenario plays itself, as in ``n1/w1: GET k``.
+
+    It appears in the story, but leaves the executors nothing to do.
+    """
+
+    actor: str
+
+    @classmethod
+    def parse(cls, scope: Scope, words: Words) -> Self:
+        return cls(words.next("an actor"))
+
+    def __str__(self) -> str:
+        return f"{self.spec.verb} {self.actor}"
+
+
+class PauseActor(ActorAction):
+    """Suspends an actor. The parser refuses its commands until it is resumed."""
+
+    spec = Spec("pause ACTOR", runs_on=SCENARIOS_ONLY, undone_by=(), disturbs=True)
+
+
+class ResumeActor(ActorAction):
+    """Lets a suspended actor continue."""
+
+    spec = Spec("resume ACTOR", runs_on=SCENARIOS_ONLY, undone_by=(), disturbs=True)
+
+
+OperatorAction = Switch | TimeOut | Command | PauseActor | ResumeActor
