@@ -18,6 +18,7 @@ from pyredis.lab.story.format import StoryNode
 from pyredis.lab.story.journal import EventLog
 from pyredis.lab.story.messages import REFUSALS
 from pyredis.lab.story.phases import SHORTEST_US, describe_outage, milestones
+from pyredis.lab.story.queries import length_us
 from pyredis.lab.story.summary import summarize
 from pyredis.lab.wording import duration
 from pyredis.lab.world.world import US_PER_MS
@@ -292,6 +293,13 @@ class LiveRecorder(StoryBuilder):
         ]
         story["outages"] = sorted(outages, key=lambda outage: outage["from"])
         story["losses"] = [*self._losses()]
-        acknowledged = sum(each.acknowledged for each in clients)
-        story["summary"] = summarize(story, acknowledged, 0, self.now_us + 1)
+        story["totals"] = {
+            "acknowledged": sum(each.acknowledged for each in clients),
+            "has_mix": False,
+            "losses_known": True,
+            "longest_outage": max(map(length_us, outages), default=0),
+            "load_end": self.now_us,
+            "caches": [],
+        }
+        story["summary"] = summarize(story)
         return story

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.story.phases import SHORTEST_US
 from pyredis.lab.story.recorder import Recording, finished_story
-from pyredis.lab.story.summary import restate
+from pyredis.lab.story.summary import summarize
 from pyredis.lab.wording import duration
 from pyredis.lab.world.trace import Record, Trace
 from pyredis.testbed.hub import Report
@@ -63,10 +63,9 @@ def record_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace) -> Re
                 f"this leaves out up to {duration(stopped_us)}, "
                 "in which the clock was stopped for a late expectation"
             )
-    restate(story)
     if not outcome.lost and any(NO_PRIMARY.format(c.name) in outcome.remarks for c in run.clients):
-        unknown = "Lost: unknown, since no primary is reachable"
-        story["summary"] = [unknown if s.startswith("Lost: ") else s for s in story["summary"]]
+        story["totals"]["losses_known"] = False
+    story["summary"] = summarize(story)
     return Recording(outcome, story)
 
 

@@ -9,9 +9,10 @@ import pytest
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.counterfactual import Inquiry, finish
+from pyredis.lab.story.explanation import explain
 from pyredis.lab.story.format import Story, StoryError, dumps, loads
 from pyredis.lab.story.recorder import record
-from pyredis.lab.story.summary import explain
+from pyredis.lab.story.summary import summary_text
 from tests.soak import causes
 
 ALONE = "nodes a\nload w to a from 0s mix none timeout 100ms\nend 1500ms\n"
@@ -48,7 +49,7 @@ def promotion(story: Story) -> str:
 def test_the_cause_of_an_outage(steps: str, because: str) -> None:
     story = story_of(ALONE + steps)
     assert story["outages"][-1]["because"]["text"] == because
-    assert any(line.startswith("Outage: ") and because in line for line in story["summary"])
+    assert any(line.startswith("Outage: ") and because in line for line in summary_text(story))
 
 
 @pytest.mark.parametrize(
@@ -96,7 +97,7 @@ def test_each_group_has_its_own_loss_and_cause() -> None:
 def test_a_promotion_needs_the_fault_and_the_repair_but_not_what_delayed_it() -> None:
     story = story_of(f"{GROUP}at 500ms kill {{t,u}}; at 600ms kill a; at 1200ms start u; end 2s")
     assert promotion(story) == "because of 'kill a' and 'start u' together"
-    short, whole = ([*explain(story, story["end"], each)] for each in (False, True))
+    short, whole = ([*explain(story, story["end"], is_complete=each)] for each in (False, True))
     assert short[-1].endswith("which --all lists")
     assert len(whole) > len(short)
 

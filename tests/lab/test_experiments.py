@@ -16,6 +16,7 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.recorder import record
+from pyredis.lab.story.summary import summary_text
 from pyredis.tools.lab import SHIPPED, main
 
 PAIR = "nodes a b\nconfig b: replicaof {a}\nconfig *: repl-diskless-sync-delay 0\n"
@@ -86,7 +87,7 @@ at 5s start a
 expect database-queries of w > 105
 end 6s"""
     assert not run(text).violations
-    line = record(parse_scenario(text), 1).story["summary"][-1]
+    line = summary_text(record(parse_scenario(text), 1).story)[-1]
     # For 2 s, 50 queries a second reach a database that answers 25.
     assert re.fullmatch(r"Cache of w: hits \d+, .* bypassed 10\d; .* took [23]\.\d s, at .*", line)
 

@@ -11,8 +11,8 @@ import pytest
 
 from pyredis.lab.course.introduction import SCENARIO, add_introduction
 from pyredis.lab.story.format import Story, loads
+from pyredis.lab.story.queries import states_at
 from pyredis.lab.story.recorder import record
-from pyredis.lab.story.summary import states_at
 from pyredis.tools.lab import main
 from pyredis.tools.lab.files import read_scenario
 from tests.lab.pages import Open

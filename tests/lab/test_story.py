@@ -21,9 +21,11 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.conditions import failover_conditions
 from pyredis.lab.story.counterfactual import add_causes
+from pyredis.lab.story.explanation import explain
 from pyredis.lab.story.format import Event, Story, StoryError, dumps, loads
+from pyredis.lab.story.queries import causes, states_at
 from pyredis.lab.story.recorder import record
-from pyredis.lab.story.summary import causes, explain, states_at
+from pyredis.lab.story.summary import summary_text
 from pyredis.sentinel.model import events as sentinel_events
 from pyredis.sentinel.server.explain import Requirement
 from pyredis.tools.lab import SHIPPED, main
@@ -169,7 +171,7 @@ def test_a_sentinel_that_has_removed_its_group_says_so() -> None:
 
 def test_the_summary_names_a_missing_permission() -> None:
     story = story_of("nodes a\nload w to a\nat 1200ms a: ACL SETUSER default -@write\nend 2s")
-    assert "a replied to w: NOPERM" in story["summary"][2]
+    assert "a replied to w: NOPERM" in summary_text(story)[2]
 
 
 @pytest.mark.slow
@@ -183,9 +185,9 @@ def test_an_outage_names_what_keeps_a_cluster_replica_from_failing_over() -> Non
 def test_the_summary_blames_tilt_for_a_slow_failover() -> None:
     story = story_of(TILT)
     assert re.search(
-        r"for 2\d\.\d s from [\d.]+ s, [st] was in TILT mode", "".join(story["summary"])
+        r"for 2\d\.\d s from [\d.]+ s, [st] was in TILT mode", "".join(summary_text(story))
     )
-    assert len(story["summary"]) <= 20
+    assert len(summary_text(story)) <= 20
 
 
 @pytest.mark.slow
@@ -236,7 +238,7 @@ def test_explain_names_the_first_unmet_condition() -> None:
 
 
 def test_the_summary_says_why_there_is_no_failover() -> None:
-    summary = "\n".join(story_of(NO_MAJORITY)["summary"])
+    summary = "\n".join(summary_text(story_of(NO_MAJORITY)))
     assert ", t was a candidate without enough votes" in summary
     assert re.search(
         r"Lost: none of (\d+) .*\nUnavailable: \1 writes of x, held only by b", summary
@@ -245,7 +247,7 @@ def test_the_summary_says_why_there_is_no_failover() -> None:
 
 @pytest.mark.slow
 def test_the_summary_lists_the_commands_of_a_reshard() -> None:
-    summary = "\n".join(story_of(f"{CLUSTER}at 3s reshard 0-0 to b1\nend 4s")["summary"])
+    summary = "\n".join(summary_text(story_of(f"{CLUSTER}at 3s reshard 0-0 to b1\nend 4s")))
     steps = (
         "IMPORTING a1",
         "MIGRATING b1",
@@ -271,18 +273,20 @@ def test_a_cluster_election_is_decoded() -> None:
 def test_losses_say_where_the_copies_were() -> None:
     story = story_of(PROMOTION)
     assert [(each["reached"], each["count"]) for each in story["losses"]] == [([], 20)]
-    assert story["summary"][-2].startswith("Lost: 20 of ")
+    assert summary_text(story)[-2].startswith("Lost: 20 of ")
 
 
 @pytest.mark.parametrize("options", ["", "rate 1", "rate 7 mix none", "busy 300ms of 1s"])
 def test_a_healthy_client_has_no_outage(options: str) -> None:
-    assert "Outage: none" in story_of(f"nodes a\nload w to a {options}\nend 6s")["summary"]
+    assert "Outage: none" in summary_text(story_of(f"nodes a\nload w to a {options}\nend 6s"))
 
 
 @pytest.mark.slow
 def test_the_summary_gives_the_time_of_a_much_later_suspicion() -> None:
     (line,) = (
-        each for each in story_of(TILT)["summary"] if "u marked a" in each and "similarly" in each
+        each
+        for each in summary_text(story_of(TILT))
+        if "u marked a" in each and "similarly" in each
     )
     assert re.search(r"similarly [st] and [st] \(the last at 3\d\.\d+ s\)$", line)
 
@@ -293,17 +297,17 @@ def test_the_summary_does_not_show_two_leaders_in_one_epoch() -> None:
     story = record(parse_scenario(f"{text}at 3s kill b\nat 3s kill a\nend 9s"), 1).story
     first, *later = find(story, rule="Elected")
     other = next(each for each in later if each["node"] != first["node"])
-    (line,) = (each for each in story["summary"] if "similarly" in each and "the leader" in each)
+    (line,) = (each for each in summary_text(story) if "similarly" in each and "the leader" in each)
     assert f"similarly {other['node']} in epoch {other['numbers']['epoch']}" in line
 
 
 def test_the_summary_names_each_step_of_a_host() -> None:
-    summary = story_of(f"{GROUP}host h: a b\nat 1s kill h\nend 2s")["summary"]
+    summary = summary_text(story_of(f"{GROUP}host h: a b\nat 1s kill h\nend 2s"))
     assert summary[1] == "     1.000 s  kill a, kill b"
 
 
 def test_the_summary_says_that_the_load_ended_before_the_fault() -> None:
-    summary = story_of("nodes a\nload w to a until 2s\nat 3s kill a\nend 4s")["summary"]
+    summary = summary_text(story_of("nodes a\nload w to a until 2s\nat 3s kill a\nend 4s"))
     assert "Outage: none; the load ended at 2.000 s, before 'kill a'" in summary
 
 
@@ -318,7 +322,7 @@ def test_explain_shows_one_moment() -> None:
     ("damage", "message"),
     [
         (lambda it: it.pop("pyredis-story"), 'not a story: the key "pyredis-story" is missing'),
-        (lambda it: it.update({"pyredis-story": 1}), "unsupported story version 1, expected 2"),
+        (lambda it: it.update({"pyredis-story": 1}), "unsupported story version 1, expected 3"),
         (lambda it: it.pop("events"), "damaged story: events is missing"),
         (lambda it: it["events"][1].update(time="1"), "events[1].time has the wrong type"),
         (lambda it: it["events"][0].pop("status"), "events[0].status is missing"),
@@ -331,7 +335,7 @@ def test_explain_shows_one_moment() -> None:
     ],
 )
 def test_a_damaged_story_is_rejected(damage: Callable[[Any], object], message: str) -> None:
-    found = copy.deepcopy({"pyredis-story": 2, **story_of(PROMOTION)})
+    found = copy.deepcopy({"pyredis-story": 3, **story_of(PROMOTION)})
     damage(found)
     with pytest.raises(StoryError) as error:
         loads(json.dumps(found))
@@ -344,7 +348,7 @@ def test_a_story_is_saved_and_explained(tmp_path: Path, capsys: pytest.CaptureFi
     scenario.write_text(PROMOTION)
     assert main(["run", str(scenario), "--story", str(story)]) == 0
     assert capsys.readouterr().out.endswith(
-        "\n".join(story_with_causes(PROMOTION)["summary"]) + "\n"
+        "\n".join(summary_text(story_with_causes(PROMOTION))) + "\n"
     )
     for path in (scenario, story):
         assert main(["explain", str(path), "--at", "2.5s"]) == 0

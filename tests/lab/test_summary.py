@@ -6,7 +6,10 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.story.summary import explain, short_command, summarize
+from pyredis.lab.story.explanation import explain
+from pyredis.lab.story.format import SummaryLine
+from pyredis.lab.story.similar import short_command
+from pyredis.lab.story.summary import format_line, summarize
 from tests.lab.checks.stubs import MS, S
 
 
@@ -27,15 +30,24 @@ def story(*events: dict[str, Any], **parts: Any) -> Any:
     usual = {"node": "", "major": True, "cause": None}
     numbered = [usual | each | {"id": number} for number, each in enumerate(events)]
     empty = {name: [] for name in ("outages", "losses", "unavailable", "states", "conditions")}
-    return (
-        {"events": numbered, "scenario": "", "nodes": [{"name": "w", "type": "client"}]}
-        | empty
-        | parts
-    )
+    return {"events": numbered, "nodes": [{"name": "w", "type": "client"}]} | empty | parts
 
 
-def lines(story: Any, longest_us: int = 0) -> list[str]:
-    return [" ".join(line.split()) for line in summarize(story, 9, longest_us, 5 * S)[1:]]
+def summary(story: Any, **totals: Any) -> list[SummaryLine]:
+    usual = {
+        "acknowledged": 9,
+        "has_mix": False,
+        "losses_known": True,
+        "longest_outage": 0,
+        "load_end": 5 * S,
+        "caches": [],
+    }
+    return summarize(story | {"totals": usual | totals})
+
+
+def lines(story: Any, **totals: Any) -> list[str]:
+    """Return the lines after the heading, without their alignment."""
+    return [" ".join(format_line(line).split()) for line in summary(story, **totals)[1:]]
 
 
 def happened(*events: dict[str, Any]) -> list[str]:
@@ -117,7 +129,7 @@ def test_migrations_are_counted_in_keys() -> None:
 
 def test_a_run_without_outages_names_a_step_that_came_too_late() -> None:
     assert lines(story(step(5 * S, "heal")))[-2] == "Outage: none"
-    assert lines(story(step(5 * S + 1, "heal")), 7 * MS)[-2] == (
+    assert lines(story(step(5 * S + 1, "heal")), longest_outage=7 * MS)[-2] == (
         "Outage: none of 200 ms or more; the longest was 7 ms; "
         "the load ended at 5.000 s, before 'heal'"
     )
@@ -140,8 +152,10 @@ def test_the_longest_outages_of_three_clients_are_shown() -> None:
         "50 ms r: text",
         "901 ms s: text",
         "the rest p 49 ms",
-        *("Outage: y had no service for 3 ms from 0.000 s", "3 ms p: text"),
-        *("Outage: z had no service for 2 ms from 0.000 s", "2 ms p: text"),
+        "Outage: y had no service for 3 ms from 0.000 s",
+        "3 ms p: text",
+        "Outage: z had no service for 2 ms from 0.000 s",
+        "2 ms p: text",
         "Outage: shorter ones also for x",
     ]
 
@@ -171,3 +185,27 @@ def test_a_moment_says_nothing_of_how_its_outage_ends(time_us: int, expected: st
     states = [{"time": 6 * MS, "node": "w", "set": {"server": "a"}}]
     run = story(outages=[outage("v", 9), outage("w", 2, 3)], states=states)
     assert list(explain(run, time_us))[1:] == [f"  w: client; {expected}"]
+
+
+@pytest.mark.parametrize(
+    ("totals", "expected"),
+    [
+        ({"losses_known": False}, "unknown, since no primary is reachable"),
+        (
+            {"acknowledged": 0},
+            "nothing to count, since no client has counted an acknowledged write",
+        ),
+        ({"has_mix": True}, "none of 9 acknowledged writes; the commands of a mix are not counted"),
+    ],
+)
+def test_the_count_of_losses_states_its_limits(totals: dict[str, Any], expected: str) -> None:
+    assert lines(story(), **totals)[-1] == f"Lost: {expected}"
+
+
+@pytest.mark.parametrize(
+    ("holds", "kind"), [(True, "guarantee"), (None, "guarantee"), (False, "broken-guarantee")]
+)
+def test_each_line_has_its_kind(holds: bool | None, kind: str) -> None:
+    history = {"verdicts": [{"holds": holds, "headline": "linearizable", "culprits": []}]}
+    kinds = [line["kind"] for line in summary(story(outages=[outage("w", 5)], history=history))]
+    assert kinds == ["heading", "event", "outage", "phase", "loss-total", kind]

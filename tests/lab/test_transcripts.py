@@ -51,7 +51,8 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.scenario.tokenizer import parse_time
 from pyredis.lab.simulator import KINDS
-from pyredis.lab.story.summary import overview
+from pyredis.lab.story.explanation import overview
+from pyredis.lab.story.summary import summary_text
 from pyredis.lab.web.api import Sandbox
 from pyredis.lab.web.course import with_course
 from pyredis.tools import lab as cli
@@ -124,8 +125,9 @@ def outline(story: Any) -> str:
     for event in story["events"]:
         places = ("file", "line", "function") if event["type"] == "decision" else ()
         parts[event["type"]].append({key: event[key] for key in event if key not in places})
-    for name in ("nodes", "heartbeats", "states", "outages", "losses", "unavailable", "summary"):
+    for name in ("nodes", "heartbeats", "states", "outages", "losses", "unavailable"):
         parts[name] = story[name]
+    parts["summary"] = summary_text(story)
     parts["overview"] = list(overview(story))
     parts["conditions"] = [(each["name"], each["automatic"]) for each in story["conditions"]]
     parts["header"] = [story[name] for name in ("seed", "scenario", "without", "end", "passed")]

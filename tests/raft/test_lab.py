@@ -10,8 +10,9 @@ from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
+from pyredis.lab.story.explanation import explain
+from pyredis.lab.story.queries import states_at
 from pyredis.lab.story.recorder import record
-from pyredis.lab.story.summary import explain, states_at
 from pyredis.tools.lab import SHIPPED
 from tests.support.safeguards import assert_needed
 

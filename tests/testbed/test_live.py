@@ -27,7 +27,7 @@ from pyredis.lab.clients.client import Load
 from pyredis.lab.scenario.actions import network
 from pyredis.lab.scenario.actions.network import Delay, Heal, Partition, Release
 from pyredis.lab.story import format as story_format
-from pyredis.lab.story.summary import causes, states_at
+from pyredis.lab.story.queries import causes, states_at
 from pyredis.testbed import probe
 from pyredis.testbed.hub import HUB_VARIABLE, Directory, Hub, Report, probed
 from pyredis.testbed.links import FaultyLinks

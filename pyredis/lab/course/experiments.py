@@ -22,8 +22,8 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.vocabulary import COUNTERS, DURATIONS
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.counterfactual import Inquiry, finish
+from pyredis.lab.story.queries import states_at
 from pyredis.lab.story.recorder import record
-from pyredis.lab.story.summary import states_at
 from pyredis.lab.world.world import US_PER_S
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.client.replies import show, text

@@ -80,20 +80,40 @@ class Verdict(NamedTuple):
     culprits: tuple[Operation, ...] = ()
     text: str = ""  # the reason
 
-    def lines(self) -> list[str]:
-        """Return the verdict as text, followed by one line for each culprit."""
-        answer = {True: "yes", False: "no", None: "undecided"}[self.holds]
-        lines = [f"{self.guarantee}: {answer}" + (f". {self.text}" if self.text else "")]
-        if len(self.culprits) > _LISTED_MAX:
-            lines.append(f"  ({len(self.culprits) - _LISTED_MAX} earlier ones are not listed)")
-        for each in self.culprits[-_LISTED_MAX:]:
-            if each.call_us is None or each.end_us is None:
-                when = f"lines {each.call} to {each.end}" if each.end < NEVER else "no reply"
-            else:
-                when = f"{each.call_us / 1e6:.4f} to {each.end_us / 1e6:.4f} s"
-            where = (f", key {each.key}" if each.key else "") + (each.node and f", at {each.node}")
-            lines.append(f"  {each}  ({when}{where})")
+    def answer(self) -> str:
+        """Return the shortest form of the verdict, such as "linearizable: no"."""
+        words = {True: "yes", False: "no", None: "undecided"}
+        return f"{self.guarantee}: {words[self.holds]}"
+
+    def headline(self) -> str:
+        """Return the answer with its reason."""
+        return f"{self.answer()}. {self.text}" if self.text else self.answer()
+
+    def culprit_lines(self) -> list[str]:
+        """Return a line for each culprit, or for the last ones if there are many."""
+        lines = [f"{op}  ({_circumstances(op)})" for op in self.culprits[-_LISTED_MAX:]]
+        if omitted := len(self.culprits) - len(lines):
+            lines.insert(0, f"({omitted} earlier ones are not listed)")
         return lines
+
+    def lines(self) -> list[str]:
+        """Return the headline, with the culprits indented below it."""
+        return [self.headline()] + [f"  {line}" for line in self.culprit_lines()]
+
+
+def _circumstances(op: Operation) -> str:
+    """Return the times of an operation, or its lines in a file, and its key and server."""
+    if op.call_us is not None and op.end_us is not None:
+        text = f"{op.call_us / 1e6:.4f} to {op.end_us / 1e6:.4f} s"
+    elif op.end < NEVER:
+        text = f"lines {op.call} to {op.end}"
+    else:
+        text = "no reply"
+    if op.key:
+        text += f", key {op.key}"
+    if op.node:
+        text += f", at {op.node}"
+    return text
 
 
 @dataclass(slots=True)

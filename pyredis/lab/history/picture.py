@@ -2,10 +2,11 @@
 
 from typing import Final, TypedDict
 
-from pyredis.lab.history.operations import NEVER, History, Verdict
+from pyredis.lab.history.operations import NEVER, History, Operation, Verdict
 from pyredis.lab.history.verdicts import STEPS, linearizable, monotonic_reads, read_your_writes
 
 _BARS_MAX: Final = 1500
+_BARS_AFTER_CULPRITS: Final = 150
 
 
 class Instant(TypedDict):
@@ -31,13 +32,22 @@ class Bar(TypedDict):
     marked: bool  # whether it is one of the culprits of the first verdict
 
 
+class VerdictText(TypedDict):
+    """The verdict on one guarantee."""
+
+    holds: bool | None  # None if it is undecided
+    answer: str  # such as "linearizable: no"
+    headline: str  # the answer with its reason
+    culprits: list[str]
+
+
 class Picture(TypedDict):
     """The operations of a history, or the part around its first violation if there are too many."""
 
     bars: list[Bar]
     total: int  # of the operations
     holds: bool | None  # the first verdict; None if it is undecided
-    verdicts: list[list[str]]  # each as lines of text
+    verdicts: list[VerdictText]
 
 
 def judge(history: History, steps: int = STEPS) -> list[Verdict]:
@@ -53,25 +63,44 @@ def judge(history: History, steps: int = STEPS) -> list[Verdict]:
 
 def picture(history: History, verdicts: list[Verdict]) -> Picture:
     """Return the picture of a history, with the culprits of the first verdict marked."""
-    operations, culprits = history.operations, set(verdicts[0].culprits)
-    last = max((at for at, op in enumerate(operations) if op in culprits), default=0)
-    start = max(0, min(last + _BARS_MAX // 10, len(operations)) - _BARS_MAX)
-    earlier = [op for op in operations[:start] if op in culprits][-_BARS_MAX:]
-    bars: list[Bar] = [
-        {
-            "client": op.process,
-            "label": op.label,
-            "key": op.key,
-            "status": op.status,
-            "node": op.node,
-            "call": op.call,
-            "end": None if op.end == NEVER else op.end,
-            "call_time": op.call_us,
-            "end_time": op.end_us,
-            "instants": [{"time": time_us, "node": node} for time_us, node in op.instants],
-            "marked": op in culprits,
-        }
-        for op in (*earlier, *operations[start : start + _BARS_MAX])
-    ]
-    lines = [each.lines() for each in verdicts]
-    return {"bars": bars, "total": len(operations), "holds": verdicts[0].holds, "verdicts": lines}
+    culprits = set(verdicts[0].culprits)
+    shown = _excerpt(history.operations, culprits)
+    return {
+        "bars": [_bar(op, is_marked=op in culprits) for op in shown],
+        "total": len(history.operations),
+        "holds": verdicts[0].holds,
+        "verdicts": [
+            {
+                "holds": each.holds,
+                "answer": each.answer(),
+                "headline": each.headline(),
+                "culprits": each.culprit_lines(),
+            }
+            for each in verdicts
+        ],
+    }
+
+
+def _excerpt(operations: list[Operation], culprits: set[Operation]) -> list[Operation]:
+    """Return a window that ends soon after the last culprit, and the culprits before it."""
+    last_culprit = max((at for at, op in enumerate(operations) if op in culprits), default=0)
+    end = min(last_culprit + _BARS_AFTER_CULPRITS, len(operations))
+    start = max(0, end - _BARS_MAX)
+    earlier_culprits = [op for op in operations[:start] if op in culprits]
+    return earlier_culprits[-_BARS_MAX:] + operations[start : start + _BARS_MAX]
+
+
+def _bar(op: Operation, *, is_marked: bool) -> Bar:
+    return {
+        "client": op.process,
+        "label": op.label,
+        "key": op.key,
+        "status": op.status,
+        "node": op.node,
+        "call": op.call,
+        "end": None if op.end == NEVER else op.end,
+        "call_time": op.call_us,
+        "end_time": op.end_us,
+        "instants": [{"time": time_us, "node": node} for time_us, node in op.instants],
+        "marked": is_marked,
+    }

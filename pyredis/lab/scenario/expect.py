@@ -187,8 +187,7 @@ def _check_guarantee(condition: conditions.Guarantee, operations: Sequence[Opera
         return f"it holds for all {len(operations)} operations" if condition.is_negated else ""
     if verdict.holds is False and condition.is_negated:  # None means that the checker gave up.
         return ""
-    culprits = [line.strip() for line in verdict.lines()[1:]]
-    return "; ".join([verdict.text, *culprits])
+    return "; ".join([verdict.text, *verdict.culprit_lines()])
 
 
 def _why_vacuous(guarantee: str, operations: Sequence[Operation]) -> str:

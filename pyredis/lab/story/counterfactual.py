@@ -37,7 +37,7 @@ from pyredis.lab.story.decisions import numbers_of, roles_of
 from pyredis.lab.story.inference import is_suspicion, subject
 from pyredis.lab.story.journal import Journal
 from pyredis.lab.story.recorder import Recording, parts_of
-from pyredis.lab.story.summary import restate
+from pyredis.lab.story.summary import summarize
 from pyredis.lab.wording import listed
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
@@ -195,7 +195,7 @@ class Inquiry:
         for outage in sorted(story["outages"], key=lambda each: each["from"] - each["until"]):
             if because := (yield from self._because(self._outage_effect(outage))):
                 outage["because"] = because
-        restate(story)
+        story["summary"] = summarize(story)
 
     def of_events(self, events: Sequence[Event]) -> Work[None]:
         """Find the causes of the major decisions and the syncs among these events."""

@@ -6,14 +6,17 @@ its meaning; readers must ignore keys and event types that they do not know.
 """
 
 import json
+from collections.abc import Iterable
 from functools import cache
 from types import UnionType
 from typing import (
     Any,
     Final,
+    Literal,
     NotRequired,
     TypedDict,
     Union,
+    cast,
     get_args,
     get_origin,
     get_type_hints,
@@ -22,7 +25,7 @@ from typing import (
 
 from pyredis.lab.history.picture import Picture
 
-VERSION: Final = 2
+VERSION: Final = 3
 MARKER: Final = "pyredis-story"
 """The key that identifies a story. Its value is the version."""
 
@@ -250,6 +253,54 @@ class Unavailable(TypedDict):
     where: str
 
 
+class CacheTotals(TypedDict):
+    """What a client with a cache has experienced."""
+
+    client: str
+    hits: int
+    misses: int
+    bypasses: int  # lookups that could not be sent to the cache
+    longest_wait: int  # for the database
+    longest_wait_at: int
+
+
+class Totals(TypedDict):
+    """What the clients have measured over the whole run."""
+
+    acknowledged: int  # writes
+    has_mix: bool  # whether a client also sent other commands, which are not counted
+    losses_known: bool  # False if real processes had no primary to read the writes from
+    longest_outage: int  # it may be too short to be in ``Story.outages``
+    load_end: int  # when the last client stopped
+    caches: list[CacheTotals]
+
+
+LineKind = Literal[
+    "heading",
+    "event",
+    "no-outage",
+    "outage",
+    "phase",  # of the outage above it
+    "reason",  # within the phase above it
+    "loss-total",
+    "loss",
+    "unavailable",
+    "cache",
+    "guarantee",  # one that the history has, or that is undecided
+    "broken-guarantee",
+    "culprit",  # an operation that breaks the guarantee above it
+    "note",
+]
+
+
+class SummaryLine(TypedDict):
+    """A line of the summary (``summary.py``)."""
+
+    kind: LineKind
+    label: str  # a time, a duration or a count that stands before the text, or ""
+    text: str
+
+
 class Source(TypedDict):
     """The source code of a function that made a decision."""
 
@@ -291,7 +342,8 @@ class Story(TypedDict):
     end: int
     trace: str  # the hash; empty for real processes, which no seed reproduces
     passed: bool
-    summary: list[str]
+    summary: list[SummaryLine]  # empty while a simulation is still running
+    totals: NotRequired[Totals]
     nodes: list[StoryNode]
     events: list[Event]
     heartbeats: list[Heartbeats]
@@ -325,7 +377,7 @@ def loads(text: str | bytes) -> Story:
     if (version := found.pop(MARKER)) != VERSION:
         raise StoryError(f"unsupported story version {version!r:.20}, expected {VERSION}")
     _check_type(found, Story, "")
-    story: Story = found  # type: ignore[assignment]
+    story = cast(Story, found)
     _check_references(story)
     return story
 
@@ -337,23 +389,41 @@ def _check_type(value: Any, expected: Any, path: str) -> None:
     """Raise StoryError unless ``value`` has the type ``expected``; ``path`` is its place."""
     if expected is Any:
         return
-    origin, args = get_origin(expected) or expected, get_args(expected)
-    if origin in (Union, UnionType):  # all unions here have the form ``X | None``
+    if is_typeddict(expected):
+        _check_record(value, expected, path)
+        return
+    origin = get_origin(expected) or expected
+    args = get_args(expected)
+    if origin in (Union, UnionType):  # All unions here have the form ``X | None``.
         if value is not None:
             _check_type(value, args[0], path)
-        return
-    if type(value) is not (dict if is_typeddict(expected) else origin):
-        raise StoryError(f"damaged story: {path[1:]} has the wrong type")
-    if is_typeddict(expected):
-        for key, hint in _hints(expected).items():
-            if key in value:
-                _check_type(value[key], hint, f"{path}.{key}")
-            elif key in expected.__required_keys__:
-                raise StoryError(f"damaged story: {f'{path}.{key}'[1:]} is missing")
-    elif args:
-        for at, each in enumerate(value.values() if origin is dict else value):
-            if type(each) is not args[-1]:
-                _check_type(each, args[-1], f"{path}[{at}]")
+    elif origin is Literal:  # Readers ignore the kinds that they do not know.
+        _check_class(value, str, path)
+    else:
+        _check_class(value, origin, path)
+        if args:
+            _check_items(value.values() if origin is dict else value, args[-1], path)
+
+
+def _check_class(value: object, expected: type, path: str) -> None:
+    if type(value) is not expected:
+        raise StoryError(f"damaged story: {path} has the wrong type")
+
+
+def _check_record(value: Any, expected: Any, path: str) -> None:
+    _check_class(value, dict, path)
+    for key, hint in _hints(expected).items():
+        key_path = f"{path}.{key}" if path else key
+        if key in value:
+            _check_type(value[key], hint, key_path)
+        elif key in expected.__required_keys__:
+            raise StoryError(f"damaged story: {key_path} is missing")
+
+
+def _check_items(items: Iterable[object], expected: Any, path: str) -> None:
+    for at, item in enumerate(items):
+        if type(item) is not expected:  # This saves a call for each number of a long list.
+            _check_type(item, expected, f"{path}[{at}]")
 
 
 def _check_references(story: Story) -> None:
@@ -370,7 +440,7 @@ def _check_references(story: Story) -> None:
         ids = (phase["event"] for phase in outage["phases"])
         if any(each is not None and not 0 <= each < len(events) for each in ids):
             raise StoryError(f"damaged story: outages[{at}] refers to an unknown event")
-    effects: list[Any] = [*events, *story["outages"], *story["losses"]]
+    effects: list[Event | Outage | Loss] = [*events, *story["outages"], *story["losses"]]
     steps = (step for each in effects if "because" in each for step in each["because"]["steps"])
     if any(not 0 <= each < len(events) for each in steps):
         raise StoryError("damaged story: a cause is an unknown event")

@@ -34,17 +34,19 @@ from pyredis.lab.story.decisions import to_record
 from pyredis.lab.story.journal import Journal
 from pyredis.lab.story.messages import MessageRecorder
 from pyredis.lab.story.phases import find_outages
-from pyredis.lab.story.summary import cache_line, short_command, summarize
+from pyredis.lab.story.similar import short_command
+from pyredis.lab.story.summary import summarize
 from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
+    from pyredis.lab.clients.cache import CacheUser
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.nodes.program import EngineProgram
     from pyredis.lab.run.narrator import State
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario, Step
-    from pyredis.lab.story.format import Loss, Story
+    from pyredis.lab.story.format import CacheTotals, Loss, Story, Totals
     from pyredis.lab.world.network import Route
     from pyredis.lab.world.trace import Record, Trace
     from pyredis.node.node import Node
@@ -301,24 +303,46 @@ def finished_story(
     story: Story, outcome: Outcome, clients: Collection[SimClient], ever_on: _Holders | None = None
 ) -> Story:
     """Add a run's scenario, verdict, outages, losses and summary to its story, and return it."""
-    scenario, end_us = outcome.scenario, story["end"]
-    names = tuple(each.name for each in clients)
-    hosts = {"data": scenario.nodes, "sentinel": scenario.sentinels, "client": names}
-    story["title"], story["source"], story["seed"] = scenario.title, scenario.source, outcome.seed
+    scenario = outcome.scenario
+    story["title"] = scenario.title
+    story["source"] = scenario.source
+    story["seed"] = outcome.seed
     story["scenario"] = render(scenario)
     story["passed"] = outcome.succeeded
-    story["nodes"] = [{"name": name, "type": kind} for kind in hosts for name in hosts[kind]]
+    story["nodes"] = [{"name": name, "type": "data"} for name in scenario.nodes]
+    story["nodes"] += [{"name": name, "type": "sentinel"} for name in scenario.sentinels]
+    story["nodes"] += [{"name": client.name, "type": "client"} for client in clients]
     story["outages"] = find_outages(clients, story)
-    story["losses"] = [loss for each in clients for loss in _losses(outcome, each, ever_on)]
-    longest_us = longest_outage_us(clients, end_us)
-    load_end_us = max((each.load.end_us for each in clients), default=0)
-    story["summary"] = summarize(story, outcome.counters["acked"], longest_us, load_end_us)
-    story["summary"] += (cache_line(each.name, each.cache) for each in clients if each.cache)
+    story["losses"] = [loss for client in clients for loss in _losses(outcome, client, ever_on)]
+    story["totals"] = _totals(outcome, clients, story["end"])
     if outcome.history.operations:
         story["history"] = picture(outcome.history, judge(outcome.history))
-        for verdict, *culprits in story["history"]["verdicts"]:
-            story["summary"] += [f"History: {verdict}", *culprits]
+    story["summary"] = summarize(story)
     return story
+
+
+def _totals(outcome: Outcome, clients: Collection[SimClient], end_us: int) -> Totals:
+    load_end_us = max((client.load.end_us for client in clients), default=0)
+    return {
+        "acknowledged": outcome.counters["acked"],
+        "has_mix": any(load.mix for load in outcome.scenario.loads),
+        "losses_known": True,
+        "longest_outage": longest_outage_us(clients, end_us),
+        "load_end": min(load_end_us, end_us),
+        "caches": [_cache_totals(client.name, client.cache) for client in clients if client.cache],
+    }
+
+
+def _cache_totals(client: str, cache: CacheUser) -> CacheTotals:
+    wait_us, time_us = cache.longest_wait
+    return {
+        "client": client,
+        "hits": cache.hits,
+        "misses": cache.misses,
+        "bypasses": cache.bypasses,
+        "longest_wait": wait_us,
+        "longest_wait_at": time_us,
+    }
 
 
 def parts_of(node: SimNode) -> Node:

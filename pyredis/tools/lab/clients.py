@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pyredis.lab.display import echo
-from pyredis.lab.story.summary import overview
+from pyredis.lab.story.explanation import overview
 from pyredis.lab.web.page import render_page
 from pyredis.tools.lab.arguments import LabError, positive_int, seed_count_or_range
 from pyredis.tools.lab.files import write_file

@@ -28,6 +28,7 @@ from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.counterfactual import add_causes
 from pyredis.lab.story.recorder import record
+from pyredis.lab.story.summary import summary_text
 from pyredis.lab.web.page import render_page
 from pyredis.lab.wording import counted
 from pyredis.tools.lab.arguments import (
@@ -200,7 +201,7 @@ def _show(scenario: Scenario, seed: int, runner: Runner, options: argparse.Names
     echo(*(f"    {each}" for each in text.splitlines()), "", sep="\n")
     outcome, story = recording = record(parse_scenario(text, options.file), seed, runner)
     add_causes(recording, runner)
-    echo(*outcome.lines(options.file), "", *story["summary"], sep="\n")
+    echo(*outcome.lines(options.file), "", *summary_text(story), sep="\n")
     if options.output is not None:
         write_file(options.output, f"{text}# Run it with --seed {seed}.\n".encode())
     is_watched = sys.stdout.isatty() and not options.no_browser

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from itertools import dropwhile
 from string import ascii_lowercase
 from typing import TYPE_CHECKING, Final
 
@@ -19,6 +18,7 @@ from pyredis.lab.checks.losses import seconds
 from pyredis.lab.course.experiments import Result, judge, run_experiment
 from pyredis.lab.course.library import find_code
 from pyredis.lab.display import echo, escaped
+from pyredis.lab.story.summary import format_line
 
 if TYPE_CHECKING:
     from pyredis.lab.course.document import (
@@ -38,7 +38,7 @@ _LISTING_INDENT: Final = 4
 _OPERATIONS_MAX: Final = 20
 _THEME: Final = Theme({"markdown.code": "cyan", "markdown.item.number": "none"})
 _CHANGE_STYLES: Final = {"+": "green", "-": "red"}
-_RESULT_LINES: Final = ("Outage", "Lost", "Cache")
+_RESULT_KINDS: Final = ("outage", "loss-total", "cache", "guarantee", "broken-guarantee", "culprit")
 
 
 class Printer:
@@ -228,20 +228,16 @@ class Printer:
 
 def _result_lines(story: Story) -> list[str]:
     """Return the headlines of a story's summary, and the verdicts on its history."""
-    lines = [line for line in story["summary"] if line.startswith(_RESULT_LINES)]
-    lines += dropwhile(lambda line: not line.startswith("History"), story["summary"])
-    return [line for line in lines if not line.startswith("Outage: none")]
+    return [format_line(line) for line in story["summary"] if line["kind"] in _RESULT_KINDS]
 
 
 def _timeline(story: Story) -> Table:
     """Return the events of a story's summary as a table that can be wrapped to any width."""
     table = Table.grid(padding=(0, 1))
     table.add_column(justify="right", no_wrap=True)
-    for line in story["summary"][1:]:
-        if not line.startswith(" "):
-            break
-        time, _, sentence = line.strip().rpartition("  ")
-        table.add_row(Text(time, "dim"), sentence)
+    for line in story["summary"]:
+        if line["kind"] == "event":
+            table.add_row(Text(line["label"], "dim"), line["text"])
     return table
 
 
@@ -264,4 +260,4 @@ def _operations(story: Story) -> Text:
 
 def _verdict(story: Story) -> Text:
     """Return the first line of the first verdict on a story's history."""
-    return Text(story["history"]["verdicts"][0][0], "bold")
+    return Text(story["history"]["verdicts"][0]["headline"], "bold")

@@ -15,9 +15,11 @@ from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.counterfactual import WORK_MAX, Inquiry, add_causes, finish
+from pyredis.lab.story.explanation import explain, overview
 from pyredis.lab.story.format import Story, dumps
+from pyredis.lab.story.queries import last_decision
 from pyredis.lab.story.recorder import record
-from pyredis.lab.story.summary import explain, last_decision, overview
+from pyredis.lab.story.summary import summary_text
 from pyredis.lab.story.wire import Decoder, readable
 from pyredis.lab.web.page import render_page
 from pyredis.lab.world.trace import Record, Trace
@@ -174,7 +176,7 @@ def _run_scenario(options: argparse.Namespace) -> int:
         if options.details or story is None:
             echo("\n".join(outcome.details()))
         if story is not None:
-            echo("", *story["summary"], sep="\n")
+            echo("", *summary_text(story), sep="\n")
         if options.html is not None:
             print(f"Open in a browser: {options.html.resolve().as_uri()}")
     return 0 if outcome.succeeded else 1
@@ -259,9 +261,9 @@ def _explain(options: argparse.Namespace) -> int:
     if options.at is not None and options.at > story["end"]:
         raise LabError(f"--at {show_time(options.at)}: the run ends at {show_time(story['end'])}")
     lines = (
-        overview(story, options.all)
+        overview(story, is_complete=options.all)
         if options.at is None
-        else explain(story, options.at, options.all)
+        else explain(story, options.at, is_complete=options.all)
     )
     echo("\n".join(lines))
     return 0

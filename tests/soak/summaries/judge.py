@@ -11,8 +11,9 @@ from typing import NamedTuple
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.counterfactual import Inquiry, finish
+from pyredis.lab.story.explanation import explain
 from pyredis.lab.story.recorder import record
-from pyredis.lab.story.summary import explain
+from pyredis.lab.story.summary import summary_text
 from tests.soak.summaries.events import (
     DURATION,
     TIME,
@@ -86,7 +87,7 @@ def tell(case: Case) -> Told:
     _, story = recording = record(scenario, case.seed, runner)
     finish(Inquiry(recording, runner).of_harm())
     times = [story["end"] * tenth // 10 for tenth in range(3, 10)]
-    return Told(story["summary"], {each: [*explain(story, each)] for each in times})
+    return Told(summary_text(story), {each: [*explain(story, each)] for each in times})
 
 
 def problems(case: Case, told: Told) -> Iterator[str]:

@@ -24,6 +24,7 @@ from pyredis.lab.exercises.algorithms.raft_member import ELECTION_TIMEOUT_US, HE
 from pyredis.lab.exercises.algorithms.raft_register import invoked_us
 from pyredis.lab.history.picture import judge, picture
 from pyredis.lab.history.verdicts import linearizable
+from pyredis.lab.story.summary import note
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.raft.rules import Role
 
@@ -86,7 +87,7 @@ class RaftRun:
         """Return the story of the run, with its verdict."""
         story = self._group.recorder.story(title)
         story["passed"] = self.problem is None
-        story["summary"] = [self.problem.text if self.problem else "Passed."]
+        story["summary"] = [note(self.problem.text if self.problem else "Passed.")]
         if self.problem and self.problem.check == "linearizable":
             story["history"] = picture(self._history, judge(self._history))
         return story

@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from itertools import takewhile
 from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.checks.outcome import Outcome, Violation
@@ -21,6 +20,7 @@ from pyredis.lab.scenario.configuration import resolve
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import KINDS
 from pyredis.lab.story.recorder import record_run
+from pyredis.lab.story.summary import event_lines, note
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
@@ -194,7 +194,7 @@ def explain(session: Session, modules: Modules) -> tuple[Session, Story]:
     story["states"].sort(key=lambda change: change["time"])
     # The lab's own clients are absent, and with them its figures of outages and losses.
     story["unmeasured"] = True
-    story["summary"] = [*takewhile(lambda line: "No load" not in line, story["summary"]), verdict]
+    story["summary"] = [*event_lines(story["events"]), note(verdict)]
     return run.session, story
 
 

@@ -112,11 +112,8 @@ export class Operations {
     return html(
       "div.verdicts",
       {},
-      html("strong", { class: holds === false ? "broken" : "" }, verdicts[0][0]),
-      verdicts.slice(1).map((lines) => {
-        const [answer] = lines[0].split(". ");
-        return html("span.chip", { title: lines.join("\n") }, answer);
-      }),
+      html("strong", { class: holds === false ? "broken" : "" }, verdicts[0].headline),
+      verdicts.slice(1).map((each) => html("span.chip", { title: verdictText(each) }, each.answer)),
       canFold
         ? html(
             "label",
@@ -289,10 +286,13 @@ function legend({ bars }) {
   );
 }
 
+/** Return the headline of a verdict, with its culprits indented below it. */
+const verdictText = ({ headline, culprits }) => [headline, ...culprits].join("\n  ");
+
 /** Show a history without a run, with the whole text of its verdicts. */
 export function showHistory(root, { title, history }) {
   const operations = new Operations({ story: { history } }, Boolean, Boolean);
-  const text = html("pre", {}, history.verdicts.flat().join("\n"));
+  const text = html("pre", {}, history.verdicts.map(verdictText).join("\n"));
   const pane = html("section.pane", {}, operations.element);
   fill(root, html("div.history-page", {}, html("h1", {}, title), pane, text));
   operations.resize();

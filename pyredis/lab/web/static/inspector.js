@@ -77,7 +77,7 @@ export class Inspector {
         "details",
         {},
         html("summary", {}, "Summary as text"),
-        summary.map((line) => html("p", {}, line)),
+        summary.map(({ label, text }) => html("p", {}, label ? `${label} ${text}` : text)),
       ),
       !heartbeats && html("p.note", {}, "Heartbeats were left out to keep this page small."),
     ];

@@ -580,7 +580,7 @@ function harms({ outages, losses, history }) {
   const parts = [
     lost && `${counted(lost, "write")} lost`,
     longest && `${duration(longest)} outage`,
-    history?.holds === false && history.verdicts[0][0].split(". ")[0],
+    history?.holds === false && history.verdicts[0].answer,
   ].filter(Boolean);
   return parts.length > 0 && html("span.chip.harm", {}, parts.join(", "));
 }

@@ -23,6 +23,7 @@ from pyredis.lab.exercises.library import CATALOG, all_exercises, find_exercise
 from pyredis.lab.exercises.marks import Check, load_locally
 from pyredis.lab.history.verdicts import linearizable
 from pyredis.lab.story.format import dumps, loads
+from pyredis.lab.story.summary import summary_text
 from pyredis.tools.lab import main
 from tests.lab.exercises.clients import CORRECT, MISTAKES, Mistake
 
@@ -175,7 +176,7 @@ def test_a_failure_is_shrunk_and_has_a_picture() -> None:
     assert 2 <= sum(each["type"] == "fault" for each in story["events"]) <= 3
     assert not story["passed"]
     assert any(bar["marked"] for bar in story["history"]["bars"])
-    assert story["summary"][-1] == verdict["message"]
+    assert summary_text(story)[-1] == verdict["message"]
     assert any("(no reply in time)" in line for line in verdict["last_calls"])
 
 

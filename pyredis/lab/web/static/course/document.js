@@ -363,12 +363,12 @@ const heading = (text) => html("h3", {}, text);
 
 /** List the outages, losses, cache statistics and broken guarantees of a run, if there was a run. */
 function harms(story) {
-  const isHarm = (line) => /^(Outage(?!: none)|Lost|Cache|History: [\w-]+: no)/.test(line);
+  const isHarm = ({ kind }) => ["outage", "loss-total", "cache", "broken-guarantee"].includes(kind);
   const lines = story?.summary.filter(isHarm) ?? [];
   return html(
     "ul.harms",
     {},
-    lines.map((line) => html("li", {}, line)),
+    lines.map((line) => html("li", {}, line.text)),
   );
 }
 
