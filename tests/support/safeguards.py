@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pyredis.lab.run.kinds import DeploymentKind
+from pyredis.lab.run.safeguards import Safeguard
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from pyredis.tools.lab import SHIPPED
@@ -24,6 +25,23 @@ def assert_complete(kind: DeploymentKind, tested: Iterable[str]) -> None:
     """Assert that every safety rule of Sentinel or cluster is tested and documented."""
     names = [each.name for each in kind.safeguards]
     assert len(names) >= 12
-    assert sorted(names) == sorted(tested), names
-    assert sorted(names) == sorted(path.stem for path in (SHIPPED / kind.name).glob("*.txt"))
-    assert all(each.purpose.endswith(".") and each.unprotected.__doc__ for each in kind.safeguards)
+    untested = sorted(set(names).symmetric_difference(tested))
+    assert not untested, f"{untested}: each safeguard needs its failing check in test_safeguards.py"
+    scenarios = sorted(path.stem for path in (SHIPPED / kind.name).glob("*.txt"))
+    assert sorted(names) == scenarios, (
+        f"each safeguard needs one scenario NAME.txt in {SHIPPED / kind.name}; "
+        f"these do not match: {sorted(set(names).symmetric_difference(scenarios))}"
+    )
+    for safeguard in kind.safeguards:
+        assert_documented(safeguard)
+
+
+def assert_documented(safeguard: Safeguard) -> None:
+    """Assert that a safeguard says what its rule is for, and what its replacement does wrong."""
+    assert safeguard.purpose.endswith("."), (
+        f"safeguard {safeguard.name}: its purpose must be a sentence that ends with a period"
+    )
+    assert safeguard.unprotected.__doc__, (
+        f"safeguard {safeguard.name}: the replacement {safeguard.unprotected.__name__} "
+        "needs a docstring that says what it does wrong"
+    )
