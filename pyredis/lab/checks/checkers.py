@@ -356,7 +356,8 @@ class Checkers(CommonCheckers):
 
     def _check_stream(self, node: SimDataNode) -> None:
         replication = node.parts.replication
-        stream, backlog = replication.history, replication.primary.backlog
+        stream = replication.history
+        backlog = replication.primary.backlog
         if backlog is None:
             return
         done = self._streamed.get(node.name)
@@ -379,7 +380,8 @@ class Checkers(CommonCheckers):
             return
         start, known = self._streams[replid]
         if first < start:
-            data, first = data[start - first :], start
+            data = data[start - first :]
+            first = start
         at = first - start
         if at > len(known):
             self._streams[replid] = first, bytearray(data)  # a gap: forget what was before it
@@ -427,7 +429,8 @@ class Checkers(CommonCheckers):
                 value = node.engine.ks.dbs[0].data.get(client.ledger)
                 if value is None:
                     continue
-                before, reply = bitmap(value), node.ask_now("GET", client.ledger)
+                before = bitmap(value)
+                reply = node.ask_now("GET", client.ledger)
                 if reply is None or (isinstance(reply, bytes) and reply != before):
                     self.fail("lost-write", f"{node.name} serves a stale ledger of {client.name}")
 

@@ -67,7 +67,8 @@ class FaultTimeline:
         ]
 
     def _routes(self, node: SimNode, others: Iterable[SimNode]) -> list[Route]:
-        routes, names = self._network.routes, [each.name for each in others]
+        routes = self._network.routes
+        names = [each.name for each in others]
         ways = [way for name in names for way in ((node.name, name), (name, node.name))]
         return [routes[way] for way in ways if way in routes]
 

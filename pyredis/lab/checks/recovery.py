@@ -35,7 +35,8 @@ class ReplicationChecks:
                 continue
             if not node.parts.replication.link_up:
                 return f"{node.name} has no link to its primary"
-            own, other = node.parts.replication.history, primary.parts.replication.history
+            own = node.parts.replication.history
+            other = primary.parts.replication.history
             if (own.replid, own.offset) != (other.replid, other.offset):
                 return f"{node.name} has not caught up with {primary.name}"
         return ""

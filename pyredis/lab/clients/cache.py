@@ -29,6 +29,20 @@ class CacheSettings(NamedTuple):
     is_warm: bool = False  # the application stores all keys before its first lookup
 
 
+class DatabaseWait(NamedTuple):
+    """How long a query waited for its result."""
+
+    duration_us: int
+    asked_us: int
+
+
+class _Result(NamedTuple):
+    """The answer to a query, which the application has yet to store in the cache."""
+
+    ready_us: int
+    key: bytes
+
+
 class CacheUser:
     """A simulated application that reads from Redis, and on a miss from a slow database."""
 
@@ -36,14 +50,15 @@ class CacheUser:
         """Create an application whose key names all start with ``prefix``."""
         self.hits = self.misses = 0
         self.bypasses = 0  # lookups that could not be sent to the cache
-        self.longest_wait = (0, 0)  # for the database, and the time of that query; in microseconds
+        self.longest_wait = DatabaseWait(duration_us=0, asked_us=0)
         self._settings = settings
         self._rng = rng
         self._prefix = prefix
         self._key = b""  # of the last GET
-        self._results: deque[tuple[int, bytes]] = deque()  # when each is ready, and its key
+        self._results: deque[_Result] = deque()  # oldest first
         if settings.is_warm:
-            self._results += ((0, f"{prefix}{number}".encode()) for number in range(settings.keys))
+            for number in range(settings.keys):
+                self._results.append(_Result(0, f"{prefix}{number}".encode()))
         self._free_us = 0  # when the database will have answered all queries
 
     @property
@@ -55,8 +70,8 @@ class CacheUser:
         """Return the next requests: a SET for each result that has arrived, then one GET."""
         ttl_ms = b"%d" % max(1, self._settings.ttl_us // US_PER_MS)
         requests = []
-        while self._results and self._results[0][0] <= now_us:
-            requests.append([b"SET", self._results.popleft()[1], b"row", b"PX", ttl_ms])
+        while self._results and self._results[0].ready_us <= now_us:
+            requests.append([b"SET", self._results.popleft().key, b"row", b"PX", ttl_ms])
         self._key = f"{self._prefix}{self._rng.randrange(self._settings.keys)}".encode()
         return [*requests, [b"GET", self._key]]
 
@@ -66,7 +81,7 @@ class CacheUser:
             self.hits += 1
         else:
             self.misses += 1
-            self._results.append((self._query(now_us), self._key))
+            self._results.append(_Result(self._query(now_us), self._key))
 
     def skip(self, now_us: int) -> None:
         """Handle a lookup that the client cannot send."""
@@ -76,6 +91,6 @@ class CacheUser:
     def _query(self, now_us: int) -> int:
         """Queue a query, and return the time of its result."""
         self._free_us = max(self._free_us, now_us) + self._settings.query_us
-        if self._free_us - now_us > self.longest_wait[0]:
-            self.longest_wait = self._free_us - now_us, now_us
+        if self._free_us - now_us > self.longest_wait.duration_us:
+            self.longest_wait = DatabaseWait(self._free_us - now_us, now_us)
         return self._free_us

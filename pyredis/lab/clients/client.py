@@ -20,6 +20,7 @@ client was served at all, because a run in which no client could write proves no
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
@@ -72,9 +73,7 @@ class Observer(Protocol):
         """Return the replication state of the server that owns ``endpoint``."""
 
     def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
-        """Check a WAIT reply, which claims that ``count`` replicas have the client's write
-        ``number``.
-        """
+        """Check a WAIT reply, which claims that ``count`` replicas have write ``number``."""
 
 
 class Load(NamedTuple):
@@ -126,20 +125,25 @@ class SimClient:
     ) -> None:
         self.load = load
         self.name = load.name
+
+        # The results, which checks and conditions read
         self.acknowledged: dict[int, ReplyPosition] = {}
         self.acknowledged_set = 0  # the same writes: bit n is set for write n
         self.served: list[ReplyPosition] = []  # the replies to operations, except errors
         self.attempted = 0  # writes sent, with the numbers 0 to attempted - 1
         self.operations = 0
-        self.errors: dict[str, int] = {}
+        self.errors: Counter[str] = Counter()  # by their first word
         self.connected = 0  # connections established
         self.waits_asked = 0
         self.waits: dict[int, int] = {}  # the replies to WAIT, by the number of the write
+
         self._world = world
         self._network = network
         self._trace = trace
         self._port = port
         self._observer = observer
+
+        # The sources of its operations
         self._rng = world.stream(f"client {load.name}")
         tag = self.hash_tag()
         self.ledger = LEDGER + tag.encode() + load.name.encode()  # its key
@@ -152,17 +156,21 @@ class SimClient:
             self.user = self.lock = LockUser(f"lock{tag}", load.name, load.lock_us, world, history)
         if load.calls is not None:
             self.user = RecordingUser(history, load.process or load.name, load.calls, tag)
+
+        # The connection
         self._host = network.host(load.name)
         self._endpoint: Endpoint | None = None
         self._ready = False  # connected, to a primary if it needs one
-        self._at = 0  # index into the targets
+        self._connections_ended = 0
         self._reader = ReplyReader()
-        self._awaited: list[Callable[[Reply], None]] = []
+        self._awaited: list[Callable[[Reply], None]] = []  # a callback for each missing reply
         self._deadline_us = 0
         self._retry_us = 0  # the earliest time to connect
         self._connected_us = 0
         self._needs_auth = False  # the next request is the first on a data server's connection
-        self._mark: ReplyPosition | None = None
+
+        # The current operation
+        self._mark: ReplyPosition | None = None  # of the server, when it sent the last reply
         self._number = -1  # of the last write
         self._in_flight: dict[Endpoint, Call] = {}  # recorded operations, by the server's end
         self._refusal: Failure | None = None  # the first error in the current transaction
@@ -204,7 +212,7 @@ class SimClient:
             self._call(self.user)
         elif self.cache is not None:
             self._ask(self.cache.lookup(self._world.now_us), self._on_cache_reply)
-        elif self._workload is not None and self.operations & 1:
+        elif self._workload is not None and self.operations % 2 == 1:
             self._ask(self._workload.next(), self._note_error)
         else:
             self._number_next_write()
@@ -232,7 +240,12 @@ class SimClient:
     # Connection
 
     def _connect(self) -> None:
-        self._open(self.load.targets[self._at % len(self.load.targets)], self._port)
+        self._open(self._target, self._port)
+
+    @property
+    def _target(self) -> str:
+        """The server to ask next. The targets take turns."""
+        return self.load.targets[self._connections_ended % len(self.load.targets)]
 
     def _open(self, target: str, port: int) -> None:
         """Start connecting to a data server or a Sentinel."""
@@ -254,7 +267,7 @@ class SimClient:
             self.user.on_silence(self._world.now_us)
         self._endpoint = None
         self._awaited = []
-        self._at += 1
+        self._connections_ended += 1
         self._retry_us = self._world.now_us + self.load.retry_us
 
     def opened(self, endpoint: Endpoint) -> None:
@@ -319,7 +332,8 @@ class SimClient:
     def _on_reply_sent(self, endpoint: Endpoint, data: bytes) -> None:
         """Record the server's state as it sends a reply, and check a WAIT count right then."""
         call = self._in_flight.pop(endpoint, None)
-        if call is not None and b"\n-" not in b"\n" + data:  # also if the client has given up
+        has_error = data.startswith(b"-") or b"\n-" in data
+        if call is not None and not has_error:  # also if the client has given up
             call.instants.append((self._world.now_us, endpoint.host.name))
         if endpoint.peer is not self._endpoint:
             return  # too late: the client has left this server
@@ -331,7 +345,7 @@ class SimClient:
     def _note_error(self, reply: Reply) -> None:
         if isinstance(reply, Failure):
             kind = reply.split(" ", 1)[0]
-            self.errors[kind] = self.errors.get(kind, 0) + 1
+            self.errors[kind] += 1
             if self.on_error is not None and self._mark is not None:
                 self.on_error(self._mark.node, reply)
             if kind in _RECONNECT_ERRORS and self.load.finds_primary:
@@ -371,10 +385,15 @@ class SimClient:
             self._refusal = reply
 
     def _on_exec_reply(self, reply: Reply) -> None:
-        self._on_recorded_reply(self._refusal or (reply[0] if isinstance(reply, list) else reply))
+        """Pass on the result of the operation, which is the first command of its transaction."""
+        if self._refusal is not None:
+            reply = self._refusal  # It says more than EXECABORT.
+        elif isinstance(reply, list):
+            reply = reply[0]
+        self._on_recorded_reply(reply)
 
     def _on_recorded_reply(self, reply: Reply) -> None:
-        """Pass a reply on; that to a write only after WAIT has confirmed it, if configured."""
+        """Deliver a reply. With the option ``wait``, a write must first be confirmed by WAIT."""
         assert self.user is not None
         if self.load.wait is not None and self.user.changes_data(reply):
             self._ask_wait(partial(self._on_confirmation, reply))
@@ -387,7 +406,8 @@ class SimClient:
     def _on_confirmation(self, reply: Reply, count: Reply) -> None:
         assert self.user is not None
         assert self.load.wait is not None
-        if isinstance(count, int) and count >= self.load.wait[0]:
+        wanted, _ = self.load.wait
+        if isinstance(count, int) and count >= wanted:
             self.waits[self._number] = count
             self._deliver(reply)
         else:
@@ -403,8 +423,10 @@ class SimClient:
             self._acknowledge(self._mark)
         elif not isinstance(reply, Failure):
             self._note_service()
-        if self.lock is not None and self.lock.held and self.lock.held[-1][0] == now_us:
-            self._trace.add(now_us, "lock", self.name, self.lock.held[-1][1])
+        if self.lock is not None and self.lock.held:
+            since_us, until_us = self.lock.held[-1]
+            if since_us == now_us:
+                self._trace.add(now_us, "lock", self.name, until_us)
 
     def _on_cache_reply(self, reply: Reply) -> None:
         assert self.cache is not None
@@ -423,8 +445,10 @@ class SimClient:
 
     def confirmed(self, numbers: Iterable[int]) -> int:
         """Return for how many of these writes WAIT counted as many replicas as it asked for."""
-        wait = self.load.wait
-        return 0 if wait is None else sum(self.waits.get(each, -1) >= wait[0] for each in numbers)
+        if self.load.wait is None:
+            return 0
+        wanted, _ = self.load.wait
+        return sum(self.waits[each] >= wanted for each in numbers if each in self.waits)
 
     def problem(self) -> str:
         """Return the reason why the client was never served, or "" if it was."""
@@ -452,5 +476,10 @@ def writer_of(ledger: bytes) -> str:
 
 def missing_writes(ledger: bytes, numbers: Sequence[int]) -> list[int]:
     """Return the write numbers whose bits are not set in a client's bitmap. O(len(numbers))."""
-    size = len(ledger)
-    return [n for n in numbers if n >> 3 >= size or not ledger[n >> 3] & 0x80 >> (n & 7)]
+    return [number for number in numbers if not _get_bit(ledger, number)]
+
+
+def _get_bit(bitmap: bytes, offset: int) -> bool:
+    """Return a bit as GETBIT does."""
+    byte, bit = divmod(offset, 8)
+    return byte < len(bitmap) and bool(bitmap[byte] & (0x80 >> bit))

@@ -61,7 +61,8 @@ class LockUser:
 
     def on_reply(self, now_us: int, node: str, reply: Reply) -> None:
         """Record the reply to the last attempt. A grant that comes too late is not held."""
-        attempt, until_us = self.operations[-1], self._sent_us + self._ttl_us
+        attempt = self.operations[-1]
+        until_us = self._sent_us + self._ttl_us
         if isinstance(reply, Failure):
             self._history.refuse(attempt, reply.partition(" ")[0], time_us=now_us, node=node)
         elif reply is None:
@@ -72,7 +73,7 @@ class LockUser:
                 self.held.append((now_us, until_us))
 
     def on_silence(self, now_us: int) -> None:
-        """Record that the client has stopped waiting, if it has been."""
+        """Record that the client has given up on the last attempt, if that had no reply."""
         if self.operations and self.operations[-1].end == NEVER:
             self._history.give_up(self.operations[-1], time_us=now_us)
 
@@ -80,8 +81,8 @@ class LockUser:
 def count_overlaps(users: Iterable[LockUser]) -> int:
     """Return how often two clients held the lock at the same time."""
     return sum(
-        max(one[0], other[0]) < min(one[1], other[1])
+        max(start_us, other_start_us) < min(end_us, other_end_us)
         for first, second in combinations(users, 2)
-        for one in first.held
-        for other in second.held
+        for start_us, end_us in first.held
+        for other_start_us, other_end_us in second.held
     )

@@ -29,12 +29,15 @@ def outages(client: SimClient, now_us: int) -> Iterator[Gap]:
     """Yield the outages of a client until ``now_us``, in order. O(served operations)."""
     load = client.load
     ticks = 2 if load.mix else 1  # from one counted operation to the next
-    due_us, before = _operation_us(load, load.start_us, _CONNECTING + ticks - 1), ""
+    due_us = _operation_us(load, load.start_us, _CONNECTING + ticks - 1)
+    before = ""
     marks = [(mark.time_us, mark.node) for mark in client.served]
-    for time_us, node in (*marks, (min(now_us, load.end_us), "")):
+    marks.append((min(now_us, load.end_us), ""))  # The end of its work also ends an outage.
+    for time_us, node in marks:
         if time_us > _operation_us(load, due_us, ticks):
             yield Gap(due_us, time_us, before, node)
-        due_us, before = _operation_us(load, time_us, ticks), node
+        due_us = _operation_us(load, time_us, ticks)
+        before = node
 
 
 def longest_outage_us(clients: Iterable[SimClient], now_us: int) -> int:
@@ -44,15 +47,15 @@ def longest_outage_us(clients: Iterable[SimClient], now_us: int) -> int:
 
 
 def _operation_us(load: Load, after_us: int, count: int) -> int:
-    """Return when a client's ``count``-th operation after ``after_us`` is due, skipping
-    idle times.
-    """
-    interval_us, elapsed_us = load.interval_us, after_us - load.start_us
+    """Return when a client's ``count``-th operation after ``after_us`` is due."""
+    interval_us = load.interval_us
+    elapsed_us = after_us - load.start_us
     for _ in range(count):
         elapsed_us += interval_us - elapsed_us % interval_us
         if load.busy_us is not None:
             busy_us, period_us = load.busy_us
             if elapsed_us % period_us >= busy_us:
+                # The client is idle, so go on to the first operation of its next busy time.
                 elapsed_us += period_us - elapsed_us % period_us
                 elapsed_us += -elapsed_us % interval_us
     return load.start_us + elapsed_us

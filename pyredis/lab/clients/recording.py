@@ -46,21 +46,26 @@ class RecordingUser:
 
     def invoke(self, now_us: int) -> None:
         """Record the call of the next operation."""
-        f, fresh = next(self._functions), len(self._history.operations) + 1
-        value = {"read": None, "write": fresh, "cas": (self._known, fresh), "add": 1}[f]
-        op = self._history.invoke(self._process, f, value, time_us=now_us, key=self.key)
+        function = next(self._functions)
+        fresh = len(self._history.operations) + 1
+        value = {"read": None, "write": fresh, "cas": (self._known, fresh), "add": 1}[function]
+        op = self._history.invoke(self._process, function, value, time_us=now_us, key=self.key)
         self.operations.append(op)
         self.is_pending = True
 
     def request(self) -> Request:
         """Return the command of the last operation."""
         op = self.operations[-1]
-        if op.f == "cas":
-            old, new = op.value
-            words = ["SET", op.key, new, *(["NX"] if old is None else ["IFEQ", old])]
+        if op.f == "read":
+            words = ["GET", op.key]
+        elif op.f == "write":
+            words = ["SET", op.key, op.value]
+        elif op.f == "add":
+            words = ["INCR", op.key]
         else:
-            name = {"read": "GET", "write": "SET", "add": "INCR"}[op.f]
-            words = [name, op.key, op.value] if op.f == "write" else [name, op.key]
+            old, new = op.value
+            condition = ["NX"] if old is None else ["IFEQ", old]
+            words = ["SET", op.key, new, *condition]
         return [str(word).encode() for word in words]
 
     def changes_data(self, reply: Reply) -> bool:
@@ -70,7 +75,8 @@ class RecordingUser:
 
     def on_reply(self, now_us: int, node: str, reply: Reply) -> None:
         """Record the reply to the last operation."""
-        op, history = self.operations[-1], self._history
+        op = self.operations[-1]
+        history = self._history
         self.is_pending = False
         if isinstance(reply, Failure):
             if op.end == NEVER:  # otherwise an earlier attempt may have been carried out
@@ -86,6 +92,6 @@ class RecordingUser:
             history.ok(op, reply if op.f == "add" else None, time_us=now_us, node=node)
 
     def on_silence(self, now_us: int) -> None:
-        """Record that the client has stopped waiting, if it has been."""
+        """Record that the client has given up on the last operation, if that had no reply."""
         if self.is_pending and self.operations[-1].end == NEVER:
             self._history.give_up(self.operations[-1], time_us=now_us)

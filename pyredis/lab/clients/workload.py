@@ -52,7 +52,8 @@ class Picker:
 
     def word(self) -> str:
         """Return a random hexadecimal value: usually about 10 characters, sometimes about 300."""
-        size = 1 + self._rng.randrange(8) if self._rng.randrange(16) else 300
+        is_long = self._rng.randrange(16) == 0
+        size = 300 if is_long else 1 + self._rng.randrange(8)
         return f"{self._rng.getrandbits(40):x}" * (size // 10 + 1)
 
 
@@ -242,7 +243,8 @@ def _sketches(pick: Picker) -> Choices:
 
 
 def _timeseries(pick: Picker) -> Choices:
-    key, destination = pick.key("ts"), pick.key("tsd")
+    key = pick.key("ts")
+    destination = pick.key("tsd")
     n = pick.number(200)
     return (
         f"TS.ADD {key} * {n / 4} RETENTION 3000 CHUNK_SIZE 48 ON_DUPLICATE SUM LABELS n {n % 3}",
@@ -331,11 +333,10 @@ class Workload:
 
     def __init__(self, rng: Random, mix: Sequence[str] = DEFAULT_MIX, tag: str = "") -> None:
         """Create the workload. All keys get the hash tag ``tag``, so that they are in one slot."""
-        self._random_numbers = Picker(rng, tag)
+        self._pick = Picker(rng, tag)
         self._families = [FAMILIES[name] for name in mix]
 
     def next(self) -> Operation:
         """Return the next random operation. O(1)."""
-        return self._families[self._random_numbers.number(len(self._families))](
-            self._random_numbers
-        )
+        family = self._families[self._pick.number(len(self._families))]
+        return family(self._pick)

@@ -25,6 +25,7 @@ def initial_nodes_conf(
     node: str,
     seed: int,
     address: Callable[[str], str],
+    *,
     with_shard_ids: bool = True,
 ) -> str:
     """Return a node's initial ``nodes.conf``; empty if it is not in the initial cluster.
@@ -40,7 +41,9 @@ def initial_nodes_conf(
     if not any(node in shard for shard in shards):
         return ""
     return nodes_conf(
-        [list(map(place, shard)) for shard in shards], place(node).node_id, with_shard_ids
+        [list(map(place, shard)) for shard in shards],
+        place(node).node_id,
+        with_shard_ids=with_shard_ids,
     )
 
 

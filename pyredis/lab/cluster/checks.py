@@ -16,14 +16,14 @@
     moved-write    A replica that takes over during a migration redirects clients to the keys that
                    have left (with ``open-slots``).
 
-The first three make an election safe. ``liveness.py`` checks that the cluster recovers after the
-last fault. As for Sentinel, most checks apply only when one fault has happened at a time
+The first three are in ``election_checks.py``. ``liveness.py`` checks that the cluster recovers
+after the last fault. As for Sentinel, most checks apply only when one fault has happened at a time
 (``pyredis/lab/checks/fault_timeline.py``).
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from pyredis.base.quorum import majority
 from pyredis.cluster.model import events
@@ -34,6 +34,7 @@ from pyredis.lab.checks.losses import ledgers, seconds
 from pyredis.lab.checks.write_sets import WriteId
 from pyredis.lab.clients.client import ReplyPosition
 from pyredis.lab.cluster.client import SimClusterClient
+from pyredis.lab.cluster.election_checks import ElectionChecks
 from pyredis.lab.cluster.liveness import ClusterLiveness, is_fresh
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.nodes.node import ProcessState
@@ -48,8 +49,16 @@ if TYPE_CHECKING:
     from pyredis.lab.scenario.model import Step
 
 _PERIOD_US: Final = 200 * US_PER_MS
-_SLACK_US: Final = 600 * US_PER_MS
+_SLACK_US: Final = 600 * US_PER_MS  # for the delays of the network, and the period of the checks
 _PROPAGATION_US: Final = 50 * US_PER_MS  # enough for a primary's announcement to reach its replicas
+
+
+class _Claim(NamedTuple):
+    """The slots that the winner of an election has taken from its old primary."""
+
+    winner: SimClusterNode
+    epoch: int
+    slots: int
 
 
 class ClusterChecks:
@@ -63,18 +72,14 @@ class ClusterChecks:
         self._checks_made = run.checkers.checks_made
         self._checks_made.update(dict.fromkeys(CLUSTER_CHECKS, 0))
         self._nodes = cast(dict[str, SimClusterNode], run.nodes)
-        self._decisions_read: dict[str, int] = {}  # how many decisions have been checked, by node
-        self._votes: dict[tuple[str, int], str] = {}  # by voter and epoch
-        self._voted: dict[str, int] = {}  # the epoch of the last vote, by voter
-        self._voters: dict[tuple[int, str], dict[str, str]] = {}  # by epoch and candidate, by shard
-        self._winners: dict[int, str] = {}  # by epoch
-        self._epochs: dict[str, tuple[int, int]] = {}  # incarnation and current epoch, by node
-        self._announced: dict[str, int] = {}  # node ID -> largest epoch of its votes and claims
+        self._elections = ElectionChecks(run.checkers)
+        # The following are keyed by the names of nodes.
+        self._decisions_read: dict[str, int] = {}  # how many decisions have been checked
         self._primary_of: dict[str, str] = {}  # the last known primary, by replica
         self._manual: set[str] = set()  # replicas in a manual failover that may request votes
         self._in_minority_us: dict[str, int] = {}  # since when a node reaches no majority
         self._replaced_us: dict[str, int] = {}  # when a successor took over its slots
-        self._claims: dict[str, tuple[SimClusterNode, int, int]] = {}  # who, in which epoch, slots
+        self._claims: dict[str, _Claim] = {}  # that successor's claim
         self._failed_us: dict[str, int] = {}  # when any node last flagged it FAIL
         self._unelected: set[str] = set()  # nodes promoted by TAKEOVER
         self._barred_us: dict[str, int] = {}  # when a replica's data was last too old to be elected
@@ -98,50 +103,12 @@ class ClusterChecks:
         self._decisions_read[node.name] = len(node.decisions)
         for _, decision in node.decisions[known:]:
             self._on_decision(node, decision)
-        self._check_vote(node)
-        self._check_epoch(node)
+        self._elections.check_vote(node)
+        self._elections.check_epoch(node)
         self._check_replaced(node)
         primary = node.cluster.myself.primary
         if primary is not None:
             self._primary_of[node.name] = self._name_of(primary)
-
-    def _check_vote(self, node: SimClusterNode) -> None:
-        epoch, candidate = node.vote
-        own_id = node.cluster.myself.id
-        if node.cluster.last_vote_epoch < (last := self._voted.get(own_id, 0)):
-            self._fail("vote", f"{node.name} has forgotten its vote in epoch {last}")
-        if not candidate or epoch > node.cluster.last_vote_epoch:
-            return
-        self._voted[own_id] = epoch
-        key = own_id, epoch
-        if key not in self._votes:
-            self._checks_made["vote"] += 1
-            if candidate != own_id:
-                voters = self._voters.setdefault((epoch, candidate), {})
-                voters[node.cluster.myself.shard_id] = own_id
-        given = self._votes.setdefault(key, candidate)
-        if given != candidate:
-            self._fail(
-                "vote", f"{node.name} votes twice in epoch {epoch}: {given}, then {candidate}"
-            )
-
-    def _check_epoch(self, node: SimClusterNode) -> None:
-        cluster = node.cluster
-        myself, epoch = cluster.myself, cluster.current_epoch
-        incarnation, before = self._epochs.get(myself.id, (0, 0))
-        self._epochs[myself.id] = node.incarnation, epoch
-        self._checks_made["epoch"] += 1
-        if incarnation == node.incarnation and epoch < before:
-            self._fail("epoch", f"{node.name} went back from epoch {before} to {epoch}")
-        largest = max(each.config_epoch for each in cluster.nodes.values())
-        if largest > epoch:
-            self._fail("epoch", f"{node.name} knows config epoch {largest} in epoch {epoch}")
-        announced = self._announced.get(myself.id, 0)
-        if epoch < announced:
-            self._fail("epoch", f"{node.name} is in epoch {epoch}, but announced {announced}")
-        if node.files.disk.room_bytes is None:
-            own = 0 if myself.is_replica else myself.config_epoch
-            self._announced[myself.id] = max(announced, own, node.vote[0])
 
     # Failovers
 
@@ -182,7 +149,7 @@ class ClusterChecks:
 
     def _on_failure(self, node: SimClusterNode, failed_id: str) -> None:
         member = node.cluster.nodes.get(failed_id)
-        failed = None if member is None else self._nodes.get(self._name_of(member))
+        failed = None if member is None else self._node_of(member)
         if failed is not None:
             if self._is_healthy(failed, node):
                 self._fail("false-alarm", f"{node.name} flags the healthy {failed.name} as FAIL")
@@ -200,13 +167,15 @@ class ClusterChecks:
     def _on_attempt(self, node: SimClusterNode) -> None:
         if (election := node.cluster.election) is not None:  # its primary may be new in this batch
             self._primary_of[node.name] = self._name_of(election.primary)
-        primary = self._nodes.get(self._primary_of.get(node.name, ""))
+        primary = self._last_primary(node.name)
         if node.name in self._manual or primary is None:
             return
         # The owner of slots stays FAIL for twice the node timeout, and then until its next PONG.
         # A candidate that was paused has not received that.
-        halves = 4 if _uses("fast-detection", node) else 5
-        since_us = self._world.now_us - halves * _timeout_us(node) // 2 - _SLACK_US
+        flagged_for_us = 2 * _timeout_us(node)
+        if not _uses("fast-detection", node):
+            flagged_for_us += _timeout_us(node) // 2
+        since_us = self._world.now_us - flagged_for_us - _SLACK_US
         may_see_fail = self._was_flagged(primary, since_us) or node.resumed_us > since_us
         if not may_see_fail and self._is_healthy(primary, node):
             self._fail(
@@ -230,18 +199,18 @@ class ClusterChecks:
         fault_free_us = self._faults.fault_free_since_us(
             node, [observer] if node.name in self._failed_us else []
         )
-        voters = [self._nodes.get(self._name_of(voter)) for voter in observer.cluster.voters()]
+        voters = [self._node_of(voter) for voter in observer.cluster.voters()]
         reached = sum(
             voter is not None and self._faults.fault_free_since_us(voter, [node]) <= since_us
             for voter in voters
         )
-        return max(fault_free_us, node.last_command_us) <= since_us and reached >= majority(
-            len(voters)
-        )
+        is_undisturbed = max(fault_free_us, node.last_command_us) <= since_us
+        return is_undisturbed and reached >= majority(len(voters))
 
     def _check_replaced(self, node: SimClusterNode) -> None:
         """Fail if a primary would accept a write long after it was replaced."""
-        since_us, cluster = self._replaced_us.get(node.name), node.cluster
+        since_us = self._replaced_us.get(node.name)
+        cluster = node.cluster
         node.is_watched = since_us is not None and cluster.myself.is_voter
         if since_us is None or not cluster.myself.is_voter:
             return
@@ -261,29 +230,26 @@ class ClusterChecks:
 
     def _is_unannounced(self, winner: SimClusterNode, epoch: int, old: SimClusterNode) -> bool:
         """Return whether a partition has kept the result of an election from all the voters."""
-        voters = (self._nodes.get(self._name_of(each)) for each in old.cluster.voters())
+        voters = (self._node_of(each) for each in old.cluster.voters())
         views = (each.cluster.nodes.get(winner.cluster.myself.id) for each in voters if each)
         return self._run.network.route(winner.host, old.host).blocked and not any(
             view is not None and view.config_epoch >= epoch for view in views
         )
 
     def _on_win(self, node: SimClusterNode, epoch: int) -> None:
-        own_id = node.cluster.myself.id
-        self._checks_made["winner"] += 1
+        self._elections.check_winner(node, epoch)
         self._unelected.discard(node.name)
-        first = self._winners.setdefault(epoch, own_id)
-        if first != own_id and not self._has_shard_voted_for_both(epoch, first, own_id):
-            self._fail("winner", f"epoch {epoch} has two winners, {first} and {own_id}")
         is_manual = node.name in self._manual
         self._manual.discard(node.name)
-        old = self._nodes.get(self._primary_of.get(node.name, ""))
+        old = self._last_primary(node.name)
         self._replaced_us.pop(node.name, None)
         self._in_minority_us.pop(node.name, None)
         if old is None or not old.incarnation:
             return
         if not self._has_second_majority(node, epoch):
-            self._replaced_us[old.name], old.is_watched = self._world.now_us, True
-            self._claims[old.name] = node, epoch, node.cluster.myself.slots
+            self._replaced_us[old.name] = self._world.now_us
+            old.is_watched = True
+            self._claims[old.name] = _Claim(node, epoch, node.cluster.myself.slots)
         if not is_manual:
             self._checks_made["choice"] += 1
             if node.engine.config.cluster_replica_no_failover:
@@ -295,18 +261,13 @@ class ClusterChecks:
 
     def _has_second_majority(self, winner: SimClusterNode, epoch: int) -> bool:
         """Return whether a voter of ``winner`` used TAKEOVER while its old primary still votes."""
-        voters = self._voters.get((epoch, winner.cluster.myself.id), {}).values()
-        return any(
-            self._nodes[name].cluster.myself.id in voters
-            and (old := self._nodes.get(self._primary_of.get(name, ""))) is not None
-            and old.cluster.myself.is_voter
-            for name in self._unelected
-        )
-
-    def _has_shard_voted_for_both(self, epoch: int, one: str, other: str) -> bool:
-        """Return whether a primary voted for one candidate, and its successor for the other."""
-        ones, others = (self._voters.get((epoch, each), {}) for each in (one, other))
-        return any(others.get(shard, voter) != voter for shard, voter in ones.items())
+        voters = self._elections.voters(epoch, winner.cluster.myself.id).values()
+        for name in self._unelected:
+            old = self._last_primary(name)
+            has_voted = self._nodes[name].cluster.myself.id in voters
+            if has_voted and old is not None and old.cluster.myself.is_voter:
+                return True
+        return False
 
     def _check_time(self, old: SimClusterNode, new: SimClusterNode) -> None:
         """Fail if the failover was too slow and the loss of ``old`` was the only fault."""
@@ -326,16 +287,7 @@ class ClusterChecks:
             return  # Redis too makes such a replica wait until the primary's data reaches it again.
         self._checks_made["failover-time"] += 1
         spent_us = self._world.now_us - old.ended_us
-        # A host without power is noticed only at the next PING, up to half a node timeout later.
-        limit_us = timeout_us * (3 if old.end == "power off" else 2) // 2 + _SLACK_US
-        if not _uses("fast-detection", *others):  # the first ping, and those with the reports
-            limit_us += timeout_us
-        if not _uses("fast-election", *others):  # the delay, and the wait after an earlier election
-            limit_us += (1 + (new.cluster.election.rank if new.cluster.election else 0)) * US_PER_S
-            earlier = [at_us for at_us, e in new.decisions if isinstance(e, events.ElectionStarted)]
-            if len(earlier) > 1 and earlier[-2] < old.ended_us:
-                retry_us = earlier[-2] + 4 * max(timeout_us, US_PER_S)
-                limit_us += max(0, retry_us - old.ended_us)
+        limit_us = _failover_limit_us(old, new, others)
         if spent_us > limit_us:
             detail = f"{seconds(spent_us)} after {old.name} failed (limit: {seconds(limit_us)})"
             self._fail("failover-time", f"{new.name} was elected {detail}")
@@ -344,13 +296,12 @@ class ClusterChecks:
 
     def _check_moved_keys(self, old: SimClusterNode, new: SimClusterNode) -> None:
         """Fail if the new primary would recreate a key that the old one had migrated away."""
-        fault_free_us, cluster = (
-            self._faults.fault_free_since_us(new, self._nodes.values()),
-            new.cluster,
-        )
+        fault_free_us = self._faults.fault_free_since_us(new, self._nodes.values())
+        cluster = new.cluster
         copies = cast("Checkers", self._run.checkers).loss_checker.copies
         for client in self._run.clients.values():
-            slot, owners = slot_of(client.ledger), copies.owners.get(WriteId(client.name, 0), [])
+            slot = slot_of(client.ledger)
+            owners = copies.owners.get(WriteId(client.name, 0), [])
             if self._faults.is_lossy or slot not in old.cluster.migrating or len(owners) < 2:
                 continue
             target = copies.of[owners[-1].node]
@@ -379,10 +330,16 @@ class ClusterChecks:
                     self._in_minority_us.setdefault(node.name, self._world.now_us)
 
     def _check_collisions(self) -> None:
-        now_us, before, self._collided_us = self._world.now_us, self._collided_us, {}
-        first: dict[int, SimClusterNode] = {}
+        """Fail if two primaries that reach each other keep the same config epoch."""
+        now_us = self._world.now_us
+        before = self._collided_us
+        self._collided_us = {}
+        first: dict[int, SimClusterNode] = {}  # the first primary with each config epoch
         for node in self._nodes.values():
-            if node.state is not ProcessState.UP or (myself := node.cluster.myself).is_replica:
+            if node.state is not ProcessState.UP:
+                continue
+            myself = node.cluster.myself
+            if myself.is_replica:
                 continue
             other = first.setdefault(myself.config_epoch, node)
             if other is node or myself.id not in other.cluster.nodes or self._faults.is_lossy:
@@ -401,14 +358,24 @@ class ClusterChecks:
         if mark.node not in self._in_minority_us and mark.node not in self._replaced_us:
             return
         timeout_us = _timeout_us(node)
-        for kind, since, factor, what in (
-            ("minority", self._in_minority_us, 5, "it was cut off from the majority"),
-            ("replaced", self._replaced_us, 3, "another node was elected in its place"),
+        for kind, since, limit_us, what in (
+            (
+                "minority",
+                self._in_minority_us,
+                timeout_us * 5 // 2,
+                "it was cut off from the majority",
+            ),
+            (
+                "replaced",
+                self._replaced_us,
+                timeout_us * 3 // 2,
+                "another node was elected in its place",
+            ),
         ):
             since_us = _could_know_us(node, since.get(mark.node, mark.time_us))
             if mark.time_us > since_us:
                 self._checks_made[kind] += 1
-                if mark.time_us - since_us > timeout_us * factor // 2 + _SLACK_US:
+                if mark.time_us - since_us > limit_us + _SLACK_US:
                     after = seconds(mark.time_us - since_us)
                     detail = (
                         f"{mark.node} acknowledges a write to {client.name} {after} after {what}"
@@ -420,7 +387,7 @@ class ClusterChecks:
         network = self._run.network
         reached = 0
         for voter in voters:
-            other = self._nodes.get(self._name_of(voter))
+            other = self._node_of(voter)
             if other is node:
                 reached += 1
             elif not voter.host and voter.health is Health.OK and not _uses("addresses", node):
@@ -429,7 +396,8 @@ class ClusterChecks:
                 reached += 1
             elif other is not None and other.state is ProcessState.UP:
                 ways = network.route(node.host, other.host), network.route(other.host, node.host)
-                reached += not any(way.blocked for way in ways)
+                if not any(way.blocked for way in ways):
+                    reached += 1
         return reached >= majority(len(voters)) or not voters
 
     def unsettled(self) -> str:
@@ -444,6 +412,37 @@ class ClusterChecks:
 
     def _name_of(self, member: KnownNode) -> str:
         return self._run.node_at(member.host, str(member.port))
+
+    def _node_of(self, member: KnownNode) -> SimClusterNode | None:
+        """Return the simulated node at a member's address, if there is one."""
+        return self._nodes.get(self._name_of(member))
+
+    def _last_primary(self, name: str) -> SimClusterNode | None:
+        """Return the primary that a node followed when it last was a replica, if any."""
+        return self._nodes.get(self._primary_of.get(name, ""))
+
+
+def _failover_limit_us(
+    old: SimClusterNode, new: SimClusterNode, survivors: list[SimClusterNode]
+) -> int:
+    """Return how long after the end of ``old`` the election of ``new`` may be won."""
+    timeout_us = _timeout_us(new)
+    limit_us = timeout_us + _SLACK_US
+    if old.end == "power off":
+        limit_us += timeout_us // 2  # A host without power is noticed only at the next PING.
+    if not _uses("fast-detection", *survivors):
+        limit_us += timeout_us  # The first PING, and those that carry the reports, are not hurried.
+    if not _uses("fast-election", *survivors):
+        # Redis waits up to a second for each rank, and retries only long after an earlier election.
+        rank = new.cluster.election.rank if new.cluster.election else 0
+        limit_us += (1 + rank) * US_PER_S
+        starts_us = [
+            time_us for time_us, event in new.decisions if isinstance(event, events.ElectionStarted)
+        ]
+        if len(starts_us) > 1 and starts_us[-2] < old.ended_us:
+            retry_us = starts_us[-2] + 4 * max(timeout_us, US_PER_S)
+            limit_us += max(0, retry_us - old.ended_us)
+    return limit_us
 
 
 def _uses(extension: str, *nodes: SimClusterNode) -> bool:

@@ -34,7 +34,8 @@ class SimClusterClient(SimClient):
     _owner: _Address | None = None  # of the slot, as far as it knows
     _follows_ask = False  # connected here because of an ASK
     _redirections = 0  # since the last operation that was served
-    _sent: tuple[Operation, Callable[[Reply], None]]  # the last operation, and its callback
+    _sent: Operation  # the last operation, without ASKING
+    _on_sent_reply: Callable[[Reply], None]  # the callback for its last reply
     _resend: Operation | None = None  # to resend once connected
     on_served: Callable[[SimClusterClient, ReplyPosition], None] | None = None
     """Called for each acknowledged write."""
@@ -62,13 +63,15 @@ class SimClusterClient(SimClient):
         self._ready = True
         if self._resend is not None:
             requests, self._resend = self._resend, None
-            self._ask(requests, self._sent[1])
+            self._ask(requests, self._on_sent_reply)
 
     def _on_slots_reply(self, reply: Reply) -> None:
         self._leave()
-        for first, last, primary, *_ in reply if isinstance(reply, list) else ():
+        if not isinstance(reply, list):
+            return
+        for first, last, (host, port, *_), *_ in reply:
             if first <= self.load.slot <= last:
-                self._owner = _Address(text(primary[0]), primary[1])
+                self._owner = _Address(text(host), port)
                 self._connect()
 
     def _leave(self) -> None:
@@ -99,7 +102,8 @@ class SimClusterClient(SimClient):
             super()._operate()
 
     def _ask(self, requests: Operation, on_last: Callable[[Reply], None]) -> None:
-        self._sent = [each for each in requests if each is not _ASKING], on_last
+        self._sent = [each for each in requests if each is not _ASKING]
+        self._on_sent_reply = on_last
         super()._ask(requests, on_last)
 
     def _acknowledge(self, mark: ReplyPosition) -> None:
@@ -116,15 +120,23 @@ class SimClusterClient(SimClient):
             if kind == "CLUSTERDOWN":
                 self._leave()
             return
-        self.errors[kind] = self.errors.get(kind, 0) + 1
-        endpoint, owner, redirections = self._endpoint, self._owner, self._redirections + 1
+        self.errors[kind] += 1
+        _slot, target = words
+        self._follow(target, is_ask=kind == "ASK")
+
+    def _follow(self, target: str, *, is_ask: bool) -> None:
+        """Connect to the "host:port" of a redirection, to send the last operation again."""
+        endpoint = self._endpoint
+        owner = self._owner
+        redirections = self._redirections + 1
         if endpoint is None or redirections > _REDIRECTIONS_MAX:
             self._leave()
             return
-        host, _, port = words[1].rpartition(":")
+        host, _, port = target.rpartition(":")
         address = _Address(host or endpoint.peer.host.address, int(port))
         self._leave()
-        self._redirections, self._follows_ask = redirections, kind == "ASK"
+        self._redirections = redirections
+        self._follows_ask = is_ask
         self._owner = owner if self._follows_ask else address
-        self._resend = [_ASKING, *self._sent[0]] if self._follows_ask else self._sent[0]
+        self._resend = [_ASKING, *self._sent] if self._follows_ask else self._sent
         self._open(*address)

@@ -51,7 +51,8 @@ class ClusterFailoverModel(FailoverModel):
 
     def serves(self, node: SimDataNode, client: SimClient) -> bool:
         """Return whether a node serves the client's key: as owner without ASK, or as importer."""
-        cluster, slot = self._nodes[node.name].cluster, slot_of(client.ledger)
+        cluster = self._nodes[node.name].cluster
+        slot = slot_of(client.ledger)
         if _owns(self._nodes[node.name], slot):
             return slot not in cluster.migrating or _has_key(node, client)
         return slot in cluster.importing and _has_key(node, client)
@@ -172,7 +173,8 @@ class ClusterFailoverModel(FailoverModel):
     ) -> Verdict | None:
         """Return why a client's keys may be on a node that does not own their slot, or None."""
         if deleter is not None and not _has_key(deleter, client):
-            node, slot = self._nodes[deleter.name], slot_of(client.ledger)
+            node = self._nodes[deleter.name]
+            slot = slot_of(client.ledger)
             if _has_lost_import(node, slot, self.run.world.now_us):
                 why = f"a late claim took slot {slot} back from {node.name}, which had imported it"
                 return Verdict(Cause.INTERRUPTED_MOVE, why)

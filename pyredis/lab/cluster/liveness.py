@@ -62,7 +62,7 @@ _SLACK_MS: Final = 600  # for the delays of the network, and the period of these
 _HEALTHY_PERIOD_US: Final = 2 * US_PER_S  # how often a cluster that is healthy is checked
 
 
-def bounds_ms(config: Config, needs_election: bool = False) -> dict[str, int]:
+def bounds_ms(config: Config, *, needs_election: bool = False) -> dict[str, int]:
     """Return how long the cluster may take to recover, in ms, for each liveness check by name.
 
     The module docstring derives these bounds.
@@ -108,9 +108,7 @@ class ClusterLiveness:
             self._world.at(step.time_us, self._disturb)
 
     def is_settled(self) -> bool:
-        """Return whether all liveness checks have passed since the last fault or operator
-        command.
-        """
+        """Return whether all liveness checks have passed since the last fault or command."""
         return self._is_healthy and self._faults.is_fault_free
 
     def on_repaired(self, error: str) -> None:
@@ -120,53 +118,61 @@ class ClusterLiveness:
             self._run.checkers.fail("repair", error)
 
     def _disturb(self) -> None:
-        self._disturbed_us, self._is_healthy = self._world.now_us, False
+        self._disturbed_us = self._world.now_us
+        self._is_healthy = False
 
     def _on_command(self, node: SimClusterNode, argv: list[bytes]) -> None:
-        """Record the slots and nodes that an operator's command exempts from the liveness
-        checks.
-        """
-        verb, *args = [word.upper() for word in argv[1:]] or [b""]
-        if argv[0].upper() != b"CLUSTER" or verb in (b"INFO", b"NODES", b"MYID"):
+        """Record the slots and nodes that an operator's command exempts from the checks."""
+        name, *words = (word.upper() for word in argv)
+        if name != b"CLUSTER" or (words and words[0] in (b"INFO", b"NODES", b"MYID")):
             return
         self._disturb()
         cluster = node.cluster
-        if verb == b"MEET":
-            self._introduced.add(cluster.myself.id)
-        elif verb == b"SETSLOT" and args[1:] and args[0].isdigit():
-            if args[1] == b"IMPORTING" and not cluster.myself.is_replica:
-                self._imports[node.name, int(args[0])] = node.incarnation
-            elif args[1] == b"STABLE":
-                self._imports.pop((node.name, int(args[0])), None)
-            elif args[1] == b"NODE" and "keep-keys" not in node.engine.config.ha_extensions:
-                self._unassigned |= 1 << int(args[0]) % SLOTS
-        elif verb == b"FORGET" and args:
-            self._forgotten.add(node_id := argv[2].decode("latin-1"))
-            self._unassigned |= cluster.nodes[node_id].slots if node_id in cluster.nodes else 0
-        elif verb in (b"FLUSHSLOTS", b"RESET"):
-            self._unassigned |= cluster.myself.slots
-        elif verb.startswith(b"DELSLOTS"):
-            numbers = [int(arg) for arg in args if arg.isdigit() and len(arg) < 6]
-            step = 2 if verb.endswith(b"RANGE") else 1
-            for first, last in zip(numbers[::step], numbers[step - 1 :: step], strict=False):
-                self._unassigned |= max(0, (2 << last) - (1 << first))
+        match words:
+            case [b"MEET", *_]:
+                self._introduced.add(cluster.myself.id)
+            case [b"SETSLOT", slot, state, *_] if slot.isdigit():
+                self._on_setslot(node, int(slot), state)
+            case [b"FORGET", _, *_]:
+                node_id = argv[2].decode("latin-1")  # in its original case
+                self._forgotten.add(node_id)
+                if node_id in cluster.nodes:
+                    self._unassigned |= cluster.nodes[node_id].slots
+            case [b"FLUSHSLOTS" | b"RESET", *_]:
+                self._unassigned |= cluster.myself.slots
+            case [b"DELSLOTS", *arguments]:
+                for number in _slot_numbers(arguments):
+                    self._unassigned |= 1 << number
+            case [b"DELSLOTSRANGE", *arguments]:
+                self._unassigned |= _slots_in_ranges(_slot_numbers(arguments))
+
+    def _on_setslot(self, node: SimClusterNode, slot: int, state: bytes) -> None:
+        if state == b"IMPORTING" and not node.cluster.myself.is_replica:
+            self._imports[node.name, slot] = node.incarnation
+        elif state == b"STABLE":
+            self._imports.pop((node.name, slot), None)
+        elif state == b"NODE" and "keep-keys" not in node.engine.config.ha_extensions:
+            self._unassigned |= 1 << (slot % SLOTS)
 
     def check(self) -> None:
         """Run the liveness checks. The simulation calls this several times a second."""
-        now_us, nodes = self._world.now_us, self._nodes.values()
+        now_us = self._world.now_us
+        nodes = self._nodes.values()
         for name, slot in list(self._imports):
             if self._nodes[name].cluster.myself.is_replica:
                 del self._imports[name, slot]
-        if not self._faults.is_fault_free or any(
-            node.booted_us > self._checked_us for node in nodes
-        ):
+        has_restart = any(node.booted_us > self._checked_us for node in nodes)
+        if has_restart or not self._faults.is_fault_free:
             self._disturb()
         elif self._is_healthy and now_us < self._checked_us + _HEALTHY_PERIOD_US:
             return
         self._checked_us = now_us
-        if self._disturbed_us == now_us or not (members := self._members()):
+        if self._disturbed_us == now_us:
             return
-        survey = _Survey(members, self._exempt_slots(members), self._has_mark)
+        members = self._members()
+        if not members:
+            return
+        survey = _Survey(members, self._exempt_slots(members), self._should_import)
         problems = {
             "one-owner": survey.ownership(),
             "served": survey.service(),
@@ -175,15 +181,19 @@ class ClusterLiveness:
         for kind, problem in problems.items():
             self._check_bound(kind, problem, survey)
         if any(problems.values()):
-            self._is_healthy, self.last_healthy_since_us = False, -1
+            self._is_healthy = False
+            self.last_healthy_since_us = -1
         elif not self._is_healthy:
-            self._is_healthy, self.last_healthy_since_us = True, now_us
+            self._is_healthy = True
+            self.last_healthy_since_us = now_us
             self._unassigned &= survey.unclaimed
 
     def _check_bound(self, kind: str, problem: str, survey: _Survey) -> None:
-        now_us, held_us = self._world.now_us, self._held_us.get(kind, -1)
+        now_us = self._world.now_us
+        held_us = self._held_us.get(kind, -1)
         if not problem:
-            self._run.checkers.checks_made[kind] += held_us < self._disturbed_us
+            if held_us < self._disturbed_us:  # Each recovery counts once.
+                self._run.checkers.checks_made[kind] += 1
             self._held_us[kind] = now_us + (_HEALTHY_PERIOD_US if self._is_healthy else 0)
             return
         spent_us = now_us - max(held_us, self._disturbed_us)
@@ -211,7 +221,8 @@ class ClusterLiveness:
 
     def _exempt_slots(self, members: dict[str, SimClusterNode]) -> int:
         """Return the slots that may stay unclaimed, because only an operator can assign them."""
-        exempt, electable = self._unassigned, 0
+        exempt = self._unassigned
+        electable = 0
         alive = {node.cluster.myself.id for node in self._nodes.values()}
         for node in self._nodes.values():
             if node.cluster.myself.id in self._forgotten:
@@ -228,7 +239,7 @@ class ClusterLiveness:
         is_detected = all("addresses" in n.engine.config.ha_extensions for n in members.values())
         return exempt & ~electable if is_detected else exempt
 
-    def _has_mark(self, node: SimClusterNode, slot: int) -> bool:
+    def _should_import(self, node: SimClusterNode, slot: int) -> bool:
         """Return whether a node was told to import a slot, and has not restarted since."""
         return self._imports.get((node.name, slot)) == node.incarnation
 
@@ -243,11 +254,11 @@ class _Survey:
         self,
         members: dict[str, SimClusterNode],
         exempt: int,
-        has_mark: Callable[[SimClusterNode, int], bool],
+        should_import: Callable[[SimClusterNode, int], bool],
     ) -> None:
         self._members = members
         self._exempt = exempt
-        self._has_mark = has_mark
+        self._should_import = should_import
         self._primaries = [n for n in members.values() if not n.cluster.myself.is_replica]
         self.unclaimed = ALL
         for node in self._primaries:
@@ -268,7 +279,7 @@ class _Survey:
             and node.cluster.server.silence_ms() is None
         )
         return max(waits_ms, default=0) + max(
-            bounds_ms(node.engine.config, needs_election)[kind]
+            bounds_ms(node.engine.config, needs_election=needs_election)[kind]
             + (0 if kind == "one-owner" else _pause_ms(node))
             for node in members.values()
         )
@@ -288,14 +299,19 @@ class _Survey:
                     )
             for slot, member in owner.cluster.migrating.items():
                 target = self._members.get(member.id)
-                if target and self._has_mark(target, slot) and slot not in target.cluster.importing:
+                if (
+                    target
+                    and self._should_import(target, slot)
+                    and slot not in target.cluster.importing
+                ):
                     return f"slot {slot}: {owner.name} replies ASK, {target.name} replies MOVED"
         return ""
 
     def service(self) -> str:
         """Check that every node is in the state ok, and no primary pauses writes (``served``)."""
         for node in self._members.values():
-            cluster, voters = node.cluster, node.cluster.voters()
+            cluster = node.cluster
+            voters = node.cluster.voters()
             present = sum(voter.id in self._members for voter in voters)
             is_blocked = self.unclaimed & self._exempt and (
                 node.engine.config.cluster_require_full_coverage or present < majority(len(voters))
@@ -307,9 +323,7 @@ class _Survey:
         return ""
 
     def agreement(self) -> str:
-        """Check that all nodes agree on roles, health and config epochs, and replicas are
-        linked.
-        """
+        """Check that all nodes agree on roles, health and epochs, and replicas are linked."""
         if len({n.cluster.myself.config_epoch for n in self._primaries}) < len(self._primaries):
             return "two primaries have the same config epoch"
         for node in self._members.values():
@@ -317,12 +331,27 @@ class _Survey:
             if _role(myself) in self._members and not node.parts.replication.link_up:
                 return f"{node.name} is not connected to its primary"
             for node_id, other in self._members.items():
-                known, role = node.cluster.nodes.get(node_id), _role(other.cluster.myself)
+                known = node.cluster.nodes.get(node_id)
+                role = _role(other.cluster.myself)
                 if known is None or known.health is not Health.OK:
                     return f"{node.name} does not know or does not reach {other.name}"
                 if _role(known) != role and (not role or role in self._members):
                     return f"{node.name} is wrong about the role of {other.name}"
         return ""
+
+
+def _slot_numbers(arguments: list[bytes]) -> list[int]:
+    """Return the arguments that look like slots. A scenario may contain invalid commands."""
+    return [int(each) for each in arguments if each.isdigit() and len(each) <= len(str(SLOTS))]
+
+
+def _slots_in_ranges(limits: list[int]) -> int:
+    """Return the set of the slots in ranges that are given as first, last, first, last ..."""
+    slots = 0
+    for first, last in zip(limits[::2], limits[1::2], strict=False):
+        if first <= last:
+            slots |= (1 << (last + 1)) - (1 << first)
+    return slots
 
 
 def _ignored_slots(node: SimClusterNode) -> int:
@@ -332,14 +361,17 @@ def _ignored_slots(node: SimClusterNode) -> int:
 
 def _role(node: KnownNode) -> str:
     """Return the ID of a replica's primary, "?" if that is unknown, and "" for a primary."""
-    return node.primary.id if node.primary is not None else "?" * node.is_replica
+    if node.primary is not None:
+        return node.primary.id
+    return "?" if node.is_replica else ""
 
 
 def is_fresh(node: SimClusterNode, after_ms: int = 0) -> bool:
     """Return whether ``cluster-replica-validity-factor`` allows the age of a replica's data."""
     config = node.engine.config
-    factor, period_ms = config.cluster_replica_validity_factor, config.repl_ping_replica_period
-    oldest_ms = (1 + factor) * config.cluster_node_timeout + 1000 * period_ms
+    factor = config.cluster_replica_validity_factor
+    ping_period_s = config.repl_ping_replica_period
+    oldest_ms = (1 + factor) * config.cluster_node_timeout + 1000 * ping_period_s
     age_ms = node.cluster.server.silence_ms()
     return not factor or (age_ms is not None and age_ms + after_ms <= oldest_ms)
 

@@ -93,7 +93,8 @@ def _add_replica(context: OperatorContext, name: str, node: str) -> Procedure:
 
 def _delete_node(context: OperatorContext, name: str) -> Procedure:
     """Remove a node without slots, as ``redis-cli --cluster del-node`` does."""
-    leaving, others = context.view(name), context.members()
+    leaving = context.view(name)
+    others = context.members()
     others.pop(name, None)
     if leaving.slots:
         raise ProcedureError(f"{name} still has slots")
@@ -114,7 +115,8 @@ def _attach(context: OperatorContext, name: str) -> Procedure:
 
 def _stale_ids(context: OperatorContext) -> dict[str, int]:
     """Return the known IDs that no member has, with their slots. Empty while a node is down."""
-    views, stale = context.members(), dict[str, int]()
+    views = context.members()
+    stale: dict[str, int] = {}
     if all(map(context.run.is_up, context.run.scenario.nodes)):
         present = {view.id for view in views.values()}
         for view in views.values():
@@ -222,15 +224,15 @@ def _views(run: Simulation) -> dict[str, NodeView]:
     clusters = {name: node.cluster for name, node in nodes.items() if run.is_up(name)}
     return {
         name: NodeView(
-            each.myself.id,
-            each.myself.is_replica,
-            "" if each.myself.primary is None else each.myself.primary.id,
-            each.myself.slots,
-            {slot: node.id for slot, node in each.migrating.items()},
-            {slot: node.id for slot, node in each.importing.items()},
-            {node.id: node.slots for node in each.nodes.values()},
-            each.server.count_keys,
-            each.server.offset,
+            id=each.myself.id,
+            is_replica=each.myself.is_replica,
+            primary_id="" if each.myself.primary is None else each.myself.primary.id,
+            slots=each.myself.slots,
+            migrating={slot: node.id for slot, node in each.migrating.items()},
+            importing={slot: node.id for slot, node in each.importing.items()},
+            known={node.id: node.slots for node in each.nodes.values()},
+            count_keys=each.server.count_keys,
+            offset=each.server.offset,
         )
         for name, each in clusters.items()
     }

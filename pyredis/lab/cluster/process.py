@@ -105,7 +105,8 @@ class ClusterProgram(DataProgram):
         A node with ``is_watched`` set reports after every batch.
         """
         super().report()
-        node, cluster = self._host_node, self.parts.service.cluster
+        node = self._host_node
+        cluster = self.parts.service.cluster
         state = len(node.decisions), cluster.version, cluster.current_epoch, node.vote
         if node.is_watched or state != self._reported:
             self._reported = state

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.cluster.operator_context import send_to_all
 from pyredis.lab.scenario.procedure import Procedure, ProcedureError, Request
+from pyredis.protocol.client.replies import Reply, text
 
 if TYPE_CHECKING:
     from pyredis.lab.cluster.operator_context import NodeView, OperatorContext
@@ -59,13 +60,14 @@ def abort(context: OperatorContext, slots: Iterable[int]) -> Procedure:
 
 
 def _move_slot(
-    context: OperatorContext, slot: int, source: str, target: str, replaces: bool = False
+    context: OperatorContext, slot: int, source: str, target: str, *, replaces: bool = False
 ) -> Procedure:
     """Mark a slot as migrating, move its keys, then assign it on all primaries, target first."""
-    source_id, target_id = context.view(source).id, context.view(target).id
+    source_id = context.view(source).id
+    target_id = context.view(target).id
     yield target, f"CLUSTER SETSLOT {slot} IMPORTING {source_id}"
     yield source, f"CLUSTER SETSLOT {slot} MIGRATING {target_id}"
-    yield from _move_keys(context, slot, source, target, replaces)
+    yield from _move_keys(context, slot, source, target, replaces=replaces)
     command = f"CLUSTER SETSLOT {slot} NODE {target_id}"
     yield target, command
     yield from send_to_all([source], command)  # it is a replica by now if that was its last slot
@@ -75,7 +77,7 @@ def _move_slot(
 
 
 def _move_keys(
-    context: OperatorContext, slot: int, source: str, target: str, replaces: bool = False
+    context: OperatorContext, slot: int, source: str, target: str, *, replaces: bool = False
 ) -> Procedure:
     """Move all keys of a slot. Without ``replaces``, conflicting values raise ProcedureError."""
     migrate = f'MIGRATE {context.run.ip_and_port(target)} "" 0 1000'
@@ -101,9 +103,14 @@ def _compare_values(source: str, target: str, names: str) -> Procedure:
     """Raise ProcedureError if a key exists on both nodes with different values."""
     ours = yield source, f"DEBUG DIGEST-VALUE {names}"
     theirs = yield target, f"DEBUG DIGEST-VALUE {names}"
-    for pair in zip(ours, theirs, strict=True):
-        if pair[0] != pair[1] and all(set(str(digest)) & set("123456789") for digest in pair):
+    for one, other in zip(ours, theirs, strict=True):
+        if one != other and _is_of_existing_key(one) and _is_of_existing_key(other):
             raise ProcedureError(f"{source} and {target} have different values for a key")
+
+
+def _is_of_existing_key(digest: Reply) -> bool:
+    """Return whether a digest is that of a value. A missing key has a digest of zeros."""
+    return text(digest).strip("0") != ""
 
 
 # redis-cli --cluster fix
@@ -179,7 +186,9 @@ def _finish_move(
         targets = [name for name in importing if views[name].id == views[source].migrating[slot]]
     if targets:
         yield from _move_slot(context, slot, source, targets[0])
-    for name in importing if targets else (source, *importing):
+    else:
+        yield source, f"CLUSTER SETSLOT {slot} STABLE"
+    for name in importing:
         if name not in targets:
             yield name, f"CLUSTER SETSLOT {slot} STABLE"
 

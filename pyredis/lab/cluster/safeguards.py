@@ -35,11 +35,10 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Message
     from pyredis.cluster.model.view import Cluster
 
-_write, _why_refused, _why_ineligible = (
-    configuration.write,
-    votes.why_refused,
-    election.why_ineligible,
-)
+# The original functions, which their replacements call while they are patched out.
+_write = configuration.write
+_why_refused = votes.why_refused
+_why_ineligible = election.why_ineligible
 _why_postponed = BestCopy.why_postponed
 
 
@@ -141,93 +140,129 @@ SAFEGUARDS: Final = (
     Safeguard(
         "persist-vote",
         "A vote is saved before it is sent; otherwise a voter that crashes can vote twice.",
-        *(configuration, "write", omit_last_vote),
+        place=configuration,
+        function="write",
+        unprotected=omit_last_vote,
     ),
     Safeguard(
         "persist-epoch",
         "Epochs are saved; otherwise a restarted primary forgets how recent its slot claim is.",
-        *(configuration, "write", omit_epochs),
+        place=configuration,
+        function="write",
+        unprotected=omit_epochs,
     ),
     Safeguard(
         "one-vote",
         "A voter grants one vote per epoch; otherwise two candidates can both get a majority.",
-        *(votes, "why_refused", vote_repeatedly),
+        place=votes,
+        function="why_refused",
+        unprotected=vote_repeatedly,
     ),
     Safeguard(
         "majority",
         "A replica needs the votes of a majority; otherwise an epoch can have several winners.",
-        *(election, "majority", majority_of_one),
+        place=election,
+        function="majority",
+        unprotected=majority_of_one,
     ),
     Safeguard(
         "quorum",
         "FAIL needs reports from a majority, because a single node may itself be cut off.",
-        *(health, "count_agreeing_voters", count_all_as_reporting),
+        place=health,
+        function="count_agreeing_voters",
+        unprotected=count_all_as_reporting,
     ),
     Safeguard(
         "minority-stops",
         "A primary that reaches no majority stops serving, because it may have been replaced.",
-        *(availability, "has_majority", assume_majority),
+        place=availability,
+        function="has_majority",
+        unprotected=assume_majority,
     ),
     Safeguard(
         "rejoin-delay",
         "After a partition, a primary waits for updates about its slots before it serves again.",
-        *(availability, "ready_ms", no_rejoin_delay),
+        place=availability,
+        function="ready_ms",
+        unprotected=no_rejoin_delay,
     ),
     Safeguard(
         "suspension",
         "A process that was paused confirms its majority before it serves clients again.",
-        *(Fencing, "on_resume", ignore_suspension),
+        place=Fencing,
+        function="on_resume",
+        unprotected=ignore_suspension,
     ),
     Safeguard(
         "best-offset",
         "The replica with the largest offset requests votes first; otherwise more writes are lost.",
-        *(election, "rank", equal_ranks),
+        place=election,
+        function="rank",
+        unprotected=equal_ranks,
     ),
     Safeguard(
         "validity",
         "A replica that has been disconnected for too long does not start an election.",
-        *(election, "max_data_age_ms", no_data_age_limit),
+        place=election,
+        function="max_data_age_ms",
+        unprotected=no_data_age_limit,
     ),
     Safeguard(
         "no-failover",
         "A replica with cluster-replica-no-failover is never elected.",
-        *(election, "why_ineligible", ignore_no_failover),
+        place=election,
+        function="why_ineligible",
+        unprotected=ignore_no_failover,
     ),
     Safeguard(
         "collisions",
         "If two primaries have the same config epoch, one of them takes a new one.",
-        *(epochs, "resolve_collision", ignore_collision),
+        place=epochs,
+        function="resolve_collision",
+        unprotected=ignore_collision,
     ),
     Safeguard(
         "claim-order",
         "The slot claim with the greater config epoch wins, in whatever order claims arrive.",
-        *(claims, "judge", accept_any_claim),
+        place=claims,
+        function="judge",
+        unprotected=accept_any_claim,
     ),
     Safeguard(
         "updates",
         "A node that claims slots it has lost gets an UPDATE that names their owner.",
-        *(claims, "send_update", send_no_update),
+        place=claims,
+        function="send_update",
+        unprotected=send_no_update,
     ),
     Safeguard(
         "no-shutdown-failover",
         "A shutdown promotes no replica without persistence, whose restart would empty the shard.",
-        *(ShutdownFailover, "is_enabled", always_fail_over),
+        place=ShutdownFailover,
+        function="is_enabled",
+        unprotected=always_fail_over,
         also=((ShutdownFailover, "needs_disk", lambda successor: False),),
     ),
     Safeguard(
         "pause",
         "A primary pauses writes during a manual failover; otherwise its last writes are lost.",
-        *(manual_failover, "PauseWrites", no_write_pause),
+        place=manual_failover,
+        function="PauseWrites",
+        unprotected=no_write_pause,
     ),
     Safeguard(
         "open-slots",
         "A new primary inherits migrating slots; otherwise it recreates keys that have moved.",
-        *(OpenSlots, "on_promotion", inherit_no_open_slots),
+        place=OpenSlots,
+        function="on_promotion",
+        unprotected=inherit_no_open_slots,
     ),
     Safeguard(
         "diverged-copy",
         "A replica that has stopped at a failed command can be elected, or its shard stays down.",
-        *(BestCopy, "why_postponed", veto_diverged),
+        place=BestCopy,
+        function="why_postponed",
+        unprotected=veto_diverged,
     ),
     BOUNDED_WAIT,
 )

@@ -27,10 +27,10 @@ class BlockingCall:
         found = network.find(host)
         if found is None:
             raise LookupError(host)
-        self._ways = network.route(caller.host, found), network.route(found, caller.host)
+        self._routes = network.route(caller.host, found), network.route(found, caller.host)
         self._target = found.node
         self._lines: list[bytes] = []
-        if not found.powered or any(way.blocked for way in self._ways):
+        if not found.powered or any(route.blocked for route in self._routes):
             self._time_out()
         if port not in found.ports:
             raise ConnectionRefusedError
@@ -43,9 +43,9 @@ class BlockingCall:
 
     def _wait_round_trip(self) -> None:
         """Suspend the caller for one network round trip."""
-        duration_us = sum(way.delay_us(way.draw(), 0) for way in self._ways)
+        duration_us = sum(route.delay_us(route.draw(), 0) for route in self._routes)
         self._caller.hold(duration_us)
-        if any(way.is_faulty for way in self._ways):  # it answers nobody meanwhile
+        if any(route.is_faulty for route in self._routes):  # it answers nobody meanwhile
             self._caller.record_fault(duration_us)
 
     def send(self, data: bytes) -> None:

@@ -23,8 +23,9 @@ if TYPE_CHECKING:
 SIGKILL: Final = 9
 _SIGUSR1: Final = 10
 _PIPE_BYTES: Final = 1 << 16
-_PIECES: Final = 4
-_READABLE_US: Final = 20
+_PIECES: Final = 4  # a child advances in this many steps
+_READABLE_US: Final = 20  # from a write to the pipe until the parent notices it
+_PIPE_POLL_US: Final = 1000  # how often a child that waits for the reader looks again
 
 
 class SimChildren:
@@ -42,23 +43,24 @@ class SimChildren:
     ) -> None:
         """Start without a child. ``run`` schedules a callback for when the server can next run."""
         self.report = ChildReport()
-        self.min_us, self.max_us = 20_000, 300_000  # how long a job takes
+        self.min_us = 20_000  # how long a job takes at least
+        self.max_us = 300_000
         self.slept_us = 0  # what the running job has slept
         self.working = False  # inside a job
         self._world = world
         self._rng = rng
         self._disk = disk
-        self._next_id = process_id
+        self._last_id = process_id
         self._run = run
-        self._number = 0  # of the running child; 0 while there is none
-        self._steps: list[Step] = []
+        self._child_id = 0  # the process ID of the running child; 0 while there is none
+        self._steps: list[Step] = []  # its disk operations, not yet applied
         self._since_us = 0
         self._duration_us = 1
         self._succeeded = False
         self._end: ChildEnd | None = None
-        self._pipe: bytes | None = None
-        self._read = 0
-        self._written = 0
+        self._pipe: bytes | None = None  # all that the job writes to its pipe, if it has one
+        self._read_bytes = 0
+        self._written_bytes = 0
         self._on_readable: Callable[[], None] | None = None
         self._call_is_due = False
 
@@ -75,7 +77,7 @@ class SimChildren:
             lambda process_id: job(process_id, self._report_keys, pieces.append)
         )
         self._pipe = b"".join(pieces)
-        self._read = self._written = 0
+        self._read_bytes = self._written_bytes = 0
         return process_id
 
     def poll(self) -> ChildEnd | None:
@@ -92,9 +94,9 @@ class SimChildren:
         pipe = self._pipe
         if pipe is None:
             return b""
-        data = pipe[self._read : min(self._read + size, self._written)]
-        self._read += len(data)
-        if data or (self._read == len(pipe) and not self._number):
+        data = pipe[self._read_bytes : min(self._read_bytes + size, self._written_bytes)]
+        self._read_bytes += len(data)
+        if data or (self._read_bytes == len(pipe) and not self._child_id):
             return data
         return None
 
@@ -108,41 +110,39 @@ class SimChildren:
         """Close the pipe. A child that still writes to it ends with an error."""
         self._on_readable = None
         if self._pipe is not None:
-            writing = self._read < len(self._pipe)
+            writing = self._read_bytes < len(self._pipe)
             self._pipe = None
-            if writing and self._number:
-                self._number = 0
+            if writing and self._child_id:
+                self._child_id = 0
                 self._end = ChildEnd(1)
 
     # Called by the simulator
 
     def end(self, signal: int) -> None:
-        """End the child by a signal, and discard the disk operations that it has not yet
-        applied.
-        """
-        if self._number:
-            self._number = 0
+        """End the child by a signal, and discard its pending disk operations."""
+        if self._child_id:
+            self._child_id = 0
             self._steps = []
             if self._pipe is not None:
-                self._pipe = self._pipe[: self._written]
+                self._pipe = self._pipe[: self._written_bytes]
                 self._call_reader_soon()
             self._end = ChildEnd(0, signal, was_killed=signal == _SIGUSR1)
 
     def abandon(self) -> None:
         """End the child with its parent, applying disk operations in proportion to elapsed time."""
         steps, self._steps = self._steps, []
-        if self._number:
-            self._number = 0
+        if self._child_id:
+            self._child_id = 0
             passed_us = self._world.now_us - self._since_us
             try:
                 for step in steps[: len(steps) * passed_us // self._duration_us]:
                     step()
             except OSError:
-                pass
+                pass  # The child would have failed here, and nobody is left to notice.
 
     def _begin(self, job: Callable[[int], bool]) -> int:
-        self._next_id += 1
-        process_id = self._next_id
+        self._last_id += 1
+        process_id = self._last_id
         self.slept_us = 0
         self.working = True
         try:
@@ -151,7 +151,7 @@ class SimChildren:
             self.working = False
         self._end = None
         self._pipe = None
-        self._number = process_id
+        self._child_id = process_id
         self._since_us = self._world.now_us
         duration_us = self._rng.randrange(self.min_us, self.max_us + 1) + self.slept_us
         self._duration_us = duration_us
@@ -161,22 +161,22 @@ class SimChildren:
     def _report_keys(self, keys: int) -> None:
         self.report = ChildReport(keys)
 
-    def _progress(self, number: int, piece: int) -> None:
-        """Advance the child with process ID ``number``: fill the pipe, and exit when it is done."""
-        if self._number != number:
+    def _progress(self, child_id: int, piece: int) -> None:
+        """Advance the child with this process ID: fill the pipe, and exit when it is done."""
+        if self._child_id != child_id:
             return
         pipe = self._pipe
-        if pipe is not None and self._written < len(pipe):
+        if pipe is not None and self._written_bytes < len(pipe):
             share = len(pipe) // _PIECES + 1
-            written = min(len(pipe), self._written + share, self._read + _PIPE_BYTES)
-            if written > self._written:
-                self._written = written
+            written = min(len(pipe), self._written_bytes + share, self._read_bytes + _PIPE_BYTES)
+            if written > self._written_bytes:
+                self._written_bytes = written
                 self._call_reader_soon()
-        if piece < _PIECES or (pipe is not None and self._read < len(pipe)):
-            wait_us = self._duration_us // _PIECES if piece < _PIECES else 1000
-            self._world.after(wait_us, self._progress, number, piece + 1)
+        if piece < _PIECES or (pipe is not None and self._read_bytes < len(pipe)):
+            wait_us = self._duration_us // _PIECES if piece < _PIECES else _PIPE_POLL_US
+            self._world.after(wait_us, self._progress, child_id, piece + 1)
             return
-        self._number = 0
+        self._child_id = 0
         succeeded = self._succeeded
         try:
             steps, self._steps = self._steps, []
@@ -195,7 +195,9 @@ class SimChildren:
         pipe = self._pipe
         if pipe is None:
             return False
-        return self._read < self._written or (self._read == len(pipe) and not self._number)
+        return self._read_bytes < self._written_bytes or (
+            self._read_bytes == len(pipe) and not self._child_id
+        )
 
     def _call_reader_soon(self) -> None:
         """Call ``on_readable`` soon, and again as long as there is something to read."""

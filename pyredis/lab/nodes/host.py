@@ -11,7 +11,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 class ProcessEnd(BaseException):
     """An immediate process exit. Not an ``Exception``, so the server's handlers do not catch it."""
 
-    def __init__(self, how: str, restart_us: int | None = None, on_purpose: bool = True) -> None:
+    def __init__(self, how: str, restart_us: int | None = None, *, on_purpose: bool = True) -> None:
         """Describe the exit: whether it was requested, and the delay of a restart in µs."""
         super().__init__(how)
         self.restart_us = restart_us
@@ -29,9 +29,7 @@ class SimHost(Host):
         hold: Callable[[int], None],
         dial: Callable[[str, int, int], Line],
     ) -> None:
-        """Store the callbacks: ``hold`` blocks the process for some µs; ``dial`` connects to a
-        server.
-        """
+        """``hold`` blocks the process for some µs; ``dial`` connects to a server."""
         self.process_id = process_id
         self.restart_us: int | None = None
         self._hold = hold

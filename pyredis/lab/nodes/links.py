@@ -59,9 +59,7 @@ class SimLinks:
         self._late: dict[str, tuple[str, int]] = {}  # by name: an unused answer, and its expiry
 
     def perform(self, action: Action) -> None:
-        """Carry out a state machine's network action, such as ``Connect``, ``Send`` or
-        ``Close``.
-        """
+        """Carry out a state machine's network action, such as ``Connect`` or ``Send``."""
         if isinstance(action, Connect):
             node = self._node
             address, expiry_us = self._late.pop(action.host, ("", 0))
@@ -166,7 +164,9 @@ class SimLinks:
 
 def address_of(endpoint: Endpoint) -> Address:
     """Return the remote and local addresses of a connection, as seen from ``endpoint``."""
-    peer, own = endpoint.peer.host.address, endpoint.host.address
+    peer = endpoint.peer.host.address
+    own = endpoint.host.address
     if endpoint.is_ipv6:
-        peer, own = f"[{ipv6_of(peer)}]", f"[{ipv6_of(own)}]"
+        peer = f"[{ipv6_of(peer)}]"
+        own = f"[{ipv6_of(own)}]"
     return Address(f"{peer}:{endpoint.peer.port}", f"{own}:{endpoint.port}", endpoint.port)

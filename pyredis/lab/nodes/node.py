@@ -21,6 +21,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from pyredis.base.defects import traceback_lines
@@ -144,6 +145,8 @@ class SimNode:
         self.exit_max_us = 1000  # how long an event loop can run on when its engine has ended
         self.lost_power = False  # since the program has last loaded its data
         self.rng = world.stream(f"node {name}")
+
+        # The state of the process and its past, which the checks read
         self.state = _DOWN
         self.incarnation = 0  # the number of boots so far
         self.booted_us = 0  # when the last incarnation began
@@ -155,14 +158,17 @@ class SimNode:
         self.exited_unexpectedly = False  # no fault, command or signal has ended it
         self.lines: list[tuple[int, str, str]] = []  # time, level and text of the log
         self.decisions: list[tuple[int, Decision]] = []  # time and typed event, over all restarts
+
+        # Callbacks for the checks
         self.on_defect: Callable[[str], None] = lambda text: None
         self.on_request: Callable[[SimNode, list[bytes]], None] | None = None  # before each command
         self.on_batch: Callable[[Any], None] | None = None  # after a batch, before its output
+
         self.program: SimProgram
         self._make = make
         self._disk_rng = world.stream(f"disk {name}")
         self._files_rng = world.stream(f"files {name}")
-        self._inbox: list[tuple[Any, ...]] = []
+        self._inbox: list[Callable[[], None]] = []  # the events that wait for the process to run
         self._held_until_us = 0
         self._is_held = False  # it waits for its disk, or sleeps
         self._cron_missed = False
@@ -196,19 +202,19 @@ class SimNode:
         self._run_batch(self.program.start)
 
     def is_same_process(self, incarnation: int) -> bool:
-        """Return whether the process with this start number (``incarnation``) is still the current
-        one.
-        """
+        """Return whether this incarnation of the process still exists."""
         return incarnation == self.incarnation and self.state is not _DOWN
 
     def _cannot_start(self, error: Exception) -> None:
         """Report as a defect that the program rejects the files it wrote before a restart."""
         self.state = _DOWN
-        self.end, self.ended_us, self.exited_unexpectedly = "cannot start", self.world.now_us, True
+        self.end = "cannot start"
+        self.ended_us = self.world.now_us
+        self.exited_unexpectedly = True
         self.trace.add(self.world.now_us, "down", self.name, self.end)
         self.on_defect(f"{self.name} cannot start again: {error}")
 
-    def kill(self, how: str = "killed", on_purpose: bool = True) -> None:
+    def kill(self, how: str = "killed", *, on_purpose: bool = True) -> None:
         """End the process (SIGKILL). The host closes its connections and keeps its files.
 
         ``how`` is the reason shown in the trace. ``on_purpose`` says that the scenario asked for
@@ -216,7 +222,7 @@ class SimNode:
         """
         if self.state is _DOWN:
             return
-        self._stop(how, on_purpose)
+        self._stop(how, on_purpose=on_purpose)
         for endpoint in list(self.host.endpoints):
             endpoint.close()
         self.disk.kill()
@@ -252,8 +258,10 @@ class SimNode:
         """Make writes fail with ENOSPC or, if ``is_full`` is false, succeed again."""
         self.disk.room_bytes = self.files.disk.room_bytes = 0 if is_full else None
 
-    def _stop(self, how: str, on_purpose: bool) -> None:
-        self.end, self.ended_us, self.exited_unexpectedly = how, self.world.now_us, not on_purpose
+    def _stop(self, how: str, *, on_purpose: bool) -> None:
+        self.end = how
+        self.ended_us = self.world.now_us
+        self.exited_unexpectedly = not on_purpose
         if self.state is _PAUSED:
             self.resumed_us = self.ended_us
         self.record_fault()
@@ -267,14 +275,16 @@ class SimNode:
     def pause(self) -> None:
         """Suspend the process (SIGSTOP)."""
         if self.state is _UP:
-            self.state, self.paused_us = _PAUSED, self.world.now_us
+            self.state = _PAUSED
+            self.paused_us = self.world.now_us
             self.record_fault()
             self.trace.add(self.world.now_us, "pause", self.name)
 
     def resume(self) -> None:
         """Continue a paused process (SIGCONT) and handle its queued events."""
         if self.state is _PAUSED:
-            self.state, self.resumed_us = _UP, self.world.now_us
+            self.state = _UP
+            self.resumed_us = self.world.now_us
             self.fault_free_us = recovered_us(self.fault_free_us, self.world.now_us)
             self.trace.add(self.world.now_us, "resume", self.name)
             self._run_inbox()
@@ -282,14 +292,12 @@ class SimNode:
     def record_fault(self, duration_us: int = 0) -> None:
         """Record that a fault, or a stall that resembles one, affects this node from now on.
 
-        ``duration_us`` is its length, if known. The checks use the record to excuse timeouts.
+        ``duration_us`` is its length, if known. The checks tolerate timeouts during a fault.
         """
         self.fault_free_us = self.world.now_us + duration_us
 
     def hold(self, duration_us: int) -> None:
-        """Block the process for ``duration_us``, starting when it has handled the current
-        events.
-        """
+        """Block the process for ``duration_us``, from the end of the current batch."""
         self._held_until_us = max(self._held_until_us, self.world.now_us) + duration_us
 
     def _on_disk_action(self, action: str) -> None:
@@ -319,7 +327,7 @@ class SimNode:
         if self.state is _UP and not self._is_held:
             self._run_batch(self.program.received, endpoint, data)
         else:
-            self._inbox.append((self.program.received, endpoint, data))
+            self._inbox.append(partial(self.program.received, endpoint, data))
 
     def opened(self, endpoint: Endpoint) -> None:
         """Tell the program that an outgoing connection is established."""
@@ -343,7 +351,7 @@ class SimNode:
                 return
             self.world.after(0, self._run_inbox)
         if self.state is not _DOWN:
-            self._inbox.append((call, *args))
+            self._inbox.append(partial(call, *args))
 
     def _run_batch(self, call: Callable[..., None], *args: Any) -> None:
         """Run ``call(*args)`` as one event loop iteration; send the output unless blocked."""
@@ -376,27 +384,27 @@ class SimNode:
         if self._is_held or self.state is not _UP:
             return
         inbox, self._inbox = self._inbox, []
-        missed, self._cron_missed = self._cron_missed, False
-        self._run_batch(self._take_all, inbox, missed)
+        if self._cron_missed:
+            self._cron_missed = False
+            inbox.append(self.program.cron)
+        self._run_batch(self._take_all, inbox)
 
-    def _take_all(self, inbox: list[tuple[Any, ...]], missed: bool) -> None:
-        for call, *args in inbox:
-            call(*args)
-        if missed:
-            self.program.cron()
+    def _take_all(self, inbox: list[Callable[[], None]]) -> None:
+        for handle_event in inbox:
+            handle_event()
 
     def _schedule_syncs(self) -> None:
         pending, self.disk.pending = self.disk.pending, []
 
         def finish(incarnation: int) -> None:
-            if incarnation == self.incarnation and self.state is not _DOWN:
+            if self.is_same_process(incarnation):
                 for each in pending:
                     each()
 
         self.world.after(self.sync_us, finish, self.incarnation)
 
     def _release_held(self, incarnation: int) -> None:
-        if incarnation != self.incarnation or self.state is _DOWN:
+        if not self.is_same_process(incarnation):
             return
         if self.state is _PAUSED or self._held_until_us > self.world.now_us:
             self.world.after(US_PER_MS, self._release_held, incarnation)
@@ -418,12 +426,12 @@ class SimNode:
         self.kill("defect", on_purpose=False)
 
     def _exit(self, end: ProcessEnd) -> None:
-        self.kill(str(end), end.on_purpose)
+        self.kill(str(end), on_purpose=end.on_purpose)
         if end.restart_us is not None:
             self.world.after(end.restart_us, self.boot)
 
     def _on_cron(self, incarnation: int) -> None:
-        if incarnation != self.incarnation or self.state is _DOWN:
+        if not self.is_same_process(incarnation):
             return
         self.world.after(US_PER_S // self.program.hz, self._on_cron, incarnation)
         if self.state is _PAUSED or self._is_held:

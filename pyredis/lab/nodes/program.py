@@ -38,8 +38,8 @@ _RETRY_US: Final = 100  # the shortest time until a deadline, so that time alway
 class LocalConnection:
     """A connection for a scenario's commands, which bypasses the simulated network."""
 
-    def __init__(self, keep: bool) -> None:
-        self.keep = keep  # open after the first reply
+    def __init__(self, *, stays_open: bool) -> None:
+        self.stays_open = stays_open  # after the first reply
         self.waiting: list[OnReply] = []
         self.reader = ReplyReader()
 
@@ -83,7 +83,8 @@ class EngineProgram:
         engine.cron_jobs.remove(self.parts.metrics.cron)  # it measures the real host
         engine.jobs.defects.observers.append(lambda text: node.on_defect(f"{node.name}: {text}"))
         # Bound directly, to save a call in each batch.
-        self.begin_batch, self.end_batch = engine.begin_batch, engine.end_batch
+        self.begin_batch = engine.begin_batch
+        self.end_batch = engine.end_batch
         # Each component numbers its links independently, so each needs its own ``SimLinks``.
         self._links = [(user, SimLinks(node, user.deliver)) for user in self.parts.link_users]
 
@@ -125,10 +126,11 @@ class EngineProgram:
 
     def _links_of(self, endpoint: Endpoint) -> SimLinks:
         """Return the ``SimLinks`` object that owns a connection; the first one if it is closed."""
-        for _, links in self._links[1:]:
+        for _, links in self._links:
             if links.holds(endpoint):
                 return links
-        return self._links[0][1]
+        _, first = self._links[0]
+        return first
 
     # Connections
 
@@ -147,7 +149,8 @@ class EngineProgram:
 
     def _refusal(self) -> bytes:
         """Return the error for a new connection that must be refused, or b""."""
-        sessions, config = self.engine.sessions.values(), self.config
+        sessions = self.engine.sessions.values()
+        config = self.config
         if sum(type(each.wire) is Endpoint for each in sessions) >= config.maxclients:
             return TOO_MANY_CLIENTS
         if self._may_protect and config.protected_mode and self.parts.acl.default.nopass:
@@ -189,12 +192,14 @@ class EngineProgram:
 
     def emit(self) -> None:
         """Send all output, close the sessions that are to be closed, and set the timer."""
-        engine, node = self.engine, self._sim_node
+        engine = self.engine
+        node = self._sim_node
         while self._drained:
             self._send(self._drained.pop(0))
-        for session in engine.take_output() if engine.with_output else ():
-            if session.closing != "now":  # its output may have been cleared in the middle
-                self._send(session)
+        if engine.with_output:
+            for session in engine.take_output():
+                if session.closing != "now":  # its output may have been cleared in the middle
+                    self._send(session)
         if engine.to_close:
             for session in engine.take_closing():
                 self._close_when_sent(session)
@@ -218,7 +223,7 @@ class EngineProgram:
         if not self._has_ended:
             status = self.engine.exit_status
             raise ProcessEnd(
-                self._exit_reason or f"exit {status}", self._host.restart_us, status == 0
+                self._exit_reason or f"exit {status}", self._host.restart_us, on_purpose=status == 0
             )
 
     def _send(self, session: Session) -> None:
@@ -273,9 +278,8 @@ class EngineProgram:
         timeout_ms = self.engine.config.timeout * 1000
         if timeout_ms:
             for session in self.engine.sessions.values():
-                if type(session.wire) is Endpoint and _is_idle(
-                    session, self.engine.monotonic_ms, timeout_ms
-                ):
+                is_remote = type(session.wire) is Endpoint
+                if is_remote and _is_idle(session, self.engine.monotonic_ms, timeout_ms):
                     self.engine.close(session, "now")
 
     def _on_timer(self, deadline_ms: int) -> None:
@@ -290,7 +294,7 @@ class EngineProgram:
         session = self._local.get(connection)
         if session is None or session.closing or not connection:
             session = self.engine.connect(Address("127.0.0.1:0", f"127.0.0.1:{self.config.port}"))
-            session.wire = LocalConnection(bool(connection))
+            session.wire = LocalConnection(stays_open=bool(connection))
             self._local[connection] = session
         session.wire.waiting.append(on_reply)
         if self._sim_node.on_request is not None:
@@ -307,7 +311,7 @@ class EngineProgram:
             if isinstance(reply, Push) or not connection.waiting:
                 continue
             on_reply = connection.waiting.pop(0)
-            if not connection.keep:
+            if not connection.stays_open:
                 session.wire = None
                 self.engine.disconnect(session)
             on_reply(reply)

@@ -25,7 +25,10 @@ class ScriptLimit:
     """A limit on the work that the scripts of one server do at one instant of virtual time."""
 
     def __init__(self, engine: Engine, report: Callable[[str], None], divisor: int = 1) -> None:
-        """``report`` is called with a sentence for the user when the limit is exceeded."""
+        """Create a limit that is ``divisor`` times lower than the usual one.
+
+        ``report`` is called with a sentence for the user when the limit is exceeded.
+        """
         self._engine = engine
         self._report = report
         self._instructions_max = INSTRUCTIONS_MAX // divisor
@@ -37,10 +40,13 @@ class ScriptLimit:
 
     def is_exceeded(self) -> bool:
         """Count one call of Lua's instruction hook, and return whether the script must end."""
-        now_ns, commands = self._engine.clock_ns(), commands_processed(self._engine)
+        now_ns = self._engine.clock_ns()
+        commands = commands_processed(self._engine)
         if now_ns != self._instant_ns:
-            self._instant_ns, self._commands_before = now_ns, commands
-            self._instructions, self._is_exceeded = 0, False
+            self._instant_ns = now_ns
+            self._commands_before = commands
+            self._instructions = 0
+            self._is_exceeded = False
         self._instructions += HOOK_INTERVAL
         if self._instructions > self._instructions_max:
             self._exceed(f"{self._instructions_max:,} instructions")

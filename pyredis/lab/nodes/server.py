@@ -102,7 +102,7 @@ class DataProgram(EngineProgram):
         """Build the server from the node's configuration file. Raises FatalConfigError."""
         super().__init__(node)
         self._node = node
-        self._reported = ("", 0)  # the replid and the number of full syncs that ``report`` saw last
+        self._reported_stream = ("", 0)  # the replid and the number of full syncs
         self.engine.cron_jobs.remove(self.parts.memory.cron)  # it measures the real host
         self.engine.on_data_replaced.append(self._on_copy)
         limit = ScriptLimit(
@@ -165,7 +165,8 @@ class DataProgram(EngineProgram):
 
     def ended(self) -> None:
         """Notify the observer of the exit, save the sync counters and abandon the child process."""
-        node, primary = self._node, self.parts.replication.primary
+        node = self._node
+        primary = self.parts.replication.primary
         if node.on_end is not None:
             node.on_end(node)
         node.full_syncs += primary.full_syncs
@@ -191,10 +192,11 @@ class DataProgram(EngineProgram):
 
     def report(self) -> None:
         """Call ``on_stream_change`` after a new replication ID or a new full sync."""
-        replication, node = self.parts.replication, self._node
+        replication = self.parts.replication
+        node = self._node
         state = replication.history.replid, replication.primary.full_syncs
-        if state != self._reported:
-            self._reported = state
+        if state != self._reported_stream:
+            self._reported_stream = state
             if node.on_stream_change is not None:
                 node.on_stream_change(node)
 
@@ -206,7 +208,8 @@ def load_files(node: SimDataNode) -> Iterator[Engine]:
     """
     config = node.engine.config
     for has_aof in ("no", "yes"):
-        world, trace = World(0), Trace()
+        world = World(0)
+        trace = Trace()
         directives = (
             f"appendonly {has_aof}",
             f'dbfilename "{config.dbfilename}"',

@@ -9,8 +9,9 @@ liveness     At the end there is a leader, if nothing has hindered a majority fo
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from pyredis.lab.checks.common import CommonCheckers
 from pyredis.lab.checks.fingerprint import fingerprint
@@ -35,6 +36,11 @@ _CALM_TIMEOUTS: Final = 10  # Split votes and slow clocks can take several.
 _ERASED: Final = Verdict(Cause.NOT_PERSISTED, "every disk that had it was erased")
 
 
+class _Leader(NamedTuple):
+    term: int
+    name: str
+
+
 class RaftCheckers(CommonCheckers):
     """The observer of all members after each of their batches."""
 
@@ -48,12 +54,13 @@ class RaftCheckers(CommonCheckers):
         self._justifications: dict[WriteId, Verdict] = {}
         self._begin_group()
         for node in self.members:
-            node.on_batch, node.on_request = self._observe, self.on_command
+            node.on_batch = self._observe
+            node.on_request = self.on_command
 
     def _begin_group(self) -> None:
         self._properties = Properties(self.members, self.fail)
         self._digests: dict[int, tuple[str, str]] = {}  # by applied index, with a member
-        self._leader = 0, ""  # the term and the name of the latest one that has served clients
+        self._leader = _Leader(0, "")  # the latest one that has served clients
         self._held: dict[str, int] = {}  # by client: the set of writes in that leader's data
 
     def on_command(self, node: SimNode, argv: list[bytes]) -> None:
@@ -66,19 +73,23 @@ class RaftCheckers(CommonCheckers):
             self._begin_group()  # Nothing connects the members with their past.
         self._disks[node.name] = node.disk
         self._properties.observe(node)
-        for name in RAFT_CHECKS[:-1]:
-            self.checks_made[name] += 1
-        if node.service.is_serving and node.service.raft.current_term >= self._leader[0]:
+        for name in RAFT_CHECKS:
+            if name != "liveness":
+                self.checks_made[name] += 1
+        if node.service.is_serving and node.service.raft.current_term >= self._leader.term:
             self._observe_leader(node)
         self._command = ""
 
     def _observe_leader(self, node: SimRaftNode) -> None:
-        raft, before = node.service.raft, self._held
-        is_new = (raft.current_term, node.name) != self._leader
-        self._leader = raft.current_term, node.name
+        raft = node.service.raft
+        before = self._held
+        leader = _Leader(raft.current_term, node.name)
+        is_new = leader != self._leader
+        self._leader = leader
         self._held = {name: from_ledger(ledger) for name, ledger in ledgers(node.engine).items()}
         for name, client in self._clients.items():
-            held, earlier = self._held.get(name, 0), before.get(name, 0)
+            held = self._held.get(name, 0)
+            earlier = before.get(name, 0)
             for number in numbers(held & ~earlier):
                 self._entries[WriteId(name, number)] = raft.log.last_index, raft.log.last_term
             if self._command and not is_new:
@@ -104,21 +115,22 @@ class RaftCheckers(CommonCheckers):
 
     def findings_of(self, client: SimClient) -> Findings:
         """Return the client's acknowledged writes that are lost, or that no leader serves."""
-        name, (term, leader) = client.name, self._leader
+        name = client.name
+        (term, leader) = self._leader
         lack = Verdict.violation(f"{leader}, the leader of term {term}, lacks it")
         missing = client.acknowledged_set & ~self._held.get(name, 0)
         verdicts = {
             each: self._justifications.get(WriteId(name, each), lack) for each in numbers(missing)
         }
-        unavailable: dict[str, int] = {}
-        for number in (
-            () if self.has_primary(client) else numbers(client.acknowledged_set & ~missing)
-        ):
-            if where := ", ".join(f"{each} (in its log)" for each in self._holders(name, number)):
-                unavailable[where] = unavailable.get(where, 0) + 1
-            else:
-                verdicts[number] = _ERASED
-        return Findings(list(grouped(client, verdicts)), unavailable, 0)
+        unavailable: Counter[str] = Counter()
+        if not self.has_primary(client):
+            for number in numbers(client.acknowledged_set & ~missing):
+                holders = [f"{each} (in its log)" for each in self._holders(name, number)]
+                if holders:
+                    unavailable[", ".join(holders)] += 1
+                else:
+                    verdicts[number] = _ERASED
+        return Findings(list(grouped(client, verdicts)), unavailable, split=0)
 
     def has_primary(self, client: SimClient) -> bool:
         """Return whether a running leader serves clients."""
@@ -133,7 +145,8 @@ class RaftCheckers(CommonCheckers):
 
     def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
         """Check a WAIT reply. A leader cannot know that a follower's disk has just been erased."""
-        self.checks_made["wait"] += count > 0
+        if count > 0:
+            self.checks_made["wait"] += 1
         erased = sum(not self._has_files(each) for each in self.members)
         holders = set(self._holders(client.name, number)) - {node}
         if count > len(holders) + erased:
@@ -145,13 +158,15 @@ class RaftCheckers(CommonCheckers):
         """Compare each member's data with any seen after the same entry. Return the key count."""
         keys = 0
         for node in _running(self.members):
-            service, dbs = node.service, node.engine.ks.dbs
+            service = node.service
+            dbs = node.engine.ks.dbs
             index = service.dataset.applied_index
             if index > service.raft.commit_index or node.engine.loading or service.storage.error:
                 continue
             own = fingerprint(dbs)
             first, name = self._digests.setdefault(index, (own, node.name))
-            self.checks_made["equal-data"] += name != node.name
+            if name != node.name:
+                self.checks_made["equal-data"] += 1
             if first != own:
                 self.fail("equal-data", f"{name} and {node.name} differ after entry {index}")
             keys += sum(len(db.data) for db in dbs)
@@ -181,26 +196,30 @@ class Liveness:
 
     def finish(self, complete: bool) -> None:
         """Require a leader if a majority has been able to elect one."""
-        run, members = self._run, self._checkers.members
-        now_us, network = run.world.now_us, run.network
+        run = self._run
+        members = self._checkers.members
+        now_us = run.world.now_us
+        network = run.network
         timeouts_us = [each.engine.config.raft_election_timeout * US_PER_MS for each in members]
         step_us = max((each.time_us for each in run.scenario.steps), default=0)
         is_calm = complete and now_us - step_us > _CALM_TIMEOUTS * max(timeouts_us)
         is_fast = (
             not network.settings.loss_ppm and network.settings.delay_max_us < min(timeouts_us) / 10
         )
-        is_whole = not any(each.blocked or each.lag_us for each in network.routes.values())
-        able = [
-            each.service
-            for each in _running(members)
-            if each.service.storage.notes.is_recovered
-            and not (each.service.storage.error or each.sync_us > SLOW_US)
-            and not any(link.error.startswith("it replies") for link in each.service.links.values())
-        ]
+        is_whole = not any(each.is_faulty for each in network.routes.values())
+        able = [each for each in _running(members) if _can_take_part(each)]
         if is_calm and is_fast and is_whole and 2 * len(able) > len(members):
             self._checkers.checks_made["liveness"] += 1
             if not any(each.service.machine.leading_term for each in _running(members)):
                 self._checkers.fail("liveness", "a majority is connected, but has no leader")
+
+
+def _can_take_part(member: SimRaftNode) -> bool:
+    """Return whether a running member may vote, has a working disk, and is refused by no peer."""
+    storage = member.service.storage
+    has_good_disk = not storage.error and member.sync_us <= SLOW_US
+    is_refused = any(link.error.startswith("it replies") for link in member.service.links.values())
+    return storage.notes.is_recovered and has_good_disk and not is_refused
 
 
 def _running(members: list[SimRaftNode]) -> list[SimRaftNode]:

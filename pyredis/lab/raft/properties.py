@@ -3,14 +3,21 @@
 ``Figure3`` is called after each step of a member. It reads only the variables that
 Figure 2 names, and remembers what any member has ever held, led or committed. So it judges any
 implementation of the rules, and finds a violation at the step that causes it.
+
+``Properties`` adds the checks of the extensions, which depend on time:
+
+    needless-election   No member starts a term while a majority hears its leader (pre-vote).
+    lonely-leader       A leader that hears no majority steps down (check-quorum).
+    unbounded-queue     A leader stops adding entries while too much is uncommitted (backpressure).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.world.world import US_PER_MS
 from pyredis.raft.rules import Raft, Role
 
 if TYPE_CHECKING:
@@ -26,78 +33,117 @@ class _Seen:
 
     def __init__(self, raft: Raft) -> None:
         self.raft = raft
-        self.entries: dict[int, Entry] = {}
-        self.last_index = self.commit_index = self.leading_term = 0
+        self.entries: dict[int, Entry] = {}  # by index
+        self.last_index = 0
+        self.commit_index = 0
+        self.leading_term = 0  # 0 if it was no leader
+
+    def first_changed_index(self) -> int:
+        """Return from where on the log has changed since then. A log changes only at its end."""
+        log = self.raft.log
+        index = log.last_index
+        while index > log.snapshot_index and self.entries.get(index) is not log[index]:
+            index -= 1
+        return index + 1
+
+
+class _Stored(NamedTuple):
+    """An entry, as the first member that had it stored it."""
+
+    command: bytes
+    previous_term: int
+    member: str
+
+
+class _Committed(NamedTuple):
+    """An entry, and the first member that committed it."""
+
+    entry: Entry
+    member: str
 
 
 class Figure3:
     """The checker of the five properties in one group."""
 
     def __init__(self) -> None:
-        self._seen: dict[str, _Seen] = {}
+        self._seen: dict[str, _Seen] = {}  # by member
         self._leaders: dict[int, str] = {}  # by term
-        # By index and term: the command, the term of the entry before it, and who had it first.
-        self._entries: dict[tuple[int, int], tuple[bytes, int, str]] = {}
-        self._committed: dict[int, tuple[Entry, str]] = {}  # by index, with who first knew
+        self._stored: dict[tuple[int, int], _Stored] = {}  # by index and term
+        self._committed: dict[int, _Committed] = {}  # by index
         self._last_committed: dict[int, int] = {}  # the index, by the term in which it happened
 
     def check(self, raft: Raft) -> Iterator[Violation]:
         """Yield the violations of a member after a step. A restart gives it a new ``raft``."""
-        name, log, term = raft.me.partition(":")[0], raft.log, raft.current_term
+        name = raft.me.partition(":")[0]
+        term = raft.current_term
         seen = self._seen.get(name)
         if seen is None or seen.raft is not raft:
             seen = self._seen[name] = _Seen(raft)
+        changed = seen.first_changed_index()
         is_leader = raft.role is Role.LEADER
-        if is_leader and (other := self._leaders.setdefault(term, name)) != name:
-            yield "election-safety", f"{other} and {name} have both led term {term}"
 
-        changed = log.last_index + 1  # A log changes only at its end.
-        while (
-            changed - 1 > log.snapshot_index
-            and seen.entries.get(changed - 1) is not log[changed - 1]
-        ):
-            changed -= 1
-        if is_leader and seen.leading_term == term and changed <= seen.last_index:
-            yield "leader-append-only", f"{name} has changed its entry {changed} as the leader"
+        if is_leader:
+            first_leader = self._leaders.setdefault(term, name)
+            if first_leader != name:
+                yield "election-safety", f"{first_leader} and {name} have both led term {term}"
+            if seen.leading_term == term and changed <= seen.last_index:
+                yield "leader-append-only", f"{name} has changed its entry {changed} as the leader"
+        yield from self._log_matching(name, seen, changed)
         if changed <= min(seen.last_index, seen.commit_index):
-            seen.commit_index = changed - 1  # The entries from there on are checked again below.
+            seen.commit_index = changed - 1  # Committed entries have changed: check them again.
+        yield from self._state_machine_safety(name, seen)
+        if is_leader:
+            yield from self._leader_completeness(name, raft)
 
-        for index in range(changed, log.last_index + 1):
+        seen.last_index = raft.log.last_index
+        seen.commit_index = raft.commit_index
+        seen.leading_term = term if is_leader else 0
+
+    def _log_matching(self, name: str, seen: _Seen, first_index: int) -> Iterator[Violation]:
+        """Compare new entries and their previous terms. By induction, that compares whole logs."""
+        log = seen.raft.log
+        for index in range(first_index, log.last_index + 1):
             entry = seen.entries[index] = log[index]
-            facts = entry.command, log.term_at(index - 1)
-            *first, holder = self._entries.setdefault((index, entry.term), (*facts, name))
-            if tuple(first) != facts:
+            own = _Stored(entry.command, log.term_at(index - 1), name)
+            first = self._stored.setdefault((index, entry.term), own)
+            if own.command != first.command or own.previous_term != first.previous_term:
                 shared = f"an entry {index} of term {entry.term}"
-                yield "log-matching", f"{holder} and {name} have {shared}, but differ up to it"
+                text = f"{first.member} and {name} have {shared}, but differ up to it"
+                yield "log-matching", text
 
+    def _state_machine_safety(self, name: str, seen: _Seen) -> Iterator[Violation]:
+        """Compare newly committed entries with those that others have committed."""
+        raft = seen.raft
+        log = raft.log
         for index in range(max(seen.commit_index, log.snapshot_index) + 1, raft.commit_index + 1):
             if index > log.last_index:
                 yield "state-machine-safety", f"{name} commits entry {index}, which it lacks"
-                break
+                return
             if index not in self._committed:
-                self._committed[index] = log[index], name
-                self._last_committed[term] = index
-            entry, first_name = self._committed[index]
-            if entry != log[index]:
-                one, another = f"an entry of term {entry.term}", f"one of term {log[index].term}"
-                text = f"at index {index}, {first_name} has committed {one}, and {name} {another}"
+                self._committed[index] = _Committed(log[index], name)
+                self._last_committed[raft.current_term] = index
+            first = self._committed[index]
+            if first.entry != log[index]:
+                text = (
+                    f"at index {index}, {first.member} has committed an entry of term "
+                    f"{first.entry.term}, and {name} one of term {log[index].term}"
+                )
                 yield "state-machine-safety", text
 
-        # By Log Matching, a log with one committed entry also has all those before it.
-        for commit_term, index in self._last_committed.items() if is_leader else ():
-            is_missing = log.term_at(index) != self._committed[index][0].term
-            if commit_term < term and index >= log.snapshot_index and is_missing:
+    def _leader_completeness(self, name: str, leader: Raft) -> Iterator[Violation]:
+        """Look for the last commit of each earlier term. Log Matching covers those before it."""
+        term = leader.current_term
+        for commit_term, index in self._last_committed.items():
+            is_missing = leader.log.term_at(index) != self._committed[index].entry.term
+            if commit_term < term and index >= leader.log.snapshot_index and is_missing:
                 lack = f"entry {index}, which was committed in term {commit_term}"
                 yield "leader-completeness", f"{name} leads term {term} without {lack}"
-
-        seen.last_index, seen.commit_index = log.last_index, raft.commit_index
-        seen.leading_term = term if is_leader else 0
 
 
 def electable_without_commit(rafts: Sequence[Raft]) -> Iterator[Violation]:
     """Yield a violation if a member could win an election although it lacks a committed entry.
 
-    That needs no further mistake to become one of Leader Completeness, only the right timeouts.
+    From such a state, the right timeouts alone lead to a violation of Leader Completeness.
     """
     first = max(rafts, key=lambda each: each.commit_index)
     index = min(first.commit_index, first.log.last_index)
@@ -116,14 +162,20 @@ class _Timing:
 
     def __init__(self, raft: Raft) -> None:
         self.raft = raft
-        self.term, self.last_index = raft.current_term, 0  # after its previous step
-        self.heard_us = self.calm_since_us = 0  # it has heard a leader without a gap since then
-        self.heard_ms: int | None = None  # by its own clock, like the following
-        self.step_ms = self.majority_heard_ms = self.lonely_ms = 0  # of a leader
+        self.term = raft.current_term  # after its previous step
+        self.last_index = 0  # likewise
+        # In virtual time:
+        self.heard_us = 0  # when it last heard a leader, or led
+        self.calm_since_us = 0  # since when it has done so without a gap or a new term
+        # By its own clock:
+        self.heard_ms: int | None = None  # when it last heard a leader
+        self.step_ms = 0  # its last step as a leader
+        self.majority_heard_ms = 0  # when a majority had last answered it
+        self.lonely_ms = 0  # for how long it has led since then, not counting stalls
 
 
 class Properties:
-    """The checker of all eight in a simulated group. It reports each violation to ``violate``."""
+    """The checker of all eight properties in a simulated group. It reports to ``violate``."""
 
     def __init__(self, nodes: Sequence[SimRaftNode], violate: Callable[[str, str], None]) -> None:
         self._nodes = nodes
@@ -139,47 +191,63 @@ class Properties:
         seen = self._seen.get(node.name)
         if seen is None or seen.raft is not raft:
             seen = self._seen[node.name] = _Timing(raft)
-        for check, text in (*self._figure_3.check(raft), *self._extensions(node, seen)):
+        violations = [*self._figure_3.check(raft), *self._needless_election(node, seen)]
+        if raft.role is Role.LEADER and raft.peers:
+            violations += self._lonely_leader(node, seen)
+            violations += self._unbounded_queue(node, seen)
+        for check, text in violations:
             self._violate(check, text)
-        seen.term, seen.last_index = raft.current_term, raft.log.last_index
+        seen.term = raft.current_term
+        seen.last_index = raft.log.last_index
 
-    def _extensions(self, node: SimRaftNode, seen: _Timing) -> Iterator[Violation]:
-        service, raft, now_us = node.service, seen.raft, node.world.now_us
-        machine, timeout_ms = service.machine, raft.election_timeout_ms
+    def _needless_election(self, node: SimRaftNode, seen: _Timing) -> Iterator[Violation]:
+        raft = seen.raft
+        machine = node.service.machine
+        now_us = node.world.now_us
+        timeout_us = raft.election_timeout_ms * US_PER_MS
         is_leader = raft.role is Role.LEADER
         if raft.current_term != seen.term:
             seen.calm_since_us = now_us
         if is_leader or machine.pre_voting.leader_heard_ms != seen.heard_ms:
             # The margin allows for a clock that runs fast.
-            if now_us - seen.heard_us > 500 * timeout_ms:
+            if now_us - seen.heard_us > timeout_us // 2:
                 seen.calm_since_us = now_us
-            seen.heard_us, seen.heard_ms = now_us, machine.pre_voting.leader_heard_ms
+            seen.heard_us = now_us
+            seen.heard_ms = machine.pre_voting.leader_heard_ms
         if raft.role is Role.CANDIDATE and raft.current_term > seen.term:
-            content = self._content(now_us, 1000 * timeout_ms)
+            calm = self._calm_members(now_us, timeout_us)
             is_asked = machine.transfer.invited_term == raft.current_term
-            if len(content) >= raft.majority and not is_asked and node.name not in content:
-                text = f"although {', '.join(content)} have a leader and hear it"
+            if len(calm) >= raft.majority and not is_asked and node.name not in calm:
+                text = f"although {', '.join(calm)} have a leader and hear it"
                 yield "needless-election", f"{node.name} starts term {raft.current_term}, {text}"
-        if not is_leader or not raft.peers:
-            return
-        heard_ms = sorted(machine.quorum.answered_ms.values())[1 - raft.majority]
+
+    def _lonely_leader(self, node: SimRaftNode, seen: _Timing) -> Iterator[Violation]:
+        machine = node.service.machine
+        followers_needed = seen.raft.majority - 1
+        heard_ms = sorted(machine.quorum.answered_ms.values())[-followers_needed]
         if heard_ms != seen.majority_heard_ms:
-            seen.majority_heard_ms, seen.lonely_ms = heard_ms, 0
+            seen.majority_heard_ms = heard_ms
+            seen.lonely_ms = 0
         # A leader that runs takes a step at least for each heartbeat. A longer gap is a stall.
-        now_ms = service.engine.monotonic_ms
+        now_ms = node.service.engine.monotonic_ms
         seen.lonely_ms += min(now_ms - seen.step_ms, machine.heartbeat_interval_ms)
         seen.step_ms = now_ms
-        if seen.lonely_ms > 2 * timeout_ms:
+        if seen.lonely_ms > 2 * seen.raft.election_timeout_ms:
             text = "after two election timeouts without a majority"
             yield "lonely-leader", f"{node.name} keeps its clients waiting, {text}"
+
+    def _unbounded_queue(self, node: SimRaftNode, seen: _Timing) -> Iterator[Violation]:
+        service = node.service
+        raft = seen.raft
         # One batch may exceed the limit by any amount, so only what precedes it counts.
-        log, limit_bytes = raft.log, service.engine.config.raft_log_max_size
+        log = raft.log
+        limit_bytes = service.engine.config.raft_log_max_size
         if raft.commit_index < seen.last_index < log.last_index and service.is_serving:
             older_bytes = log.bytes_after(raft.commit_index) - log.bytes_after(seen.last_index)
             if older_bytes > limit_bytes and not service.is_paused:
                 yield "unbounded-queue", f"{node.name} adds to {older_bytes} uncommitted bytes"
 
-    def _content(self, now_us: int, timeout_us: int) -> list[str]:
+    def _calm_members(self, now_us: int, timeout_us: int) -> list[str]:
         """Return the members that have heard a leader, or led, for three timeouts without a gap."""
         return [
             each.name

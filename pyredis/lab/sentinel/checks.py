@@ -67,22 +67,32 @@ class GroupChecks:
         self._checks_made.update(dict.fromkeys(GROUP_CHECKS, 0))
         self._sentinels = [cast(SimSentinelNode, run.servers[name]) for name in run.monitors()]
         self._liveness = GroupLiveness(run, self._faults, self._sentinels)
-        self._read: dict[str, int] = {}  # by Sentinel: the number of events processed
-        self._votes: dict[tuple[str, str, int], str] = {}  # by voter, group and epoch
-        self._names: dict[str, str] = {}  # by Sentinel ID
-        self._candidacies: dict[str, set[tuple[str, int]]] = {}  # by ID: groups and epochs
-        self._running: dict[str, set[str]] = {}  # by Sentinel: the groups that have an attempt
-        self._owners: dict[str, str] = {}  # by host: its server, also after a new address
+        self._decisions_read: dict[str, int] = {}  # how many have been checked, by Sentinel
+        self._names: dict[str, str] = {}  # of the Sentinels, by ID
+        self._servers_by_host: dict[str, str] = {}  # also by their former addresses
+
+        # For vote and candidacy
+        self._votes: dict[tuple[str, str, int], str] = {}  # the candidate, by voter, group, epoch
+        self._candidacies: dict[str, set[tuple[str, int]]] = {}  # groups and epochs, by ID
+        self._failing_over: dict[str, set[str]] = {}  # the groups with an attempt, by Sentinel
+
+        # For leader and majority
         self._leaders: dict[tuple[str, int], str] = {}  # by group and epoch
         self._voters: dict[tuple[str, int, str], set[str]] = {}  # by group, epoch and candidate ID
-        self._known: dict[tuple[str, int, str], int] = {}  # most peers, by process and group
+        self._peers_max: dict[tuple[str, int, str], int] = {}  # by Sentinel, incarnation and group
         self._modes: dict[tuple[str, str], Mode] = {}  # of the last attempt, by Sentinel and group
         self._unelected: set[tuple[str, int]] = set()  # groups and epochs that had no vote
         self._minority_leader = ""  # describes the first leader that had too few votes
+
+        # For config-epoch
         self._primaries: dict[tuple[str, int], str] = {}  # by group and config epoch
-        self._epochs: dict[tuple[str, str], int] = {}  # config epochs, by Sentinel and group
-        self._attempts: dict[str, dict[int, int]] = {}  # start times of the epochs without a leader
-        self._down: dict[tuple[str, str], int | None] = {}  # end of the SDOWN; None while it lasts
+        self._config_epochs: dict[tuple[str, str], int] = {}  # by Sentinel ID and group
+
+        # For split-vote: when each election since the last leader began, by group and epoch
+        self._attempts: dict[str, dict[int, int]] = {}
+        # For quorum: when the primary's SDOWN ended, by Sentinel and group; None while it lasts
+        self._sdown_until_us: dict[tuple[str, str], int | None] = {}
+
         for node in self._sentinels:
             node.on_change = self._on_change
 
@@ -91,10 +101,10 @@ class GroupChecks:
     def _on_change(self, node: SimSentinelNode) -> None:
         """Check a Sentinel's new events and its state, which is on disk by now."""
         sentinel = node.sentinel
-        known = self._read.get(node.name, 0)
-        self._read[node.name] = len(node.decisions)
+        known = self._decisions_read.get(node.name, 0)
+        self._decisions_read[node.name] = len(node.decisions)
         candidacies = self._candidacies.setdefault(sentinel.settings.my_id, set())
-        running = self._running.get(node.name, set())
+        running = self._failing_over.get(node.name, set())
         for _, event in node.decisions[known:]:
             if isinstance(event, VoteGranted):
                 vote = event.group, event.epoch, event.candidate
@@ -107,30 +117,33 @@ class GroupChecks:
             if isinstance(event, GroupEvent) and event.group in sentinel.groups:
                 self._liveness.on_event(node, event)
                 self._on_event(node, sentinel.groups[event.group], event)
-        candidacies.update((name, sentinel.shared.current_epoch) for name in running)  # if adopted
-        self._running[node.name] = {
-            g.name for g in sentinel.groups.values() if g.failover.is_active
+        # An epoch that the Sentinel has adopted from another one has no event.
+        candidacies.update((name, sentinel.shared.current_epoch) for name in running)
+        self._failing_over[node.name] = {
+            group.name for group in sentinel.groups.values() if group.failover.is_active
         }
         for group in sentinel.groups.values():
-            known_key = node.name, node.incarnation, group.name
-            self._known[known_key] = max(self._known.get(known_key, 0), len(group.peers))
+            key = node.name, node.incarnation, group.name
+            self._peers_max[key] = max(self._peers_max.get(key, 0), len(group.peers))
             self._check_vote(node, group)
             self._check_config(node, group)
-        for own_id, name in [key for key in self._epochs if key[0] == sentinel.settings.my_id]:
-            if name not in sentinel.groups:
-                # after SENTINEL REMOVE, the config epoch starts again
-                del self._epochs[own_id, name]
+        # After SENTINEL REMOVE, the config epoch of a group starts again.
+        for sentinel_id, name in list(self._config_epochs):
+            if sentinel_id == sentinel.settings.my_id and name not in sentinel.groups:
+                del self._config_epochs[sentinel_id, name]
 
     def _on_event(self, node: SimSentinelNode, group: Group, event: GroupEvent) -> None:
         match event:
             case MarkedSdown() if event.member.role is Role.PRIMARY:
-                self._down[node.name, group.name] = None
+                self._sdown_until_us[node.name, group.name] = None
             case ClearedSdown() if event.member.role is Role.PRIMARY:
-                self._down[node.name, group.name] = self._world.now_us
+                self._sdown_until_us[node.name, group.name] = self._world.now_us
             case ElectionStarted():
                 self._modes[node.name, group.name] = event.mode
                 if event.mode is Mode.AUTOMATIC:
-                    self._on_attempt(node, group, event)
+                    self._check_quorum(node, group)
+                    self._check_splits(node, group, event.epoch)
+                    self._check_false_alarm(node, group, event)
             case Elected():
                 self._on_leader(node, group, event.epoch)
                 if self._modes.get((node.name, group.name)) is not Mode.FORCED:
@@ -168,9 +181,10 @@ class GroupChecks:
                 self._fail("candidacy", f"{node.name} votes for {self._named(leader)}, {detail}")
 
     def _check_config(self, node: SimSentinelNode, group: Group) -> None:
-        epoch, key = group.config_epoch, (node.sentinel.settings.my_id, group.name)
-        before = self._epochs.get(key, 0)
-        self._epochs[key] = epoch
+        epoch = group.config_epoch
+        key = (node.sentinel.settings.my_id, group.name)
+        before = self._config_epochs.get(key, 0)
+        self._config_epochs[key] = epoch
         if epoch < before:
             self._fail("config-epoch", f"{node.name} goes back from epoch {before} to {epoch}")
         if epoch > before:
@@ -178,8 +192,13 @@ class GroupChecks:
         if epoch:
             name = self._name_of(group)
             first = self._primaries.setdefault((group.name, epoch), name)
-            if first != name and not self._is_contested(group, epoch):
-                self._fail("config-epoch", f"epoch {epoch} has two primaries, {first} and {name}")
+            if first != name:
+                self._on_conflict(
+                    "config-epoch",
+                    group,
+                    epoch,
+                    f"epoch {epoch} has two primaries, {first} and {name}",
+                )
 
     def _on_leader(self, node: SimSentinelNode, group: Group, epoch: int) -> None:
         self._checks_made["leader"] += 1
@@ -187,18 +206,21 @@ class GroupChecks:
         is_forced = self._modes.get((node.name, group.name)) is Mode.FORCED
         if is_forced and "lossless-switch" not in extensions_of(group):
             self._unelected.add((group.name, epoch))
-        if first != node.name and not self._is_contested(group, epoch):
-            self._fail("leader", f"epoch {epoch} has two leaders, {first} and {node.name}")
+        if first != node.name:
+            self._on_conflict(
+                "leader", group, epoch, f"epoch {epoch} has two leaders, {first} and {node.name}"
+            )
         self._attempts.pop(group.name, None)
 
-    def _is_contested(self, group: Group, epoch: int) -> bool:
-        """Return whether an epoch with two leaders is one that an operator took without votes.
+    def _on_conflict(self, check: str, group: Group, epoch: int, text: str) -> None:
+        """Report two leaders or primaries in an epoch, unless an operator took it without votes.
 
-        Nothing decides between its two primaries, so the group is not required to recover.
+        In that case nothing decides between the two, so the group is not required to recover.
         """
-        if is_unelected := (group.name, epoch) in self._unelected:
-            self._liveness.excuse(group.name)
-        return is_unelected
+        if (group.name, epoch) in self._unelected:
+            self._liveness.exempt(group.name)
+        else:
+            self._fail(check, text)
 
     def _check_majority(self, node: SimSentinelNode, group: Group, epoch: int) -> None:
         """Count the votes that a leader has really been granted, whatever it has counted itself.
@@ -211,7 +233,7 @@ class GroupChecks:
         # A Sentinel that is new, or has been reset, cannot count those that it has yet to discover.
         voters = len(group.peers) + 1
         if node.last_command_us < 0:  # only an operator may make it forget one
-            most = 1 + self._known.get((node.name, node.incarnation, group.name), 0)
+            most = 1 + self._peers_max.get((node.name, node.incarnation, group.name), 0)
             voters = max(voters, min(most, len(self._sentinels)))
         if votes < majority(voters) and not self._minority_leader:
             self._minority_leader = (
@@ -221,28 +243,32 @@ class GroupChecks:
 
     # Whether a failover is justified
 
-    def _on_attempt(self, node: SimSentinelNode, group: Group, event: ElectionStarted) -> None:
+    def _check_quorum(self, node: SimSentinelNode, group: Group) -> None:
         now_us = self._world.now_us
         self._checks_made["quorum"] += 1
         agreeing = [
             name
-            for (name, of), until_us in self._down.items()
-            if of == group.name and (until_us is None or until_us >= now_us - _SDOWN_VALIDITY_US)
+            for (name, group_name), until_us in self._sdown_until_us.items()
+            if group_name == group.name
+            and (until_us is None or until_us >= now_us - _SDOWN_VALIDITY_US)
         ]
         if len(agreeing) < group.settings.quorum:
             detail = f"only {', '.join(agreeing)} saw SDOWN (quorum: {group.settings.quorum})"
             self._fail(
                 "quorum", f"{node.name} wants to replace {self._name_of(group)}, but {detail}"
             )
-        self._check_splits(node, group, event.epoch)
+
+    def _check_false_alarm(
+        self, node: SimSentinelNode, group: Group, event: ElectionStarted
+    ) -> None:
         primary = self._server(event.primary)
         if primary is None or self._faults.is_lossy:
             return
         self._checks_made["false-alarm"] += 1
         if not serves(primary):
             return
-        since_us = now_us - 2 * group.settings.down_after_ms * US_PER_MS - SLACK_US
-        is_asked = max(each.last_command_us for each in self._run.servers.values()) > since_us
+        since_us = self._world.now_us - 2 * group.settings.down_after_ms * US_PER_MS - SLACK_US
+        had_command = max(each.last_command_us for each in self._run.servers.values()) > since_us
         fault_free_us = self._faults.fault_free_since_us(primary, self._sentinels)
         for each in self._sentinels:
             its_group = each.sentinel.groups.get(group.name) if each.incarnation else None
@@ -250,7 +276,7 @@ class GroupChecks:
             # The cache has the right address unless the Sentinel or the primary had a fault.
             if needs_lookup and (each.incarnation > 1 or primary.fault_free_us):
                 fault_free_us = max(fault_free_us, self._faults.resolves_since_us(each))
-        if not is_asked and fault_free_us <= since_us:
+        if not had_command and fault_free_us <= since_us:
             self._fail(
                 "false-alarm", f"{node.name} wants to replace {primary.name}, which is healthy"
             )
@@ -275,7 +301,8 @@ class GroupChecks:
     # Replica selection
 
     def _on_selection(self, node: SimSentinelNode, event: ReplicaSelected) -> None:
-        chosen, (_, rating) = self._server(event.replica), event.ranking[0]
+        chosen = self._server(event.replica)
+        (_, rating) = event.ranking[0]
         # The INFO of a server in the primary role does not show its priority, and a Sentinel
         # forgets the last one in a restart or a reset.
         may_not_know = rating.reports_primary_role and (
@@ -305,8 +332,9 @@ class GroupChecks:
 
     def _name_of(self, group: Group) -> str:
         """Return the name of the simulated node that a Sentinel considers the primary."""
-        host, port = group.announced_primary.host, str(group.announced_primary.port)
+        host = group.announced_primary.host
+        port = str(group.announced_primary.port)
         name = self._run.node_at(host, port)
         if name in self._run.nodes:
-            self._owners[host] = name
-        return self._owners.get(host, name)
+            self._servers_by_host[host] = name
+        return self._servers_by_host.get(host, name)

@@ -24,7 +24,7 @@ class SimSentinelClient(SimClient):
 
     def _connect(self) -> None:
         self._has_address = False
-        self._open(self.load.targets[self._at % len(self.load.targets)], SENTINEL_PORT)
+        self._open(self._target, SENTINEL_PORT)
 
     def opened(self, endpoint: Endpoint) -> None:
         """Ask a newly connected Sentinel for the primary, or start work if this is the primary."""

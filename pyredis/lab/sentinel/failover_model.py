@@ -165,7 +165,8 @@ class SentinelFailoverModel(FailoverModel):
                     and time_us >= since_us
                     and self._name_of(event.replica) == node.name
                 ):
-                    group, old = event.group, self._name_of(event.primary)
+                    group = event.group
+                    old = self._name_of(event.primary)
                     selection = _Selection(
                         time_us, begun_us[group], sentinel, group, old, event.is_odown
                     )

@@ -47,11 +47,11 @@ class SimSentinelKind(DeploymentKind):
     def check_config(self, config: Config) -> None:
         """Validate the ``sentinel`` lines of a configuration. Raise LineError for a bad one."""
         settings = Settings(resolve_hostnames=True)
-        sentinel = Sentinel(settings, ManualClock(), Random(0), _Anything())
+        sentinel = Sentinel(settings, ManualClock(), Random(0), _AnyScriptRuns())
         sentinel.load(0, config.sentinel_lines)
 
 
-class _Anything:
+class _AnyScriptRuns:
     """A stub ``Environment`` in which every script is executable."""
 
     def can_run(self, path: str) -> bool:

@@ -36,6 +36,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.checks.losses import seconds
@@ -67,19 +68,20 @@ if TYPE_CHECKING:
 SLACK_US: Final = 1500 * US_PER_MS
 _PERIOD_US: Final = US_PER_S  # interval of the periodic check
 _LINK_DOWN_FACTOR: Final = 8  # Sentinel allows 10 x down-after; the rest covers rounding
-_PROMPT: Final = frozenset(("fast-failover", "quick-retry"))
+_FAST_EXTENSIONS: Final = frozenset(("fast-failover", "quick-retry"))
 
 
 @dataclass
 class _Record:
-    """The history that the liveness checks keep for one group."""
+    """What the liveness checks remember about one group."""
 
     name: str
-    is_excused: bool = False  # two primaries have the same config epoch
+    is_exempt: bool = False  # two primaries have the same config epoch
     tilt_us: int = 0  # the end of the last justified TILT
-    blind_us: int = 0  # the same, but only of a Sentinel that did not see the primary as SDOWN
+    tilt_before_sdown_us: int = 0  # the same, of a Sentinel that did not see the primary as SDOWN
     watched_us: dict[str, int] = field(default_factory=dict)  # by Sentinel: start of monitoring
-    seen: dict[str, dict[str, str]] = field(default_factory=dict)  # by Sentinel ID: node, address
+    # By Sentinel ID: the address of each node that it has known since its last reset.
+    addresses: dict[str, dict[str, str]] = field(default_factory=dict)
     primary: SimDataNode | None = None  # the primary when the group was last healthy
     healthy_us: int = 0  # when the group was last healthy
     counted_us: dict[str, int] = field(default_factory=dict)  # by check: the last fault checked
@@ -140,11 +142,11 @@ class GroupLiveness:
         # SENTINEL MONITOR starts from nothing; the same event at a restart follows the file.
         is_new = isinstance(event, MonitoringStarted) and node.last_command_us > node.booted_us
         if is_new or isinstance(event, GroupReset):
-            record.seen.pop(node.sentinel.settings.my_id, None)
+            record.addresses.pop(node.sentinel.settings.my_id, None)
 
-    def excuse(self, name: str) -> None:
+    def exempt(self, name: str) -> None:
         """Do not require a group to recover."""
-        self._record(name).is_excused = True
+        self._record(name).is_exempt = True
 
     def _record(self, name: str) -> _Record:
         if name not in self._records:
@@ -169,25 +171,24 @@ class GroupLiveness:
         seen = {}
         for node, group in groups.items():
             my_id = node.sentinel.settings.my_id
-            seen[my_id] = record.seen.get(my_id, {})
+            seen[my_id] = record.addresses.get(my_id, {})
             seen[my_id].update((each.name, each.host.address) for each in self._known(group))
             if node.name in self._stalled and node.sentinel.shared.in_tilt:
                 record.tilt_us = self._world.now_us + _PERIOD_US
                 if not group.primary.is_down:
-                    record.blind_us = record.tilt_us
-        record.seen = seen
+                    record.tilt_before_sdown_us = record.tilt_us
+        record.addresses = seen
 
     # failover-time
 
     def _note_health(self, view: _View) -> None:
-        """Record that a group is healthy or, after a failure, schedule the check of
-        failover time.
-        """
+        """Record that a group is healthy or, after a failure, schedule ``failover-time``."""
         record = view.record
         old = record.primary
         if old is not None and old.state is not ProcessState.UP:
             at_us = old.fault_free_us + _failover_limit_us(view)
-            self._world.at(at_us, self._time_failover, record, record.healthy_us, False)
+            on_deadline = partial(self._time_failover, record, record.healthy_us, is_replaced=False)
+            self._world.at(at_us, on_deadline)
         elif self._is_healthy(view):
             record.primary = self._run.nodes[self._name_of(view.any_group)]
             record.healthy_us = self._world.now_us
@@ -207,15 +208,15 @@ class GroupLiveness:
         ]
         return all(any(node in ready for node in self._known(each)) for each in groups)
 
-    def _time_failover(self, record: _Record, healthy_us: int, is_replaced: bool) -> None:
-        """Check that a failover was fast enough, if the primary's loss was the only
-        recent fault.
-        """
-        old, now_us = record.primary, self._world.now_us
+    def _time_failover(self, record: _Record, healthy_us: int, *, is_replaced: bool) -> None:
+        """Check that a failover was fast enough, if there was no other recent fault."""
+        old = record.primary
+        now_us = self._world.now_us
         if old is None or record.healthy_us != healthy_us:
             return
         record.primary = None
-        view, failed_us = self._view(record, self._running()), old.fault_free_us
+        view = self._view(record, self._running())
+        failed_us = old.fault_free_us
         if old.state is ProcessState.UP or self._faults.is_lossy or not view.groups:
             return
         others = [*self._sentinels, *self._members(record, view.groups)]
@@ -225,7 +226,7 @@ class GroupLiveness:
             or self._last_fault_us(others, 2 * view.down_after_us) > healthy_us
             or max(each.last_command_us for each in others) >= healthy_us
             or record.tilt_us > failed_us
-            or not all(extensions_of(each) >= _PROMPT for each in view.groups.values())
+            or not all(extensions_of(each) >= _FAST_EXTENSIONS for each in view.groups.values())
         ):
             return
         self._run.checkers.checks_made["failover-time"] += 1
@@ -252,12 +253,13 @@ class GroupLiveness:
 
     # liveness and agreement
 
-    def _check_recovery(self, running: _View, is_last: bool = False) -> None:
+    def _check_recovery(self, running: _View, *, is_last: bool = False) -> None:
         """Check that a group has a writable primary and its members agree, once that is due.
 
         At the end of a run (``is_last``), a group that has recovered early also counts as checked.
         """
-        record, now_us = running.record, self._world.now_us
+        record = running.record
+        now_us = self._world.now_us
         changed_us = self._faults.changed_us()
         for check, find_problem in (
             ("liveness", self._outage),
@@ -267,12 +269,13 @@ class GroupLiveness:
             since_us = now_us - bound_us
             is_counted = record.counted_us.get(check) == changed_us
             if since_us < record.tilt_us:
+                # TILT has postponed the bound, so only a recovery at the end of the run counts.
                 if is_counted or not is_last or find_problem(running):
                     continue
             elif is_counted and not find_problem(running):
-                continue
+                continue  # The group has stayed healthy since it was checked.
             if is_last and not find_problem(running):
-                since_us = now_us
+                since_us = now_us  # It has recovered, so the bound need not have passed.
             view = self._view(record, self._faults.stable(since_us))
             if not self._can_recover(view, since_us):
                 continue
@@ -288,7 +291,7 @@ class GroupLiveness:
 
         The missing data nodes must have been down since ``since_us``.
         """
-        if not view.groups or not view.has_majority or view.record.is_excused:
+        if not view.groups or not view.has_majority or view.record.is_exempt:
             return False
         missing = [
             each for each in self._members(view.record, view.groups) if each not in view.nodes
@@ -309,21 +312,23 @@ class GroupLiveness:
         lost_us = min(view.record.watched_us[node.name] for node in view.groups)
         lost_us = max(lost_us, since_us if primary is None else primary.fault_free_us)
         # The rules count from SDOWN, as Redis does, and TILT postpones that by up to 30 seconds.
-        lost_us = max(lost_us, view.record.blind_us)
+        lost_us = max(lost_us, view.record.tilt_before_sdown_us)
         oldest_us = lost_us - _LINK_DOWN_FACTOR * view.down_after_us
-        current_us = [self._was_current_us(each) for each in replicas]
-        if len(current_us) == len(view.nodes) and max(current_us, default=0) < 0:
-            return bool(replicas)  # all have restarted empty
-        return any(each >= max(0, oldest_us) for each in current_us)
+        times_us = [self._was_current_us(each) for each in replicas]
+        current_us = [each for each in times_us if each is not None]
+        if not current_us and len(replicas) == len(view.nodes):
+            return bool(replicas)  # All have restarted empty, so any of them will do.
+        return any(each >= oldest_us for each in current_us)
 
-    def _was_current_us(self, node: SimDataNode) -> int:
-        """Return when a server last replicated, by its INFO; negative if it restarted empty."""
+    def _was_current_us(self, node: SimDataNode) -> int | None:
+        """Return when a server last replicated, by its INFO; None if it has nothing to offer."""
         facts = parse_info(text(node.ask_now("INFO", "replication")))
         down_s = int(facts.get("master_link_down_since_seconds", 0))
         if facts.get("role") == "slave" and down_s >= 0:
-            return self._world.now_us - (down_s + 1) * US_PER_S
+            linked_us = self._world.now_us - (down_s + 1) * US_PER_S
+            return linked_us if linked_us >= 0 else None
         is_empty = node.incarnation > 1 and not any(db.data for db in node.engine.ks.dbs)
-        return -1 if is_empty else self._world.now_us
+        return None if is_empty else self._world.now_us
 
     def _outage(self, view: _View) -> str:
         """Return why the group lacks a single agreed, writable primary, or "" if it has one."""
@@ -357,16 +362,18 @@ class GroupLiveness:
         return ""
 
     def _follows(self, node: SimDataNode, primary: str) -> bool:
-        words = text(node.ask_now("ROLE")).split()
-        is_connected = words[0] == "slave" and words[3] == "connected"
-        return is_connected and self._run.node_at(words[1], words[2]) == primary
+        match text(node.ask_now("ROLE")).split():
+            case ["slave", host, port, "connected", *_]:
+                return self._run.node_at(host, port) == primary
+        return False
 
     # The end of a run
 
     def unsettled(self) -> str:
         """Return what the checks still wait for, or "" if each group has recovered or never can."""
         if self._unsettled is None:
-            self._unsettled = next(filter(None, map(self._pending, self._records.values())), "")
+            problems = (self._pending(record) for record in self._records.values())
+            self._unsettled = next((problem for problem in problems if problem), "")
         return self._unsettled
 
     def _pending(self, record: _Record) -> str:
@@ -396,7 +403,9 @@ class GroupLiveness:
         return {name for name, each in self._run.servers.items() if each.state is ProcessState.UP}
 
     def _view(self, record: _Record, names: set[str]) -> _View:
-        groups = self._monitoring(record.name, (n for n in self._sentinels if n.name in names))
+        groups = self._monitoring(
+            record.name, (node for node in self._sentinels if node.name in names)
+        )
         nodes = [each for each in self._members(record, groups) if each.name in names]
         return _View(record, groups, nodes)
 
@@ -404,14 +413,18 @@ class GroupLiveness:
         self, name: str, nodes: Iterable[SimSentinelNode]
     ) -> dict[SimSentinelNode, Group]:
         started = (node for node in nodes if node.incarnation)
-        return {n: n.sentinel.groups[name] for n in started if name in n.sentinel.groups}
+        return {
+            node: node.sentinel.groups[name] for node in started if name in node.sentinel.groups
+        }
 
     def _members(self, record: _Record, groups: dict[SimSentinelNode, Group]) -> list[SimDataNode]:
         """Return the data nodes that these Sentinels know, or have forgotten without a reset."""
         found = {each.name for group in groups.values() for each in self._known(group)}
         for node in groups:
-            seen = record.seen.get(node.sentinel.settings.my_id, {})
-            found.update(n for n, at in seen.items() if self._run.nodes[n].host.address == at)
+            seen = record.addresses.get(node.sentinel.settings.my_id, {})
+            for name, address in seen.items():
+                if self._run.nodes[name].host.address == address:
+                    found.add(name)
         return [self._run.nodes[name] for name in sorted(found)]
 
     def _known(self, group: Group) -> list[SimDataNode]:
@@ -436,7 +449,8 @@ def _bound_us(check: str, group: Group) -> int:
 
     The module docstring derives these limits.
     """
-    settings, periods = group.settings, group.shared.periods
+    settings = group.settings
+    periods = group.shared.periods
     bound_ms = 3 * periods.info_ms + settings.down_after_ms
     bound_ms += min(periods.election_ms, settings.failover_timeout_ms)
     if "best-copy" in extensions_of(group):

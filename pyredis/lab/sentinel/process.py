@@ -110,7 +110,8 @@ class SentinelProgram(EngineProgram):
 
     def run_script(self, job: int, argv: tuple[str, ...]) -> None:
         """Simulate a script: log the call, and report exit status 0 within 50 ms."""
-        node, deliver = self._node, self.service.deliver
+        node = self._node
+        deliver = self.service.deliver
         node.log("notice", f"script {' '.join(argv)}")
         node.world.after(0, node.later, deliver, ScriptStarted(job, 1000 + job))
         duration_us = self.rng.randrange(1, _SCRIPT_MAX_US)

@@ -3,7 +3,7 @@
     pyredis lab run FILE --without majority
     pyredis lab hunt sentinels/majority --bare --without majority
 
-Each function here is a deliberately faulty replacement for one in the real code; ``SAFEGUARDS``
+Each function here is a deliberately faulty replacement for one in the product; ``SAFEGUARDS``
 says which. With any of them in place, the simulator's checks eventually report a violation.
 """
 
@@ -27,23 +27,22 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.instances import MonitoredNode
     from pyredis.sentinel.model.messages import Hello
 
-_write, _check_odown, _why_refused, _why_ineligible = (
-    configuration.write,
-    detection.check_odown,
-    election.why_refused,
-    selection.why_ineligible,
-)
+# The original functions, which their replacements call while they are patched out.
+_write = configuration.write
+_check_odown = detection.check_odown
+_why_refused = election.why_refused
+_why_ineligible = selection.why_ineligible
 _vote = election.vote
 
 
 def without_votes(sentinel: Sentinel) -> list[tuple[str, str]]:
     """Return the configuration lines without ``leader-epoch``, so a restart forgets the vote."""
-    return [line for line in _write(sentinel) if line[0] != "sentinel leader-epoch"]
+    return [(name, line) for name, line in _write(sentinel) if name != "sentinel leader-epoch"]
 
 
 def without_config_epoch(sentinel: Sentinel) -> list[tuple[str, str]]:
     """Return the configuration lines without ``config-epoch``, so a restart resets it to 0."""
-    return [line for line in _write(sentinel) if line[0] != "sentinel config-epoch"]
+    return [(name, line) for name, line in _write(sentinel) if name != "sentinel config-epoch"]
 
 
 def grant_repeatedly(last: Vote, current_epoch: int, epoch: int) -> Refusal | None:
@@ -146,99 +145,137 @@ SAFEGUARDS: Final = (
     Safeguard(
         "persist-vote",
         "A vote is on disk before it is sent, or a restarted Sentinel can vote twice in an epoch.",
-        *(configuration, "write", without_votes),
+        place=configuration,
+        function="write",
+        unprotected=without_votes,
     ),
     Safeguard(
         "one-vote",
         "A Sentinel has one vote in an epoch, so there are never two majorities.",
-        *(election, "why_refused", grant_repeatedly),
+        place=election,
+        function="why_refused",
+        unprotected=grant_repeatedly,
     ),
     Safeguard(
         "majority",
         "A leader needs more than half of all votes, even if the quorum is smaller.",
-        *(election, "votes_needed", quorum_only),
+        place=election,
+        function="votes_needed",
+        unprotected=quorum_only,
     ),
     Safeguard(
         "dead-voters",
         "Sentinels that are down count as voters, or each side of a partition elects a leader.",
-        *(election, "votes_needed", majority_of_reachable),
+        place=election,
+        function="votes_needed",
+        unprotected=majority_of_reachable,
     ),
     Safeguard(
         "new-epoch",
         "Each attempt has an epoch of its own, so that its votes are not mixed up with older ones.",
-        *(election, "new_epoch", reuse_epoch),
+        place=election,
+        function="new_epoch",
+        unprotected=reuse_epoch,
     ),
     Safeguard(
         "restart-is-no-promotion",
         "A replica that restarts as a primary was not promoted, and may be empty.",
-        *(best_copy, "has_taken_over", restart_as_promotion),
+        place=best_copy,
+        function="has_taken_over",
+        unprotected=restart_as_promotion,
     ),
     Safeguard(
         "turns",
         "Candidates start one after the other, or each votes for itself and the vote is split.",
-        *(fast_failover, "turn_ms", no_election_delay),
+        place=fast_failover,
+        function="turn_ms",
+        unprotected=no_election_delay,
         also=((toolkit, "TURN_MS", 1), (quick_retry, "SPLITS_MAX", 0)),  # nor a random delay
     ),
     Safeguard(
         "quorum",
         "ODOWN needs a quorum, because a single Sentinel may itself be cut off.",
-        *(detection, "check_odown", odown_without_quorum),
+        place=detection,
+        function="check_odown",
+        unprotected=odown_without_quorum,
     ),
     Safeguard(
         "tilt",
         "After a stall a Sentinel enters TILT mode, or it marks healthy servers as SDOWN.",
-        *(Tilt, "check", never_tilt),
+        place=Tilt,
+        function="check",
+        unprotected=never_tilt,
     ),
     Safeguard(
         "best-offset",
         "The replica with the most data is promoted, or acknowledged writes are lost.",
-        *(selection, "sort_key", by_priority_only),
+        place=selection,
+        function="sort_key",
+        unprotected=by_priority_only,
         also=((best_copy, "useful_offset", lambda group, node: 0),),
     ),
     Safeguard(
         "fresh-info",
         "Replica selection waits for fresh offsets; old ones do not show which replica is ahead.",
-        *(toolkit, "await_offsets", accept_stale_info),
+        place=toolkit,
+        function="await_offsets",
+        unprotected=accept_stale_info,
     ),
     Safeguard(
         "never-promote",
         "A replica with priority 0 is never promoted.",
-        *(selection, "why_ineligible", allow_priority_0),
+        place=selection,
+        function="why_ineligible",
+        unprotected=allow_priority_0,
     ),
     Safeguard(
         "config-order",
         "The greater config epoch wins, in whatever order hello messages arrive.",
-        *(hello, "is_newer", adopt_any_config),
+        place=hello,
+        function="is_newer",
+        unprotected=adopt_any_config,
     ),
     Safeguard(
         "config-epoch",
         "The config epoch is on disk, or a restarted Sentinel can adopt an old primary.",
-        *(configuration, "write", without_config_epoch),
+        place=configuration,
+        function="write",
+        unprotected=without_config_epoch,
     ),
     Safeguard(
         "config-updates",
         "Sentinels learn of a new primary from each other, or only the leader knows it.",
-        *(hello, "is_newer", adopt_no_config),
+        place=hello,
+        function="is_newer",
+        unprotected=adopt_no_config,
     ),
     Safeguard(
         "one-identity",
         "A server has one entry under all its names, or it is made a replica of itself.",
-        *(Instance, "is_at", compare_address_text),
+        place=Instance,
+        function="is_at",
+        unprotected=compare_address_text,
     ),
     Safeguard(
         "corrections",
         "A former primary is made a replica of the new one, or it keeps accepting writes.",
-        *(reconfigure, "primary_looks_sane", never_sane),
+        place=reconfigure,
+        function="primary_looks_sane",
+        unprotected=never_sane,
     ),
     Safeguard(
         "diverged-copy",
         "A replica that has stopped at a failed command can be promoted, or its group stays down.",
-        *(selection, "why_ineligible", veto_diverged),
+        place=selection,
+        function="why_ineligible",
+        unprotected=veto_diverged,
     ),
     Safeguard(
         "unsaved-vote",
         "A Sentinel whose disk is full still votes, or such disks prevent every failover.",
-        *(election, "vote", veto_unsaved),
+        place=election,
+        function="vote",
+        unprotected=veto_unsaved,
     ),
     BOUNDED_WAIT,
 )

@@ -69,9 +69,11 @@ class SimClock:
         wait_us = time_ms * US_PER_MS - self.monotonic_us()
         if not self.drift_ppm:
             return self._world.now_us + wait_us
-        # The first instant at which the rounded-down sum is enough.
-        wanted_us = wait_us + self.monotonic_us() - self._base_us
-        passed_us = -(-wanted_us * _MILLION // (_MILLION + self.drift_ppm))
+        # ``monotonic_us`` rounds down, so it has no exact inverse. Divide, rounding up, and then
+        # step back to the last instant at which the clock is still short of the time.
+        wanted_us = time_ms * US_PER_MS - self._base_us
+        rate_ppm = _MILLION + self.drift_ppm
+        passed_us = (wanted_us * _MILLION + rate_ppm - 1) // rate_ppm
         while passed_us + passed_us * self.drift_ppm // _MILLION >= wanted_us:
             passed_us -= 1
         return self._since_us + passed_us + 1

@@ -160,7 +160,8 @@ class Route:
         delay_us = low_us + ((bits & 0xFFFF) * (settings.delay_max_us - low_us) >> 16)
         if settings.loss_ppm:
             timeout_us = _RTO_US
-            while self._bits(20) * 1_000_000 >> 20 < settings.loss_ppm:
+            # Each attempt draws 20 bits, which are scaled to a number below a million.
+            while (self._bits(20) * 1_000_000) >> 20 < settings.loss_ppm:
                 delay_us += timeout_us
                 timeout_us = min(2 * timeout_us, _RTO_MAX_US)
         if settings.rate_bytes_s:
@@ -179,8 +180,8 @@ class Endpoint:
         "_arrival_us",
         "_arriving",
         "_queue",
-        "_since_us",
         "_stalled",
+        "_stalled_since_us",
         "_unacknowledged_bytes",
         "_unacknowledged_us",
         "flight_bytes",
@@ -220,7 +221,7 @@ class Endpoint:
         self._arrival_us = 0  # when the last bytes sent will arrive
         self._arriving: list[bytes] | None = None  # the data that arrives at that time
         self._stalled: list[bytes | None] | None = None  # held back by a block; None means close
-        self._since_us = 0  # when that began
+        self._stalled_since_us = 0  # when that began
         self._unacknowledged_bytes = 0  # read here while the route to the peer was blocked
         self._unacknowledged_us = 0  # when that began
         host.endpoints[self] = None
@@ -228,9 +229,7 @@ class Endpoint:
     # Sending
 
     def send(self, data: bytes) -> None:
-        """Send bytes. Those that exceed the TCP window are queued, and counted in
-        ``unsent_bytes``.
-        """
+        """Send bytes. Those that exceed the TCP window are queued as ``unsent_bytes``."""
         if not self.open:
             return
         if self.on_send is not None:
@@ -265,7 +264,8 @@ class Endpoint:
             self._stall(data)
             return
         bits = route.draw()
-        if not bits >> 29 and len(data) > 1:
+        # One send in eight arrives in two pieces; twelve other bits choose where it is split.
+        if bits >> 29 == 0 and len(data) > 1:
             at = 1 + (bits >> 16 & 0xFFF) % (len(data) - 1)
             self._schedule(data[:at], route.delay_us(bits, at))
             data = data[at:]
@@ -273,6 +273,7 @@ class Endpoint:
         self._schedule(data, route.delay_us(bits, len(data)))
 
     def _schedule(self, data: bytes | None, delay_us: int) -> None:
+        """Let data arrive after a delay, but not before earlier data. None stands for the close."""
         world = self.network.world
         time_us = world.now_us + delay_us
         if time_us < self._arrival_us:
@@ -328,16 +329,16 @@ class Endpoint:
     def _stall(self, data: bytes | None) -> None:
         if self._stalled is None:
             self._stalled = []
-            self._since_us = self.network.world.now_us
+            self._stalled_since_us = self.network.world.now_us
             self.network.note("stall", self.name, self.host.name)
             self.network.world.after(
-                self.network.settings.give_up_us, self._give_up, self._since_us
+                self.network.settings.give_up_us, self._give_up, self._stalled_since_us
             )
         self._stalled.append(data)
         self.route.stalled[self] = None
 
     def _give_up(self, since_us: int) -> None:
-        if self.open and self._stalled is not None and self._since_us == since_us:
+        if self.open and self._stalled is not None and self._stalled_since_us == since_us:
             self._lose(TIMED_OUT)
 
     def _give_up_unacknowledged(self, since_us: int) -> None:
@@ -345,10 +346,10 @@ class Endpoint:
         if self._unacknowledged_bytes and self._unacknowledged_us == since_us:
             self.peer._lose(TIMED_OUT)
 
-    def route_opened(self, at_once: bool) -> None:
+    def route_opened(self, *, at_once: bool) -> None:
         """Send stalled data on the unblocked route: at once, or at the next retransmission."""
         if self._stalled is not None:
-            passed_us = self.network.world.now_us - self._since_us
+            passed_us = self.network.world.now_us - self._stalled_since_us
             self.network.world.after(0 if at_once else _next_retry_us(passed_us), self._resume)
         if self._unacknowledged_bytes:
             size, self._unacknowledged_bytes = self._unacknowledged_bytes, 0
@@ -432,7 +433,7 @@ class Endpoint:
         if number >= _SYN_TRIES:
             self._lose(TIMED_OUT)
         else:
-            delay_us = US_PER_S << number - 1
+            delay_us = US_PER_S << (number - 1)
             self.network.world.after(delay_us, self.send_syn, number + 1, host, port)
 
     def _receive_syn(self, number: int, host: NetworkHost, port: int, back: Route) -> None:
@@ -448,7 +449,9 @@ class Endpoint:
             world.after(back_us, self._lose, REFUSED)
             return
         peer = Endpoint(self.network, host, back, self.name, port)
-        peer.peer, self.peer, peer.is_ipv6 = self, peer, self.is_ipv6
+        peer.peer = self
+        self.peer = peer
+        peer.is_ipv6 = self.is_ipv6
         peer._arrival_us = world.now_us + back_us
         world.after(back_us, self._established)
         accept(peer)
@@ -469,7 +472,7 @@ class SimNetwork:
         self.hosts: dict[str, NetworkHost] = {}  # by name and by address
         self.routes: dict[tuple[str, str], Route] = {}  # by the names of source and target
         self.on_send: Callable[[Endpoint, bytes], None] | None = None  # observes all sent data
-        self._numbers: dict[tuple[str, str], int] = {}
+        self._connection_counts: dict[tuple[str, str], int] = {}  # by source and target
 
     def note(self, *what: str) -> None:
         """Add a network event to the trace at the current time."""
@@ -478,7 +481,8 @@ class SimNetwork:
     def host(self, name: str) -> NetworkHost:
         """Return the host with this name, creating it if necessary."""
         if name not in self.hosts:
-            host = NetworkHost(name, initial_address(len(self.hosts) // 2 + 1))
+            count = len(self.hosts) // 2  # Each host has two entries.
+            host = NetworkHost(name, initial_address(count + 1))
             self.hosts[name] = self.hosts[host.address] = host
         return self.hosts[name]
 
@@ -518,7 +522,7 @@ class SimNetwork:
         """Open a connection. ``owner.opened`` or ``owner.lost`` is called later."""
         host = self.find(target)
         pair = source.name, target if host is None else host.name
-        number = self._numbers[pair] = self._numbers.get(pair, 0) + 1
+        number = self._connection_counts[pair] = self._connection_counts.get(pair, 0) + 1
         name = f"{pair[0]}-{pair[1]}#{number}"
         source.next_port += 1
         route = self.route(source, host or source)
@@ -546,13 +550,12 @@ class SimNetwork:
 
     def block(self, sources: Iterable[str], targets: Iterable[str]) -> None:
         """Block the routes from each of ``sources`` to each of ``targets``."""
-        targets = list(targets)
-        for source in sources:
-            for target in targets:
-                if source != target:
-                    route = self.route(self.host(source), self.host(target))
-                    if not route.blocked:
-                        route.blocked, route.fault_free_us = True, self.world.now_us
+        for source, target in product(sources, targets):
+            if source != target:
+                route = self.route(self.host(source), self.host(target))
+                if not route.blocked:
+                    route.blocked = True
+                    route.fault_free_us = self.world.now_us
 
     def delay(self, sources: Iterable[str], targets: Iterable[str], lag_us: int) -> None:
         """Add ``lag_us`` to the delay of every route from ``sources`` to ``targets``."""
@@ -572,20 +575,20 @@ class SimNetwork:
         for source, target in product(sources, targets):
             self._unblock(self.route(self.host(source), self.host(target)), at_once=True)
 
-    def _unblock(self, route: Route, at_once: bool) -> None:
+    def _unblock(self, route: Route, *, at_once: bool) -> None:
         if route.blocked:
             route.blocked = False
             route.fault_free_us = recovered_us(route.fault_free_us, self.world.now_us)
             stalled, route.stalled = route.stalled, {}
             for endpoint in stalled:
-                endpoint.route_opened(at_once)
+                endpoint.route_opened(at_once=at_once)
 
     def cut(self, one: str, other: str) -> int:
         """Reset all connections between two hosts; returns how many there were."""
         found = [
             endpoint
             for endpoint in self.host(one).endpoints
-            if endpoint.peer.host.name == other != endpoint.host.name
+            if endpoint.peer.host.name == other and endpoint.host.name != other
         ]
         for endpoint in found:
             endpoint.route.fault_free_us = endpoint.peer.route.fault_free_us = self.world.now_us

@@ -28,7 +28,8 @@ from pyredis.protocol.client.replies import text as reply_text
 from pyredis.protocol.quoting import quote
 from pyredis.protocol.requests import ProtocolError, RequestReader
 
-_PART: Final = 1024
+_BATCH_RECORDS: Final = 1024  # hashed at once
+_SHOWN_COMMANDS: Final = 8
 _SHOWN_BYTES: Final = 200
 _PLAIN: Final = re.compile(rb"[!-~]{1,200}")  # needs no quotes
 
@@ -51,7 +52,7 @@ class Trace:
     def add(self, *record: Any) -> None:
         """Add a record."""
         self._fresh.append(record)
-        if len(self._fresh) >= _PART:
+        if len(self._fresh) >= _BATCH_RECORDS:
             self._pack_fresh()
         if self.observers:
             for observe in self.observers:
@@ -87,7 +88,7 @@ def show_line(time_us: int, kind: str, text: str) -> str:
 
 
 def show_reply(argv: Sequence[str], reply: Reply) -> str:
-    """Format a reply for an ``ask`` record: on one short line, but that to WHY in full."""
+    """Format a reply for an ``ask`` record: on one short line, or in full if it answers WHY."""
     if not isinstance(reply, list) or [each.upper() for each in argv[1:2]] != ["WHY"]:
         return show(reply)
     return "".join(
@@ -102,7 +103,7 @@ def _data(link: str, to: str, data: bytes) -> str:
     return f"{link} -> {to} {len(data)}B {_wire(data)}"
 
 
-def _shown(value: Any) -> str:
+def _shown(value: object) -> str:
     return _short(value) if isinstance(value, bytes) else str(value)
 
 
@@ -119,7 +120,7 @@ def _wire(data: bytes) -> str:
     reader.receive(data[: 16 * _SHOWN_BYTES])
     commands: list[str] = []
     try:
-        while len(commands) < 8 and (argv := reader.next(1 << 29, True)) is not None:
+        while len(commands) < _SHOWN_COMMANDS and (argv := reader.next(1 << 29, True)) is not None:
             commands.append(
                 " ".join(_short(arg) if _needs_quotes(arg) else arg.decode() for arg in argv)
             )
