@@ -33,12 +33,8 @@ from pyredis.lab.display import echo
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.story.format import StoryError
-from pyredis.tools.lab.arguments import (
-    LabError,
-)
-from pyredis.tools.lab.files import (
-    SHIPPED,
-)
+from pyredis.tools.lab.arguments import LabError
+from pyredis.tools.lab.files import SHIPPED
 
 __all__ = ["SHIPPED", "main"]
 

@@ -41,7 +41,8 @@ def _lesson(options: argparse.Namespace) -> int:
 
     name = options.name.removeprefix("pitfall/")
     kind: Kind = "lesson" if name == options.name else "pitfall"
-    document, seed = find(kind, name), 1 if options.seed is None else options.seed
+    document = find(kind, name)
+    seed = 1 if options.seed is None else options.seed
     if options.check:
         problems = list(check_document(document, seed))
         echo("\n".join(problems) or f"{document['name']}: all claims hold")

@@ -20,9 +20,7 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.format import Story, StoryError, loads
-from pyredis.tools.lab.arguments import (
-    LabError,
-)
+from pyredis.tools.lab.arguments import LabError
 
 SHIPPED = Path(lab.__file__).parent / "scenarios"
 
@@ -38,7 +36,8 @@ def read_scenario(name: str, settings: Sequence[str] = ()) -> tuple[str, Scenari
         echo(warning, file=sys.stderr)
     for setting in settings:
         text = text.removesuffix("\n") + f"\nset {setting.replace('=', ' ', 1)}\n"
-        place = f"{name}, line {text.count(chr(10))}: "
+        last_line = text.count("\n")
+        place = f"{name}, line {last_line}: "
         try:
             scenario = parse_scenario(text, name)
             check_config(scenario, scenario.servers, KINDS[scenario.kind])
@@ -73,9 +72,12 @@ def _read_text(name: str) -> str:
 def _warnings(scenario: Scenario) -> Iterator[str]:
     """Yield warnings about probable mistakes: unknown commands, and steps after the end."""
     known = set(command_table().catalog.positions)
-    known |= {"SENTINEL"} if scenario.sentinels else set()
-    ends = [(e.until_us or e.time_us or 0) + (e.within_us or 0) for e in scenario.expectations]
-    last_us = max([scenario.end_us, *ends])  # an undecided expectation prolongs the run
+    if scenario.sentinels:
+        known.add("SENTINEL")
+    last_us = scenario.end_us
+    for expectation in scenario.expectations:  # One that is undecided prolongs the run.
+        due_us = expectation.until_us or expectation.time_us or 0
+        last_us = max(last_us, due_us + (expectation.within_us or 0))
     printed = set()
     for step in scenario.steps:
         if isinstance(step.action, Command) and step.action.argv[0].upper() not in known:
@@ -103,7 +105,7 @@ def make_runner(kind: str, without: str | None) -> Runner:
 
 def prepare(options: argparse.Namespace, *settings: str) -> tuple[Scenario, Runner]:
     """Return the scenario that the command line names, with extra settings, and its runner."""
-    scenario = read_scenario(options.file, [*options.set, *settings])[1]
+    _, scenario = read_scenario(options.file, [*options.set, *settings])
     runner = make_runner(scenario.kind, options.without)
     check_config(scenario, scenario.servers, runner.kind)
     return scenario, runner

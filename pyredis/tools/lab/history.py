@@ -51,9 +51,10 @@ def _history(options: argparse.Namespace) -> int:
         page = render_history(Path(options.file).name, picture(history, verdicts))
         write_file(options.html, page.encode(errors="replace"))
         print(f"Open in a browser: {options.html.resolve().as_uri()}")
-    if verdicts[0].holds is None:
+    is_linearizable = verdicts[0].holds  # The other verdicts are on weaker guarantees.
+    if is_linearizable is None:
         raise LabError(f"{options.file}: undecided within --limit {options.limit}")
-    return 0 if verdicts[0].holds else 1
+    return 0 if is_linearizable else 1
 
 
 def _read(name: str) -> History:

@@ -120,7 +120,8 @@ def _hunt(options: argparse.Namespace) -> int:
     failing = search(_with_options(scenario, options), runner, options)
     if failing is None:
         return 0
-    _show(*failing, runner, options)
+    scenario, seed = failing
+    _show(scenario, seed, runner, options)
     return 1
 
 
@@ -156,7 +157,8 @@ def _add_faults(scenario: Scenario, runner: Runner, options: argparse.Namespace)
     """Search round by round, each with one more fault, and return the first run that fails."""
     seed = 1 if options.seed is None else options.seed
     start_us = START_US if options.start_us is None else options.start_us
-    kinds, depth_max = options.faults or DEFAULT_FAULTS, options.depth or 2
+    kinds = options.faults or DEFAULT_FAULTS
+    depth_max = options.depth or 2
     if start_us >= scenario.end_us:
         raise LabError(f"the run ends at {show_time(scenario.end_us)}; give an earlier --from")
     hunt = Hunt(render(draw_faults(scenario, seed)), seed, runner, kinds, start_us)
@@ -199,13 +201,15 @@ def _show(scenario: Scenario, seed: int, runner: Runner, options: argparse.Names
     text = render(shrinker.shrink())
     print(f"\nAfter {counted(shrinker.runs, 'run')} of shrinking, this fails with --seed {seed}:")
     echo(*(f"    {each}" for each in text.splitlines()), "", sep="\n")
-    outcome, story = recording = record(parse_scenario(text, options.file), seed, runner)
+    recording = record(parse_scenario(text, options.file), seed, runner)
+    outcome, story = recording
     add_causes(recording, runner)
     echo(*outcome.lines(options.file), "", *summary_text(story), sep="\n")
     if options.output is not None:
         write_file(options.output, f"{text}# Run it with --seed {seed}.\n".encode())
     is_watched = sys.stdout.isatty() and not options.no_browser
-    if page := options.html or (is_watched and Path("hunt.html")):
+    if options.html or is_watched:
+        page = options.html or Path("hunt.html")
         write_file(page, render_page([story]).encode())
         print(f"Open in a browser: {page.resolve().as_uri()}")
         if is_watched:

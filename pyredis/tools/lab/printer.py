@@ -105,9 +105,12 @@ class Printer:
     def _command(self, name: str, options: str) -> str:
         """Return the command that runs an experiment on its own."""
         without = ",".join(self._document["experiments"][name]["without"])
-        words = ["pyredis lab run", f"{self._address}/{name}", without and f"--without {without}"]
-        words += [f"--seed {self._seed}" if self._seed != 1 else "", options]
-        return " ".join(filter(None, words))
+        command = f"pyredis lab run {self._address}/{name}"
+        if without:
+            command += f" --without {without}"
+        if self._seed != 1:
+            command += f" --seed {self._seed}"
+        return f"{command} {options}"
 
     # Blocks
 
@@ -120,7 +123,8 @@ class Printer:
 
     def _listing(self, block: Listing) -> None:
         head = f"Scenario '{block['experiment']}'"
-        head += f", like '{block['base']}'" if block["base"] else ""
+        if block["base"]:
+            head += f", like '{block['base']}'"
         for name in self._document["experiments"][block["experiment"]]["without"]:
             head += f", without the safeguard '{name}'"
         lines = []
@@ -245,13 +249,15 @@ def _operations(story: Story) -> Text:
     """Return the operations from just before the first step on, and all that the verdict names."""
     bars = story["history"]["bars"]
     step_us = next((each["time"] for each in story["events"] if each["type"] == "fault"), 0)
-    first = max(0, sum((bar["call_time"] or 0) < step_us for bar in bars) - 2)
+    before_step = sum((bar["call_time"] or 0) < step_us for bar in bars)
+    first = max(0, before_step - 2)
     lines = []
     for at, bar in enumerate(bars):
         if bar["marked"] or first <= at < first + _OPERATIONS_MAX:
             label = bar["label"].replace(": ?", ": no reply")
             line = f"{seconds(bar['call_time'] or 0):>8} {bar['client']}: {label}"
-            line += f", at {bar['node']}" if bar["status"] != "info" else ""
+            if bar["status"] != "info":
+                line += f", at {bar['node']}"
             lines.append(Text(f"{line} (!)", "bold red") if bar["marked"] else Text(line))
         elif not lines or lines[-1].plain.strip() != "...":
             lines.append(Text("...".rjust(8), "dim"))

@@ -31,7 +31,6 @@ from pyredis.tools.lab.arguments import (
     seed_number,
     virtual_time,
 )
-from pyredis.tools.lab.exercises import own_functions, server_command
 from pyredis.tools.lab.files import (
     load_story,
     make_runner,
@@ -39,8 +38,10 @@ from pyredis.tools.lab.files import (
     read_scenario,
     write_file,
 )
+from pyredis.tools.lab.own_rules import own_functions, server_command
 
 _PATIENCE_S = 2.0
+_BESIDE_SIMULATION = ""  # the value of --beside if it names no story
 _EXPLAIN_WORK_MAX = 10 * WORK_MAX
 
 
@@ -68,7 +69,7 @@ def _add_run(run: argparse.ArgumentParser) -> None:
     run.add_argument(
         "--beside",
         nargs="?",
-        const="",
+        const=_BESIDE_SIMULATION,
         metavar="STORY",
         help="with --html: also show this saved story or, with --real, the simulator's run",
     )
@@ -123,21 +124,25 @@ def _run(options: argparse.Namespace) -> int:
         return _run_scenario(options)
 
 
-def _run_scenario(options: argparse.Namespace) -> int:
-    """Run a scenario in the simulator or on real processes, and print the result."""
+def _check_options(options: argparse.Namespace) -> None:
+    """Raise LabError if options of ``run`` do not go together."""
     if (options.server or options.keep or options.patience is not None) and not options.real:
         raise LabError("--patience, --server and --keep require --real")
     if options.trust and not options.real:
         raise LabError("--trust requires --real")
     if options.real and options.without:
         raise LabError("--without cannot be combined with --real")
-    saves_story = options.story or options.html
     if options.beside is not None and not options.html:
         raise LabError("--beside requires --html")
-    if options.beside == "" and not options.real:
+    if options.beside == _BESIDE_SIMULATION and not options.real:
         raise LabError("--beside requires a saved story, or --real")
+
+
+def _run_scenario(options: argparse.Namespace) -> int:
+    """Run a scenario in the simulator or on real processes, and print the result."""
+    _check_options(options)
     beside = [load_story(Path(options.beside))] if options.beside else []
-    scenario = read_scenario(options.file, options.set)[1]
+    _, scenario = read_scenario(options.file, options.set)
     runner = make_runner(scenario.kind, options.without)
     programs = _parse_programs(options.server, scenario)
     pyredis_servers = [name for name in scenario.servers if name not in programs]
@@ -145,26 +150,13 @@ def _run_scenario(options: argparse.Namespace) -> int:
     if options.functions is not None:
         programs |= dict.fromkeys(pyredis_servers, server_command(options.functions))
     records: list[Record] = []
-    trace = Trace(records.append if options.verbose else None)
-    story: Story | None = None
     if options.real:
-        if options.verbose:  # A real run takes its time, and may hang, so its lines cannot wait.
-            decoder = Decoder()
-            trace = Trace(lambda record: echo(decoder.line(record)))
-        outcome, story = _run_real(options, scenario, trace, programs)
-        if options.beside == "":
+        outcome, story = _run_real(options, scenario, programs)
+        if options.beside == _BESIDE_SIMULATION:
             beside = [_simulated(scenario, options.seed, runner)]
-    elif not saves_story and options.quiet:
-        outcome = runner.run(scenario, options.seed, trace)
     else:
-        outcome, story = recording = record(scenario, options.seed, runner, trace)
-        if not options.no_causes:
-            inquiry = Inquiry(recording, runner)
-            finish(inquiry.of_all() if saves_story else inquiry.of_harm())
-        # The introduction states facts of one run, so any change of that run leaves it out.
-        is_changed = options.seed != 1 or options.set or options.without or options.functions
-        if options.file == SCENARIO and not (is_changed or Path(SCENARIO).exists()):
-            add_introduction(story)
+        trace = Trace(records.append if options.verbose else None)
+        outcome, story = _run_simulated(options, scenario, runner, trace)
     if story is not None and options.story is not None:
         write_file(options.story, dumps(story).encode())
     if story is not None and options.html is not None:
@@ -172,14 +164,36 @@ def _run_scenario(options: argparse.Namespace) -> int:
     for _, line in readable(records):
         echo(line)
     if not (options.quiet and outcome.succeeded):
-        echo("\n".join(outcome.lines(options.file)))
-        if options.details or story is None:
-            echo("\n".join(outcome.details()))
-        if story is not None:
-            echo("", *summary_text(story), sep="\n")
-        if options.html is not None:
-            print(f"Open in a browser: {options.html.resolve().as_uri()}")
+        _print_result(options, outcome, story)
     return 0 if outcome.succeeded else 1
+
+
+def _print_result(options: argparse.Namespace, outcome: Outcome, story: Story | None) -> None:
+    echo("\n".join(outcome.lines(options.file)))
+    if options.details or story is None:
+        echo("\n".join(outcome.details()))
+    if story is not None:
+        echo("", *summary_text(story), sep="\n")
+    if options.html is not None:
+        print(f"Open in a browser: {options.html.resolve().as_uri()}")
+
+
+def _run_simulated(
+    options: argparse.Namespace, scenario: Scenario, runner: Runner, trace: Trace
+) -> tuple[Outcome, Story | None]:
+    """Run a scenario in the simulator, and record its story unless nobody will see it."""
+    saves_story = options.story or options.html
+    if options.quiet and not saves_story:
+        return runner.run(scenario, options.seed, trace), None
+    recording = record(scenario, options.seed, runner, trace)
+    if not options.no_causes:
+        inquiry = Inquiry(recording, runner)
+        finish(inquiry.of_all() if saves_story else inquiry.of_harm())
+    # The introduction states facts of one run, so any change of that run leaves it out.
+    is_changed = options.seed != 1 or options.set or options.without or options.functions
+    if options.file == SCENARIO and not (is_changed or Path(SCENARIO).exists()):
+        add_introduction(recording.story)
+    return recording.outcome, recording.story
 
 
 def _simulated(scenario: Scenario, seed: int, runner: Runner) -> Story:
@@ -210,10 +224,7 @@ def _parse_programs(options: list[str], scenario: Scenario) -> dict[str, list[st
 
 
 def _run_real(
-    options: argparse.Namespace,
-    scenario: Scenario,
-    trace: Trace,
-    programs: dict[str, list[str]],
+    options: argparse.Namespace, scenario: Scenario, programs: dict[str, list[str]]
 ) -> tuple[Outcome, Story | None]:
     """Run a scenario on real processes, and record its story unless nobody will see it.
 
@@ -224,9 +235,12 @@ def _run_real(
     from pyredis.testbed.run import Setup, SimulationOnlyError, check_possible, run_real
     from pyredis.testbed.story import record_real
 
-    for name in scenario.servers if options.keep else ():
-        if (options.keep / name).exists():
+    for name in scenario.servers:
+        if options.keep and (options.keep / name).exists():
             raise LabError(f"--keep {options.keep}: {name} already exists")
+    # A real run takes its time, and may hang, so each line is printed at once.
+    decoder = Decoder()
+    trace = Trace(lambda record: echo(decoder.line(record))) if options.verbose else Trace()
     patience_s = _PATIENCE_S if options.patience is None else options.patience
     try:
         check_possible(scenario)  # first, so that nobody is asked for trust in vain
@@ -254,7 +268,8 @@ def _explain(options: argparse.Namespace) -> int:
     else:
         scenario, runner = prepare(options)
         recording = record(scenario, 1 if options.seed is None else options.seed, runner)
-        story, inquiry = recording.story, Inquiry(recording, runner, _EXPLAIN_WORK_MAX)
+        story = recording.story
+        inquiry = Inquiry(recording, runner, _EXPLAIN_WORK_MAX)
         if options.at is not None and (decision := last_decision(story, options.at)):
             finish(inquiry.of_events([decision]))
         finish(inquiry.of_harm())

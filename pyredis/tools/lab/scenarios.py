@@ -110,7 +110,8 @@ def _new(options: argparse.Namespace) -> int:
     path = Path(options.name.removesuffix(".txt") + ".txt")
     if path.exists():
         raise LabError(f"{path} already exists")
-    write_file(path, read_scenario(options.file)[0].encode())
+    text, _ = read_scenario(options.file)
+    write_file(path, text.encode())
     print(f"Created {path}. Edit it, then: pyredis lab run {shlex.quote(str(path))}")
     return 0
 
@@ -124,7 +125,8 @@ def _compare(options: argparse.Namespace) -> int:
     variants = {f"{name}={each}": prepare(options, f"{name}={each}") for each in values.split(",")}
     if not any(scenario.loads for scenario, _ in variants.values()):
         raise LabError(f"{options.file} has no client, so it has no outages to compare")
-    results, seeds = {}, options.seeds
+    results = {}
+    seeds = options.seeds
     for setting, (scenario, runner) in variants.items():
         runs = compare.measure(runner, scenario, seeds, options.jobs)
         results[setting] = list(track(runs, len(seeds), setting))

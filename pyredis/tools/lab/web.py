@@ -69,7 +69,12 @@ def _sandbox(files: Sequence[str] = (), seed: int = 1, without: str | None = Non
     from pyredis.lab.web.course import with_course
 
     read = [read_scenario(name) for name in files]
-    text, kind = (read[0][0], read[0][1].kind) if read else (Sandbox().first.scenario, "sentinels")
+    if read:
+        text, scenario = read[0]
+        kind = scenario.kind
+    else:
+        text = Sandbox().first.scenario
+        kind = "sentinels"
     first = Experiment(text, seed, make_runner(kind, without).disabled)
     try:
         first.parse()
@@ -97,7 +102,8 @@ def _listen(sandbox: Sandbox, port: int | None) -> WebServer:
 def _serve(options: argparse.Namespace) -> int:
     """Implement ``serve``."""
     sandbox = _sandbox(options.files, options.seed, options.without)
-    return _answer_requests(sandbox, options.port, not options.no_browser and sys.stdout.isatty())
+    opens = not options.no_browser and sys.stdout.isatty()
+    return _answer_requests(sandbox, options.port, opens=opens)
 
 
 def serve_course(item: str) -> int:
@@ -105,7 +111,7 @@ def serve_course(item: str) -> int:
     return _answer_requests(_sandbox(), None, opens=True, fragment=f"#{item}")
 
 
-def _answer_requests(sandbox: Sandbox, port: int | None, opens: bool, fragment: str = "") -> int:
+def _answer_requests(sandbox: Sandbox, port: int | None, *, opens: bool, fragment: str = "") -> int:
     """Answer the page's requests until the user interrupts. ``opens`` starts a browser."""
     import webbrowser
 

@@ -12,7 +12,7 @@ from pyredis import local
 from pyredis.base import system
 from pyredis.protocol.client.blocking import TransportError
 from pyredis.tools.lab import main
-from pyredis.tools.lab.exercises import server_command
+from pyredis.tools.lab.own_rules import server_command
 from tests.lab.exercises.answers import ANSWERS
 
 # The built-in rule promotes b, and this function c.
