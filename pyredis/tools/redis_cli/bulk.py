@@ -44,15 +44,17 @@ def pipe(session: Session, source: BinaryIO) -> int:
                     print(reply, file=sys.stderr)
     finally:
         print(f"errors: {errors}, replies: {replies}")
-    return int(errors > 0)
+    return 1 if errors else 0
 
 
 def _batches(source: BinaryIO) -> Iterator[list[list[bytes]]]:
     """Yield the commands that each chunk of the input completes. Raises ToolError."""
-    reader, number = RequestReader(), 1
+    reader = RequestReader()
+    number = 1
     for chunk in chunks(source):
         reader.receive(chunk)
-        commands, problem = [], ""
+        commands = []
+        problem = ""
         try:
             while not problem and (argv := reader.next()) is not None:
                 if {argv[0].lower(), b".".join(argv[:2]).lower()} & _WITHOUT_ONE_REPLY:

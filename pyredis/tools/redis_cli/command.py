@@ -56,9 +56,8 @@ def _parser(program: str) -> argparse.ArgumentParser:
     return parser
 
 
-def main(arguments: list[str], program: str = "pyredis cli") -> int:
-    """Run ``pyredis cli``, and return the exit status."""
-    parser = _parser(program)
+def _parse(parser: argparse.ArgumentParser, arguments: list[str]) -> argparse.Namespace:
+    """Parse the command line, in which a server's name may precede the command."""
     options = parser.parse_args(arguments)
     if options.words and SERVER.fullmatch(options.words[0]):
         options.url = options.words[0]
@@ -67,6 +66,13 @@ def main(arguments: list[str], program: str = "pyredis cli") -> int:
         parser.error("--pattern and --count require --scan")
     if (options.scan or options.pipe) and (options.words or options.last_from_stdin):
         parser.error("--scan and --pipe cannot be combined with a command")
+    return options
+
+
+def main(arguments: list[str], program: str = "pyredis cli") -> int:
+    """Run ``pyredis cli``, and return the exit status."""
+    parser = _parser(program)
+    options = _parse(parser, arguments)
     if options.words and options.words[0].upper() == "HELP":
         from pyredis.tools.redis_cli.prompt import describe
 
@@ -76,9 +82,14 @@ def main(arguments: list[str], program: str = "pyredis cli") -> int:
     target, group = locate(options)
     if options.url.startswith(("redis://", "rediss://")):
         options.database = urlsplit(options.url).path.strip("/") or options.database
-    if group and not (options.url or options.host or options.port):
-        options.follows |= group["kind"] == "cluster"  # the user means the whole cluster
-    session = Session(target, options)
+    names_a_node = options.url or options.host or options.port
+    if group and group["kind"] == "cluster" and not names_a_node:
+        options.follows = True  # The user means the whole cluster.
+    return _run(Session(target, options), options)
+
+
+def _run(session: Session, options: argparse.Namespace) -> int:
+    """Run the commands from the source that the options select, and return the exit status."""
     if options.pipe:
         return bulk.pipe(session, sys.stdin.buffer)
     if options.scan:
@@ -91,7 +102,7 @@ def main(arguments: list[str], program: str = "pyredis cli") -> int:
         words.append(sys.stdin.buffer.read())
     if words:
         reply = session.run(words)
-        return int(options.errors_fail and isinstance(reply, Failure))
+        return 1 if options.errors_fail and isinstance(reply, Failure) else 0
     if sys.stdin.isatty():
         from pyredis.tools.redis_cli.prompt import interact
 

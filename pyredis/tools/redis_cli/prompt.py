@@ -151,23 +151,32 @@ def hint(line: str) -> str:
             skip -= 1
         elif option is not None:
             parts.remove(option)
-            choice = next(each for each in option.split("|") if word in _KEYWORD.findall(each))
-            skip = len(choice.partition(word)[2].partition("[")[0].strip("]> ").split())
+            skip = _value_count(option, word)
         elif required is not None:
             del parts[: len(reachable)]
     text = " ".join(parts)
     return text if line.endswith(" ") or not text else f" {text}"
 
 
+def _value_count(option: str, keyword: str) -> int:
+    """Return how many values must follow a keyword: 1 for EX in ``[EX seconds|KEEPTTL]``."""
+    choice = next(each for each in option.split("|") if keyword in _KEYWORD.findall(each))
+    _, _, values = choice.partition(keyword)
+    required, _, _ = values.partition("[")
+    return len(required.strip("]> ").split())
+
+
 def _top_level_parts(synopsis: str) -> Iterator[str]:
     """Split a synopsis at the spaces that are outside all brackets."""
-    depth, words = 0, []
+    depth = 0
+    words = []
     for word in synopsis.split():
         words.append(word)
         depth += sum(map(word.count, "[<")) - sum(map(word.count, "]>"))
         if depth <= 0:
             yield " ".join(words)
-            depth, words = 0, []
+            depth = 0
+            words = []
 
 
 class _Completer(Completer):

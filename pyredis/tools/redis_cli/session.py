@@ -6,8 +6,7 @@ import argparse
 import re
 import sys
 from collections.abc import Callable
-from itertools import chain, islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyredis.protocol.client.blocking import Client, ClientError, Target
 from pyredis.protocol.client.replies import Failure, Push, Reply, Status
@@ -27,8 +26,12 @@ _REDIRECTION: Final = re.compile(r"(MOVED|ASK) (\d+) (.*):(\d+)")
 _REDIRECTIONS_MAX: Final = 16
 
 
-def _redirection(reply: Reply) -> re.Match[str] | None:
-    return _REDIRECTION.fullmatch(reply) if isinstance(reply, Failure) else None
+class _Redirection(NamedTuple):
+    """A MOVED or ASK reply."""
+
+    slot: int
+    target: Target
+    needs_asking: bool
 
 
 class Session:
@@ -55,7 +58,7 @@ class Session:
         database = f"[{self.database}]" if self.database != "0" else ""
         return f"{self.target.name}{database}{'(TX)' if self._in_transaction else ''}> "
 
-    def connect(self, is_interactive: bool = False) -> Client:
+    def connect(self, *, is_interactive: bool = False) -> Client:
         """Return the connection, opening and setting it up if there is none. Raises ClientError.
 
         Differs from redis-cli, which goes on in database 0 if SELECT fails. Here that is an error,
@@ -70,16 +73,17 @@ class Session:
             if self._protocol:
                 steps.append(("HELLO", self._protocol))
             for step in steps:
-                if isinstance(reply := client.request(*step), Failure):
+                reply = client.request(*step)
+                if isinstance(reply, Failure):
                     # Not fatal: the node may need no password.
                     print(f"{step[0]} failed: {reply}", file=sys.stderr)
             if self.database != "0":
-                self._select(client, is_interactive)
+                self._select(client, is_interactive=is_interactive)
             self._client = client
             self._is_lost = False
         return self._client
 
-    def _select(self, client: Client, is_interactive: bool) -> None:
+    def _select(self, client: Client, *, is_interactive: bool) -> None:
         reply = client.request("SELECT", self.database)
         if isinstance(reply, Failure):
             message = f"SELECT {self.database} failed: {reply}"
@@ -105,8 +109,9 @@ class Session:
         Raises ClientError if the connection cannot be opened or is lost.
         """
         client = self.connect()
-        names = words[0].lower(), b".".join(words[:2]).lower()
-        show = self._show if _TEXTS.isdisjoint(names) else _as_text
+        name = words[0].lower()
+        with_subcommand = b".".join(words[:2]).lower()
+        show = _as_text if name in _TEXTS or with_subcommand in _TEXTS else self._show
         try:
             reply = self._request(words)
             for _ in range(self._redirections_max):
@@ -116,7 +121,7 @@ class Session:
                 reply = self._request(words)
             self._print(reply, show)
             self._track_state(words, reply)
-            if names[0] in _STREAMS and not isinstance(reply, Failure):
+            if name in _STREAMS and not isinstance(reply, Failure):
                 if show is pretty:
                     print("Reading messages... (press Ctrl-C to quit)", flush=True)
                 while True:
@@ -125,7 +130,7 @@ class Session:
             self._is_lost = isinstance(error, ClientError)
             self._client = None
             client.close()
-            if names[0] != b"shutdown" or not self._is_lost:
+            if name != b"shutdown" or not self._is_lost:
                 raise
             reply = None  # the end of the connection is the reply
         return reply
@@ -137,31 +142,54 @@ class Session:
         order, so those on one key keep it. As in ``run``, a transaction is not redirected.
         """
         replies = self.connect().pipeline(commands)
-        movable = []  # indexes of the commands
-        for at, words in enumerate(commands):
+        pending = self._outside_transactions(commands)
+        for _ in range(self._redirections_max):
+            # For each node: the redirections to it, by the index of the command.
+            shares: dict[Target, dict[int, _Redirection]] = {}
+            for index in pending:
+                if redirection := self._redirection(replies[index]):
+                    shares.setdefault(redirection.target, {})[index] = redirection
+            for target, share in shares.items():
+                for index, reply in self._resend(commands, target, share).items():
+                    replies[index] = reply
+            pending = sorted(index for share in shares.values() for index in share)
+        return replies
+
+    def _outside_transactions(self, commands: list[list[bytes]]) -> list[int]:
+        """Track the MULTI state through these commands. Return the indexes of those outside it."""
+        indexes = []
+        for index, words in enumerate(commands):
             name = words[0].lower()
             if name in (b"multi", b"exec", b"discard"):
                 self._in_transaction = name == b"multi"
             elif not self._in_transaction:
-                movable.append(at)
-        for _ in range(self._redirections_max):
-            shares: dict[Target, list[tuple[int, bool]]] = {}
-            for at in movable:
-                if found := _redirection(replies[at]):
-                    shares.setdefault(self._target_of(found), []).append((at, found[1] == "ASK"))
-            for target, share in shares.items():
-                if target not in self._others:
-                    self._others[target] = Client(target, timeout_s=None)
-                requests = [[[b"ASKING"]] * is_ask + [commands[at]] for at, is_ask in share]
-                answers = iter(self._others[target].pipeline(chain.from_iterable(requests)))
-                for (at, _), request in zip(share, requests, strict=True):
-                    *_, replies[at] = islice(answers, len(request))
-            movable = sorted(at for share in shares.values() for at, _ in share)
-        return replies
+                indexes.append(index)
+        return indexes
 
-    def _target_of(self, redirection: re.Match[str]) -> Target:
-        host, port = redirection[3] or self.target.host, int(redirection[4])
-        return self.target._replace(host=host, port=port, unix_path="")
+    def _resend(
+        self, commands: list[list[bytes]], target: Target, share: dict[int, _Redirection]
+    ) -> dict[int, Reply]:
+        """Send a node its share of the commands, and return their replies by the same indexes."""
+        if target not in self._others:
+            self._others[target] = Client(target, timeout_s=None)
+        requests = []
+        positions = {}  # of each command among the requests
+        for index, redirection in share.items():
+            if redirection.needs_asking:
+                requests.append([b"ASKING"])
+            positions[index] = len(requests)
+            requests.append(commands[index])
+        replies = self._others[target].pipeline(requests)
+        return {index: replies[position] for index, position in positions.items()}
+
+    def _redirection(self, reply: Reply) -> _Redirection | None:
+        """Parse a reply if it is a redirection. One without a host means the current host."""
+        found = _REDIRECTION.fullmatch(reply) if isinstance(reply, Failure) else None
+        if found is None:
+            return None
+        word, slot, host, port = found.groups()
+        target = self.target._replace(host=host or self.target.host, port=int(port), unix_path="")
+        return _Redirection(int(slot), target, needs_asking=word == "ASK")
 
     def _request(self, words: list[bytes]) -> Reply:
         client = self.connect()
@@ -177,16 +205,16 @@ class Session:
         Redirections inside a transaction are not followed: the other node would run its commands
         one by one, without MULTI.
         """
-        found = _redirection(reply)
-        if found is None or self._in_transaction:
+        redirection = self._redirection(reply)
+        if redirection is None or self._in_transaction:
             return False
-        word, slot = found[1], found[2]
         self.connect().close()
         self._client = None
-        self.target = self._target_of(found)
+        self.target = redirection.target
         if self._show is pretty:
-            print(f"-> Redirected to slot [{slot}] located at {self.target.name}", flush=True)
-        if word == "ASK":
+            place = f"slot [{redirection.slot}] located at {self.target.name}"
+            print(f"-> Redirected to {place}", flush=True)
+        if redirection.needs_asking:
             self._request([b"ASKING"])
         return True
 
