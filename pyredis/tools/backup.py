@@ -29,7 +29,7 @@ from pyredis.tools.cluster.inspector import Inspector
 from pyredis.tools.cluster.views import disputed, uncovered
 from pyredis.tools.console import Arguments, ToolError, exit_on_signals, reading_replies, reason
 from pyredis.tools.files.rdb_view import read_keys
-from pyredis.tools.login import SERVER, add_sentinel_login, add_server, locate
+from pyredis.tools.login import SERVER, add_sentinel_login, add_server, locate_with_data_login
 
 _DESCRIPTION: Final = """\
 Fetch a snapshot from each primary of a node, group or cluster, and check it. FOLDER must
@@ -83,13 +83,14 @@ def _sources(entry: Target, sentinel_password: str) -> list[Source]:
 def _primary_of(node: Target, info: dict[str, str]) -> Target:
     """Return a node itself, or the primary at the head of its chain of replicas."""
     chain = [node]
-    same = "raft_nodes" if "raft_nodes" in info else "master_replid"  # among the copies
-    history = info[same]
+    # All copies of the same data agree in this field.
+    field = "raft_nodes" if "raft_nodes" in info else "master_replid"
+    expected = info[field]
     while info["role"] != "master":
         primary = _at(node, info["master_host"], info["master_port"])
         info = _info(primary)
         # An address such as 127.0.0.1 may lead to another server from here than from the replica.
-        if info.get(same) != history or primary in chain:
+        if info.get(field) != expected or primary in chain:
             raise ToolError(
                 f"{node.name} has no copy of the data at {primary.name}. Name a primary."
             )
@@ -107,7 +108,7 @@ def _monitored(sentinel: Target, login: Target) -> list[Source]:
     for group in groups:
         primary = _at(login, group["ip"], group["port"])
         info = _info(primary)
-        if (info["role"], info["run_id"]) != ("master", group["runid"]):
+        if info["role"] != "master" or info["run_id"] != group["runid"]:
             raise ToolError(
                 f"{primary.name} is not the primary that the Sentinel knows. Try again."
             )
@@ -155,7 +156,10 @@ def _fetch(source: Source, path: str) -> int:
     try:
         for _, key in read_keys(path):
             count += 1
-            if source.slots and not source.slots >> (slot := slot_of(key.name)) & 1:
+            if not source.slots:
+                continue
+            slot = slot_of(key.name)
+            if not source.slots >> slot & 1:
                 raise ToolError(
                     f"{source.target.name} has keys in slot {slot}, which is not its own."
                 )
@@ -209,9 +213,7 @@ def main(arguments: list[str], program: str = "pyredis backup") -> int:
     path = os.path.realpath(folder)
     if os.path.lexists(folder) or os.path.lexists(path):
         raise ToolError(f"{folder} exists. Each backup needs a new folder.")
-    entry, group = locate(options, options.server)
-    if group and not entry.password:  # its Sentinels may need none, although its servers do
-        entry = entry._replace(password=Target(*group["targets"][group["primary"]]).password)
+    entry, _ = locate_with_data_login(options)
     exit_on_signals()  # so that the temporary folder is removed
     try:
         back_up(entry, options.sentinel_pass, path)

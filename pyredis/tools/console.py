@@ -63,8 +63,10 @@ class Progress:
         if not self._is_terminal or self._clock() < self._due_s:
             return
         self._due_s = self._clock() + _INTERVAL_S
-        bar = self._bar = self._bar or self._new_bar()
-        bar.update(bar.task_ids[0], completed=done_bytes, description=f"{keys} keys", refresh=True)
+        if self._bar is None:
+            self._bar = self._new_bar()
+        (task,) = self._bar.task_ids
+        self._bar.update(task, completed=done_bytes, description=f"{keys} keys", refresh=True)
 
     def clear(self) -> None:
         """Remove the bar, so that other text can be printed."""
@@ -158,7 +160,7 @@ def format_size(size: float) -> str:
     return f"{size:.0f}{unit}" if unit == "B" else f"{size:.1f}{unit}"
 
 
-def confirm(question: str, yes: bool = False) -> bool:
+def confirm(question: str, *, yes: bool = False) -> bool:
     """Ask a yes/no question, and return whether the answer is "y" or "yes".
 
     With ``yes``, return True without reading an answer.
@@ -183,9 +185,11 @@ def cause(error: OSError, path: str) -> str:
 
 def free_path(path: str) -> str:
     """Return ``path`` if it does not exist, otherwise the first unused ``path-2``, ``path-3``..."""
-    free, number = path, 2
+    free = path
+    number = 2
     while os.path.lexists(free):
-        free, number = f"{path}-{number}", number + 1
+        free = f"{path}-{number}"
+        number = number + 1
     return free
 
 

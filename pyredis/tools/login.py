@@ -71,7 +71,13 @@ def add_sentinel_login(parser: argparse.ArgumentParser) -> None:
 
 
 class _HostOrHelp(argparse.Action):
-    def __call__(self, parser: Any, options: Any, value: Any, _: str | None = None) -> None:
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        options: argparse.Namespace,
+        value: object,
+        _: str | None = None,
+    ) -> None:
         if value is None:
             parser.print_help()
             parser.exit()
@@ -90,7 +96,8 @@ def _is_port(text: str) -> bool:
 
 def target_at(options: argparse.Namespace, name: str = "") -> Target:
     """Return the server with this name, or else the one that the options name. Raises ToolError."""
-    return locate(options, name)[0]
+    target, _ = locate(options, name)
+    return target
 
 
 def address_of(options: argparse.Namespace, name: str) -> str:
@@ -104,33 +111,61 @@ def locate(
 ) -> tuple[Target, control.Description | None]:
     """Return what ``target_at`` does, and the group of ``pyredis up`` that the server is in."""
     name = name or options.url
-    password = os.environ.get("REDISCLI_AUTH", "") if options.password is None else options.password
-    files = options.cacert, options.cert, options.key
-    host, port = options.host or _DEFAULT.host, options.port or _DEFAULT.port
-    # Unlike in redis-cli, a forgotten --tls does not send the password in clear.
-    tls = options.tls or options.insecure or any(files)
-    target = Target(
-        host, port, options.socket, options.user, password, tls, *files, options.insecure
-    )
+    target = _from_options(options)
     has_place = options.host or options.port or options.socket
-    if ":" not in name and (name or not has_place):
-        if (group := _group_named(name, options.port or 0)) is None:
-            return target, None
-        node = Target(*group["targets"][group["primary"] if name in ("", "primary") else name])
+    if "://" in name:
+        target = _with_url(target, name)
+        member = _member_at(target)
+    elif ":" in name:
+        target = _with_address(target, name)
+        member = _member_at(target)
+    elif has_place and not name:
+        member = _member_at(target)
     else:
-        target = _with_url(target, name) if "://" in name else _with_address(target, name)
-        if (found := _member_at(target)) is None:
-            return target, None
-        node, group = found
+        member = _member_named(name, options.port or 0)
+    if member is None:
+        return target, None
+    node, group = member
     if not target.password and options.password is None and target.user in ("", node.user):
         target = target._replace(user=node.user, password=node.password)
-    tls, ca_file = target.tls or node.tls, target.ca_file or node.ca_file
+    tls = target.tls or node.tls
+    ca_file = target.ca_file or node.ca_file
     return target._replace(host=node.host, port=node.port, tls=tls, ca_file=ca_file), group
 
 
+def locate_with_data_login(
+    options: argparse.Namespace,
+) -> tuple[Target, control.Description | None]:
+    """Like ``locate``, for a tool that goes on from the named server to the data servers.
+
+    In a group of ``pyredis up``, these may need a password although the Sentinels do not.
+    """
+    target, group = locate(options, options.server)
+    if group and not target.password:
+        primary = Target(*group["targets"][group["primary"]])
+        target = target._replace(password=primary.password)
+    return target, group
+
+
+def _from_options(options: argparse.Namespace) -> Target:
+    password = os.environ.get("REDISCLI_AUTH", "") if options.password is None else options.password
+    # Unlike in redis-cli, a forgotten --tls does not send the password in clear.
+    implies_tls = any((options.insecure, options.cacert, options.cert, options.key))
+    return Target(
+        host=options.host or _DEFAULT.host,
+        port=options.port or _DEFAULT.port,
+        unix_path=options.socket,
+        user=options.user,
+        password=password,
+        tls=options.tls or implies_tls,
+        ca_file=options.cacert,
+        cert_file=options.cert,
+        key_file=options.key,
+        insecure=options.insecure,
+    )
+
+
 def _with_address(target: Target, address: str) -> Target:
-    if not address:
-        return target
     host, _, port = address.rpartition(":")
     if not _is_port(port):
         raise ToolError(f"{address}: expected HOST:PORT or a URL")
@@ -162,8 +197,11 @@ def _with_url(target: Target, text: str) -> Target:
     )
 
 
-def _group_named(name: str, port: int) -> control.Description | None:
-    """Return the group that has a node with this name; for "", the only group, if one runs."""
+def _member_named(name: str, port: int) -> tuple[Target, control.Description] | None:
+    """Return the node with this name, and its group. Raises ToolError.
+
+    Without a name, it is the primary of the only group, or None if no group runs.
+    """
     try:
         control.running()
     except ToolError:
@@ -173,10 +211,12 @@ def _group_named(name: str, port: int) -> control.Description | None:
             raise
         raise ToolError(f"{name}: expected HOST:PORT or a URL") from None
     group = control.describe(control.choose([name], port))
-    if name not in ("", "primary", *group["targets"]):
+    if name in ("", "primary"):
+        name = group["primary"]
+    elif name not in group["targets"]:
         names = ", ".join(group["targets"])
         raise ToolError(f"{name}: expected HOST:PORT, a URL, or one of {names}")
-    return group
+    return Target(*group["targets"][name]), group
 
 
 def _member_at(target: Target) -> tuple[Target, control.Description] | None:

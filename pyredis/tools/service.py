@@ -87,7 +87,8 @@ class Settings(NamedTuple):
     @property
     def port(self) -> int:
         """The port of this server."""
-        return _address(self.name, SENTINEL_PORT if self.role == "sentinel" else NODE_PORT)[1]
+        _, port = _address(self.name, SENTINEL_PORT if self.role == "sentinel" else NODE_PORT)
+        return port
 
     @property
     def host(self) -> str:
@@ -97,7 +98,7 @@ class Settings(NamedTuple):
     def connect(self, name: str, default_port: int) -> Client:
         """Connect to a member of the deployment. Raises ClientError."""
         host, port = _address(name, default_port)
-        ca_file = self.tls_dir and os.path.join(self.tls_dir, "ca.crt")
+        ca_file = os.path.join(self.tls_dir, "ca.crt") if self.tls_dir else ""
         target = Target(host, port, password=self.password, tls=bool(ca_file), ca_file=ca_file)
         # Probes use the loopback address, which works without DNS but is not in the certificate.
         return Client(target._replace(insecure=host == "127.0.0.1"), REPLY_S)
@@ -116,14 +117,14 @@ def _node_name(host: str, port: object) -> str:
 def read_settings(environment: Mapping[str, str]) -> Settings:
     """Return the settings in these environment variables. Raises ToolError."""
     settings = Settings(
-        environment.get("PYREDIS_ROLE", "node"),
-        environment.get("PYREDIS_NAME", ""),
-        tuple(environment.get("PYREDIS_SENTINELS", "").replace(",", " ").split()),
-        environment.get("PYREDIS_PRIMARY", ""),
-        Path(environment.get("PYREDIS_CONFIG_DIR", "/etc/pyredis")),
-        environment.get("PYREDIS_TLS_DIR", ""),
-        environment.get("REDISCLI_AUTH", ""),
-        tuple(environment.get("PYREDIS_PEERS", "").replace(",", " ").split()),
+        role=environment.get("PYREDIS_ROLE", "node"),
+        name=environment.get("PYREDIS_NAME", ""),
+        sentinels=tuple(environment.get("PYREDIS_SENTINELS", "").replace(",", " ").split()),
+        first_primary=environment.get("PYREDIS_PRIMARY", ""),
+        config_dir=Path(environment.get("PYREDIS_CONFIG_DIR", "/etc/pyredis")),
+        tls_dir=environment.get("PYREDIS_TLS_DIR", ""),
+        password=environment.get("REDISCLI_AUTH", ""),
+        peers=tuple(environment.get("PYREDIS_PEERS", "").replace(",", " ").split()),
     )
     if settings.role not in ROLES:
         raise ToolError(f"PYREDIS_ROLE must be one of: {', '.join(ROLES)}.")
@@ -149,7 +150,7 @@ class Answer(NamedTuple):
 
     epoch: int
     primary: str
-    replicas: tuple[tuple[str, int], ...] = ()  # the name and offset of each; -1 if it is down
+    replicas: Mapping[str, int | None] = {}  # the offset of each, by name; None if it is down
     down_ms: int = 0  # for how long the primary has been down
     limit_ms: int = 0  # the longest wait for a better copy (ha-data-wait)
     sentinel: str = ""
@@ -183,32 +184,31 @@ def ask_sentinels(settings: Settings) -> list[Answer]:
         except ClientError as error:
             _log(str(error))
             continue
-        replicas = tuple(
-            (
-                _node_name(each["ip"], each["port"]),
-                int(each["slave-repl-offset"]) if each["flags"] == "slave" else -1,
-            )
-            for each in listed
-        )
+        replicas = {}
+        for replica in listed:
+            is_up = replica["flags"] == "slave"
+            name = _node_name(replica["ip"], replica["port"])
+            replicas[name] = int(replica["slave-repl-offset"]) if is_up else None
         primary = _node_name(state["ip"], state["port"])
         limit_ms = wait_limit_ms(int(own["ha-data-wait"]), int(state["down-after-milliseconds"]))
-        epoch, down_ms = int(state["config-epoch"]), int(state.get("s-down-time", 0))
+        epoch = int(state["config-epoch"])
+        down_ms = int(state.get("s-down-time", 0))
         answers.append(Answer(epoch, primary, replicas, down_ms, limit_ms, host))
     return answers
 
 
 def ask_replicas(settings: Settings, answers: Sequence[Answer]) -> dict[str, Replica | None]:
     """Return the report of each replica that a Sentinel knows; None if it is away or loading."""
-    names = {name for each in answers for name, _ in each.replicas} - {settings.name}
+    names = {name for each in answers for name in each.replicas} - {settings.name}
     replicas: dict[str, Replica | None] = dict.fromkeys(sorted(names))
     for name in replicas:
         with contextlib.suppress(ClientError), settings.connect(name, NODE_PORT) as client:
             state = client.info()
             if state["loading"] == "0":
                 replicas[name] = Replica(
-                    position.parse(position.annotation(state.get("aof_position", ""))),
-                    1000 * int(state["uptime_in_seconds"]),
-                    state.get("master_link_down_since_seconds") == "-1",
+                    position=position.parse(position.annotation(state.get("aof_position", ""))),
+                    uptime_ms=1000 * int(state["uptime_in_seconds"]),
+                    has_restarted=state.get("master_link_down_since_seconds") == "-1",
                 )
     return replicas
 
@@ -237,7 +237,12 @@ def choose_primary(settings: Settings, answers: Sequence[Answer]) -> str:
         raise Wait(
             "Waiting for a majority of the Sentinels: a minority may have missed a failover."
         )
-    return max(answers).primary
+    return _latest(answers).primary
+
+
+def _latest(answers: Sequence[Answer]) -> Answer:
+    """Return the answer with the highest epoch. The name breaks a tie, so that all nodes agree."""
+    return max(answers, key=lambda answer: (answer.epoch, answer.primary))
 
 
 def compare(
@@ -273,7 +278,7 @@ def informed_sentinels(
     }
     if len(offsets) < len(replicas):
         return []  # one may still come, or has kept running and is promoted without a wait
-    return [each.sentinel for each in answers if each.down_ms and dict(each.replicas) == offsets]
+    return [each.sentinel for each in answers if each.down_ms and each.replicas == offsets]
 
 
 def _wait_for_primary(settings: Settings) -> str:
@@ -285,9 +290,11 @@ def _wait_for_primary(settings: Settings) -> str:
     while True:
         answers = ask_sentinels(settings)
         try:
-            if (primary := choose_primary(settings, answers)) != settings.name:
+            primary = choose_primary(settings, answers)
+            if primary != settings.name:
                 return primary
-            since_s = since_s or time.monotonic()
+            if since_s is None:
+                since_s = time.monotonic()
             replicas = ask_replicas(settings, answers)
             if replicas and not has_data:
                 raise Replace(
@@ -326,17 +333,23 @@ def _rejoin(settings: Settings) -> None:
     if path.exists() and path.read_text("utf-8").count("@") > 1:  # it knows other nodes
         return
     is_member = False
-    while (found := ask_peers(settings)) or is_member:
-        if found and (old := rejoin.former_self(found[1], settings.name)):
+    while True:
+        found = ask_peers(settings)
+        if found is not None:
             epoch, view = found
+            old = rejoin.former_self(view, settings.name)
+            assert old is not None
             if not rejoin.heirs(view, old):
                 _log(f"This node has lost its files, and rejoins the cluster as {old.id}.")
-                return _write(path, rejoin.nodes_conf(view, old, NODE_PORT, epoch), comment="")
-            is_member = True
+                _write(path, rejoin.nodes_conf(view, old, NODE_PORT, epoch), comment="")
+                return
+            is_member = True  # From now on, silent peers do not mean that the cluster is new.
             _log(
                 "Waiting for a failover: as an empty primary this node would erase its replicas. "
                 "If none is promoted, send one of them CLUSTER FAILOVER FORCE."
             )
+        elif not is_member:
+            return
         time.sleep(POLL_S)
 
 
@@ -354,6 +367,7 @@ def _log(text: str) -> None:
 
 
 def _line(*words: object) -> str:
+    """Return a directive whose last word is quoted."""
     *names, value = map(str, words)
     return " ".join([*names, quote(os.fsencode(value)).decode()])
 
@@ -382,7 +396,8 @@ def node_lines(settings: Settings, primary: str) -> list[str]:
         lines.append(_line("replica-announce-ip", settings.host))
         lines.append("aof-position-enabled yes")
         if primary != settings.name:
-            lines.append("replicaof {} {}".format(*_address(primary)))
+            host, port = _address(primary)
+            lines.append(f"replicaof {host} {port}")
     else:
         lines.append("min-replicas-to-write 0")  # a single node has no replicas
     return lines
@@ -403,13 +418,14 @@ def sentinel_lines(
         _line("sentinel auth-pass", GROUP, settings.password),
     ]
     replaced = {tuple(line.split()[:2]) for line in own}
-    state = [e for e in old if e.startswith("sentinel ") and tuple(e.split()[:2]) not in replaced]
+    kept = [line for line in old if tuple(line.split()[:2]) not in replaced]
+    state = [line for line in kept if line.startswith("sentinel ")]
     if not state:
-        epoch, primary, *_ = max(answers, default=Answer(0, settings.first_primary))
-        host, port = _address(primary)
+        latest = _latest(answers) if answers else Answer(0, settings.first_primary)
+        host, port = _address(latest.primary)
         state = [
             f"sentinel monitor {GROUP} {host} {port} {majority(len(settings.sentinels))}",
-            f"sentinel config-epoch {GROUP} {epoch}",
+            f"sentinel config-epoch {GROUP} {latest.epoch}",
         ]
     return [*state, *own]
 
@@ -434,27 +450,42 @@ def start(settings: Settings, options: Sequence[str]) -> int:
     exit_on_signals()  # process 1 of a container ignores the signals that it has no handler for
     try:
         if settings.role == "sentinel":
-            path, module = Path("sentinel.conf").absolute(), "pyredis.sentinel"
-            template = settings.config_dir / "sentinel.conf"
-            if path == template.absolute():
-                raise ToolError("The working directory must not be PYREDIS_CONFIG_DIR.")
-            old = path.read_text("utf-8").splitlines() if path.exists() else []
-            answers = [] if old else ask_sentinels(settings) or ask_first_primary(settings)
-            _write(
-                path,
-                sentinel_lines(settings, template.read_text("utf-8").splitlines(), old, answers),
-            )
+            module = "pyredis.sentinel"
+            path = _configure_sentinel(settings)
         else:
-            path, module = Path("redis.conf").absolute(), "pyredis"
-            if settings.role == "cluster":
-                _rejoin(settings)
-            is_monitored = settings.role == "node" and settings.sentinels
-            _write(path, node_lines(settings, _wait_for_primary(settings) if is_monitored else ""))
+            module = "pyredis"
+            path = _configure_node(settings)
     except OSError as error:
         raise ToolError(cause(error, os.getcwd())) from error
     except ManifestError as error:
         raise ToolError(str(error)) from error
     processes.restart(["-P", "-m", module, str(path), *options])
+
+
+def _configure_sentinel(settings: Settings) -> Path:
+    """Write a Sentinel's configuration file, and return its path."""
+    path = Path("sentinel.conf").absolute()
+    template = settings.config_dir / "sentinel.conf"
+    if path == template.absolute():
+        raise ToolError("The working directory must not be PYREDIS_CONFIG_DIR.")
+    old = path.read_text("utf-8").splitlines() if path.exists() else []
+    answers = []
+    if not old:
+        answers = ask_sentinels(settings) or ask_first_primary(settings)
+    _write(path, sentinel_lines(settings, template.read_text("utf-8").splitlines(), old, answers))
+    return path
+
+
+def _configure_node(settings: Settings) -> Path:
+    """Wait until a data node may start, write its configuration file, and return the path."""
+    path = Path("redis.conf").absolute()
+    primary = ""
+    if settings.role == "cluster":
+        _rejoin(settings)
+    elif settings.sentinels:
+        primary = _wait_for_primary(settings)
+    _write(path, node_lines(settings, primary))
+    return path
 
 
 def live(settings: Settings) -> None:
@@ -495,7 +526,8 @@ def handover(settings: Settings) -> None:
             priority = client.config("replica-priority")
             client.call("CONFIG", "SET", "replica-priority", 0)
     except ClientError as error:
-        return _log(f"No handover: {error}")
+        _log(f"No handover: {error}")
+        return
     try:
         _log(_leave(settings))
     finally:
@@ -517,23 +549,34 @@ def _leave(settings: Settings) -> str:
         except ClientError as error:
             return f"No handover: {error}"
         listed = re.findall(r"\bip=([^,]+),port=(\d+)", " ".join(state.values()))
-        primary, attached = _followed(state), [_node_name(*each) for each in listed]
-        stopping |= {n for n in ([primary] if primary else attached) if _is_stopping(settings, n)}
-        if passed_s < NOTICE_S or state["master_failover_state"] != "no-failover":
-            pass
-        elif primary in stopping and state["master_link_status"] == "up":
-            _log(f"Waiting for {primary}, the primary, to stop first.")
-        elif not primary and stopping.issuperset(attached):
-            return "No handover: no replica is connected that stays."
-        elif not (primaries := {answer.primary for answer in ask_sentinels(settings)}):
-            return "No handover: no Sentinel answers."
-        elif settings.name not in primaries:
-            if primary:  # else it has just been promoted or replaced, and its role is unsettled
-                return f"The primary is {' or '.join(sorted(primaries))}."
-        elif not primary and primaries == {settings.name}:
-            _request_failover(settings, settings.sentinels, "COORDINATED")
+        primary = _followed(state)
+        attached = [_node_name(*each) for each in listed]
+        partners = [primary] if primary else attached
+        stopping |= {name for name in partners if _is_stopping(settings, name)}
+        if passed_s >= NOTICE_S and state["master_failover_state"] == "no-failover":
+            if primary in stopping and state["master_link_status"] == "up":
+                _log(f"Waiting for {primary}, the primary, to stop first.")
+            elif not primary and stopping.issuperset(attached):
+                return "No handover: no replica is connected that stays."
+            elif outcome := _consult_sentinels(settings, is_primary=not primary):
+                return outcome
         time.sleep(POLL_S)
     return f"No handover within {HANDOVER_S:g} seconds."
+
+
+def _consult_sentinels(settings: Settings, *, is_primary: bool) -> str | None:
+    """Request a switch if this node is the primary. Return the outcome once it may stop.
+
+    If the Sentinels disagree with the node, it has just been promoted or replaced, and must wait.
+    """
+    primaries = {answer.primary for answer in ask_sentinels(settings)}
+    if not primaries:
+        return "No handover: no Sentinel answers."
+    if not is_primary and settings.name not in primaries:
+        return f"The primary is {' or '.join(sorted(primaries))}."
+    if is_primary and primaries == {settings.name}:
+        _request_failover(settings, settings.sentinels, "COORDINATED")
+    return None
 
 
 def _is_stopping(settings: Settings, name: str) -> bool:
@@ -543,6 +586,7 @@ def _is_stopping(settings: Settings, name: str) -> bool:
 
 
 def _request_failover(settings: Settings, sentinels: Iterable[str], *options: str) -> None:
+    """Ask these Sentinels in turn, until one begins a failover or has one in progress."""
     for host in sentinels:
         try:
             with settings.connect(host, SENTINEL_PORT) as client:

@@ -46,6 +46,10 @@ _QUESTIONS: Final = {
 """For each kind of group: the title of the answers, and the command."""
 
 
+Answers = dict[str, list[str]]
+"""One node's reply to WHY: the lines of text for each topic."""
+
+
 class Question(NamedTuple):
     """A WHY command, and the nodes to send it to."""
 
@@ -68,7 +72,8 @@ def question_for_group(group: control.Description) -> Question:
     # Beside Sentinels, which have IDs, the data servers take no decisions.
     asked = [name for name, _, _, node_id in nodes if node_id] or list(group["targets"])
     targets = [Target(*group["targets"][name]) for name in asked]
-    return Question(*_QUESTIONS[group["kind"]], targets, names, group["last_failover"])
+    title, words = _QUESTIONS[group["kind"]]
+    return Question(title, words, targets, names, group["last_failover"])
 
 
 def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
@@ -91,13 +96,17 @@ def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
         mode = server.get("redis_mode") or server.get("server_mode")  # Valkey's
         if mode == "cluster":
             view = read_view(_text(client.call("CLUSTER", "NODES")))
-            peers = {e.id: (e.host, e.port) for e in view.lines.values() if e.is_member}
+            peers = {
+                line.id: (line.host, line.port) for line in view.lines.values() if line.is_member
+            }
             yield question(*_QUESTIONS["cluster"], peers | {view.myself.id: own})
         elif mode == "sentinel":
             for group in client.call("SENTINEL", "MASTERS"):
                 name = _text(_fields(group)["name"])
                 others = map(_fields, client.call("SENTINEL", "SENTINELS", name))
-                peers = {_text(e["name"]): (_text(e["ip"]), int(e["port"])) for e in others}
+                peers = {
+                    _text(peer["name"]): (_text(peer["ip"]), int(peer["port"])) for peer in others
+                }
                 peers[_text(client.call("SENTINEL", "MYID"))] = own
                 yield question(f"Group {name}", ("SENTINEL", "WHY", name), peers)
         elif members := client.info("raft").get("raft_nodes"):
@@ -105,10 +114,11 @@ def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
             yield question(*_QUESTIONS["raft"], peers)
         elif (hello := _next_hello(first)) is not None:
             host, port, name = hello
-            login = first._replace(user="", password=sentinel_password)
-            login = login if sentinel_password else first
-            found = questions(login._replace(host=host, port=port, unix_path=""))
-            yield from (each for each in found if each.words[2:] == (name,))
+            sentinel = first._replace(host=host, port=port, unix_path="")
+            if sentinel_password:
+                sentinel = sentinel._replace(user="", password=sentinel_password)
+            found = questions(sentinel)
+            yield from (each for each in found if each.words == ("SENTINEL", "WHY", name))
 
 
 def _next_hello(server: Target) -> tuple[str, int, str] | None:
@@ -117,34 +127,34 @@ def _next_hello(server: Target) -> tuple[str, int, str] | None:
     with Client(server, _HELLO_S) as client, contextlib.suppress(TransportError):
         client.call("SUBSCRIBE", "__sentinel__:hello")
         while time.monotonic() < deadline_s:
-            fields = _text(client.read()[2]).split(",")
-            if len(fields) == 8 and fields[1].isdecimal():
-                return fields[0], int(fields[1]), fields[4]
+            match _text(client.read()[2]).split(","):
+                case [host, port, _, _, group, _, _, _] if port.isdecimal():
+                    return host, int(port), group
     return None
 
 
 def show(question: Question) -> bool:
     """Ask all nodes and print their answers by topic. Return whether any node answered."""
 
-    def ask(target: Target) -> dict[str, list[str]] | ClientError:
+    def ask(target: Target) -> Answers | ClientError:
         try:
             with Client(target, _TIMEOUT_S) as client, reading_replies(target.name):
-                return {
-                    topic: list(map(_text, filter(None, each if type(each) is list else [each])))
-                    for topic, each in _fields(client.call(*question.words)).items()
-                }
+                return _parse_answers(client.call(*question.words))
         except ClientError as error:
             return error
 
-    targets, named = question.targets, question.names.named
+    targets = question.targets
+    named = question.names.named
     with ThreadPoolExecutor(min(len(targets), _THREADS_MAX)) as pool:
         replies = list(pool.map(ask, targets))
+    # For each topic: the nodes that have given the same answer, by the lines of that answer.
     topics: dict[str, dict[tuple[str, ...], list[str]]] = {}
     echo(question.title)
     for target, answers in zip(targets, replies, strict=True):
         name = named(target.name)
         if isinstance(answers, ClientError):
-            _print(2, f"{name} did not answer: {str(answers).rpartition(f'{target.name}: ')[2]}")
+            _, _, reason = str(answers).rpartition(f"{target.name}: ")
+            _print(2, f"{name} did not answer: {reason}")
             continue
         for topic, texts in answers.items():
             if lines := tuple(map(named, texts)):
@@ -160,10 +170,19 @@ def show(question: Question) -> bool:
     return bool(topics)
 
 
+def _parse_answers(reply: list[Any]) -> Answers:
+    answers = {}
+    for topic, value in _fields(reply).items():
+        lines = value if type(value) is list else [value]
+        answers[topic] = [_text(line) for line in lines if line]
+    return answers
+
+
 def _print(indent: int, *lines: str) -> None:
     """Print indented lines. On a terminal, wrap them between words."""
     width = shutil.get_terminal_size().columns if sys.stdout.isatty() else sys.maxsize
-    first, rest = " " * indent, " " * (indent + 2)
+    first = " " * indent
+    rest = " " * (indent + 2)
     wrapper = textwrap.TextWrapper(width, first, rest, break_on_hyphens=False)
     echo(*map(wrapper.fill, lines), sep="\n")
 
@@ -192,4 +211,4 @@ def main(arguments: list[str], program: str = "pyredis why") -> int:
     if not found:
         raise ToolError(f"{first.name} is not in a cluster, nor in a group with Sentinels or Raft")
     answered = [show(question) for question in found]
-    return int(not all(answered))
+    return 0 if all(answered) else 1

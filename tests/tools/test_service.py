@@ -80,7 +80,7 @@ def test_a_returning_primary_yields_to_a_replica_with_more() -> None:
 def test_a_returning_primary_waits_for_a_replica_less_long_than_the_sentinels(
     other: Replica | None, down_ms: int, waited_ms: int, waits: bool
 ) -> None:
-    answers = [Answer(0, "a", (), down_ms, 50_000)]
+    answers = [Answer(0, "a", {}, down_ms, 50_000)]
     with pytest.raises(Wait, match="40 seconds for") if waits else contextlib.nullcontext():
         compare(at(9), {"b": other, "c": None}, answers, waited_ms)
 
@@ -88,9 +88,9 @@ def test_a_returning_primary_waits_for_a_replica_less_long_than_the_sentinels(
 def test_only_a_sentinel_that_has_seen_all_replicas_is_told_to_promote_one() -> None:
     replicas = {"b": Replica(at(5), 0, True), "c": Replica(at(9), 0, True)}
     answers = [
-        Answer(0, "a", (("b", 5), ("c", -1)), 1, 0, "s1"),
-        Answer(0, "a", (("b", 5), ("c", 9)), 0, 0, "s2"),
-        Answer(0, "a", (("b", 5), ("c", 9)), 1, 0, "s3"),
+        Answer(0, "a", {"b": 5, "c": None}, 1, 0, "s1"),
+        Answer(0, "a", {"b": 5, "c": 9}, 0, 0, "s2"),
+        Answer(0, "a", {"b": 5, "c": 9}, 1, 0, "s3"),
     ]
     assert informed_sentinels(replicas, answers) == ["s3"]
     assert informed_sentinels({**replicas, "c": None}, answers) == []

@@ -116,27 +116,57 @@ def main(arguments: list[str], program: str = "pyredis cluster") -> int:
     """Run ``pyredis cluster``, and return the exit status. Raises ToolError or ClientError."""
     parser = _parser(program)
     options = parser.parse_args(arguments)
-    if options.command == "create":
-        targets = [target_at(options, address) for address in options.addresses]
-        return create(targets, options.replicas, options.yes, options.timeout)
-    if options.command == "replicate":
-        node, primary = target_at(options, options.node), address_of(options, options.primary)
-        return replicate(node, primary, options.yes, options.timeout)
+    match options.command:
+        case "create":
+            targets = [target_at(options, address) for address in options.addresses]
+            return create(targets, options.replicas, options.timeout, yes=options.yes)
+        case "replicate":
+            node = target_at(options, options.node)
+            primary = address_of(options, options.primary)
+            return replicate(node, primary, options.timeout, yes=options.yes)
+        case "add-node":
+            return _add_node(options)
+        case "forget":
+            entry = target_at(options, options.server)
+            return forget(entry, address_of(options, options.node), yes=options.yes)
+        case "reshard":
+            return _reshard(parser, options)
+        case _:  # "check", or its alias
+            return _check(options)
+
+
+def _add_node(options: argparse.Namespace) -> int:
     entry = target_at(options, options.server)
-    if options.command == "add-node":
-        of = None if options.primary else address_of(options, options.replica_of)
-        return add_node(entry, target_at(options, options.node), of, options.yes, options.timeout)
-    if options.command == "forget":
-        return forget(entry, address_of(options, options.node), options.yes)
-    if options.command != "reshard":
-        if not options.repair:
-            return check_cluster(entry)
-        with closing(Inspector(entry)) as inspector:
-            return repair(inspector, inspector.diagnose())
+    replica_of = address_of(options, options.replica_of)
+    new = target_at(options, options.node)
+    return add_node(
+        entry,
+        new,
+        options.timeout,
+        replica_of=replica_of,
+        as_primary=options.primary,
+        yes=options.yes,
+    )
+
+
+def _check(options: argparse.Namespace) -> int:
+    entry = target_at(options, options.server)
+    if not options.repair:
+        return check_cluster(entry)
+    with closing(Inspector(entry)) as inspector:
+        return repair(inspector, inspector.diagnose())
+
+
+def _reshard(parser: argparse.ArgumentParser, options: argparse.Namespace) -> int:
+    entry = target_at(options, options.server)
     if options.balance and (options.to or options.source):
         parser.error("--balance takes neither --to nor --from")
     if not options.balance and not options.to:
         parser.error("--slots and --count need --to")
-    to, source = (address_of(options, each) for each in (options.to, options.source))
-    request = Request(to, options.slots, options.count or 0, source)
-    return reshard(entry, request, options.yes, options.timeout)
+    request = Request(
+        target=address_of(options, options.to),
+        slots=options.slots,
+        amount=options.count or 0,
+        source=address_of(options, options.source),
+    )
+    return reshard(entry, request, options.timeout, yes=options.yes)

@@ -13,7 +13,7 @@ from contextlib import ExitStack, closing
 from ipaddress import ip_address
 from typing import Final
 
-from pyredis.cluster.model.slots import describe, span
+from pyredis.cluster.model.slots import describe, of
 from pyredis.local.cluster import is_converged
 from pyredis.protocol.client.blocking import Client, Target
 from pyredis.protocol.nodes import SLOTS, divide_slots
@@ -47,8 +47,9 @@ def place(hosts: Sequence[str], replicas: int) -> list[list[int]]:
         # Prefer a host without a replica of this shard, then one with few primaries, then one that
         # has few later chances to get a primary.
         ranks = {host: (copies[host], primaries[host], remaining[host]) for host in copies}
-        primary = shard[min(range(len(shard)), key=[ranks[hosts[n]] for n in shard].__getitem__)]
-        shard.sort(key=primary.__ne__)
+        primary = min(shard, key=lambda node: ranks[hosts[node]])
+        shard.remove(primary)
+        shard.insert(0, primary)
         primaries[hosts[primary]] += 1
         remaining -= copies
     return shards
@@ -64,7 +65,7 @@ class _Node:
         self.id = self.view.myself.id
         # CLUSTER MEET takes no host names.
         self.ip = resolve(client.target.host)
-        self.slots = (0, -1)  # the first and last slot of a primary
+        self.slots = range(0)  # those of a primary
         self.primary: _Node | None = None
 
     def read_view(self) -> View:
@@ -76,10 +77,10 @@ class _Node:
         own = self.view.myself
         if self.primary is not None:
             return not own.slots and own.primary_id in ("", self.primary.id)
-        return not own.primary_id and own.slots in (0, span(*self.slots))
+        return not own.primary_id and own.slots in (0, of(self.slots))
 
 
-def create(targets: Sequence[Target], replicas: int, yes: bool, timeout_s: float) -> int:
+def create(targets: Sequence[Target], replicas: int, timeout_s: float, *, yes: bool) -> int:
     """Create a cluster, and return the exit status. Raises ToolError or ClientError.
 
     ``timeout_s`` limits each wait: for a node to start, and for the nodes to agree.
@@ -88,13 +89,9 @@ def create(targets: Sequence[Target], replicas: int, yes: bool, timeout_s: float
     with ExitStack() as stack:
         nodes = [_Node(stack.enter_context(connect(each, timeout_s))) for each in targets]
         if lost := _lost_ids(nodes):
-            return _repair(nodes, lost, yes, timeout_s)
+            return _repair(nodes, lost, timeout_s, yes=yes)
         _check_unused(nodes)
-        shards = [[nodes[n] for n in shard] for shard in place([n.ip for n in nodes], replicas)]
-        for (primary, *others), slots in zip(shards, divide_slots(len(shards)), strict=True):
-            primary.slots = slots
-            for node in others:
-                node.primary = primary
+        shards = _plan(nodes, replicas)
         if changed := next((node for node in nodes if not node.follows_plan()), None):
             views = [node.view for node in nodes]
             if uncovered(views) or any(len(view.lines) < len(nodes) for view in views):
@@ -102,35 +99,53 @@ def create(targets: Sequence[Target], replicas: int, yes: bool, timeout_s: float
             print("These nodes already form a cluster. Nothing was changed.")
             return 0
         _show(shards)
-        if not confirm("Create this cluster?", yes):
+        if not confirm("Create this cluster?", yes=yes):
             return 1
         _join(nodes, [shard[0] for shard in shards], timeout_s)
     print(f"The cluster is ready: {len(shards)} shards, all {SLOTS} slots covered.")
     return 0
 
 
+def _plan(nodes: Sequence[_Node], replicas: int) -> list[list[_Node]]:
+    """Give each node its slots or its primary. Return the shards, each with its primary first."""
+    placement = place([node.ip for node in nodes], replicas)
+    shards = [[nodes[index] for index in indexes] for indexes in placement]
+    for (primary, *others), (first, last) in zip(shards, divide_slots(len(shards)), strict=True):
+        primary.slots = range(first, last + 1)
+        for node in others:
+            node.primary = primary
+    return shards
+
+
 def _lost_ids(nodes: Sequence[_Node]) -> set[str]:
-    """Return the members whose places the listed nodes that are alone can take, one each."""
+    """Return the IDs that listed nodes had before they lost their files.
+
+    Such a node knows no other, and the others know a member that is not listed. If the numbers of
+    these two kinds differ, there is another explanation, and the result is empty.
+    """
     alone = {node.id for node in nodes if len(node.view.lines) == 1}
-    known = {e.id for n in nodes for e in n.view.lines.values() if "handshake" not in e.flags}
+    lines = [line for node in nodes for line in node.view.lines.values()]
+    known = {line.id for line in lines if "handshake" not in line.flags}
     strangers = known - {node.id for node in nodes}
     return strangers if len(strangers) == len(alone) else set()
 
 
-def _repair(nodes: Sequence[_Node], lost: set[str], yes: bool, timeout_s: float) -> int:
+def _repair(nodes: Sequence[_Node], lost: set[str], timeout_s: float, *, yes: bool) -> int:
     entry = next(node.client.target for node in nodes if len(node.view.lines) > 1)
     alone = [node for node in nodes if len(node.view.lines) == 1]
     with closing(Inspector(entry)) as inspector:
         if running := [view.myself for view in inspector.views if view.myself.id in lost]:
             raise ToolError(f"{entry.name} is already in a cluster with {running[0].address}.")
         names = ", ".join(node.name for node in alone)
-        if not confirm(f"Add {names} again, in place of {', '.join(sorted(lost))}?", yes):
+        if not confirm(f"Add {names} again, in place of {', '.join(sorted(lost))}?", yes=yes):
             return 1
         for line in inspector.absent():
             if line.id in lost:
                 wait_for_failover(inspector, line, timeout_s)
                 forget_everywhere(inspector, line)
-    return max(add_node(entry, node.client.target, "", True, timeout_s) for node in alone)
+    for node in alone:
+        add_node(entry, node.client.target, timeout_s, yes=True)
+    return 0
 
 
 def _check_unused(nodes: Sequence[_Node]) -> None:
@@ -150,7 +165,7 @@ def _show(shards: Sequence[Sequence[_Node]]) -> None:
     rows = [("slots", "primary", "replicas")]
     for primary, *others in shards:
         names = " ".join(node.name for node in others) or "none"
-        rows.append((describe(span(*primary.slots)), primary.name, names))
+        rows.append((describe(of(primary.slots)), primary.name, names))
     print(format_table(rows, "<<<"))
     exposed = [first.name for first, *others in shards if any(n.ip == first.ip for n in others)]
     if exposed:
@@ -171,15 +186,17 @@ def introductions(ips: Sequence[str]) -> Iterator[tuple[int, int]]:
 
 
 def _join(nodes: Sequence[_Node], primaries: Sequence[_Node], timeout_s: float) -> None:
+    replicas = [node for node in nodes if node.primary]
     # Distinct epochs spare the nodes a round of collision resolution.
-    for epoch, node in enumerate([*primaries, *(n for n in nodes if n.primary)], 1):
+    for epoch, node in enumerate([*primaries, *replicas], 1):
         own = node.view.myself
         if len(node.view.lines) == 1 and not own.config_epoch:
             node.client.call("CLUSTER", "SET-CONFIG-EPOCH", epoch)
         if node.primary is None and not own.slots:
-            node.client.call("CLUSTER", "ADDSLOTSRANGE", *node.slots)
+            node.client.call("CLUSTER", "ADDSLOTSRANGE", node.slots[0], node.slots[-1])
     for sender, receiver in introductions([node.ip for node in nodes]):
-        node, other = nodes[sender], nodes[receiver]
+        node = nodes[sender]
+        other = nodes[receiver]
         if other.id not in node.view.lines:
             own = other.view.myself
             node.client.call("CLUSTER", "MEET", other.ip, own.port, own.bus_port)

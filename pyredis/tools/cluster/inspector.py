@@ -62,10 +62,10 @@ class Inspector:
 
     def absent(self) -> list[Line]:
         """Return the members that some node knows, and that have not answered."""
-        lines = {line.id: line for view in self.views[::-1] for line in view.lines.values()}
-        return [
-            e for e in lines.values() if e.id not in self._clients and "handshake" not in e.flags
-        ]
+        # The first view comes last, so that its description of a member wins.
+        lines = {line.id: line for view in reversed(self.views) for line in view.lines.values()}
+        members = [line for line in lines.values() if "handshake" not in line.flags]
+        return [line for line in members if line.id not in self._clients]
 
     def call(self, node: Line, *words: object) -> Reply:
         """Send a command to a reachable node. Raises ClientError."""
@@ -96,13 +96,8 @@ class Inspector:
 
     def count(self, slot: int) -> dict[str, int]:
         """Return the number of keys in a slot on each primary, by node ID."""
-        return {
-            view.myself.id: self._clients[view.myself.id].call(
-                "CLUSTER", "COUNTKEYSINSLOT", str(slot)
-            )
-            for view in self.views
-            if view.myself.is_primary
-        }
+        nodes = [view.myself for view in self.primaries()]
+        return {node.id: self.call(node, "CLUSTER", "COUNTKEYSINSLOT", slot) for node in nodes}
 
     def primaries(self) -> list[View]:
         """Return the views of the reachable primaries."""
@@ -116,7 +111,8 @@ class Inspector:
         """
         primaries = self.primaries()
         for client in (self._clients[view.myself.id] for view in primaries):
-            reply, name = client.request("SELECT", 1), client.target.name
+            reply = client.request("SELECT", 1)
+            name = client.target.name
             if reply == "OK":
                 raise ToolError(f"{name} has several databases: use valkey-cli.")
             if "NOPERM" in str(reply) and "valkey_version" in client.info("server"):
@@ -149,15 +145,15 @@ class Inspector:
         Keys cannot return safely: the source accepts them only once it tells clients that they do
         not exist.
         """
-        count, setslot = ("CLUSTER", "COUNTKEYSINSLOT", slot), ("CLUSTER", "SETSLOT", slot)
-        if not self.call(target, *count):
+        if not self.call(target, "CLUSTER", "COUNTKEYSINSLOT", slot):
             # Clients can create keys there until it closes, and Redis 8 counts none after that.
-            for words in ("MULTI",), count, (*setslot, "STABLE"):
-                self.call(target, *words)
+            self.call(target, "MULTI")
+            self.call(target, "CLUSTER", "COUNTKEYSINSLOT", slot)
+            self.call(target, "CLUSTER", "SETSLOT", slot, "STABLE")
             if self.call(target, "EXEC") == [0, "OK"]:
-                self.call(source, *setslot, "STABLE")
+                self.call(source, "CLUSTER", "SETSLOT", slot, "STABLE")
                 return f"Slot {slot} is rolled back: {source.address} has all its keys."
-            self.call(target, *setslot, "IMPORTING", source.id)
+            self.call(target, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.id)
         return (
             f"Slot {slot} stays open, since {target.address} has some of its keys. Remove the "
             f"cause, or the refused keys: CLUSTER GETKEYSINSLOT {slot} 100 on {source.address}."
@@ -172,32 +168,40 @@ class Inspector:
             timeout_s = MOVE_MS / 1000 + REPLY_S
             self._movers[source.id] = Client(self._clients[source.id].target, timeout_s)
         client = self._movers[source.id]
-        # The source may reach the target at another address than this tool does.
-        known = next(view for view in self.views if view.myself.id == source.id).lines
-        peer = known.get(target.id, target)
-        is_owner = bool(target.slots >> slot & 1)
-        user, password = self._target.user, self._target.password
-        login = ("AUTH2", user, password) if user else ("AUTH", password)
-        place = peer.host, str(peer.port), "", "0", str(MOVE_MS)
-        options = (*(() if is_owner else ("REPLACE",)), *(login if password else ()), "KEYS")
+        migrate = self._migrate_command(source, slot, target)
         while keys := client.call("CLUSTER", "GETKEYSINSLOT", str(slot), str(PAGE_KEYS)):
             try:
-                client.call("MIGRATE", *place, *options, *keys)
+                client.call(*migrate, *keys)
             except ResponseError as error:
                 if "BUSYKEY" not in str(error):
                     raise
                 for key in keys:
-                    self._return_to_owner(client, (*place, *options, key))
+                    self._return_to_owner(client, migrate, key)
 
-    def _return_to_owner(self, client: Client, words: tuple[str | bytes, ...]) -> None:
+    def _migrate_command(self, source: Line, slot: int, target: Line) -> list[str]:
+        """Return a MIGRATE command that lacks only its keys."""
+        # The source may reach the target at another address than this tool does.
+        known = next(view for view in self.views if view.myself.id == source.id).lines
+        peer = known.get(target.id, target)
+        words = ["MIGRATE", peer.host, str(peer.port), "", "0", str(MOVE_MS)]
+        if not target.slots >> slot & 1:
+            words.append("REPLACE")
+        login = self._target
+        if login.password and login.user:
+            words += ["AUTH2", login.user, login.password]
+        elif login.password:
+            words += ["AUTH", login.password]
+        return [*words, "KEYS"]
+
+    def _return_to_owner(self, client: Client, migrate: list[str], key: bytes) -> None:
         """Move one key to the owner of its slot, or delete it if the owner has it."""
         try:
-            client.call("MIGRATE", *words)
+            client.call(*migrate, key)
         except ResponseError as error:
             if "BUSYKEY" not in str(error):
                 raise
             client.call("ASKING")
-            client.call("DEL", words[-1])
+            client.call("DEL", key)
 
 
 def repair(inspector: Inspector, diagnoses: list[Diagnosis]) -> int:
@@ -213,4 +217,4 @@ def repair(inspector: Inspector, diagnoses: list[Diagnosis]) -> int:
     left = sum(not diagnosis.steps for diagnosis in diagnoses)
     done = len(diagnoses) - left
     print(f"{done} open slots repaired, {left} left" if diagnoses else "There are no open slots")
-    return int(left > 0)
+    return 1 if left else 0

@@ -20,7 +20,8 @@ def resolve(host: str) -> str:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except OSError as error:
         raise ToolError(f"Cannot resolve {host}: {error.strerror}") from error
-    return str(min(found, key=lambda each: each[0] != socket.AF_INET)[4][0])
+    ips = [str(address[0]) for *_, address in found]
+    return next((ip for ip in ips if ":" not in ip), ips[0])
 
 
 def connect(target: Target, timeout_s: float) -> Client:

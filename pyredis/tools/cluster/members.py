@@ -5,6 +5,7 @@ Every step is skipped if it has been done, so the same command completes an inte
 
 from __future__ import annotations
 
+from collections.abc import Container
 from contextlib import closing
 
 from pyredis.local.cluster import is_synced
@@ -12,19 +13,29 @@ from pyredis.protocol.client.blocking import Client, ResponseError, Target
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cluster.inspector import Inspector
 from pyredis.tools.cluster.joining import connect, resolve, wait_for
-from pyredis.tools.cluster.views import neediest_primary, query_view
+from pyredis.tools.cluster.views import View, neediest_primary, query_view
 from pyredis.tools.console import ToolError, confirm
 
 
-def add_node(entry: Target, new: Target, primary: str | None, yes: bool, timeout_s: float) -> int:
+def add_node(
+    entry: Target,
+    new: Target,
+    timeout_s: float,
+    *,
+    replica_of: str = "",
+    as_primary: bool = False,
+    yes: bool,
+) -> int:
     """Add an empty node to the cluster of ``entry``, and return the exit status.
 
-    It becomes a replica of ``primary``; with "", of the primary that has the fewest; with None, a
-    primary without slots. Raises ToolError or ClientError.
+    It becomes a replica of ``replica_of``, by default of the primary that has the fewest. With
+    ``as_primary``, it becomes a primary without slots. Raises ToolError or ClientError.
     """
     with connect(new, timeout_s) as client, closing(Inspector(entry)) as inspector:
-        view, ip = query_view(client), resolve(new.host)
-        own, known = view.myself, inspector.views[0].lines
+        view = query_view(client)
+        ip = resolve(new.host)
+        own = view.myself
+        known = inspector.views[0].lines
         if not any(line.slots for line in known.values()):
             raise ToolError(
                 f"{entry.name} is in no cluster. Name the new node first, then a member."
@@ -33,23 +44,14 @@ def add_node(entry: Target, new: Target, primary: str | None, yes: bool, timeout
             print(f"{new.name} is already a member. Nothing was changed.")
             return 0
         if own.id not in known:
-            if any(
-                line.is_member and line.id not in known
-                for line in view.lines.values()
-                if line is not own
-            ):
-                raise ToolError(f"{new.name} is already in another cluster.")
-            if own.slots or client.call("DBSIZE"):
-                raise ToolError(f"{new.name} has keys or slots; a new member must be empty.")
+            _check_unused(client, view, known)
         former = [line for line in inspector.absent() if _is_predecessor(line, own, ip)]
         for line in former:
             wait_for_failover(inspector, line, timeout_s)
-        source = _primary(inspector, primary) if primary else None
-        if primary == "":
-            source = neediest_primary(inspector.views[0], {e.id for e in inspector.absent()})
+        source = None if as_primary else _choose_primary(inspector, replica_of)
         role = f"a replica of {source.address}" if source else "a primary without slots"
         instead = "".join(f", in place of the lost node {line.id}" for line in former)
-        if not confirm(f"Add {new.name} as {role}{instead}?", yes):
+        if not confirm(f"Add {new.name} as {role}{instead}?", yes=yes):
             return 1
         if source is None:
             _copy_functions(inspector, client)
@@ -58,16 +60,36 @@ def add_node(entry: Target, new: Target, primary: str | None, yes: bool, timeout
         _introduce(inspector, client, own, ip, timeout_s)
         if source:
             _follow(inspector, client, own, source, timeout_s)
-    print(f"{new.name} is {role}." + " Give it some with reshard --balance." * (source is None))
+    advice = " Give it some with reshard --balance." if as_primary else ""
+    print(f"{new.name} is {role}.{advice}")
     return 0
+
+
+def _check_unused(client: Client, view: View, members: Container[str]) -> None:
+    """Raise ToolError if a new node has data, or knows a node that is not among ``members``."""
+    name = client.target.name
+    for line in view.lines.values():
+        if line is not view.myself and line.is_member and line.id not in members:
+            raise ToolError(f"{name} is already in another cluster.")
+    if view.myself.slots or client.call("DBSIZE"):
+        raise ToolError(f"{name} has keys or slots; a new member must be empty.")
+
+
+def _choose_primary(inspector: Inspector, name: str) -> Line:
+    if name:
+        return _primary(inspector, name)
+    return neediest_primary(inspector.views[0], {line.id for line in inspector.absent()})
 
 
 def _copy_functions(inspector: Inspector, client: Client) -> None:
     """Load the libraries of the first primary with slots: they do not move with the keys."""
-    for owner in [view.myself for view in inspector.views if view.myself.slots][:1]:
-        # As source code, since an older server refuses the FUNCTION DUMP of a newer one.
-        for library in inspector.call(owner, "FUNCTION", "LIST", "WITHCODE"):
-            client.call("FUNCTION", "LOAD", "REPLACE", library[library.index(b"library_code") + 1])
+    owner = next((view.myself for view in inspector.views if view.myself.slots), None)
+    if owner is None:
+        return
+    # They are copied as source code, since an older server refuses a newer one's FUNCTION DUMP.
+    for library in inspector.call(owner, "FUNCTION", "LIST", "WITHCODE"):
+        code = library[library.index(b"library_code") + 1]
+        client.call("FUNCTION", "LOAD", "REPLACE", code)
 
 
 def _is_predecessor(absent: Line, own: Line, ip: str) -> bool:
@@ -81,8 +103,13 @@ def _is_predecessor(absent: Line, own: Line, ip: str) -> bool:
 
 def wait_for_failover(inspector: Inspector, lost: Line, timeout_s: float) -> None:
     """Wait until no node assigns slots to a member that is gone. Raises ToolError."""
+
+    def is_replaced() -> bool:
+        lines = (view.lines.get(lost.id) for view in inspector.refresh())
+        return not any(line and line.slots for line in lines)
+
     wait_for(
-        lambda: not any(v.lines[lost.id].slots for v in inspector.refresh() if lost.id in v.lines),
+        is_replaced,
         timeout_s,
         f"a replica has replaced the lost primary {lost.id}. Send it CLUSTER FAILOVER FORCE.",
     )
@@ -95,7 +122,8 @@ def _introduce(inspector: Inspector, client: Client, own: Line, ip: str, timeout
     ids = {view.myself.id for view in inspector.views} | {own.id}
 
     def is_known() -> bool:
-        new, old = query_view(client), inspector.refresh()
+        new = query_view(client)
+        old = inspector.refresh()
         if not all(view.lines.keys() >= ids for view in (new, *old)):
             return False
         # The slots of a node arrive later than its ID.
@@ -128,7 +156,7 @@ def _follow(
     )
 
 
-def replicate(node: Target, primary: str, yes: bool, timeout_s: float) -> int:
+def replicate(node: Target, primary: str, timeout_s: float, *, yes: bool) -> int:
     """Make a member a replica of ``primary``; return the exit status. Raises as ``add_node``."""
     with Client(node) as client, closing(Inspector(node)) as inspector:
         own = inspector.views[0].myself
@@ -138,37 +166,41 @@ def replicate(node: Target, primary: str, yes: bool, timeout_s: float) -> int:
             raise ToolError(f"{node.name} serves slots. Move them away with reshard first.")
         source = _primary(inspector, primary)
         question = f"Replace the data of {node.name} with that of {source.address}?"
-        if own.primary_id != source.id and not confirm(question, yes):
+        if own.primary_id != source.id and not confirm(question, yes=yes):
             return 1
         _follow(inspector, client, own, source, timeout_s)
     print(f"{node.name} is a replica of {source.address}.")
     return 0
 
 
-def forget(entry: Target, name: str, yes: bool) -> int:
+def forget(entry: Target, name: str, *, yes: bool) -> int:
     """Remove the member with this ID or address; return the exit status. Raises as ``add_node``."""
     with closing(Inspector(entry)) as inspector:
         absent = inspector.absent()
-        named = [e for e in absent if name in (e.id, e.address, f"{e.hostname}:{e.port}")]
-        line = named[0] if named else inspector.find(name)
+        named = [line for line in absent if name in _names_of(line)]
+        is_running = not named
+        line = inspector.find(name) if is_running else named[0]
         if line.slots:
-            how = "Promote its replica" if named else "Move them away with reshard"
+            how = "Move them away with reshard" if is_running else "Promote its replica"
             raise ToolError(f"{name} serves slots. {how} first.")
-        if replicas := [
-            v.myself.address for v in inspector.views if v.myself.primary_id == line.id
-        ]:
+        running = [view.myself for view in inspector.views]
+        if replicas := [node.address for node in running if node.primary_id == line.id]:
             raise ToolError(f"{name} has replicas: {', '.join(replicas)}. Use replicate on them.")
-        reset = "" if named else ", and delete its copy of the data"
-        if not confirm(f"Remove {line.id} from the cluster{reset}?", yes):
+        reset = ", and delete its copy of the data" if is_running else ""
+        if not confirm(f"Remove {line.id} from the cluster{reset}?", yes=yes):
             return 1
         forget_everywhere(inspector, line)
-        if not named:  # else it would go on serving the old cluster's redirections
+        if is_running:  # Without a reset, it would go on redirecting clients to the old cluster.
             # HARD gives it a new ID. The others refuse the old one for a minute, also in add-node.
             inspector.call(line, "CLUSTER", "RESET", "HARD")
     print(f"Removed {line.id}.")
     if others := [each.address for each in absent if each.id != line.id and each.is_member]:
         print(f"Not told: {', '.join(others)}. Run this again when they are back.")
     return 0
+
+
+def _names_of(line: Line) -> set[str]:
+    return {line.id, line.address, f"{line.hostname}:{line.port}"}
 
 
 def forget_everywhere(inspector: Inspector, line: Line) -> None:

@@ -52,7 +52,7 @@ class Diagnosis(NamedTuple):
     """The stage at which a slot's migration was interrupted, and the repair steps in order."""
 
     slot: int
-    stage: str
+    stage: str  # a key of ``STAGES``
     steps: tuple[Step, ...]
 
 
@@ -120,10 +120,8 @@ def diagnose(slot: int, views: Sequence[View], counts: Mapping[str, int]) -> Dia
     if len(others) == 1 and others[0].importing.get(slot) == owner.id and holders:
         return _complete(slot, owner, others[0], counts)
     if not holders:
-        stage = "opened" if slot in owner.migrating or slot in owner.importing else "closed"
-        if any(slot in node.importing for node in others):
-            stage = "opened"
-        return Diagnosis(slot, stage, tuple(Step(node, slot, ("STABLE",)) for node in ends))
+        is_opened = owner in ends or any(slot in node.importing for node in others)
+        return Diagnosis(slot, "opened" if is_opened else "closed", tuple(_close(slot, ends)))
     rest = [node for node in ends if node not in holders]
     return Diagnosis(slot, "stray", (*_return_to_owner(slot, owner, holders), *_close(slot, rest)))
 
@@ -134,16 +132,16 @@ def _target_id(slot: int, view: View) -> str:
     After a failover of the target, Redis goes on naming the node that is now a replica.
     """
     named = view.myself.migrating.get(slot, "")
-    return (view.lines[named].primary_id if named in view.lines else "") or named
+    line = view.lines.get(named)
+    return line.primary_id if line and line.primary_id else named
 
 
 def _is_peer_unreachable(slot: int, owners: Sequence[Line], views: Sequence[View]) -> bool:
     """Return whether the slot's owner, or its migration target, is an unreachable primary."""
-    named = [
-        view.lines.get(_target_id(slot, view) if owners else view.owner_of(slot))
-        for view in views
-        if not owners or view.myself in owners
-    ]
+    if owners:
+        named = [view.lines.get(_target_id(slot, view)) for view in views if view.myself in owners]
+    else:
+        named = [view.lines.get(view.owner_of(slot)) for view in views]
     reachable = {view.myself.id for view in views}
     return any(line and line.is_primary and line.id not in reachable for line in named)
 
@@ -153,7 +151,8 @@ def _complete(slot: int, source: Line, target: Line, counts: Mapping[str, int]) 
 
     The target learns of the new owner first.
     """
-    left, arrived = counts.get(source.id, 0), counts.get(target.id, 0)
+    left = counts.get(source.id, 0)
+    arrived = counts.get(target.id, 0)
     steps: list[Step] = []
     if source.migrating.get(slot) != target.id:
         steps.append(Step(source, slot, ("MIGRATING", target.id)))
@@ -162,9 +161,15 @@ def _complete(slot: int, source: Line, target: Line, counts: Mapping[str, int]) 
     if left:
         steps.append(Step(source, slot, target=target))
     steps += [Step(node, slot, ("NODE", target.id)) for node in (target, source)]
-    stage = "moving" if left and arrived else "ready" if left else "moved"
-    is_certain = arrived or slot in target.importing
-    return Diagnosis(slot, stage if is_certain else "forgotten", tuple(steps))
+    if not arrived and slot not in target.importing:
+        stage = "forgotten"
+    elif not left:
+        stage = "moved"
+    elif arrived:
+        stage = "moving"
+    else:
+        stage = "ready"
+    return Diagnosis(slot, stage, tuple(steps))
 
 
 def _return_to_owner(slot: int, owner: Line, holders: Sequence[Line]) -> list[Step]:

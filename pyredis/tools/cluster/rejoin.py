@@ -33,8 +33,11 @@ def nodes_conf(view: View, old: Line, port: int, current_epoch: int) -> list[str
     lines = []
     for line in (view.lines | {old.id: own}).values():
         if "handshake" not in line.flags:
-            flags = ["myself"] * (line is own) + ["slave" if line.primary_id else "master"]
-            flags += ["noaddr"] * (not line.host and line is not own)
+            flags = ["slave" if line.primary_id else "master"]
+            if line is own:
+                flags.insert(0, "myself")
+            elif not line.host:
+                flags.append("noaddr")
             lines.append(
                 f"{line.id} {line.address}@{line.bus_port},{line.hostname} {','.join(flags)} "
                 f"{line.primary_id or '-'} 0 0 {line.config_epoch} connected "

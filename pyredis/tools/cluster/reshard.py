@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from collections import deque
 from collections.abc import Sequence
 from itertools import islice
 from typing import NamedTuple
@@ -54,29 +55,36 @@ def plan(primaries: Sequence[Line], request: Request) -> list[Move]:
 
 def _take(sources: Sequence[Line], count: int) -> int:
     """Return a bitmap of ``count`` slots, each from the source that has the most left."""
-    left = [list(members(node.slots))[::-1] for node in sources]
-    if count > (available := sum(map(len, left))):
+    left = [deque(members(node.slots)) for node in sources]
+    available = sum(map(len, left))
+    if count > available:
         raise ToolError(f"Cannot move {count} slots: the sources have {available}.")
-    return of(max(left, key=len).pop() for _ in range(count))
+    return of(max(left, key=len).popleft() for _ in range(count))
 
 
 def _balance(primaries: Sequence[Line]) -> list[Move]:
     """Return the fewest moves after which the slot counts differ by at most one."""
     ranked = sorted(primaries, key=lambda node: (-node.slots.bit_count(), node.id))
     share, extra = divmod(SLOTS, len(ranked))
-    surplus = {n.id: n.slots.bit_count() - share - (rank < extra) for rank, n in enumerate(ranked)}
+    surplus = {}
+    deficit = {}
+    for rank, node in enumerate(ranked):
+        wanted = share + 1 if rank < extra else share  # The largest nodes keep the remainder.
+        surplus[node.id] = max(0, node.slots.bit_count() - wanted)
+        deficit[node.id] = max(0, wanted - node.slots.bit_count())
     moves = []
     for source in ranked:
         slots = members(source.slots)
         for target in ranked:
-            if (count := min(surplus[source.id], -surplus[target.id])) > 0:
+            count = min(surplus[source.id], deficit[target.id])
+            if count:
                 moves.append(Move(source, target, of(islice(slots, count))))
                 surplus[source.id] -= count
-                surplus[target.id] += count
+                deficit[target.id] -= count
     return moves
 
 
-def reshard(entry: Target, request: Request, yes: bool, timeout_s: float) -> int:
+def reshard(entry: Target, request: Request, timeout_s: float, *, yes: bool) -> int:
     """Move slots, and return the exit status. Raises ToolError or ClientError.
 
     ``entry`` is any node. ``timeout_s`` limits each wait for the nodes to agree.
@@ -86,7 +94,7 @@ def reshard(entry: Target, request: Request, yes: bool, timeout_s: float) -> int
             target=_primary_id(inspector, request.target),
             source=_primary_id(inspector, request.source),
         )
-        if not _prepare(inspector, yes, timeout_s):
+        if not _prepare(inspector, timeout_s, yes=yes):
             return 1
         moves = plan([view.myself for view in inspector.primaries()], request)
         if not moves:
@@ -99,7 +107,7 @@ def reshard(entry: Target, request: Request, yes: bool, timeout_s: float) -> int
             # Repeating --count would move that many slots more.
             ranges = describe(sum(move.slots for move in moves)).replace(" ", ",")
             print(f"To resume after an interruption, replace --count with --slots {ranges}")
-        if not confirm(f"Move {total} slots?", yes):
+        if not confirm(f"Move {total} slots?", yes=yes):
             return 1
         # A node that has just joined refuses keys until its rejoin delay is over.
         wait_for(inspector.is_served, timeout_s, "all primaries report cluster_state:ok")
@@ -119,7 +127,7 @@ def _primary_id(inspector: Inspector, name: str) -> str:
     return node.id
 
 
-def _prepare(inspector: Inspector, yes: bool, timeout_s: float) -> bool:
+def _prepare(inspector: Inspector, timeout_s: float, *, yes: bool) -> bool:
     """Repair what an interrupted run has left. Return False if that is declined or impossible."""
     for line in inspector.views[0].lines.values():
         if line.slots and line.address in inspector.unreachable:
@@ -131,7 +139,7 @@ def _prepare(inspector: Inspector, yes: bool, timeout_s: float) -> bool:
     if diagnoses := inspector.diagnose():
         slots = describe(of(each.slot for each in diagnoses))
         question = f"The migration of slot {slots} is unfinished. Repair it first?"
-        if not confirm(question, yes) or repair(inspector, diagnoses):
+        if not confirm(question, yes=yes) or repair(inspector, diagnoses) != 0:
             return False
     _wait_for_agreement(inspector, timeout_s)
     return True

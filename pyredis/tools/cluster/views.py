@@ -48,7 +48,8 @@ def query_view(client: Client) -> View:
     """
     with reading_replies(client.target.name):
         view = read_view(client.call("CLUSTER", "NODES").decode("utf-8", "replace"))
-    view.myself.host, view.myself.port = client.target.host, client.target.port
+    view.myself.host = client.target.host
+    view.myself.port = client.target.port
     return view
 
 
@@ -65,7 +66,9 @@ def neediest_primary(view: View, absent: Container[str] = ()) -> Line:
 
     ``absent`` has the IDs of members that are known to be gone, but may not be flagged yet.
     """
-    working = [e for e in view.lines.values() if not e.flags & _BROKEN and e.id not in absent]
+    working = [
+        line for line in view.lines.values() if not line.flags & _BROKEN and line.id not in absent
+    ]
     replicas = Counter(line.primary_id for line in working)
     primaries = (line for line in view.lines.values() if line.slots)
     return min(primaries, key=lambda line: (line not in working, replicas[line.id]))

@@ -27,7 +27,7 @@ def recognizes(entry: Server) -> bool:
     return entry.mode == "cluster"
 
 
-def examine(survey: Survey, entry: Server, checks_failover: bool = True) -> Iterator[Finding]:
+def examine(survey: Survey, entry: Server, *, checks_failover: bool = True) -> Iterator[Finding]:
     """Yield the present faults of a node's cluster, and what would go wrong in a failover."""
     views = {entry: query_view(survey.clients[entry])}
     lines = views[entry].lines.values()
@@ -56,7 +56,9 @@ def examine(survey: Survey, entry: Server, checks_failover: bool = True) -> Iter
 
 
 def _address(survey: Survey, line: Line) -> Address:
-    return line.hostname if survey.login.tls and line.hostname else line.host, line.port
+    # A certificate may be valid only for the host name.
+    host = line.hostname if survey.login.tls and line.hostname else line.host
+    return host, line.port
 
 
 def _is_up(line: Line | None) -> bool:
@@ -151,8 +153,9 @@ def _disagreements(views: list[View]) -> Iterator[Finding]:
 def _lost_members(views: list[View]) -> Iterator[Finding]:
     """Yield the members at whose address another node has answered. Nobody connects to them."""
     running = {view.myself.id for view in views}
-    lines = {e.id: e for view in views for e in view.lines.values() if "noaddr" in e.flags}
-    for line in (each for each in lines.values() if each.id not in running):
+    others = [line for view in views for line in view.lines.values() if line.id not in running]
+    lost = {line.id: line for line in others if "noaddr" in line.flags}
+    for line in lost.values():
         entry = views[0].myself.address
         yield warning(
             f"The member {line.hostname or line.id} has no address: another node has answered in "

@@ -16,7 +16,7 @@ from pyredis.tools.console import Arguments, ToolError, reading_replies
 from pyredis.tools.doctor import cluster, pitfalls, raft, sentinel
 from pyredis.tools.doctor.facts import Finding, Level, Server
 from pyredis.tools.doctor.survey import Survey
-from pyredis.tools.login import add_sentinel_login, add_server, locate
+from pyredis.tools.login import add_sentinel_login, add_server, locate_with_data_login
 
 
 class Kind(Protocol):
@@ -62,7 +62,9 @@ class Report(NamedTuple):
     def verdict(self) -> str:
         """Whether the group would survive the loss of a primary: "yes", "no" or "unknown"."""
         levels = {each.level for each in self.findings}
-        return "no" if Level.ERROR in levels else "unknown" if Level.UNCHECKED in levels else "yes"
+        if Level.ERROR in levels:
+            return "no"
+        return "unknown" if Level.UNCHECKED in levels else "yes"
 
 
 def main(arguments: list[str], program: str = "pyredis doctor") -> int:
@@ -74,10 +76,9 @@ def main(arguments: list[str], program: str = "pyredis doctor") -> int:
     add_sentinel_login(parser)
     parser.add_argument("--json", action="store_true", help="print the report as JSON")
     options = parser.parse_args(arguments)
-    entry, group = locate(options, options.server)
-    if group and not entry.password:  # its Sentinels may need none, although its servers do
-        entry = entry._replace(password=Target(*group["targets"][group["primary"]]).password)
-    report, notes = diagnose(entry, options.sentinel_pass), [_INVISIBLE]
+    entry, group = locate_with_data_login(options)
+    report = diagnose(entry, options.sentinel_pass)
+    notes = [_INVISIBLE]
     if group:
         report.findings[:] = [each for each in report.findings if each.pitfall != "shared-host"]
         notes.insert(0, _ONE_MACHINE)
@@ -87,7 +88,7 @@ def main(arguments: list[str], program: str = "pyredis doctor") -> int:
         print(json.dumps(fields, indent=2))
     else:
         _print_report(report, [_VERDICTS[report.verdict], *notes])
-    return int(report.verdict != "yes")
+    return 0 if report.verdict == "yes" else 1
 
 
 def diagnose(entry: Target, sentinel_password: str = "") -> Report:
@@ -112,7 +113,7 @@ def check_cluster(entry: Target) -> int:
 
     report = _report(entry, "", examine)
     _print_report(report, ["pyredis doctor also checks whether a failover would succeed."])
-    return int(bool(report.findings))
+    return 1 if report.findings else 0
 
 
 def _report(

@@ -80,7 +80,9 @@ def examine(name: str, primary: Server, nodes: Sequence[Server]) -> Iterator[Fin
             "shared-host",
         )
     clients = sum(node.number("connected_clients") for node in nodes)
-    if clients > (capacity := sum(sorted(map(client_limit, nodes))[:-1])) > 0:
+    limits = [client_limit(node) for node in nodes]
+    capacity = sum(limits) - max(limits, default=0)  # after the loss of the largest node
+    if 0 < capacity < clients:
         yield warning(
             f"{name} has {clients} clients; without one node it can take {capacity}.",
             "When a node fails, its clients do not fit on the others.",
@@ -129,12 +131,13 @@ def examine_successor(
     alike: dict[tuple[str, ...], list[Server]] = {}
     for node in (primary, *followers):
         if node.config:  # otherwise the report says that its settings are unknown
-            settings = map(node.config.__getitem__, ("masteruser", "masterauth", "tls-replication"))
-            alike.setdefault(tuple(settings), []).append(node)
+            config = node.config
+            settings = config["masteruser"], config["masterauth"], config["tls-replication"]
+            alike.setdefault(settings, []).append(node)
     for (user, password, tls), nodes in alike.items():
         subject = f"{names(nodes)} could not follow {successor.name}"
         try:
-            why = _tls_mismatch(successor, tls == "yes", port)
+            why = _tls_mismatch(successor, port, uses_tls=tls == "yes")
             why = why or refusal(survey, successor, user, password, _REPLICA_COMMANDS)
         except ClientError as failure:
             yield unchecked(f"Whether {names(nodes)} may replicate from {successor.name}", failure)
@@ -151,7 +154,8 @@ def examine_successor(
 
 def examine_memory(primary: Server, successor: Server) -> Iterator[Finding]:
     """Yield an error if the data of ``primary`` would not fit ``successor`` as a primary."""
-    limit, own_limit = successor.number("maxmemory"), primary.number("maxmemory")
+    limit = successor.number("maxmemory")
+    own_limit = primary.number("maxmemory")
     used = successor.number("used_memory") - successor.number("mem_not_counted_for_evict")
     if used > limit > 0 and (limit < own_limit or not own_limit):
         yield error(
@@ -162,7 +166,7 @@ def examine_memory(primary: Server, successor: Server) -> Iterator[Finding]:
         )
 
 
-def _tls_mismatch(primary: Server, uses_tls: bool, port: int) -> str:
+def _tls_mismatch(primary: Server, port: int, *, uses_tls: bool) -> str:
     """Return why a replica with or without TLS could not connect to a primary, or ""."""
     right, wrong = ("tls-port", "port") if uses_tls else ("port", "tls-port")
     if primary.config.get(right) == "0" or (port and primary.config.get(wrong) == str(port)):

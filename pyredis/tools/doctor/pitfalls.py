@@ -28,9 +28,15 @@ def examine(nodes: list[Server], sentinels: list[Server]) -> Iterator[Finding]:
     yield from _connections(nodes)
 
 
+def _is_volatile(node: Server) -> bool:
+    """Return whether a node is known to write neither an AOF, nor snapshots, nor a Raft log."""
+    if "raft_id" in node.info:
+        return False
+    return node.config.get("appendonly") == "no" and not node.config.get("save")
+
+
 def _persistence(nodes: list[Server]) -> Iterator[Finding]:
-    volatile = [n for n in nodes if n.config.get("appendonly") == "no" and not n.config.get("save")]
-    volatile = [node for node in volatile if "raft_id" not in node.info]  # such a node has its log
+    volatile = [node for node in nodes if _is_volatile(node)]
     alone = [node for node in volatile if node.is_primary and not node.number("connected_slaves")]
     yield from for_all(
         # Replicas too, since a failover makes them primaries.
@@ -78,7 +84,8 @@ def _memory(nodes: list[Server]) -> Iterator[Finding]:
             "maxmemory",
         ),
     )
-    full = (n for n in nodes if n.number("used_memory") > 0.9 * n.number("maxmemory") > 0)
+    limited = [node for node in nodes if node.number("maxmemory")]
+    full = [node for node in limited if node.number("used_memory") > 0.9 * node.number("maxmemory")]
     yield from for_all(
         (node for node in full if node.info.get("maxmemory_policy") == "noeviction"),
         warning(
@@ -88,7 +95,8 @@ def _memory(nodes: list[Server]) -> Iterator[Finding]:
             "maxmemory",
         ),
     )
-    for machine, ram in {n.machine: n.number("total_system_memory") for n in nodes}.items():
+    ram_by_machine = {node.machine: node.number("total_system_memory") for node in nodes}
+    for machine, ram in ram_by_machine.items():
         limits = sum(node.number("maxmemory") for node in nodes if node.machine == machine)
         if ram and limits > 0.76 * ram:  # three quarters, with room for rounding
             total = f"{format_size(limits)} of {format_size(ram)}"

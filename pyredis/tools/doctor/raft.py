@@ -42,13 +42,12 @@ def examine(survey: Survey, entry: Server) -> Iterator[Finding]:
     addresses = [host_and_port(each) for each in entry.info["raft_nodes"].split()]
     found = survey.reach(addresses)
     members = [each for each in found if each.info.get("raft_nodes") == entry.info["raft_nodes"]]
-    lines = [line for each in members for line in each.info.values() if ",state=online," in line]
-    online = {line[3:].partition(",")[0] for line in lines if line.startswith("id=")}
+    online = {follower for member in members for follower in _online_followers(member)}
     leaders = {each.info["raft_leader"] for each in members} - {""}
     seen_up = [host_and_port(each) for each in online | leaders]
     # The pitfall that such a finding names is about Sentinel.
     yield from (each._replace(pitfall="") for each in survey.absentees(seen_up))
-    if any(survey.is_hidden(each, each in seen_up) for each in addresses):
+    if any(survey.is_hidden(each, is_seen_up=each in seen_up) for each in addresses):
         return
     leader = max(members, key=lambda each: (each.is_primary, each.number("raft_term")))
     if not leader.is_primary:
@@ -78,9 +77,17 @@ def examine(survey: Survey, entry: Server) -> Iterator[Finding]:
         yield unchecked("Whether the followers reach each other", failure)
 
 
+def _online_followers(member: Server) -> Iterator[str]:
+    """Yield the IDs of the followers that a member reaches as their leader."""
+    for line in member.info.values():
+        if line.startswith("id=") and ",state=online," in line:
+            yield line.removeprefix("id=").partition(",")[0]
+
+
 def _ping(survey: Survey, callers: list[Server], members: list[Server]) -> Failures:
     """Let followers call all members, and return the calls that fail. Raises ClientError."""
-    by_id, failures = {each.info["raft_id"]: each for each in members}, Failures()
+    by_id = {each.info["raft_id"]: each for each in members}
+    failures = Failures()
 
     def have_ended() -> bool:
         failures.clear()
@@ -88,7 +95,8 @@ def _ping(survey: Survey, callers: list[Server], members: list[Server]) -> Failu
             reply = survey.clients[caller].call("RAFT", "WHY")
             for line in reply[reply.index(b"peers") + 1]:
                 peer, _, why = text(line).partition(": ")
-                failures.update({(caller, by_id[peer]): why} if peer in by_id else {})
+                if peer in by_id:
+                    failures[caller, by_id[peer]] = why
         return NO_REPLY_YET not in failures.values()
 
     for caller in callers:
@@ -100,8 +108,9 @@ def _ping(survey: Survey, callers: list[Server], members: list[Server]) -> Failu
 
 def _votes(candidate: Server, voters: list[Server], failures: Failures) -> int:
     """Return how many of these members a candidate can ask for their votes, itself included."""
-    is_allowed = candidate.info["raft_may_vote"] == "1"
-    return is_allowed * sum((candidate, voter) not in failures for voter in voters)
+    if candidate.info["raft_may_vote"] != "1":
+        return 0
+    return sum((candidate, voter) not in failures for voter in voters)
 
 
 def _election(
@@ -109,7 +118,8 @@ def _election(
 ) -> Iterator[Finding]:
     """Yield a finding if, for some order of the lengths of their logs, no follower can win."""
     # A follower that cannot win may have the longest log. It then votes for nobody else either.
-    voters, candidates = list(followers), list(current)
+    voters = list(followers)
+    candidates = list(current)
     while losers := [each for each in candidates if _votes(each, voters, failures) < needed]:
         voters = [each for each in voters if each not in losers]
         candidates = [each for each in candidates if each not in losers]
@@ -139,11 +149,14 @@ def _routes(
         if caller is leader or not caller.config:  # the report says that its settings are unknown
             continue
         # An open connection stays logged in, but a member that restarts needs a new one.
-        login = caller.config["masteruser"], caller.config["masterauth"]
+        user = caller.config["masteruser"]
+        password = caller.config["masterauth"]
         failure = failures.get((caller, peer), "")
-        if why := failure or copies.refusal(survey, peer, *login, _PEER_COMMANDS):
+        why = failure or copies.refusal(survey, peer, user, password, _PEER_COMMANDS)
+        if why:
             is_harmful = caller in winners and (failure or peer is leader)
-            yield (error if is_harmful else warning)(
+            finding = error if is_harmful else warning
+            yield finding(
                 f"{caller.name} cannot connect to {peer.name}: {why.rstrip('.')}.",
                 "It would get no vote from that member, and as the leader could send it no writes.",
                 _CURE,

@@ -21,14 +21,19 @@ from pyredis.tools.doctor.survey import Survey, resolve
 
 _VOTE_REQUEST: Final = ("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "127.0.0.1", "6379", "0", "*")
 _NODE_COMMANDS: Final = (
-    *(("INFO",), ("PING",), ("EXEC",), ("SLAVEOF", "NO", "ONE")),
-    *(("CONFIG", "REWRITE"), ("CLIENT", "KILL", "TYPE", "normal")),
+    ("INFO",),
+    ("PING",),
+    ("EXEC",),
+    ("SLAVEOF", "NO", "ONE"),
+    ("CONFIG", "REWRITE"),
+    ("CLIENT", "KILL", "TYPE", "normal"),
 )
 """What Sentinel must be allowed on a node. One denial aborts the transaction with SLAVEOF."""
 _SENTINEL_CLIENT: Final = re.compile(r" name=sentinel-\S+-cmd .* user=(\S+)")
 # These limits are those of ``sentinel/rules/selection.py``, and of Redis.
 _INFO_AGE_MAX_MS: Final = 30_000
 _LINK_DOWN_FACTOR: Final = 10
+_DEFAULT_PRIORITY: Final = 100
 _NO_FAILOVER: Final = "If the primary fails, there is no failover."
 
 
@@ -68,9 +73,10 @@ def _unmonitored(group: GroupMembers) -> Iterator[Finding]:
 
 def _monitored(survey: Survey, group: GroupMembers) -> Iterator[Finding]:
     latest = max(group.views, key=lambda view: int(view.primary["config-epoch"])).primary
-    name, primary = latest["name"], survey.find(latest.address)
+    name = latest["name"]
+    primary = survey.find(latest.address)
     if primary is None or not primary.is_primary:
-        if not survey.is_hidden(latest.address, latest.is_connected):
+        if not _is_hidden(survey, latest):
             state = "is a replica" if primary else "does not answer"
             yield error(
                 f"{name} has no primary: its Sentinels name {latest['ip']}:{latest['port']}, which "
@@ -97,6 +103,10 @@ def _monitored(survey: Survey, group: GroupMembers) -> Iterator[Finding]:
     )
 
 
+def _is_hidden(survey: Survey, member: Member) -> bool:
+    return survey.is_hidden(member.address, is_seen_up=member.is_connected)
+
+
 # The election
 
 
@@ -105,7 +115,10 @@ def _election(
 ) -> Generator[Finding, None, list[View]]:
     """Yield what endangers the election, and return the views of the Sentinels that can win it."""
     name = views[0].primary["name"]
-    leaders, counts, objections, spare = [], [], [], 0
+    leaders = []
+    counts = []  # a phrase for each Sentinel
+    objections = []
+    spare = 0  # the most votes that any Sentinel gets beyond those that it needs
     for view in views:
         votes = 1
         for peer in view.peers:
@@ -114,8 +127,10 @@ def _election(
             except ClientError as failure:
                 objection = ""
                 yield unchecked(f"The Sentinels' rights on {peer['ip']}:{peer['port']}", failure)
-            votes += not objection
-            objections += [f"{peer['ip']}:{peer['port']} {objection}"] if objection else []
+            if objection:
+                objections.append(f"{peer['ip']}:{peer['port']} {objection}")
+            else:
+                votes += 1
         counts.append(f"{view.sentinel.name} can get {votes} of {view.votes_needed}")
         if votes >= view.votes_needed:
             leaders.append(view)
@@ -128,7 +143,7 @@ def _election(
         else "Run three or five Sentinels on separate machines, with a majority as the quorum."
     )
     peers = (peer for view in views for peer in view.peers)
-    if not leaders and not any(survey.is_hidden(e.address, e.is_connected) for e in peers):
+    if not leaders and not any(_is_hidden(survey, peer) for peer in peers):
         seen = f"No Sentinel of {name} gets the votes that it needs: {', '.join(counts)}.{details}"
         yield error(seen, _NO_FAILOVER, cure, "too-few-sentinels")
     elif objections or not spare:
@@ -157,10 +172,11 @@ def _objection(survey: Survey, group: GroupMembers, candidate: View, peer: Membe
     if voter in group.indifferent:
         return "does not monitor the group"
     # A request for a vote names the primary by its address.
-    own = next((view for view in group.views if view.sentinel is voter), candidate)
-    ours, theirs = ((resolve(v.primary["ip"]), v.primary["port"]) for v in (candidate, own))
-    if ours != theirs:
-        return f"takes {own.primary['ip']}:{own.primary['port']} for the primary"
+    voters_view = next((view for view in group.views if view.sentinel is voter), candidate)
+    ours = candidate.primary
+    theirs = voters_view.primary
+    if resolve(ours["ip"]) != resolve(theirs["ip"]) or ours["port"] != theirs["port"]:
+        return f"takes {theirs['ip']}:{theirs['port']} for the primary"
     user = _setting(survey, candidate.sentinel, "sentinel-user")
     denials = survey.denials(voter, user, [_VOTE_REQUEST])
     return f"denies requests for votes ({denials[0]})" if denials else ""
@@ -178,9 +194,10 @@ def _setting(survey: Survey, sentinel: Server, name: str) -> str:
 def _choice(survey: Survey, name: str, primary: Server, leaders: list[View]) -> Iterator[Finding]:
     """Yield what is wrong with the replica that these Sentinels would promote."""
     known: dict[Server, Member] = {}
-    eligible, reasons = [], {}
+    eligible = []
+    reasons = {}
     for member in (each for view in leaders for each in view.replicas):
-        if survey.is_hidden(member.address, member.is_connected):
+        if _is_hidden(survey, member):
             return  # it may be the one; the report says that it was not examined
         replica = survey.find(member.address)
         reason = _why_ineligible(member) if replica else "does not answer"
@@ -213,11 +230,12 @@ def _choice(survey: Survey, name: str, primary: Server, leaders: list[View]) -> 
             "Repair its link to the primary, or set its replica-priority to 0 until then.",
             "wrong-address",
         )
+    # Among those with the best priority, the offsets at the time of the failure will decide.
+    best_priority = min(map(_priority, candidates))
     for each in candidates:
-        if _rank(each)[0] == best[0]:  # the offsets at the time of the failure decide among these
-            yield from copies.examine_successor(
-                survey, primary, each, current, known[each].address[1]
-            )
+        if _priority(each) == best_priority:
+            _, port = known[each].address
+            yield from copies.examine_successor(survey, primary, each, current, port)
     for node in (primary, *current):
         yield from _rights(survey, node)
 
@@ -235,19 +253,22 @@ def _why_ineligible(replica: Member) -> str:
 
 
 def _rank(replica: Server) -> tuple[int, int]:
-    """Return the order of Redis' choice; the smallest is promoted. A primary reports neither."""
-    priority = 100 if replica.is_primary else replica.number("slave_priority")
-    return priority, -replica.number("slave_repl_offset")
+    """Return the order of Redis' choice; the smallest is promoted."""
+    return _priority(replica), -replica.number("slave_repl_offset")
+
+
+def _priority(replica: Server) -> int:
+    """Return the priority that a Sentinel sees. A node that acts as a primary reports none."""
+    return _DEFAULT_PRIORITY if replica.is_primary else replica.number("slave_priority")
 
 
 def _compares_data(survey: Survey, sentinel: Server) -> bool:
     """Return whether a Sentinel has ``best-copy``, with which the priority does not come first."""
     try:
-        return bool(
-            {"all", "best-copy"} & {*_setting(survey, sentinel, "ha-extensions").split(",")}
-        )
+        extensions = _setting(survey, sentinel, "ha-extensions").split(",")
     except ClientError:
         return False
+    return "all" in extensions or "best-copy" in extensions
 
 
 def _rights(survey: Survey, node: Server) -> Iterator[Finding]:

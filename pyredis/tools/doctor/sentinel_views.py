@@ -87,11 +87,13 @@ class GroupMembers:
         self._asked.add(sentinel)
         client = self._survey.clients[sentinel]
         try:
-            primary = next((e for e in listed(client, "MASTERS") if e["name"] == name), None)
+            primaries = listed(client, "MASTERS")
+            primary = next((each for each in primaries if each["name"] == name), None)
             if primary is None:
                 self.indifferent.append(sentinel)
                 return
-            replicas, peers = listed(client, "REPLICAS", name), listed(client, "SENTINELS", name)
+            replicas = listed(client, "REPLICAS", name)
+            peers = listed(client, "SENTINELS", name)
         except ClientError as failure:
             self.gaps.append(unchecked(f"The view of the Sentinel {sentinel.name}", failure))
             return
@@ -112,16 +114,18 @@ class GroupMembers:
             with Client(client.target, TIMEOUT_S) as listener:
                 listener.call("SUBSCRIBE", _HELLO_CHANNEL)
                 while len(self.views) < count and time.monotonic() < deadline_s:
-                    # The fields are the Sentinel's host, port, ID and epoch, and the group's name.
-                    hello = text(listener.read()[2]).split(",")
-                    if len(hello) > 4 and hello[1].isdecimal():
-                        for sentinel in self._survey.reach([(hello[0], int(hello[1]))]):
-                            self._ask(sentinel, hello[4])
+                    self._on_hello(text(listener.read()[2]))
         except ClientError as failure:
             why = failure
         if not self.views:
             cure = "Give the doctor the address of a Sentinel."
             self.gaps.append(unchecked(f"The Sentinels of {node.name}", why, cure))
+
+    def _on_hello(self, message: str) -> None:
+        match message.split(","):
+            case [host, port, _run_id, _epoch, name, *_] if port.isdecimal():
+                if sentinel := self._survey.find((host, int(port))):
+                    self._ask(sentinel, name)
 
 
 def listed(client: Client, *subcommand: str) -> list[Member]:

@@ -6,7 +6,6 @@ import contextlib
 import re
 import socket
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import product
 from typing import Final
 
 from pyredis.protocol.client.blocking import (
@@ -40,8 +39,14 @@ class Survey:
         self.clients: dict[Server, Client] = {}  # one for each server that has answered
         self.failures: dict[Address, ClientError] = {}  # for each address that has not
         # Sentinels have users of their own, often only the default one.
-        pairs = (login.user, login.password), *product(("", login.user), [sentinel_password])
-        self._credentials = [pair for pair in dict.fromkeys(pairs) if pair[1]]
+        logins = [
+            (login.user, login.password),
+            ("", sentinel_password),
+            (login.user, sentinel_password),
+        ]
+        self._credentials = [
+            (user, password) for user, password in dict.fromkeys(logins) if password
+        ]
         self._by_address: dict[Address, Server] = {}
 
     def close(self) -> None:
@@ -62,7 +67,8 @@ class Survey:
     def visit(self, address: Address) -> Server:
         """Return the server at an address, asking it only once. Raises ClientError."""
         if address not in self._by_address:
-            target = self.login._replace(host=address[0], port=address[1], password="")
+            host, port = address
+            target = self.login._replace(host=host, port=port, password="")
             if address != (self.login.host, self.login.port) or self._by_address:
                 target = target._replace(unix_path="")  # a socket leads only to the first server
             client = self._log_in(target)
@@ -86,7 +92,7 @@ class Survey:
         """Return the servers that ``find`` finds at these addresses, each once."""
         return list(dict.fromkeys(filter(None, map(self.find, addresses))))
 
-    def is_hidden(self, address: Address, is_seen_up: bool) -> bool:
+    def is_hidden(self, address: Address, *, is_seen_up: bool) -> bool:
         """Return whether a server runs that the doctor cannot examine.
 
         Either it refuses the doctor's login, or ``is_seen_up``: another member reaches it.
@@ -99,11 +105,13 @@ class Survey:
         """Yield a finding for each address without an answer. Members reach those ``seen_up``."""
         running = set(seen_up)
         for address, failure in self.failures.items():
-            name = "{}:{}".format(*address)
-            if self.is_hidden(address, address in running):
-                cure = "Give the doctor its login; that of a Sentinel with --sentinel-pass."
-                is_refused = isinstance(failure, ResponseError)
-                yield unchecked(f"{name} runs, but was not examined", failure, cure * is_refused)
+            host, port = address
+            name = f"{host}:{port}"
+            if self.is_hidden(address, is_seen_up=address in running):
+                cure = ""
+                if isinstance(failure, ResponseError):
+                    cure = "Give the doctor its login; that of a Sentinel with --sentinel-pass."
+                yield unchecked(f"{name} runs, but was not examined", failure, cure)
             else:
                 yield warning(
                     f"{name} is a member, but does not answer. {str(failure).rstrip('.')}.",
@@ -140,7 +148,8 @@ class Survey:
         return reply if reply.startswith("NOAUTH") else ""  # any other error follows a login
 
     def _identify(self, client: Client) -> Server:
-        target, info = client.target, client.info()
+        target = client.target
+        info = client.info()
         if "run_id" not in info:
             raise ClientError(f"{target.name} is not a Redis server: its INFO has no run_id")
         for server in self.clients:
@@ -174,12 +183,14 @@ def neighbors(node: Server) -> list[Address]:
     for value in node.info.values():
         if replica := re.match(r"ip=(.*?),port=(\d+),state=", value):
             found.append((replica[1], int(replica[2])))
-    return [
-        # A loopback address in the reply of a remote node means that node's machine.
-        (node.machine if node.machine != "localhost" and _LOOPBACK.fullmatch(host) else host, port)
-        for host, port in found
-        if port  # a program that downloads a snapshot is listed as a replica without a port
-    ]
+    # A program that downloads a snapshot is listed as a replica without a port.
+    return [(_seen_from_here(host, node), port) for host, port in found if port]
+
+
+def _seen_from_here(host: str, reporter: Server) -> str:
+    """Translate a loopback address in the reply of a remote node to that node's machine."""
+    is_remote = reporter.machine != "localhost"
+    return reporter.machine if is_remote and _LOOPBACK.fullmatch(host) else host
 
 
 def _serves_anonymously(target: Target) -> bool:

@@ -1,1 +1,1 @@
-"""``pyredis rdb``, ``check-rdb`` and ``check-aof``: read and repair files without a server."""
+"""``pyredis rdb`` and ``check-aof``: read and repair files without a server."""

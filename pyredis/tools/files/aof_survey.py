@@ -16,13 +16,13 @@ if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import Table
 
 _NAMES_MAX: Final = 1_000_000  # the maximum number of distinct keys counted
+_TAIL_BYTES: Final = 64  # of a damaged part that are kept for the report
 
 
 class AofSurvey:
     """An incremental check of one append-only file, whose commands begin at offset ``start``.
 
-    ``good`` is the offset up to which the file is valid. With ``until_s``, reading stops at the
-    first later timestamp, and ``stop`` is that timestamp's offset.
+    With ``until_s``, reading stops at the first later timestamp.
     """
 
     def __init__(self, table: Table, start: int = 0, until_s: int | None = None) -> None:
@@ -31,20 +31,26 @@ class AofSurvey:
         self._until_s = until_s
         self._names: set[tuple[int, bytes]] = set()
         self._db = 0
-        self.stop: int | None = None
-        self.good = start
-        self.good_line = 1
-        self.multi_line = 0  # of an open MULTI, else 0
-        self.problem = ""
-        self.malformed = False  # False if only the end is missing
-        self.problem_offset = 0
-        self.size = start
-        self.tail = b""  # the first bytes after the valid part
-        self.zeros = True  # all bytes after the valid part are zeros
-        self.commands: Counter[str] = Counter()
-        self.first_s: int | None = None
-        self.last_s: int | None = None
         self._line = 1
+        self.size = start  # of the file, as far as it has been fed
+        self.stop_offset: int | None = None  # of the first timestamp after ``until_s``
+
+        # The valid part, which never ends inside a transaction
+        self.valid_offset = start
+        self.valid_line = 1
+        self.is_in_transaction = False
+
+        # The damage
+        self.problem = ""
+        self.problem_offset = 0
+        self.is_malformed = False  # False if only the end is missing
+        self.tail = b""  # the first bytes after the valid part
+        self._is_all_zeros = True  # all bytes after the valid part are zeros
+
+        # Statistics
+        self.commands: Counter[str] = Counter()
+        self.first_s: int | None = None  # of the timestamps
+        self.last_s: int | None = None
 
     @property
     def keys(self) -> int:
@@ -60,15 +66,18 @@ class AofSurvey:
         """Read the next bytes of the file."""
         self.size += len(chunk)
         if self.problem:
-            self._tail(chunk)
+            self._add_to_tail(chunk)
             return
-        if self.stop is not None:
+        if self.stop_offset is not None:
             return
         try:
             items = self._reader.feed(chunk)
             for item in items:
-                self._take(item)
-                if self.stop is not None:
+                if item.annotation is None:
+                    self._take_command(item)
+                else:
+                    self._take_annotation(item, item.annotation.time_s)
+                if self.stop_offset is not None:
                     return
             if not items:
                 return
@@ -78,7 +87,7 @@ class AofSurvey:
 
     def finish(self) -> bool:
         """Signal the end of the file, and return whether it is valid."""
-        if self.stop is None and not self.problem:
+        if self.stop_offset is None and not self.problem:
             try:
                 state = self._reader.finish()
             except Malformed as error:
@@ -96,42 +105,39 @@ class AofSurvey:
     def zero_bytes(self) -> int:
         """The length of the invalid end of the file if it consists only of zeros, otherwise 0."""
         start = self.problem_offset
-        return self.size - start if self.problem and self.zeros and self.tail else 0
+        return self.size - start if self.problem and self._is_all_zeros and self.tail else 0
 
     def _damaged(self, error: Malformed, chunk: bytes) -> None:
         self.problem = error.reason
-        self.malformed = True
+        self.is_malformed = True
         self.problem_offset = error.offset
         held = self.size - error.offset
-        self._tail(chunk[-held:] if held <= len(chunk) else chunk)
+        self._add_to_tail(chunk[-held:] if held <= len(chunk) else chunk)
 
-    def _tail(self, chunk: bytes) -> None:
-        self.zeros = self.zeros and not chunk.strip(b"\0")
-        if len(self.tail) < 64:
-            self.tail += chunk[: 64 - len(self.tail)]
+    def _add_to_tail(self, chunk: bytes) -> None:
+        self._is_all_zeros = self._is_all_zeros and not chunk.strip(b"\0")
+        self.tail += chunk[: _TAIL_BYTES - len(self.tail)]
 
-    def _take(self, item: Item) -> None:
-        if item.annotation is not None:
-            time_s = item.annotation.time_s
-            if time_s is not None:
-                if self._until_s is not None and time_s > self._until_s:
-                    self.stop = item.start
-                    return
-                self.first_s = time_s if self.first_s is None else self.first_s
-                self.last_s = time_s
-            if not self.multi_line:
-                self.good = item.end
-            return
+    def _take_annotation(self, item: Item, time_s: int | None) -> None:
+        if time_s is not None:
+            if self._until_s is not None and time_s > self._until_s:
+                self.stop_offset = item.start
+                return
+            if self.first_s is None:
+                self.first_s = time_s
+            self.last_s = time_s
+        if not self.is_in_transaction:
+            self.valid_offset = item.end
+
+    def _take_command(self, item: Item) -> None:
         argv = item.argv
-        self._line += 1 + 2 * len(argv)
+        self._line += 1 + 2 * len(argv)  # the count, and then each length and argument
         name = argv[0].lower()
-        if name == b"multi" and not self.multi_line:
-            self.multi_line = self._line
-        elif name == b"exec":
-            self.multi_line = 0
-        if not self.multi_line:
-            self.good = item.end
-            self.good_line = self._line
+        if name in (b"multi", b"exec"):
+            self.is_in_transaction = name == b"multi"
+        if not self.is_in_transaction:
+            self.valid_offset = item.end
+            self.valid_line = self._line
         entry = self._table.find(argv)
         self.commands[entry.spec.name if entry else name.decode("latin-1")] += 1
         if name == b"select" and len(argv) == 2 and argv[1].isdigit():

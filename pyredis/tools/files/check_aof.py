@@ -60,6 +60,15 @@ class Options(NamedTuple):
     quiet: bool = False
 
 
+class _Part(NamedTuple):
+    """One file of an AOF."""
+
+    path: str
+    name: str  # for messages
+    kind: str  # "AOF", "BASE AOF" or "INCR AOF"
+    is_last: bool
+
+
 class Failed(Exception):
     """A file is not valid. The details have already been printed; the exit status is 1."""
 
@@ -80,7 +89,7 @@ def check(path: str, options: Options) -> None:
             _check_parts(path, head + read(file, _MANIFEST_MAX_BYTES), options)
             return
     print("Start checking Old-Style AOF")
-    _check_file(path, path, True, options, "AOF")
+    _check_file(_Part(path, name=path, kind="AOF", is_last=True), options)
 
 
 def _manifest_in(folder: str) -> str:
@@ -123,51 +132,51 @@ def _check_parts(path: str, text: bytes, options: Options) -> None:
         raise Failed from error
     folder = os.path.dirname(path)
     parts = manifest.parts
+    first_incremental = 1 if manifest.base else 0
     for number, part in enumerate(parts):
         part_path = os.path.join(folder, part.name)
-        last = number == len(parts) - 1
         if part is manifest.base:
-            with open_file(part_path)[0] as file:
+            file, _ = open_file(part_path)
+            with file:
                 form = "RDB" if read(file, HEADER_BYTES).startswith(SIGNATURES) else "RESP"
             print(f"Start to check BASE AOF ({form} format).")
-            _check_file(part_path, part.name, last, options, "BASE AOF")
-        else:
-            if number == bool(manifest.base):
-                print("Start to check INCR files.")
-            _check_file(part_path, part.name, last, options, "INCR AOF")
+        elif number == first_incremental:
+            print("Start to check INCR files.")
+        kind = "BASE AOF" if part is manifest.base else "INCR AOF"
+        _check_file(_Part(part_path, part.name, kind, is_last=number == len(parts) - 1), options)
     print("All AOF files and manifest are valid")
 
 
-def _check_file(path: str, name: str, last: bool, options: Options, kind: str) -> None:
+def _check_file(part: _Part, options: Options) -> None:
     """Check one file, and repair it if requested. Raises Failed if it remains invalid."""
-    file, size = open_file(path)
+    file, size = open_file(part.path)
     if not size:
         file.close()
-        print(f"{kind} {name} is empty")
+        print(f"{part.kind} {part.name} is empty")
         return
     with file:
-        survey = _survey(file, size, name, options)
-    if survey.stop is not None:
-        _truncate_to_time(path, name, survey, last, options)
+        survey = _survey(file, size, part.name, options)
+    if survey.stop_offset is not None:
+        _truncate_to_time(part, survey, options)
         return
     if survey.problem:
-        _print_problem(name, survey)
+        _print_problem(part.name, survey)
     if options.until_s is not None and not survey.problem:
-        print(f"Truncate nothing in AOF {name} to timestamp {options.until_s}")
+        print(f"Truncate nothing in AOF {part.name} to timestamp {options.until_s}")
     else:
         print(
-            f"AOF analyzed: filename={name}, size={size}, ok_up_to={survey.good}, "
-            f"ok_up_to_line={survey.good_line}, diff={size - survey.good}"
+            f"AOF analyzed: filename={part.name}, size={size}, ok_up_to={survey.valid_offset}, "
+            f"ok_up_to_line={survey.valid_line}, diff={size - survey.valid_offset}"
         )
     if not options.quiet:
         _print_contents(survey)
     if not survey.problem:
-        print(f"{kind} {name} is valid")
+        print(f"{part.kind} {part.name} is valid")
     elif not options.fix:
-        print(f"AOF {name} is not valid. Use the --fix option to try fixing it.")
+        print(f"AOF {part.name} is not valid. Use the --fix option to try fixing it.")
         raise Failed
     else:
-        _fix(path, name, size, survey, last, options)
+        _fix(part, size, survey, options)
 
 
 def _survey(file: BinaryIO, size: int, name: str, options: Options) -> AofSurvey:
@@ -183,7 +192,7 @@ def _survey(file: BinaryIO, size: int, name: str, options: Options) -> AofSurvey
     for chunk in chain((rest,), source):
         survey.feed(chunk)
         progress.show(survey.size, survey.keys)
-        if survey.stop is not None:
+        if survey.stop_offset is not None:
             break
     progress.clear()
     survey.finish()
@@ -195,11 +204,13 @@ def _check_preamble(
 ) -> tuple[int, bytes]:
     """Check the RDB data that begins a file. Return its length, and the bytes read beyond it."""
     reader = checking_reader()
-    keys = saved_s = 0
+    keys = 0
+    saved_s = 0
     try:
         for event in read_events(reader, source, size):
-            keys += isinstance(event, Key)
-            if isinstance(event, Aux) and event.name == b"ctime" and event.value[:20].isdigit():
+            if isinstance(event, Key):
+                keys += 1
+            elif isinstance(event, Aux) and event.name == b"ctime" and event.value[:20].isdigit():
                 saved_s = int(event.value[:20])
     except RdbError as error:
         print(f"{error}\nRDB preamble of AOF file is not sane, aborting.")
@@ -215,7 +226,7 @@ def _check_preamble(
 
 def _print_problem(name: str, survey: AofSurvey) -> None:
     print(f"0x{survey.problem_offset:>16x}: {survey.problem}")
-    if survey.malformed:
+    if survey.is_malformed:
         print(f"AOF {name} format error")
     if survey.zero_bytes:
         print(
@@ -241,47 +252,45 @@ def _time(time_s: int) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(time_s)) + f" UTC ({time_s})"
 
 
-def _fix(path: str, name: str, size: int, survey: AofSurvey, last: bool, options: Options) -> None:
-    good = survey.good
-    if not good and survey.malformed:
-        print(f"AOF {name} does not start with a command: is it an AOF? It was not changed.")
+def _fix(part: _Part, size: int, survey: AofSurvey, options: Options) -> None:
+    valid = survey.valid_offset
+    if not valid and survey.is_malformed:
+        print(f"AOF {part.name} does not start with a command: is it an AOF? It was not changed.")
         raise Failed
-    if not last:
-        print(f"Failed to truncate AOF {name} because it is not the last file")
+    if not part.is_last:
+        print(f"Failed to truncate AOF {part.name} because it is not the last file")
         raise Failed
     print(
-        f"This will shrink the AOF {name} from {size} bytes, with {size - good} bytes, "
-        f"to {good} bytes"
+        f"This will shrink the AOF {part.name} from {size} bytes, with {size - valid} bytes, "
+        f"to {valid} bytes"
     )
-    if not confirm("Continue?", options.yes):
+    if not confirm("Continue?", yes=options.yes):
         print("Aborting...")
         raise Failed
-    removed = _truncate(path, good, keep=not survey.zero_bytes)
-    print(f"Successfully truncated AOF {name}{removed}")
+    removed = _truncate(part.path, valid, keep=not survey.zero_bytes)
+    print(f"Successfully truncated AOF {part.name}{removed}")
 
 
-def _truncate_to_time(
-    path: str, name: str, survey: AofSurvey, last: bool, options: Options
-) -> None:
-    stop = survey.stop
+def _truncate_to_time(part: _Part, survey: AofSurvey, options: Options) -> None:
+    stop = survey.stop_offset
     assert stop is not None
-    if survey.multi_line:
-        stop = survey.good  # a transaction is not cut in two
+    if survey.is_in_transaction:
+        stop = survey.valid_offset  # a transaction is not cut in two
     if not stop:
-        print(f"AOF {name} has nothing before timestamp {options.until_s}, aborting...")
+        print(f"AOF {part.name} has nothing before timestamp {options.until_s}, aborting...")
         raise Failed
-    if not last:
+    if not part.is_last:
         print(
-            f"Failed to truncate AOF {name} to timestamp {options.until_s} to offset {stop} "
+            f"Failed to truncate AOF {part.name} to timestamp {options.until_s} to offset {stop} "
             "because it is not the last file.\nTo go back so far, delete the later files and their "
             "lines in the manifest, and run this again."
         )
         raise Failed
-    removed = _truncate(path, stop, keep=True)
-    print(f"Successfully truncated AOF {name} to timestamp {options.until_s}{removed}")
+    removed = _truncate(part.path, stop, keep=True)
+    print(f"Successfully truncated AOF {part.name} to timestamp {options.until_s}{removed}")
 
 
-def _truncate(path: str, size: int, keep: bool) -> str:
+def _truncate(path: str, size: int, *, keep: bool) -> str:
     """Truncate a file to ``size`` bytes. With ``keep``, first save the removed bytes to a file.
 
     Return a message that names that file, or "". Raises ToolError.

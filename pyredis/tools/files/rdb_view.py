@@ -64,7 +64,8 @@ def read_events(reader: Reader, parts: Iterable[bytes], size: int) -> Iterator[E
     try:
         for part in parts:
             for event in reader.feed(part):
-                keys += isinstance(event, Key)
+                if isinstance(event, Key):
+                    keys += 1
                 yield event
             if reader.done:
                 break
