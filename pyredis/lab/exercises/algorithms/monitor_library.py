@@ -12,7 +12,13 @@ from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from pyredis.lab.exercises.clients.library import _request, _submission, restart, resume
+    from pyredis.lab.exercises.clients.library import (
+        _advance,
+        _request,
+        _submission,
+        restart,
+        servers,
+    )
 
 peers: list[str] = []
 """The names of the other monitors."""
@@ -35,7 +41,7 @@ async def ask(peer: str, message: object, timeout: float = 0.2) -> Any:
 def announce(server: str | None) -> None:
     """From now on, send the clients that ask this monitor to a server, or to none."""
     global _announced
-    if server is not None and server not in servers:  # type: ignore[name-defined]  # noqa: F821
+    if server is not None and server not in servers:
         raise ValueError(f"{server!r} is not one of lab.servers")
     _announced = server
 
@@ -80,8 +86,9 @@ def _function(name: str) -> Any:
     return function
 
 
-@atexit.register  # Later, the student's handlers of exceptions would find no module ``lab``.
+@atexit.register
 def _stop() -> None:
+    """Close all tasks. If that were left to the interpreter's exit, ``lab`` would be gone."""
     while _tasks:
         if task := _tasks.pop():
             with contextlib.suppress(Exception):
@@ -109,9 +116,9 @@ def receive(sender: str, message: str) -> int:
 
 def step(now_s: float, number: int, result: object) -> object:
     """Continue a task. Return its next request, the number of tasks, and what the monitor shows."""
-    global _running
-    _running = _tasks[number]  # type: ignore[name-defined]
-    request: Any = resume(now_s, result)
+    task = _tasks[number]
+    assert task is not None
+    request = _advance(task, now_s, result)
     if isinstance(request, tuple) and request[0] == "return":
         _tasks[number] = None
     return request, len(_tasks), _announced, _shown

@@ -104,7 +104,7 @@ def _request(*request: object) -> Generator[Any, Any, Any]:
     return value
 
 
-# The host calls these. The last two return the next request, or ("return", result).
+# The host calls these. ``begin`` and ``resume`` return the next request, or ("return", result).
 
 
 def restart() -> None:
@@ -127,11 +127,15 @@ def begin(now_s: float, function: str, arguments: Sequence[object]) -> object:
 
 def resume(now_s: float, result: object) -> object:
     """Continue the running function with the result of its last request."""
+    return _advance(_running, now_s, result)
+
+
+def _advance(coroutine: Coroutine[Any, Any, Any], now_s: float, result: object) -> object:
     global _now_s
     _now_s = now_s
     random.seed(now_s)  # a run can be repeated, also if several clients share this interpreter
     try:
-        return _running.send(result)
+        return coroutine.send(result)
     except StopIteration as stop:
         if isinstance(stop.value, types.CoroutineType):
             stop.value.close()
