@@ -15,16 +15,36 @@ COMMANDS: dict[str, Callable[..., Any]] = {
     **{
         name.upper().replace("_", "-"): getattr(admin, name)
         for name in (
-            *("addslots", "addslotsrange", "bumpepoch", "delslots", "delslotsrange", "failover"),
-            *("flushslots", "forget", "meet", "replicate", "reset", "saveconfig"),
-            *("set_config_epoch", "setslot"),
+            "addslots",
+            "addslotsrange",
+            "bumpepoch",
+            "delslots",
+            "delslotsrange",
+            "failover",
+            "flushslots",
+            "forget",
+            "meet",
+            "replicate",
+            "reset",
+            "saveconfig",
+            "set_config_epoch",
+            "setslot",
         )
     },
     **{
         name.upper().replace("_", "-"): getattr(status, name)
         for name in (
-            *("count_failure_reports", "countkeysinslot", "getkeysinslot", "info", "links", "myid"),
-            *("myshardid", "nodes", "replicas", "shards", "slot_stats"),
+            "count_failure_reports",
+            "countkeysinslot",
+            "getkeysinslot",
+            "info",
+            "links",
+            "myid",
+            "myshardid",
+            "nodes",
+            "replicas",
+            "shards",
+            "slot_stats",
         )
     },
     "SLOTS": status.slot_ranges,

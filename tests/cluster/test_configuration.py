@@ -14,12 +14,10 @@ from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.server.admin import set_config_epoch
 from tests.cluster.world import World
 
-A, B, C, D = (
-    "e080cb99885f638e1a855b8357e7cb1141fe7e18",
-    "f33d3f428ef265cc17e566b1cff1a01679b601b3",
-    "fb004620b1a4105f143b9f63d8cd5993e7c725c0",
-    "4f3e910a7aef2d6bf1e95ee78b1585dd48c9f6de",
-)
+A = "e080cb99885f638e1a855b8357e7cb1141fe7e18"
+B = "f33d3f428ef265cc17e566b1cff1a01679b601b3"
+C = "fb004620b1a4105f143b9f63d8cd5993e7c725c0"
+D = "4f3e910a7aef2d6bf1e95ee78b1585dd48c9f6de"
 REDIS_7_0 = f"""\
 {A} 127.0.0.1:23100@34100,host0.example myself,master - 0 1797532832000 6 connected \
 0-5459 5461 [5->-{B}] [9000-<-{C}]

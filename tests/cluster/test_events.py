@@ -73,7 +73,8 @@ def test_a_manual_failover_is_explained_by_its_events(world: World) -> None:
 
 
 def test_a_manual_failover_that_times_out_is_reported(world: World) -> None:
-    primary, replica = world.members[0], world.members[3]
+    primary = world.members[0]
+    replica = world.members[3]
     world.partition([primary], [replica])
     replica.command(lambda: admin.failover(replica.cluster))
     world.run(5101)
@@ -93,40 +94,44 @@ def test_replica_migration_names_both_primaries() -> None:
 
 
 def test_one_claim_can_win_and_lose_for_different_reasons() -> None:
-    rig = Rig("c")
+    rig = Rig("primary_c")
     rig.cluster.assign(1 << 200, None)
-    rig.b.released = 1 << 100
+    rig.primary_b.released = 1 << 100
     wanted = 1 << 0 | 1 << 100 | 1 << 101 | 1 << 200
-    assert claims.winning_slots(rig.cluster, rig.e, 2, wanted) == wanted & ~(1 << 101)
+    assert claims.winning_slots(rig.cluster, rig.slotless, 2, wanted) == wanted & ~(1 << 101)
     assert rig.actions_of(events.ClaimWon) + rig.actions_of(events.ClaimLost) == [
-        events.ClaimWon(rig.e.id, 2, "200", ClaimReason.UNASSIGNED),
-        events.ClaimWon(rig.e.id, 2, "0", ClaimReason.LARGER_EPOCH, rig.a.id, 1),
-        events.ClaimWon(rig.e.id, 2, "100", ClaimReason.RELEASED, rig.b.id, 2),
-        events.ClaimLost(rig.e.id, 2, "101", ClaimReason.EPOCH_NOT_LARGER, rig.b.id, 2),
+        events.ClaimWon(rig.slotless.id, 2, "200", ClaimReason.UNASSIGNED),
+        events.ClaimWon(rig.slotless.id, 2, "0", ClaimReason.LARGER_EPOCH, rig.primary_a.id, 1),
+        events.ClaimWon(rig.slotless.id, 2, "100", ClaimReason.RELEASED, rig.primary_b.id, 2),
+        events.ClaimLost(
+            rig.slotless.id, 2, "101", ClaimReason.EPOCH_NOT_LARGER, rig.primary_b.id, 2
+        ),
     ]
 
 
 def test_a_refusal_carries_the_time_until_it_ends() -> None:
-    rig = Rig("b")
-    health.set_health(rig.cluster, rig.a, Health.FAIL)
-    rig.receive(rig.r, AUTH_REQUEST, epoch=4)
+    rig = Rig("primary_b")
+    health.set_health(rig.cluster, rig.primary_a, Health.FAIL)
+    rig.receive(rig.replica_a1, AUTH_REQUEST, epoch=4)
     rig.wait(1000)
-    rig.receive(rig.s, AUTH_REQUEST, epoch=5)
+    rig.receive(rig.replica_a2, AUTH_REQUEST, epoch=5)
     [refusal] = rig.actions_of(events.VoteRefused)
-    assert refusal == events.VoteRefused(rig.s.id, 5, Refusal.VOTED_FOR_SIBLING, 5, wait_ms=3000)
+    assert refusal == events.VoteRefused(
+        rig.replica_a2.id, 5, Refusal.VOTED_FOR_SIBLING, 5, wait_ms=3000
+    )
     assert refusal.describe().endswith("can't vote about this master before 3000 milliseconds")
 
 
 def test_a_cleared_pfail_and_an_epoch_collision_are_reported() -> None:
-    rig = Rig("a")
-    health.set_health(rig.cluster, rig.b, Health.PFAIL)
+    rig = Rig("primary_a")
+    health.set_health(rig.cluster, rig.primary_b, Health.PFAIL)
     rig.wait(30)
-    health.on_pong(rig.cluster, rig.b)
-    rig.b.config_epoch = 1
-    epochs.resolve_collision(rig.cluster, rig.b)
+    health.on_pong(rig.cluster, rig.primary_b)
+    rig.primary_b.config_epoch = 1
+    epochs.resolve_collision(rig.cluster, rig.primary_b)
     assert rig.cluster.actions == [
-        events.PfailCleared(rig.b.id, flagged_ms=30),
-        events.EpochCollisionResolved(rig.b.id, old_epoch=1, new_epoch=4),
+        events.PfailCleared(rig.primary_b.id, flagged_ms=30),
+        events.EpochCollisionResolved(rig.primary_b.id, old_epoch=1, new_epoch=4),
     ]
 
 
@@ -143,4 +148,5 @@ def test_the_service_passes_all_events_to_observers_and_logs_those_with_a_level(
     for decision in decisions:
         node.service.cluster.emit(decision)
     node.service.finish()
-    assert (seen, logged) == (decisions, [("warning", "Starting a failover election for epoch 2.")])
+    assert seen == decisions
+    assert logged == [("warning", "Starting a failover election for epoch 2.")]

@@ -33,7 +33,18 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import availability, cron, election, manual_failover
 from pyredis.cluster.server import explain
 from pyredis.config import ha_extensions
-from tests.cluster.rig import A, Rig, candidate, fail
+from tests.cluster.rig import (
+    CANDIDATE_OFFSET,
+    DATA_AGE_MAX_MS,
+    NEXT_EPOCH,
+    NODE_TIMEOUT_MS,
+    SLOT_0,
+    SLOTS_A,
+    UNKNOWN_ID,
+    Rig,
+    candidate,
+    fail,
+)
 from tests.cluster.scenes import run
 from tests.cluster.world import formed
 
@@ -59,8 +70,8 @@ def test_the_plain_rules_know_no_extension() -> None:
 def test_the_plain_rules_replace_a_primary_after_the_delays_of_redis(seed: int) -> None:
     world = formed(seed=seed, ha_extensions=frozenset())
     world.kill(world.members[0])
-    assert not world.run(2000 + 500, world.is_served)
-    assert world.run(2000 + 900, world.is_served)
+    assert not world.run(NODE_TIMEOUT_MS + 500, world.is_served)
+    assert world.run(NODE_TIMEOUT_MS + 900, world.is_served)
     world.members[0].start()
     assert world.run(5000, world.is_settled)
     world.check_settled()
@@ -70,27 +81,42 @@ def test_the_plain_rules_replace_a_primary_after_the_delays_of_redis(seed: int) 
 
 
 def test_a_lost_link_counts_as_an_unanswered_ping() -> None:
-    rig = Rig("a", "fast-detection")
-    rig.c.ping_pending_since_ms = 1
-    for node in (rig.b, rig.c):
+    rig = Rig("primary_a", "fast-detection")
+    rig.primary_c.ping_pending_since_ms = 1
+    for node in (rig.primary_b, rig.primary_c):
         assert node.link is not None
         rig.cluster.drop_link(node.link)
-    assert (rig.b.ping_pending_since_ms, rig.c.ping_pending_since_ms) == (rig.now, 1)
+    assert rig.primary_b.ping_pending_since_ms == rig.now
+    assert rig.primary_c.ping_pending_since_ms == 1
+
+
+def test_pfail_of_a_node_without_slots_starts_no_poll() -> None:
+    rig = Rig("primary_b", "fast-detection")
+    fail(rig, rig.slotless, how=Health.PFAIL)
+    assert rig.extension(FastDetection).advance() == NEVER
 
 
 @pytest.mark.parametrize(
-    ("me", "delay_ms"), [("b", 0), ("r", 0), ("t", fast_detection.BYSTANDER_DELAY_MS)]
+    ("me", "witnesses"), [("primary_b", ["primary_c"]), ("replica_a1", ["primary_b", "primary_c"])]
 )
-def test_healthy_voters_are_pinged_when_a_voter_is_flagged_pfail(me: str, delay_ms: int) -> None:
+def test_healthy_voters_are_pinged_when_a_voter_is_flagged_pfail(
+    me: str, witnesses: list[str]
+) -> None:
     rig = Rig(me, "fast-detection")
-    fail(rig, rig.e, how=Health.PFAIL)
-    assert rig.extension(FastDetection).advance() == NEVER
-    fail(rig, rig.a, how=Health.PFAIL)
+    fail(rig, rig.primary_a, how=Health.PFAIL)
+    for _ in range(2):
+        rig.extension(FastDetection).advance()
+        assert rig.sent_to(PING) == [rig.node(name) for name in witnesses]
+
+
+def test_a_replica_of_another_shard_pings_the_voters_later() -> None:
+    rig = Rig("replica_b", "fast-detection")
+    fail(rig, rig.primary_a, how=Health.PFAIL)
     rig.extension(FastDetection).advance()
-    assert bool(rig.sent_to(PING)) == (delay_ms == 0)
-    rig.wait(delay_ms)
+    assert not rig.sent_to(PING)
+    rig.wait(fast_detection.BYSTANDER_DELAY_MS)
     rig.extension(FastDetection).advance()
-    assert rig.sent_to(PING) == "bc".replace(me, "")
+    assert rig.sent_to(PING) == [rig.primary_b, rig.primary_c]
 
 
 # fast-election
@@ -106,82 +132,111 @@ def delay_ms(rig: Rig) -> int:
 @pytest.mark.parametrize("change", ["no-failover", "PFAIL"])
 def test_only_siblings_that_can_win_delay_a_candidate(change: str) -> None:
     rig = candidate("fast-election")
-    rig.s.offset = 11
-    assert delay_ms(rig) >= 3 * (2000 // 30)
-    assert (rig.sent_to(PING), rig.sent_to(AUTH_REQUEST)) == ("s", "")
-    rig.s.no_failover = change == "no-failover"
-    fail(rig, *[rig.s] * (change == "PFAIL"), how=Health.PFAIL)
-    assert (delay_ms(rig), rig.sent_to(AUTH_REQUEST)) == (0, "abcest")
-    assert (rig.cluster.last_vote_epoch, rig.cluster.voted_for) == (4, rig.r.id)
+    rig.replica_a2.offset = CANDIDATE_OFFSET + 1
+    assert delay_ms(rig) >= 3 * (NODE_TIMEOUT_MS // 30)
+    assert rig.sent_to(PING) == [rig.replica_a2]
+    assert not rig.sent_to(AUTH_REQUEST)
+    if change == "PFAIL":
+        fail(rig, rig.replica_a2, how=Health.PFAIL)
+    else:
+        rig.replica_a2.no_failover = True
+    assert delay_ms(rig) == 0
+    assert rig.sent_to(AUTH_REQUEST) == rig.others
+    assert rig.cluster.last_vote_epoch == NEXT_EPOCH
+    assert rig.cluster.voted_for == rig.replica_a1.id
 
 
 def test_a_candidate_waits_for_fresh_offsets_and_longer_without_data() -> None:
     rig = candidate("fast-election")
     rig.wait(1)
-    assert 0 < (first_ms := delay_ms(rig)) < NO_DATA_MS
+    first_ms = delay_ms(rig)
+    assert 0 < first_ms < NO_DATA_MS
     rig.server.written = 0
     assert delay_ms(rig) == first_ms + NO_DATA_MS
-    rig.receive(rig.t, AUTH_ACK)
+    rig.receive(rig.replica_b, AUTH_ACK)
     assert not rig.cluster.rules_are_due
-    rig.receive(rig.s, AUTH_ACK)
-    assert (rig.cluster.rules_are_due, delay_ms(rig)) == (True, 0)
+    rig.receive(rig.replica_a2, AUTH_ACK)
+    assert rig.cluster.rules_are_due
+    assert delay_ms(rig) == 0
 
 
 def test_a_silent_shard_with_a_smaller_id_and_a_live_replica_goes_first() -> None:
-    rig = Rig("t", "fast-election")
-    fail(rig, rig.b)
-    rig.a.ping_pending_since_ms = rig.now - 1000
+    rig = Rig("replica_b", "fast-election")
+    fail(rig, rig.primary_b)
+    rig.primary_a.ping_pending_since_ms = rig.now - 1000
     assert delay_ms(rig) > 0
-    fail(rig, rig.r, rig.s)
+    fail(rig, rig.replica_a1, rig.replica_a2)
     assert delay_ms(rig) == 0
 
 
 def test_a_lost_election_is_repeated_soon_and_late_votes_still_win_it() -> None:
     rig = candidate("fast-election")
-    delay_ms(rig)
-    rig.receive(rig.b, AUTH_ACK)
+    rig.extension(FastElection).advance()
+    rig.receive(rig.primary_b, AUTH_ACK)
     rig.clear()
-    rig.wait(199)
-    delay_ms(rig)
-    assert (rig.cluster.current_epoch, rig.sent_to(AUTH_REQUEST)) == (4, "ac")
+    rig.wait(199)  # The first attempt lasts from 200 to 400 ms.
+    rig.extension(FastElection).advance()
+    assert rig.cluster.current_epoch == NEXT_EPOCH
+    assert rig.sent_to(AUTH_REQUEST) == [rig.primary_a, rig.primary_c]
     rig.wait(201)
-    delay_ms(rig)
-    assert rig.actions_of(events.ElectionTimedOut) == [events.ElectionTimedOut(4, 1, 2)]
-    rig.receive(rig.c, AUTH_ACK, epoch=4)
-    assert (rig.r.slots, rig.r.config_epoch, rig.cluster.current_epoch) == (A, 4, 5)
+    rig.extension(FastElection).advance()
+    assert rig.actions_of(events.ElectionTimedOut) == [
+        events.ElectionTimedOut(NEXT_EPOCH, votes=1, needed=2)
+    ]
+    rig.receive(rig.primary_c, AUTH_ACK, epoch=NEXT_EPOCH)
+    assert rig.replica_a1.slots == SLOTS_A
+    assert rig.replica_a1.config_epoch == NEXT_EPOCH
+    assert rig.cluster.current_epoch == NEXT_EPOCH + 1
 
 
 @pytest.mark.parametrize(
-    ("extension", "order", "granted"),
-    [("none", "rrs", "r"), ("fast-election", "rs", "r"), ("fast-election", "rrsr", "rrs")],
+    ("extension", "requests", "granted"),
+    [
+        pytest.param("none", ["replica_a1", "replica_a1", "replica_a2"], 1, id="plain rules"),
+        pytest.param("fast-election", ["replica_a1", "replica_a2"], 1, id="a sibling must wait"),
+        pytest.param(
+            "fast-election",
+            ["replica_a1", "replica_a1", "replica_a2", "replica_a1"],
+            3,
+            id="a second vote exempts a sibling, once",
+        ),
+    ],
 )
 def test_a_candidate_that_asks_again_gets_another_vote(
-    extension: str, order: str, granted: str
+    extension: str, requests: list[str], granted: int
 ) -> None:
-    rig = Rig("b", extension)
-    fail(rig, rig.a)
-    for epoch, letter in enumerate(order, 4):
-        rig.receive(getattr(rig, letter), AUTH_REQUEST, epoch=epoch)
-    assert "".join(each.candidate_id[0] for each in rig.actions_of(events.VoteGranted)) == granted
+    rig = Rig("primary_b", extension)
+    fail(rig, rig.primary_a)
+    candidates = [rig.node(name) for name in requests]
+    for epoch, node in enumerate(candidates, NEXT_EPOCH):
+        rig.receive(node, AUTH_REQUEST, epoch=epoch)
+    votes = [each.candidate_id for each in rig.actions_of(events.VoteGranted)]
+    assert votes == [node.id for node in candidates[:granted]]
 
 
 # best-copy
 
 
-@pytest.mark.parametrize(("setting", "wait_ms"), [(-1, 20_000), (500, 500), (0, 0)])
+@pytest.mark.parametrize(("setting", "wait_ms"), [(-1, 10 * NODE_TIMEOUT_MS), (500, 500), (0, 0)])
 @pytest.mark.parametrize("keys", [0, 1])
 def test_a_restarted_replica_waits_for_a_limited_time(
     setting: int, wait_ms: int, keys: int
 ) -> None:
     rig = candidate("best-copy", cluster_replica_validity_factor=0, ha_data_wait=setting)
     assert election.why_ineligible(rig.cluster) is None, "an ordinary failover does not wait"
-    rig.server.has_synced, rig.server.keys = False, keys
+    rig.server.has_synced = False
+    rig.server.keys = keys
     if wait_ms:
         rig.wait(wait_ms - 100)
         reason, text = explain.first_unmet(rig.cluster)
         assert reason is Ineligibility.POSTPONED
         defect = "from before a restart" if keys else "is empty"
-        for part in (defect, "10.0.0.9:97", "0.1 more seconds", "CLUSTER FAILOVER FORCE"):
+        for part in (
+            defect,
+            explain.name(rig.primary_a),
+            "0.1 more seconds",
+            "CLUSTER FAILOVER FORCE",
+        ):
             assert part in text
         rig.wait(100)
     assert election.why_ineligible(rig.cluster) is None
@@ -191,7 +246,7 @@ def test_a_restarted_replica_waits_for_a_limited_time(
 def test_a_replica_that_redis_bars_is_never_elected(has_restarted: bool) -> None:
     rig = candidate("all", ha_data_wait=500)
     rig.server.has_synced = not has_restarted
-    rig.server.last_contact_ms = rig.now - 32_001
+    rig.server.last_contact_ms = rig.now - DATA_AGE_MAX_MS - 1
     for _ in range(3):
         reason, text = explain.first_unmet(rig.cluster)
         assert reason is Ineligibility.DATA_TOO_OLD
@@ -201,23 +256,54 @@ def test_a_replica_that_redis_bars_is_never_elected(has_restarted: bool) -> None
 
 def test_a_poor_copy_yields_to_a_better_one_for_a_limited_time() -> None:
     rig = candidate("best-copy", cluster_replica_validity_factor=0, ha_data_wait=500)
-    rig.server.has_synced, rig.server.keys, rig.s.offset = False, 1, 11
+    rig.server.has_synced = False
+    rig.server.keys = SLOT_0
+    rig.replica_a2.offset = CANDIDATE_OFFSET + 1
     rig.wait(2 * 500 + 4 * rig.cluster.node_timeout_ms - 1)
     assert "has more data" in explain.first_unmet(rig.cluster)[1]
     rig.wait(1)
     assert election.why_ineligible(rig.cluster) is None
 
 
-@pytest.mark.parametrize("change", ["equal", "PFAIL", "reported", "no-failover", "in sync"])
-def test_a_poor_copy_yields_to_a_better_one_that_can_be_elected(change: str) -> None:
+def yielding_candidate() -> Rig:
+    """Return the view of a restarted candidate that waits for a sibling with more data."""
     rig = candidate("best-copy", cluster_replica_validity_factor=0, ha_data_wait=0)
-    rig.server.has_synced, rig.server.keys, rig.s.offset = False, 1, 11
-    rig.s.failure_reports[rig.b.id] = rig.now
-    assert "10.0.0.9:115 has more" in explain.first_unmet(rig.cluster)[1]
-    rig.s.offset -= change == "equal"
-    fail(rig, *[rig.s] * (change == "PFAIL"), how=Health.PFAIL)
-    rig.s.failure_reports |= {rig.c.id: rig.now} if change == "reported" else {}
-    rig.s.no_failover, rig.server.has_synced = change == "no-failover", change == "in sync"
+    rig.server.has_synced = False
+    rig.server.keys = SLOT_0
+    rig.replica_a2.offset = CANDIDATE_OFFSET + 1
+    rig.replica_a2.failure_reports[rig.primary_b.id] = rig.now  # One report is no majority.
+    _, text = explain.first_unmet(rig.cluster)
+    assert f"{explain.name(rig.replica_a2)} has more" in text
+    return rig
+
+
+def test_a_candidate_stops_yielding_to_an_equal_copy() -> None:
+    rig = yielding_candidate()
+    rig.replica_a2.offset = CANDIDATE_OFFSET
+    assert election.why_ineligible(rig.cluster) is None
+
+
+def test_a_candidate_stops_yielding_to_a_sibling_that_it_does_not_reach() -> None:
+    rig = yielding_candidate()
+    fail(rig, rig.replica_a2, how=Health.PFAIL)
+    assert election.why_ineligible(rig.cluster) is None
+
+
+def test_a_candidate_stops_yielding_to_a_sibling_that_most_voters_do_not_reach() -> None:
+    rig = yielding_candidate()
+    rig.replica_a2.failure_reports[rig.primary_c.id] = rig.now
+    assert election.why_ineligible(rig.cluster) is None
+
+
+def test_a_candidate_stops_yielding_to_a_sibling_that_must_not_fail_over() -> None:
+    rig = yielding_candidate()
+    rig.replica_a2.no_failover = True
+    assert election.why_ineligible(rig.cluster) is None
+
+
+def test_a_candidate_stops_yielding_once_it_has_synchronized() -> None:
+    rig = yielding_candidate()
+    rig.server.has_synced = True
     assert election.why_ineligible(rig.cluster) is None
 
 
@@ -225,13 +311,15 @@ def test_a_poor_copy_yields_to_a_better_one_that_can_be_elected(change: str) -> 
 def test_without_its_primary_a_restarted_replica_has_an_offset_if_it_has_keys(
     keys: int, written: int, offset: int
 ) -> None:
-    rig = Rig("r", "best-copy")
-    rig.server.has_synced, rig.server.keys, rig.server.written = False, keys, written
+    rig = Rig("replica_a1", "best-copy")
+    rig.server.has_synced = False
+    rig.server.keys = keys
+    rig.server.written = written
     assert rig.cluster.message(PING).offset == written
-    rig.a.pong_ms = None
+    rig.primary_a.pong_ms = None
     assert rig.cluster.message(PING).offset == offset
-    rig.a.pong_ms = rig.now
-    fail(rig, rig.a, how=Health.PFAIL)
+    rig.primary_a.pong_ms = rig.now
+    fail(rig, rig.primary_a, how=Health.PFAIL)
     assert rig.cluster.message(PING).offset == offset
 
 
@@ -277,7 +365,7 @@ def test_the_operator_ends_the_wait(way_out: str) -> None:
     rig = candidate("best-copy", cluster_replica_validity_factor=0)
     rig.server.has_synced = False
     if way_out == "command":
-        manual_failover.request(rig.cluster, rig.a, FailoverMode.FORCE)
+        manual_failover.request(rig.cluster, rig.primary_a, FailoverMode.FORCE)
     else:
         rig.cluster.settings.ha_extensions = frozenset()
         rig.machine.select_extensions()
@@ -285,12 +373,15 @@ def test_the_operator_ends_the_wait(way_out: str) -> None:
 
 
 def test_equal_offsets_start_no_manual_failover_while_the_link_is_down() -> None:
-    rig = Rig("r", "best-copy")
-    manual_failover.request(rig.cluster, rig.a, FailoverMode.DEFAULT)
-    rig.receive(rig.a, PING, message_flags=PAUSED)
-    for rig.server.has_synced in (False, True):
-        cron.after_change(rig.cluster)
-        assert bool(rig.sent_to(AUTH_REQUEST)) == rig.server.has_synced
+    rig = Rig("replica_a1", "best-copy")
+    manual_failover.request(rig.cluster, rig.primary_a, FailoverMode.DEFAULT)
+    rig.receive(rig.primary_a, PING, message_flags=PAUSED)
+    rig.server.has_synced = False
+    cron.after_change(rig.cluster)
+    assert not rig.sent_to(AUTH_REQUEST)
+    rig.server.has_synced = True
+    cron.after_change(rig.cluster)
+    assert rig.sent_to(AUTH_REQUEST)
 
 
 # fencing
@@ -298,56 +389,90 @@ def test_equal_offsets_start_no_manual_failover_while_the_link_is_down() -> None
 
 @pytest.mark.parametrize("is_answered", [False, True])
 def test_a_starting_primary_waits_for_a_majority_or_two_node_timeouts(is_answered: bool) -> None:
-    rig = Rig("a", "fencing")
+    rig = Rig("primary_a", "fencing")
     rig.wait(1)
-    rig.cluster.is_ok, rig.cluster.started_ms, rig.cluster.cron_runs = False, rig.now, 0
-    rig.cluster.extensions = [fencing := Fencing(rig.cluster)]
+    rig.cluster.is_ok = False
+    rig.cluster.started_ms = rig.now
+    rig.cluster.cron_runs = 0
+    fencing = Fencing(rig.cluster)
+    rig.cluster.extensions = [fencing]
     while not rig.cluster.is_ok:
         if is_answered and rig.now == rig.cluster.started_ms + 3000:
             assert "for 1.0 more seconds" in fencing.describe()
-            rig.b.pong_ms = rig.now
+            rig.primary_b.pong_ms = rig.now
         fencing.advance()
         rig.wait(100)
         availability.update(rig.cluster)
     assert rig.now - rig.cluster.started_ms == (3500 if is_answered else 4500)
 
 
-@pytest.mark.parametrize(
-    ("me", "news", "serves"),
-    [("a", "", True), ("a", "epoch", False), ("a", "FAIL", False), ("c", "epoch", True)],
-)
-def test_after_a_stall_writes_wait_for_a_majority(me: str, news: str, serves: bool) -> None:
-    rig = Rig(me, "fencing")
-    rig.machine.at(rig.now + 1999)
+def stall(rig: Rig, duration_ms: int = NODE_TIMEOUT_MS) -> None:
+    """Resume the node after a time in which its process did not run."""
+    rig.now += duration_ms
+    rig.machine.at(rig.now)
+
+
+def end_wait_after_second_stall(rig: Rig) -> None:
+    """Let a majority answer. The second stall must not erase what was learned after the first."""
+    stall(rig)
+    rig.primary_b.pong_ms = rig.now
+    rig.extension(Fencing).advance()
+    assert rig.actions_of(DeferWrites) == [DeferWrites(is_on=True), DeferWrites(is_on=False)]
+
+
+def test_a_stall_of_less_than_the_node_timeout_is_ignored() -> None:
+    rig = Rig("primary_a", "fencing")
+    stall(rig, NODE_TIMEOUT_MS - 1)
     assert not rig.cluster.actions
-    rig.machine.at(rig.now + 3999).current_epoch += news == "epoch"
-    assert len(rig.actions_of(Connect)) == 6, "a PONG on an old link proves nothing"
+
+
+def test_after_a_stall_writes_wait_for_a_majority() -> None:
+    rig = Rig("primary_a", "fencing")
+    stall(rig)
+    assert len(rig.actions_of(Connect)) == len(rig.others), "a PONG on an old link proves nothing"
     rig.extension(Fencing).advance()
-    assert rig.actions_of(DeferWrites) == [DeferWrites(True)]
-    if news == "FAIL":
-        rig.receive(rig.b, FAIL, Failure(me * 40))
-    rig.b.pong_ms = rig.machine.at(rig.now + 5999).now_ms  # a second stall keeps that evidence
+    assert rig.actions_of(DeferWrites) == [DeferWrites(is_on=True)]
+    end_wait_after_second_stall(rig)
+    assert rig.cluster.is_ok
+
+
+@pytest.mark.parametrize(("me", "serves"), [("primary_a", False), ("primary_c", True)])
+def test_a_new_epoch_after_a_stall_stops_only_a_primary_with_replicas(
+    me: str, serves: bool
+) -> None:
+    rig = Rig(me, "fencing")
+    stall(rig)
+    rig.cluster.current_epoch = NEXT_EPOCH
     rig.extension(Fencing).advance()
-    assert (rig.actions_of(DeferWrites)[-1], rig.cluster.is_ok) == (DeferWrites(False), serves)
+    end_wait_after_second_stall(rig)
+    assert rig.cluster.is_ok == serves
+
+
+def test_a_fail_message_about_a_stalled_primary_stops_it() -> None:
+    rig = Rig("primary_a", "fencing")
+    stall(rig)
+    rig.receive(rig.primary_b, FAIL, Failure(rig.primary_a.id))
+    end_wait_after_second_stall(rig)
+    assert not rig.cluster.is_ok
 
 
 @pytest.mark.parametrize("end", ["majority", "slots", "time", "setting"])
 def test_deferred_writes_do_not_wait_without_end(end: str) -> None:
-    rig = Rig("a", "fencing")
-    rig.now = rig.machine.at(rig.now + 2000).now_ms
+    rig = Rig("primary_a", "fencing")
+    stall(rig)
     rig.clear()
     if end == "slots":
-        rig.cluster.assign(A, rig.e)
+        rig.cluster.assign(SLOTS_A, rig.slotless)
     elif end == "majority":
-        fail(rig, rig.b, rig.c)
+        fail(rig, rig.primary_b, rig.primary_c)
     elif end == "time":
-        rig.wait(4000)
+        rig.wait(2 * NODE_TIMEOUT_MS)
     else:
         rig.cluster.settings.ha_extensions = frozenset()
         rig.machine.select_extensions()
     for extension in rig.cluster.extensions:
         extension.advance()
-    assert rig.actions_of(DeferWrites) == [DeferWrites(False)]
+    assert rig.actions_of(DeferWrites) == [DeferWrites(is_on=False)]
 
 
 def test_the_time_before_the_start_is_no_stall() -> None:
@@ -357,33 +482,45 @@ def test_the_time_before_the_start_is_no_stall() -> None:
 
 
 def test_a_replica_defers_no_writes() -> None:
-    rig = Rig("r", "fencing")
-    rig.machine.at(rig.now + 5000)
+    rig = Rig("replica_a1", "fencing")
+    stall(rig)
     assert not rig.cluster.actions
 
 
 # addresses
 
 
-@pytest.mark.parametrize("hostname", ["", "name"])
-def test_another_node_at_a_known_address_is_not_followed(hostname: str) -> None:
-    rig = Rig("r", "addresses")
-    rig.a.hostname = hostname
-    rig.receive(rig.a, PONG, node_id="f" * 40)
-    assert [each.host for each in rig.actions_of(Connect)] == [hostname] * bool(hostname)
-    assert rig.actions_of(ReplicateFrom) == [AWAIT_ADDRESS] * (not hostname)
-    for duration_ms in (0, 2000):
-        rig.wait(duration_ms)
-        rig.extension(Addresses).advance()
-    reported = rig.extension(Addresses).extend_heartbeat(rig.b, Heartbeat()).gossip
-    assert [each.raw_id for each in reported] == [rig.a.raw_id] * (not hostname)
+def reported_after_timeout(rig: Rig) -> list[str]:
+    """Return the IDs that the extension adds to our gossip a node timeout from now."""
+    addresses = rig.extension(Addresses)
+    addresses.advance()
+    rig.wait(NODE_TIMEOUT_MS)
+    addresses.advance()
+    return [each.node_id for each in addresses.extend_heartbeat(rig.primary_b, Heartbeat()).gossip]
+
+
+def test_another_node_at_a_known_address_is_not_followed() -> None:
+    rig = Rig("replica_a1", "addresses")
+    rig.receive(rig.primary_a, PONG, node_id=UNKNOWN_ID)
+    assert not rig.actions_of(Connect)
+    assert rig.actions_of(ReplicateFrom) == [AWAIT_ADDRESS]
+    assert reported_after_timeout(rig) == [rig.primary_a.id]
+
+
+def test_a_node_that_has_lost_its_address_is_looked_up_by_name() -> None:
+    rig = Rig("replica_a1", "addresses")
+    rig.primary_a.hostname = "name"
+    rig.receive(rig.primary_a, PONG, node_id=UNKNOWN_ID)
+    assert [each.host for each in rig.actions_of(Connect)] == ["name"]
+    assert not rig.actions_of(ReplicateFrom)
+    assert not reported_after_timeout(rig)
 
 
 def test_a_flagged_node_is_looked_up_by_name_once_a_second() -> None:
-    rig = Rig("a", "addresses")
-    rig.b.hostname = "name"
-    fail(rig, rig.b)
+    rig = Rig("primary_a", "addresses")
+    rig.primary_b.hostname = "name"
+    fail(rig, rig.primary_b)
     for _ in range(3):
-        rig.cluster.drop_link(rig.b.link or rig.cluster.connect(rig.b))
+        rig.cluster.drop_link(rig.primary_b.link or rig.cluster.connect(rig.primary_b))
         rig.wait(500)
     assert [each.host == "name" for each in rig.actions_of(Connect)] == [1, 0, 1]

@@ -19,7 +19,7 @@ from pyredis.cluster.model.messages import (
 )
 from pyredis.cluster.model.packets import HEADER_BYTES, decode, encode
 from pyredis.cluster.rules import epochs, gossip, members
-from tests.cluster.rig import B, Rig
+from tests.cluster.rig import SLOTS_B, Rig
 from tests.cluster.world import World
 
 PLACES = (range(10, 40), range(40, 80), range(2128, HEADER_BYTES), range(HEADER_BYTES, 1 << 16))
@@ -80,11 +80,16 @@ def test_names_from_the_bus_cannot_corrupt_nodes_conf() -> None:
 
 @pytest.mark.parametrize("field", ["epoch", "config_epoch", "update"])
 def test_a_huge_epoch_leaves_room_for_later_ones(field: str) -> None:
-    rig, huge = Rig("a"), 2**63 - 1
+    rig, huge = Rig("primary_a"), 2**63 - 1
     if field == "update":
-        rig.receive(rig.c, UPDATE, Update(rig.b.id, huge, B))
+        rig.receive(rig.primary_c, UPDATE, Update(rig.primary_b.id, huge, SLOTS_B))
     else:
-        rig.receive(rig.b, PING, None, 0, **{field: huge})
+        rig.receive(rig.primary_b, PING, None, 0, **{field: huge})
     assert epochs.bump(rig.cluster)
-    assert decode(encode(rig.cluster.message(UPDATE, Update(rig.a.id, 1, B)))).current_epoch < huge
+    assert (
+        decode(
+            encode(rig.cluster.message(UPDATE, Update(rig.primary_a.id, 1, SLOTS_B)))
+        ).current_epoch
+        < huge
+    )
     read(World(1).members[0].cluster, write(rig.cluster))

@@ -23,7 +23,18 @@ from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.packets import decode
 from pyredis.cluster.rules import cron, gossip, health, heartbeats, members
 from pyredis.cluster.server import admin
-from tests.cluster.rig import B, Rig
+from tests.cluster.rig import (
+    CURRENT_EPOCH,
+    NEXT_EPOCH,
+    NODE_IDS,
+    NODE_TIMEOUT_MS,
+    SLOT_0,
+    SLOTS_B,
+    UNKNOWN_ID,
+    Rig,
+)
+
+NEW_PORT = 1  # No node of the rig has it.
 
 # Gossip
 
@@ -34,134 +45,184 @@ def entry(node: KnownNode, flags: int = 0, **changes: Any) -> Gossip:
 
 
 def test_only_a_voter_can_make_and_withdraw_a_failure_report() -> None:
-    rig = Rig("a")
-    for sender in (rig.t, rig.b):
-        gossip.on_gossip(rig.cluster, sender, (entry(rig.c, messages.PFAIL),))
-    gossip.on_gossip(rig.cluster, rig.t, (entry(rig.c),))
-    assert list(rig.c.failure_reports) == [rig.b.id]
-    gossip.on_gossip(rig.cluster, rig.b, (entry(rig.c),))
-    assert not rig.c.failure_reports
+    rig = Rig("primary_a")
+    for sender in (rig.replica_b, rig.primary_b):
+        gossip.on_gossip(rig.cluster, sender, (entry(rig.primary_c, messages.PFAIL),))
+    gossip.on_gossip(rig.cluster, rig.replica_b, (entry(rig.primary_c),))
+    assert list(rig.primary_c.failure_reports) == [rig.primary_b.id]
+    gossip.on_gossip(rig.cluster, rig.primary_b, (entry(rig.primary_c),))
+    assert not rig.primary_c.failure_reports
 
 
-@pytest.mark.parametrize("doubt", ["", "older", "future", "pinged", "reported"])
-def test_a_pong_that_another_node_has_seen_saves_a_ping(doubt: str) -> None:
-    rig = Rig("a")
-    rig.c.pong_ms = rig.now - 2000
-    rig.c.ping_pending_since_ms = rig.now if doubt == "pinged" else None
-    rig.c.failure_reports = {rig.a.id: rig.now} if doubt == "reported" else {}
-    seconds = rig.server.wall_ms() // 1000 + {"older": -3, "future": 1}.get(doubt, 0)
-    gossip.on_gossip(rig.cluster, rig.b, (entry(rig.c, pong_received_s=seconds),))
-    assert rig.c.pong_ms == rig.now - 2000 * bool(doubt)
+def adopts_pong(rig: Rig, *, seconds_from_now: int = 0) -> bool:
+    """Return whether a PONG of ``primary_c`` in gossip replaces our own, which is 2 s old."""
+    own_ms = rig.primary_c.pong_ms = rig.now - 2000
+    time_s = rig.server.wall_ms() // 1000 + seconds_from_now
+    gossip.on_gossip(rig.cluster, rig.primary_b, (entry(rig.primary_c, pong_received_s=time_s),))
+    return rig.primary_c.pong_ms != own_ms
+
+
+def test_a_pong_that_another_node_has_seen_saves_a_ping() -> None:
+    rig = Rig("primary_a")
+    assert adopts_pong(rig)
+    assert rig.primary_c.pong_ms == rig.now
+
+
+@pytest.mark.parametrize("seconds", [-3, 1])
+def test_a_pong_that_is_older_than_ours_or_in_the_future_is_ignored(seconds: int) -> None:
+    assert not adopts_pong(Rig("primary_a"), seconds_from_now=seconds)
+
+
+def test_a_pong_in_gossip_does_not_answer_our_own_ping() -> None:
+    rig = Rig("primary_a")
+    rig.primary_c.ping_pending_since_ms = rig.now
+    assert not adopts_pong(rig)
+
+
+def test_a_pong_in_gossip_is_ignored_while_a_voter_reports_the_node() -> None:
+    rig = Rig("primary_a")
+    rig.primary_c.failure_reports[rig.primary_a.id] = rig.now
+    assert not adopts_pong(rig)
 
 
 @pytest.mark.parametrize(
     "flaw", [{}, {"flags": messages.NOADDR}, {"raw_host": b"a b"}, {"raw_id": b"?" * 40}], ids=str
 )
 def test_gossip_introduces_and_moves_nodes_only_with_a_usable_address(flaw: Any) -> None:
-    rig = Rig("a")
-    health.set_health(rig.cluster, rig.c, Health.PFAIL)
-    health.set_health(rig.cluster, rig.e, Health.PFAIL)
-    rig.e.host = ""
-    for node in (rig.b, rig.c, rig.e, KnownNode("f" * 40)):
-        moved = entry(node, raw_host=b"10.0.0.8", port=1)
-        gossip.on_gossip(rig.cluster, rig.t, (moved._replace(**flaw),))
-    found = [node.id[0] for node in rig.cluster.nodes.values() if node.port == 1]
-    assert found == ([] if flaw else ["c", "e", "f"])
+    rig = Rig("primary_a")
+    health.set_health(rig.cluster, rig.primary_c, Health.PFAIL)
+    health.set_health(rig.cluster, rig.slotless, Health.PFAIL)
+    rig.slotless.host = ""
+    for node in (rig.primary_b, rig.primary_c, rig.slotless, KnownNode(UNKNOWN_ID)):
+        moved = entry(node, raw_host=b"10.0.0.8", port=NEW_PORT)
+        gossip.on_gossip(rig.cluster, rig.replica_b, (moved._replace(**flaw),))
+    found = [node.id for node in rig.cluster.nodes.values() if node.port == NEW_PORT]
+    assert found == ([] if flaw else [rig.primary_c.id, rig.slotless.id, UNKNOWN_ID])
 
 
 def test_gossip_includes_all_pfail_nodes_and_no_unusable_node() -> None:
-    rig = Rig("a")
-    health.set_health(rig.cluster, rig.t, Health.PFAIL)
-    health.set_health(rig.cluster, rig.s, Health.FAIL)
-    rig.c.link = rig.e.link = None
-    rig.r.host = ""
-    rig.s.no_failover = rig.c.supports_extensions = True
+    rig = Rig("primary_a")
+    health.set_health(rig.cluster, rig.replica_b, Health.PFAIL)
+    health.set_health(rig.cluster, rig.replica_a2, Health.FAIL)
+    rig.primary_c.link = rig.slotless.link = None
+    rig.replica_a1.host = ""
+    rig.replica_a2.no_failover = rig.primary_c.supports_extensions = True
     seen = set()
     for _ in range(12):
-        about = gossip.collect(rig.cluster, rig.b)
-        assert [each.raw_id for each in about].count(rig.t.raw_id) == 1
-        seen |= {(each.raw_id.decode()[0], each.flags) for each in about}
+        about = gossip.collect(rig.cluster, rig.primary_b)
+        assert [each.raw_id for each in about].count(rig.replica_b.raw_id) == 1
+        seen |= {(each.node_id, each.flags) for each in about}
     assert seen == {
-        ("c", messages.PRIMARY | messages.EXTENSIONS),
-        ("s", messages.REPLICA | messages.FAILED | messages.NOFAILOVER),
-        ("t", messages.REPLICA | messages.PFAIL),
+        (rig.primary_c.id, messages.PRIMARY | messages.EXTENSIONS),
+        (rig.replica_a2.id, messages.REPLICA | messages.FAILED | messages.NOFAILOVER),
+        (rig.replica_b.id, messages.REPLICA | messages.PFAIL),
     }
 
 
 # Links
 
 
-def test_a_node_is_pinged_after_half_a_timeout_and_its_silent_link_is_replaced() -> None:
-    rig = Rig("a")
-    steps = [(1000, "", 0, 0), (1, "b", 0, 0), (1000, "b", 0, 0), (1, "b", 1, 0), (100, "b", 1, 1)]
-    for duration_ms, pinged, closed, opened in steps:
-        rig.wait(duration_ms)
-        cron.watch(rig.cluster, rig.b)
-        counts = len(rig.actions_of(Close)), len(rig.actions_of(Connect))
-        assert (rig.cluster.bus.sent[PING], *counts) == (len(pinged), closed, opened)
-    assert rig.b.health is Health.OK
+def watch_primary_b(rig: Rig, *, after_ms: int) -> None:
+    rig.wait(after_ms)
+    cron.watch(rig.cluster, rig.primary_b)
+
+
+def test_a_node_is_pinged_after_half_a_timeout() -> None:
+    rig = Rig("primary_a")
+    watch_primary_b(rig, after_ms=NODE_TIMEOUT_MS // 2)
+    assert not rig.cluster.actions
+    watch_primary_b(rig, after_ms=1)
+    assert rig.sent_to(PING) == [rig.primary_b]
+
+
+def test_a_link_is_replaced_half_a_timeout_after_an_unanswered_ping() -> None:
+    rig = Rig("primary_a")
+    watch_primary_b(rig, after_ms=NODE_TIMEOUT_MS // 2 + 1)  # This sends the ping.
+    watch_primary_b(rig, after_ms=NODE_TIMEOUT_MS // 2)
+    assert not rig.actions_of(Close)
+
+    watch_primary_b(rig, after_ms=1)
+    assert len(rig.actions_of(Close)) == 1
+    assert not rig.actions_of(Connect)
+
+    watch_primary_b(rig, after_ms=cron.PERIOD_MS)
+    assert len(rig.actions_of(Close)) == 1
+    assert len(rig.actions_of(Connect)) == 1
+    assert rig.cluster.bus.sent[PING] == 1
+    assert rig.primary_b.health is Health.OK
 
 
 def test_the_timeout_starts_at_the_next_ping_and_not_when_the_link_is_lost() -> None:
-    rig = Rig("a")
-    assert rig.b.link is not None
-    rig.cluster.drop_link(rig.b.link)
-    for duration_ms, is_pending in ((1000, False), (1, True)):
-        rig.wait(duration_ms)
-        cron.watch(rig.cluster, rig.b)
-        assert (rig.b.ping_pending_since_ms == rig.now) == is_pending
+    rig = Rig("primary_a")
+    assert rig.primary_b.link is not None
+    rig.cluster.drop_link(rig.primary_b.link)
+    watch_primary_b(rig, after_ms=NODE_TIMEOUT_MS // 2)
+    assert rig.primary_b.ping_pending_since_ms is None
+    watch_primary_b(rig, after_ms=1)
+    assert rig.primary_b.ping_pending_since_ms == rig.now
 
 
 def test_only_a_pong_answers_a_ping() -> None:
-    rig = Rig("a")
+    rig = Rig("primary_a")
     for _ in range(2):
-        heartbeats.ping(rig.cluster, rig.b)
+        heartbeats.ping(rig.cluster, rig.primary_b)
         rig.wait(1)
-    rig.receive(rig.b, PING)
-    assert (rig.b.ping_pending_since_ms, rig.sent_to(PONG)) == (rig.now - 2, "b")
+    rig.receive(rig.primary_b, PING)
+    assert rig.primary_b.ping_pending_since_ms == rig.now - 2
+    assert rig.sent_to(PONG) == [rig.primary_b]
     rig.cluster.rules_are_due = False
-    rig.receive(rig.b, PONG)
-    assert (rig.b.ping_pending_since_ms, rig.sent_to(PONG), rig.cluster.rules_are_due) == (
-        None,
-        "b",
-        False,
-    )
+    rig.receive(rig.primary_b, PONG)
+    assert rig.primary_b.ping_pending_since_ms is None
+    assert rig.sent_to(PONG) == [rig.primary_b]
+    assert not rig.cluster.rules_are_due
 
 
 def test_a_node_at_whose_address_another_answers_is_never_flagged() -> None:
-    rig = Rig("r")
-    rig.receive(rig.a, PONG, node_id="f" * 40)
-    assert (rig.a.link, rig.a.host, rig.is_saved) == (None, "", True)
+    rig = Rig("replica_a1")
+    rig.receive(rig.primary_a, PONG, node_id=UNKNOWN_ID)
+    assert rig.primary_a.link is None
+    assert rig.primary_a.host == ""
+    assert rig.is_saved
     for _ in range(2):
         rig.wait(5000)
         cron.run(rig.cluster)
-    assert (rig.a.link, rig.a.health, rig.b.health) == (None, Health.OK, Health.PFAIL)
+    assert rig.primary_a.link is None
+    assert rig.primary_a.health == Health.OK
+    assert rig.primary_b.health == Health.PFAIL
 
 
-@pytest.mark.parametrize("letter", "fa")
-def test_messages_from_unknown_nodes_and_from_this_node_are_ignored(letter: str) -> None:
-    rig = Rig("a")
-    rig.receive(rig.b, FAIL, Failure(rig.c.id), node_id=letter * 40, epoch=9)
+@pytest.mark.parametrize(
+    ("node_id", "kind"), [(UNKNOWN_ID, PING), (NODE_IDS["primary_a"], PONG)], ids=["unknown", "own"]
+)
+def test_messages_from_unknown_nodes_and_from_this_node_are_ignored(
+    node_id: str, kind: int
+) -> None:
+    rig = Rig("primary_a")
+    rig.receive(rig.primary_b, FAIL, Failure(rig.primary_c.id), node_id=node_id, epoch=NEXT_EPOCH)
     rig.cluster.bus.accept(rig.now, -1, "10.0.0.8", "10.0.0.1")
-    rig.b.link = rig.cluster.bus.links[-1]
+    rig.primary_b.link = rig.cluster.bus.links[-1]
     news = Heartbeat((entry(KnownNode("d" * 40, "10.0.0.7")),))
-    rig.receive(rig.b, PONG if letter == "a" else PING, news, node_id=letter * 40, epoch=9)
-    assert (rig.cluster.fail_nodes, rig.cluster.current_epoch, len(rig.cluster.nodes)) == ([], 3, 7)
+    rig.receive(rig.primary_b, kind, news, node_id=node_id, epoch=NEXT_EPOCH)
+    assert rig.cluster.fail_nodes == []
+    assert rig.cluster.current_epoch == CURRENT_EPOCH
+    assert len(rig.cluster.nodes) == len(NODE_IDS)
     assert not rig.cluster.handshakes
-    rig.receive(rig.b, MEET, news, node_id="f" * 40)
-    assert (len(rig.cluster.handshakes), len(rig.cluster.nodes)) == (1, 7)
+    rig.receive(rig.primary_b, MEET, news, node_id=UNKNOWN_ID)
+    assert len(rig.cluster.handshakes) == 1
+    assert len(rig.cluster.nodes) == len(NODE_IDS)
 
 
 def test_a_new_inbound_link_replaces_the_old_one() -> None:
-    rig = Rig("a")
-    sender = KnownNode(rig.b.id)
-    rig.b.link = None
+    rig = Rig("primary_a")
+    sender = KnownNode(rig.primary_b.id)
+    rig.primary_b.link = None
     for number in (-1, -2):
         rig.cluster.bus.accept(rig.now, number, "", "")
     for number in (-1, -2, -2):
         sender.link = rig.cluster.bus.links[number]
         rig.receive(sender, messages.AUTH_ACK)
-    assert (rig.actions_of(Close), rig.b.inbound) == ([Close(-1)], sender.link)
+    assert rig.actions_of(Close) == [Close(-1)]
+    assert rig.primary_b.inbound == sender.link
 
 
 # Membership
@@ -173,75 +234,126 @@ def test_a_new_inbound_link_replaces_the_old_one() -> None:
 def test_a_forgotten_node_leaves_no_trace_and_is_banned(
     settings: dict[str, Any], ban_ms: int
 ) -> None:
-    rig = Rig("a", **settings)
+    rig = Rig("primary_a", **settings)
     cluster = rig.cluster
-    cluster.migrating, cluster.importing = {0: rig.b, 1: rig.c}, {100: rig.b}
-    rig.c.failure_reports = {rig.b.id: rig.now}
-    health.set_health(cluster, rig.b, Health.FAIL)
-    admin.forget(cluster, rig.b.raw_id)
-    assert (cluster.migrating, cluster.importing, cluster.table.owned & B) == ({1: rig.c}, {}, 0)
-    assert not any((cluster.fail_nodes, rig.c.failure_reports, rig.b.link))
-    assert (rig.t.primary, rig.r.primary) == (None, rig.a)
+    cluster.migrating = {0: rig.primary_b, 1: rig.primary_c}
+    cluster.importing = {100: rig.primary_b}
+    rig.primary_c.failure_reports = {rig.primary_b.id: rig.now}
+    health.set_health(cluster, rig.primary_b, Health.FAIL)
+    admin.forget(cluster, rig.primary_b.raw_id)
+    assert cluster.migrating == {1: rig.primary_c}
+    assert cluster.importing == {}
+    assert cluster.table.owned & SLOTS_B == 0
+    assert not cluster.fail_nodes
+    assert not rig.primary_c.failure_reports
+    assert not rig.primary_b.link
+    assert rig.replica_b.primary is None
+    assert rig.replica_a1.primary == rig.primary_a
     assert len(rig.actions_of(RoutesChanged)) == 1
     for duration_ms in (ban_ms - 1, 1):
-        assert rig.b.id not in cluster.nodes
+        assert rig.primary_b.id not in cluster.nodes
         rig.wait(duration_ms)
-        gossip.on_gossip(cluster, rig.c, (entry(rig.b),))
-    assert (rig.b.id in cluster.nodes, cluster.forgotten) == (True, {})
+        gossip.on_gossip(cluster, rig.primary_c, (entry(rig.primary_b),))
+    assert rig.primary_b.id in cluster.nodes
+    assert cluster.forgotten == {}
 
 
 def test_a_ban_excludes_this_node_and_its_primary_and_is_not_extended() -> None:
-    rig = Rig("r")
-    for letter, ban_ms in zip("raee", (1, 1, 1000, 9000), strict=True):
-        members.on_ban(rig.cluster, letter * 40, ban_ms)
-    assert (rig.cluster.forgotten, len(rig.cluster.nodes)) == ({rig.e.id: rig.now + 1000}, 6)
-    assert (rig.is_saved, rig.actions_of(RoutesChanged)) == (True, [])
+    rig = Rig("replica_a1")
+    for node in (rig.replica_a1, rig.primary_a, rig.slotless):
+        members.on_ban(rig.cluster, node.id, left_ms=1000)
+    members.on_ban(rig.cluster, rig.slotless.id, left_ms=9000)
+    assert rig.cluster.forgotten == {rig.slotless.id: rig.now + 1000}
+    assert len(rig.cluster.nodes) == len(NODE_IDS) - 1
+    assert rig.is_saved
+    assert rig.actions_of(RoutesChanged) == []
 
 
 def test_a_new_address_closes_the_link_and_redirects_replication() -> None:
-    rig = Rig("r")
-    members.update_address(rig.cluster, rig.a, rig.a.host, rig.a.port, 0, rig.a.bus_port)
-    assert not rig.is_saved
-    members.update_address(rig.cluster, rig.b, rig.b.host, 1, 0, rig.b.bus_port)
-    assert (rig.cluster.actions, rig.is_saved) == ([], True)
-    members.update_address(rig.cluster, rig.a, "10.0.0.8", 1, 0, 2)
-    assert (rig.a.link, rig.actions_of(ReplicateFrom)) == (
-        None,
-        [ReplicateFrom("10.0.0.8", 1)],
+    rig = Rig("replica_a1")
+    members.update_address(
+        rig.cluster,
+        rig.primary_a,
+        rig.primary_a.host,
+        rig.primary_a.port,
+        0,
+        rig.primary_a.bus_port,
     )
+    assert not rig.is_saved
+    members.update_address(
+        rig.cluster, rig.primary_b, rig.primary_b.host, 1, 0, rig.primary_b.bus_port
+    )
+    assert rig.cluster.actions == []
+    assert rig.is_saved
+    members.update_address(rig.cluster, rig.primary_a, "10.0.0.8", 1, 0, 2)
+    assert rig.primary_a.link is None
+    assert rig.actions_of(ReplicateFrom) == [ReplicateFrom("10.0.0.8", 1)]
 
 
-@pytest.mark.parametrize("letter", "fabc")
-def test_a_handshake_adds_a_new_node_or_finds_a_disconnected_member(letter: str) -> None:
-    rig = Rig("a")
-    rig.c.link, rig.cluster.forgotten["f" * 40] = None, NEVER
+def complete_handshake(rig: Rig, node_id: str, epoch: int = CURRENT_EPOCH) -> None:
+    """Start a handshake with ``NEW_PORT``, twice, and let the node with that ID answer."""
     for _ in range(2):
-        members.start_handshake(rig.cluster, "10.0.0.8", 1, 2)
+        members.start_handshake(rig.cluster, "10.0.0.8", NEW_PORT, bus_port=2)
     [handshake] = rig.cluster.handshakes.values()
     members.advance_handshakes(rig.cluster)
-    sender = KnownNode(letter * 40, "10.0.0.8", 1, 2)
+    sender = KnownNode(node_id, "10.0.0.8", NEW_PORT, bus_port=2)
     sender.link = handshake.link
-    rig.receive(sender, PONG, epoch=9 if letter == "f" else 3)
-    assert (rig.cluster.nodes[letter * 40].port == 1) == (letter in "fc")
-    is_new = letter == "f"
-    assert (rig.cluster.must_sync, rig.cluster.current_epoch == 9) == (is_new, is_new)
-    assert (not rig.cluster.forgotten, not rig.actions_of(Close)) == (is_new, is_new)
+    rig.receive(sender, PONG, epoch=epoch)
     assert not rig.cluster.handshakes
 
 
-@pytest.mark.parametrize(("me", "word"), [("a", b"SOFT"), ("r", b"HARD")])
-def test_a_reset_leaves_a_lone_empty_primary(me: str, word: bytes) -> None:
+def test_a_handshake_adds_a_new_node_and_lifts_its_ban() -> None:
+    rig = Rig("primary_a")
+    rig.cluster.forgotten[UNKNOWN_ID] = NEVER
+    complete_handshake(rig, UNKNOWN_ID, NEXT_EPOCH)
+    assert rig.cluster.nodes[UNKNOWN_ID].port == NEW_PORT
+    assert rig.cluster.must_sync
+    assert rig.cluster.current_epoch == NEXT_EPOCH
+    assert not rig.cluster.forgotten
+    assert not rig.actions_of(Close)
+
+
+@pytest.mark.parametrize(
+    ("name", "moves"), [("primary_a", False), ("primary_b", False), ("primary_c", True)]
+)
+def test_a_handshake_with_a_member_moves_it_only_if_it_is_disconnected(
+    name: str, moves: bool
+) -> None:
+    rig = Rig("primary_a")
+    rig.primary_c.link = None
+    rig.cluster.forgotten[UNKNOWN_ID] = NEVER
+    node = rig.node(name)
+    old_port = node.port
+    complete_handshake(rig, node.id)
+    assert node.port == (NEW_PORT if moves else old_port)
+    assert not rig.cluster.must_sync
+    assert rig.cluster.forgotten
+    assert rig.actions_of(Close)
+
+
+@pytest.mark.parametrize(
+    ("me", "keys", "word", "epoch", "drops"),
+    [
+        ("primary_a", 0, b"SOFT", CURRENT_EPOCH, []),
+        ("replica_a1", SLOT_0, b"HARD", 0, [DropData()]),
+    ],
+)
+def test_a_reset_leaves_a_lone_empty_primary(
+    me: str, keys: int, word: bytes, epoch: int, drops: list[DropData]
+) -> None:
     rig = Rig(me)
     cluster = rig.cluster
-    members.start_handshake(cluster, "10.0.0.8", 1, 2)
-    members.forget(cluster, rig.e)
-    rig.server.keys = me == "r"
+    members.start_handshake(cluster, "10.0.0.8", NEW_PORT, bus_port=2)
+    members.forget(cluster, rig.slotless)
+    rig.server.keys = keys
     admin.reset(cluster, word)
-    assert not any((cluster.handshakes, cluster.forgotten, cluster.table.owned))
-    assert (list(cluster.nodes.values()), cluster.must_sync) == ([cluster.myself], True)
-    assert (cluster.current_epoch, len(rig.actions_of(DropData))) == (
-        (3, 0) if me == "a" else (0, 1)
-    )
+    assert not cluster.handshakes
+    assert not cluster.forgotten
+    assert not cluster.table.owned
+    assert list(cluster.nodes.values()) == [cluster.myself]
+    assert cluster.must_sync
+    assert cluster.current_epoch == epoch
+    assert rig.actions_of(DropData) == drops
     assert rig.actions_of(RoutesChanged)
 
 
@@ -249,8 +361,8 @@ def test_a_reset_leaves_a_lone_empty_primary(me: str, word: bytes) -> None:
 
 
 def test_a_handshake_sends_a_meet_on_each_link_until_it_expires() -> None:
-    rig = Rig("a")
-    members.start_handshake(rig.cluster, "10.0.0.8", 1, 2, sends_meet=True)
+    rig = Rig("primary_a")
+    members.start_handshake(rig.cluster, "10.0.0.8", NEW_PORT, bus_port=2, sends_meet=True)
     [handshake] = rig.cluster.handshakes.values()
     for count in (1, 2):
         members.advance_handshakes(rig.cluster)
@@ -258,7 +370,7 @@ def test_a_handshake_sends_a_meet_on_each_link_until_it_expires() -> None:
         rig.machine.step(rig.now, Connected(handshake.link.number, Address("", "")))
         assert rig.cluster.bus.sent[MEET] == count
         rig.cluster.drop_link(handshake.link)
-    rig.wait(2001)
+    rig.wait(NODE_TIMEOUT_MS + 1)
     members.advance_handshakes(rig.cluster)
     assert not rig.cluster.handshakes
 
@@ -275,96 +387,120 @@ def test_a_handshake_sends_a_meet_on_each_link_until_it_expires() -> None:
 def test_a_node_learns_its_own_address_from_inbound_links(
     kind: int, announced: str, is_in_use: bool, host: str
 ) -> None:
-    rig = Rig("a", cluster_announce_ip=announced)
-    rig.a.host = "old"
-    for number, local in enumerate(["new", "", "old"][: 2 + is_in_use], 100):
+    rig = Rig("primary_a", cluster_announce_ip=announced)
+    rig.primary_a.host = "old"
+    local_hosts = ["new", "", "old"] if is_in_use else ["new", ""]
+    for number, local in enumerate(local_hosts, 100):
         rig.cluster.bus.accept(rig.now, number, "10.0.0.8", local)
     for number in (100, 101):
-        sender = KnownNode("f" * 40)
+        sender = KnownNode(UNKNOWN_ID)
         sender.link = rig.cluster.bus.links[number]
         rig.receive(sender, kind)
-        assert rig.a.host == host
+        assert rig.primary_a.host == host
 
 
 def test_announced_ports_replace_the_real_ones() -> None:
-    assert Rig("a", tls_port=1, cluster_port=2).cluster.ports() == (7000, 1, 2)
-    ports = {f"cluster_announce_{name}port": n for n, name in enumerate(("", "tls_", "bus_"), 3)}
-    assert Rig("a", cluster_port=2, **ports).cluster.ports() == (3, 4, 5)
+    assert Rig("primary_a", tls_port=1, cluster_port=2).cluster.ports() == (7000, 1, 2)
+    rig = Rig(
+        "primary_a",
+        cluster_port=2,
+        cluster_announce_port=3,
+        cluster_announce_tls_port=4,
+        cluster_announce_bus_port=5,
+    )
+    assert rig.cluster.ports() == (3, 4, 5)
 
 
 def test_names_and_current_bans_reach_other_nodes() -> None:
-    sender = Rig("a", cluster_announce_hostname="host", cluster_announce_human_nodename="name")
-    sender.cluster.forgotten = {sender.e.id: sender.now + 1000, sender.t.id: sender.now}
-    sender.b.supports_extensions = True
-    heartbeats.ping(sender.cluster, sender.b)
+    sender = Rig(
+        "primary_a", cluster_announce_hostname="host", cluster_announce_human_nodename="name"
+    )
+    sender.cluster.forgotten = {
+        sender.slotless.id: sender.now + 1000,
+        sender.replica_b.id: sender.now,
+    }
+    sender.primary_b.supports_extensions = True
+    heartbeats.ping(sender.cluster, sender.primary_b)
     body = decode(sender.actions_of(Send)[0].data).body
-    rig = Rig("b")
-    rig.receive(rig.a, PONG, Heartbeat((), (messages.extension(messages.FORGOTTEN, b"x"),)))
+    rig = Rig("primary_b")
+    rig.receive(rig.primary_a, PONG, Heartbeat((), (messages.extension(messages.FORGOTTEN, b"x"),)))
     assert not rig.cluster.forgotten
     for each in (body, None):  # a restarted node sends no extensions at first
-        rig.receive(rig.a, PONG, each)
-        assert (rig.a.hostname, rig.a.human_name) == ("host", "name")
-    assert list(rig.cluster.forgotten) == [rig.e.id]
+        rig.receive(rig.primary_a, PONG, each)
+        assert rig.primary_a.hostname == "host"
+        assert rig.primary_a.human_name == "name"
+    assert list(rig.cluster.forgotten) == [rig.slotless.id]
 
 
 @pytest.mark.parametrize("kind", [messages.PUBLISH, messages.PUBLISHSHARD])
 def test_a_publication_is_delivered(kind: int) -> None:
-    rig = Rig("a")
-    rig.receive(rig.b, kind, messages.Publication(b"channel", b"text"))
+    rig = Rig("primary_a")
+    rig.receive(rig.primary_b, kind, messages.Publication(b"channel", b"text"))
     assert rig.cluster.actions == [Deliver(b"channel", b"text", kind == messages.PUBLISHSHARD)]
 
 
 def test_a_corrupt_stream_closes_its_link() -> None:
-    rig = Rig("a")
-    assert rig.b.link is not None
-    number = rig.b.link.number
+    rig = Rig("primary_a")
+    assert rig.primary_b.link is not None
+    number = rig.primary_b.link.number
     assert Close(number) in rig.machine.step(rig.now, Received(number, b"garbage" * 9))
     assert Close(number) not in rig.machine.step(rig.now, Received(number, b"garbage" * 9))
 
 
+def extensions_sent_to(name: str, message_flags: int) -> set[int]:
+    """Return the types of the ping extensions for a pyredis node that has sent these flags."""
+    rig = Rig("primary_a", "open-slots")
+    rig.cluster.migrating[0] = rig.primary_c
+    rig.receive(rig.node(name), messages.AUTH_ACK, message_flags=message_flags | messages.PYREDIS)
+    heartbeats.ping(rig.cluster, rig.node(name))
+    [ping] = rig.actions_of(Send)
+    body = decode(ping.data).body
+    assert isinstance(body, Heartbeat)
+    return {each.type for each in body.extensions}
+
+
 def test_extensions_are_sent_only_to_nodes_that_can_use_them() -> None:
-    rig = Rig("a", "open-slots")
-    rig.cluster.migrating[0] = rig.c
-    for node, message_flags in ((rig.r, messages.EXT_DATA), (rig.b, messages.EXT_DATA), (rig.s, 0)):
-        rig.receive(node, messages.AUTH_ACK, message_flags=message_flags | messages.PYREDIS)
-        rig.clear()
-        heartbeats.ping(rig.cluster, node)
-        body: Any = decode(rig.actions_of(Send)[0].data).body
-        kinds = {each.type for each in body.extensions}
-        assert (bool(kinds), messages.OPEN_SLOTS in kinds) == (bool(message_flags), node is rig.r)
-        assert not kinds & {messages.HOSTNAME, messages.HUMAN_NAME}
+    usual = {messages.SHARD_ID, messages.INTERNAL_SECRET}
+    assert extensions_sent_to("replica_a1", messages.EXT_DATA) == usual | {messages.OPEN_SLOTS}
+    assert extensions_sent_to("primary_b", messages.EXT_DATA) == usual
+    assert extensions_sent_to("replica_a2", message_flags=0) == set()
 
 
 def test_nothing_is_sent_by_a_link_that_is_not_open() -> None:
-    rig = Rig("a")
-    assert rig.b.link is not None
-    rig.b.link.is_open, rig.c.link = False, None
-    for node in (rig.b, rig.c):
+    rig = Rig("primary_a")
+    assert rig.primary_b.link is not None
+    rig.primary_b.link.is_open = False
+    rig.primary_c.link = None
+    for node in (rig.primary_b, rig.primary_c):
         heartbeats.ping(rig.cluster, node)
-        rig.cluster.send([node], FAIL, Failure(rig.e.id))
+        rig.cluster.send([node], FAIL, Failure(rig.slotless.id))
         rig.cluster.send_after_save(node, messages.AUTH_ACK)
-    assert not any((rig.cluster.actions, rig.cluster.after_save, rig.cluster.bus.sent))
+    assert not rig.cluster.actions
+    assert not rig.cluster.after_save
+    assert not rig.cluster.bus.sent
     for event in (Connected(99, Address("", "")), Lost(99)):  # of a link that we have closed
         rig.machine.step(rig.now, event)
 
 
 def test_a_ping_from_a_new_address_moves_its_sender() -> None:
-    rig = Rig("a")
-    sender = KnownNode(rig.b.id, "", 1, 2)
+    rig = Rig("primary_a")
+    sender = KnownNode(rig.primary_b.id, "", 1, 2)
     rig.cluster.bus.accept(rig.now, 100, "10.0.0.8", "10.0.0.1")
     sender.link = rig.cluster.bus.links[100]
     for announced in ("", "10.0.0.7"):
-        rig.receive(sender, PING, host=announced, slots=B)
-        assert (rig.b.host, rig.b.port) == (announced or "10.0.0.8", 1)
+        rig.receive(sender, PING, host=announced, slots=SLOTS_B)
+        assert rig.primary_b.host == (announced or "10.0.0.8")
+        assert rig.primary_b.port == 1
 
 
 def test_each_second_a_connected_node_without_an_unanswered_ping_is_pinged() -> None:
-    rig = Rig("a")
-    rig.b.ping_pending_since_ms, rig.b.pong_ms = rig.now, 0
+    rig = Rig("primary_a")
+    rig.primary_b.ping_pending_since_ms = rig.now
+    rig.primary_b.pong_ms = 0
     for _ in range(20):
         for _ in range(10):
             cron.run(rig.cluster)
-        for node in (rig.c, rig.e, rig.r, rig.s, rig.t):
+        for node in (rig.primary_c, rig.slotless, rig.replica_a1, rig.replica_a2, rig.replica_b):
             node.ping_pending_since_ms = None
     assert 15 <= len(rig.sent_to(PING)) <= 20
-    assert "b" not in rig.sent_to(PING)
+    assert rig.primary_b not in rig.sent_to(PING)

@@ -60,8 +60,20 @@ def test_the_campaign_draws_everything_that_operators_do() -> None:
     scenarios = [random_scenario(seed) for seed in range(1, 201)]
     texts = ["\n".join(str(step.action) for step in each.steps) for each in scenarios]
     for action in (
-        *("reshard", "abort", "fix", "add-node", "add-replica", "del-node", "restart", "stop"),
-        *("erase", "new-address", "delay {", "RESET", "BUMPEPOCH", "FAILOVER"),
+        "reshard",
+        "abort",
+        "fix",
+        "add-node",
+        "add-replica",
+        "del-node",
+        "restart",
+        "stop",
+        "erase",
+        "new-address",
+        "delay {",
+        "RESET",
+        "BUMPEPOCH",
+        "FAILOVER",
     ):
         assert sum(action in text for text in texts) >= 4, action
     for each in scenarios[:20]:

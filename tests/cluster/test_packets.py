@@ -87,7 +87,9 @@ def test_decoded_fields_of_captured_packets() -> None:
 def test_any_split_of_the_stream_gives_the_same_packets(stream: bytes) -> None:
     whole, rng = split(stream), Random(1)
     for size in (1, 7, 2255, 2256, 2257, 100_000):
-        reader, found, start = PacketReader(), [], 0
+        reader = PacketReader()
+        found = []
+        start = 0
         part = stream[: 20_000 if size < 100 else None]
         while start < len(part):
             step = rng.randint(1, size)
@@ -103,7 +105,9 @@ def test_equal_headers_are_the_same_object(stream: bytes) -> None:
 
 
 def test_corrupt_packets_raise_only_packet_error(stream: bytes) -> None:
-    whole, rng, seen = split(stream), Random(2), Counter[bool]()
+    whole = split(stream)
+    rng = Random(2)
+    seen = Counter[bool]()
     for _ in range(3000):
         data = bytearray(rng.choice(whole))
         for _ in range(rng.randint(1, 4)):

@@ -15,7 +15,9 @@ from tests.sentinel.groups import OURS, until
 def test_a_stalled_primary_is_replaced_and_its_links_are_closed(tmp_path: Path) -> None:
     lines = "cluster-node-timeout 3000", "cluster-link-sendbuf-limit 1mb"
     with shards(tmp_path, [(OURS, OURS)] * 3, *lines) as (shard, other, _):
-        old, successor, node = shard.primary, shard.replica, other.primary
+        old = shard.primary
+        successor = shard.replica
+        node = other.primary
         old("SET", shard.key, "old")
         until(lambda: successor.info("replication")["slave_repl_offset"] ==
               old.info("replication")["master_repl_offset"], 30)  # fmt: skip

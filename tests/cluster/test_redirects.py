@@ -76,7 +76,8 @@ def test_an_importing_slot(cluster: Cluster) -> None:
 def test_replicas(cluster: Cluster) -> None:
     other = cluster.nodes["b" * 40]
     cluster.table.assign(slots.ALL, other)
-    cluster.myself.is_replica, cluster.myself.primary = True, other
+    cluster.myself.is_replica = True
+    cluster.myself.primary = other
     assert answer(cluster, b"foo") == "MOVED 12182 10.0.0.2:7001"
     assert answer(cluster, b"foo", is_readonly=True) == ""
     assert answer(cluster, b"foo", is_readonly=True, is_write=True).startswith("MOVED")

@@ -62,7 +62,9 @@ def run_all_subcommands(folder: Path, kind: str) -> list[Any]:
     """Run every subcommand on eight new nodes, and return the recorded results."""
     with nodes(folder, [kind] * 8, hosts=HOSTS) as group:
         session = CliSession(group)
-        first, spare, last = group[0], group[6], group[7]
+        first = group[0]
+        spare = group[6]
+        last = group[7]
         create(group[:6], replicas=1)
         for node in group[3:6]:  # anti-affinity: never beside its primary
             assert node("ROLE")[1].decode() != node.host

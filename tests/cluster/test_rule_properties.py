@@ -1,4 +1,4 @@
-"""Properties of claims, epochs, failure detection and votes, on hand-built views."""
+"""Properties of claims, epochs and failure detection, on hand-built views."""
 
 from __future__ import annotations
 
@@ -7,9 +7,8 @@ from random import Random
 import pytest
 
 from pyredis.cluster.extensions.open_slots import OpenSlots
-from pyredis.cluster.model import messages
-from pyredis.cluster.model.events import Refusal, RoleReason
-from pyredis.cluster.model.messages import Heartbeat, Message
+from pyredis.cluster.model.events import RoleReason
+from pyredis.cluster.model.messages import Heartbeat
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.slots import SLOTS, span
 from pyredis.cluster.model.view import Cluster
@@ -20,9 +19,9 @@ from pyredis.cluster.rules import (
     health,
     members,
     roles,
-    votes,
 )
-from tests.cluster.world import World
+from pyredis.cluster.server import admin
+from tests.cluster.world import StubNode, World
 
 
 def lone_cluster(seed: int = 0) -> Cluster:
@@ -31,13 +30,9 @@ def lone_cluster(seed: int = 0) -> Cluster:
     return world.members[0].cluster
 
 
-def add(
-    cluster: Cluster, letter: str, slots: int = 0, epoch: int = 0, **facts: object
-) -> KnownNode:
+def add(cluster: Cluster, letter: str, slots: int = 0, epoch: int = 0) -> KnownNode:
     """Add a node whose ID is ``letter`` repeated."""
     node = KnownNode(letter * 40, "10.0.0.9", ord(letter), ord(letter) + 10_000)
-    for name, value in facts.items():
-        setattr(node, name, value)
     node.config_epoch = epoch
     members.add(cluster, node)
     cluster.assign(slots, node)
@@ -73,13 +68,16 @@ def test_claims_lead_to_one_view_in_any_order() -> None:
 
 def test_a_promoted_replica_inherits_the_open_slots() -> None:
     cluster = lone_cluster()
-    primary, other = add(cluster, "a", span(0, 9), 1), add(cluster, "b", span(10, 19), 2)
-    cluster.migrating, cluster.importing = {5: other, 15: other}, {16: other, 6: other}
-    replica = add(cluster, "c", 0, 0)
+    primary = add(cluster, "a", span(0, 9), epoch=1)
+    other = add(cluster, "b", span(10, 19), epoch=2)
+    cluster.migrating = {5: other, 15: other}
+    cluster.importing = {16: other, 6: other}
+    replica = add(cluster, "c", epoch=0)
     replica.primary = cluster.myself
     replica.is_pyredis = replica.supports_extensions = True
     primary.ping_extensions = OpenSlots(cluster).extend_heartbeat(replica, Heartbeat()).extensions
-    cluster.migrating, cluster.importing = {}, {}
+    cluster.migrating = {}
+    cluster.importing = {}
     assert OpenSlots(cluster).extend_heartbeat(replica, Heartbeat()) == Heartbeat()
     roles.become_replica(cluster, primary)
     roles.replace_primary(cluster, 3, RoleReason.ELECTED)
@@ -90,11 +88,11 @@ def test_a_promoted_replica_inherits_the_open_slots() -> None:
 
 def test_a_released_slot_can_be_claimed_with_a_smaller_epoch() -> None:
     cluster = lone_cluster()
-    old, new = add(cluster, "a", span(0, 9), 9), add(cluster, "b", 0, 2)
-    claims.accept(cluster, new, 2, span(0, 3))
+    old, new = add(cluster, "a", span(0, 9), epoch=9), add(cluster, "b", epoch=2)
+    claims.accept(cluster, new, epoch=2, claimed=span(0, 3))
     assert not new.slots
-    claims.accept(cluster, old, 9, span(4, 9))
-    claims.accept(cluster, new, 2, span(0, 3))
+    claims.accept(cluster, old, epoch=9, claimed=span(4, 9))
+    claims.accept(cluster, new, epoch=2, claimed=span(0, 3))
     assert new.slots == span(0, 3)
 
 
@@ -104,7 +102,8 @@ def test_a_released_slot_can_be_claimed_with_a_smaller_epoch() -> None:
 def test_the_smaller_id_resolves_an_epoch_collision() -> None:
     cluster = lone_cluster()
     cluster.current_epoch = cluster.myself.config_epoch = 5
-    smaller, larger = add(cluster, "0", 0, 5), add(cluster, "z", 0, 5)
+    smaller = add(cluster, "0", epoch=5)
+    larger = add(cluster, "z", epoch=5)
     epochs.resolve_collision(cluster, smaller)
     assert cluster.myself.config_epoch == 5, "the node with the smaller ID moves"
     epochs.resolve_collision(cluster, larger)
@@ -113,14 +112,15 @@ def test_the_smaller_id_resolves_an_epoch_collision() -> None:
     assert cluster.myself.config_epoch == 6
 
 
+def meet(one: StubNode, other: StubNode) -> None:
+    one.command(lambda: admin.meet(one.cluster, other.host.encode(), b"%d" % other.port))
+
+
 def test_a_chain_of_meets_connects_all_nodes() -> None:
     """All nodes find each other if each meets only the next one, starting from config epoch 0."""
     world = World(seed=3, primaries=8, replicas=0)
     for one, other in zip(world.members, world.members[1:], strict=False):
-        address = (other.host, other.port, other.port + 10_000)
-        one.command(
-            lambda c=one.cluster, a=address: members.start_handshake(c, *a, sends_meet=True)
-        )
+        meet(one, other)
     assert world.run(10_000, world.is_known)
 
     def are_distinct() -> bool:
@@ -132,9 +132,8 @@ def test_a_chain_of_meets_connects_all_nodes() -> None:
 def test_repeated_meets_add_one_node() -> None:
     world = World(seed=4, primaries=2, replicas=0)
     one, other = world.members
-    address = (other.host, other.port, other.port + 10_000)
     for _ in range(3):
-        one.command(lambda: members.start_handshake(one.cluster, *address, sends_meet=True))
+        meet(one, other)
         world.run(60)
     assert world.run(2000, world.is_known)
     assert len(one.cluster.nodes) == 2
@@ -146,7 +145,9 @@ def test_repeated_meets_add_one_node() -> None:
 def test_fail_requires_a_majority_of_recent_reports() -> None:
     cluster = lone_cluster()
     cluster.assign(span(0, 99), cluster.myself)
-    voters = [add(cluster, letter, 1 << ord(letter) + 100, n) for n, letter in enumerate("abcd", 1)]
+    voters = [
+        add(cluster, letter, span(100 + n, 100 + n), epoch=n) for n, letter in enumerate("abcd", 1)
+    ]
     suspect, first, second, _ = voters
     empty = add(cluster, "e")
     health.set_health(cluster, suspect, Health.PFAIL)
@@ -175,45 +176,3 @@ def test_only_the_listed_health_transitions_are_allowed() -> None:
                 with pytest.raises(AssertionError):
                     health.set_health(cluster, node, after)
             members.remove(cluster, node)
-
-
-# Votes
-
-
-def test_each_reason_to_refuse_a_vote() -> None:
-    cluster = lone_cluster()
-    cluster.assign(span(0, 99), cluster.myself)
-    primary = add(cluster, "a", span(100, 199), 3)
-    candidate, rival = add(cluster, "b"), add(cluster, "c")
-    for node in (candidate, rival):
-        node.is_replica, node.primary = True, primary
-    header = cluster.header()._replace(
-        node_id=candidate.id, config_epoch=3, slots=primary.slots, primary_id=primary.id
-    )
-
-    def ask(
-        who: KnownNode = candidate, epoch: int = 7, message_flags: int = 0, claim: int = 3
-    ) -> Refusal | None:
-        epochs.adopt(cluster, epoch)
-        changed = header._replace(config_epoch=claim)
-        request = Message(messages.AUTH_REQUEST, changed, epoch, 0, message_flags)
-        refusal = votes.why_refused(cluster, who, request)
-        return None if refusal is None else refusal.reason
-
-    assert ask() is Refusal.PRIMARY_NOT_FAILED
-    assert ask(primary) is Refusal.NOT_A_REPLICA
-    assert ask(add(cluster, "d", is_replica=True)) is Refusal.PRIMARY_UNKNOWN
-    assert ask(message_flags=messages.FORCEACK) is None
-    health.set_health(cluster, primary, Health.FAIL)
-    assert ask() is None
-    assert ask(claim=2) is Refusal.OUTDATED_CLAIM
-    assert ask(epoch=6) is Refusal.OLD_EPOCH
-    votes.on_vote_request(cluster, candidate, Message(messages.AUTH_REQUEST, header, 7, 0))
-    assert (cluster.last_vote_epoch, cluster.voted_for) == (7, candidate.id)
-    assert ask() is ask(rival) is Refusal.ALREADY_VOTED
-    assert ask(rival, epoch=8) is Refusal.VOTED_FOR_SIBLING
-    assert ask(epoch=8) is None, "fast-election exempts the same candidate from rule 4"
-    cluster.now_ms += 2 * cluster.node_timeout_ms
-    assert ask(rival, epoch=9) is None
-    cluster.assign(span(0, 99), None)
-    assert ask(epoch=10) is Refusal.NOT_A_VOTER

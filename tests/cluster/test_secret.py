@@ -29,7 +29,7 @@ ADDRESS = Address("10.0.0.9:1", "10.0.0.1:2")
 class End:
     """One end of a link, which records what it sends and what reaches its state machine."""
 
-    def __init__(self, is_inbound: bool, secret: str = SECRET, seed: int = 0) -> None:
+    def __init__(self, *, is_inbound: bool, secret: str = SECRET, seed: int = 0) -> None:
         self.log: list[str] = []
         self.engine: Any = SimpleNamespace(
             config=SimpleNamespace(cluster_secret=secret),
@@ -38,7 +38,9 @@ class End:
             monotonic_ms=0,
             log=lambda level, text: self.log.append(text),
         )
-        self.layer, self.sent, self.is_closed = Authenticator(self.engine), b"", False
+        self.layer = Authenticator(self.engine)
+        self.sent = b""
+        self.is_closed = False
         self.events = self.layer.incoming((Accepted if is_inbound else Connected)(1, ADDRESS))
 
     def send(self, *packets: bytes) -> bytes:
@@ -57,7 +59,7 @@ class End:
 
 
 def linked(secret: str = SECRET) -> tuple[End, End]:
-    client, server = End(False, secret), End(True)
+    client, server = End(is_inbound=False, secret=secret), End(is_inbound=True)
     for _ in range(2):
         server.receive(client.send())
         client.receive(server.send())
@@ -84,17 +86,17 @@ def test_a_wrong_secret_gets_nothing_but_a_nonce() -> None:
 def test_a_recorded_link_cannot_be_replayed(side: int, is_inbound: bool) -> None:
     recorded = linked()[side]
     recorded.send(b"FAIL")
-    victim = End(is_inbound, seed=1)
+    victim = End(is_inbound=is_inbound, seed=1)
     victim.receive(recorded.sent)
     assert victim.seen() == [Lost]
 
 
 @pytest.mark.parametrize("is_inbound", [False, True])
 def test_an_echo_proves_nothing(is_inbound: bool) -> None:
-    victim = End(is_inbound)
+    victim = End(is_inbound=is_inbound)
     for _ in range(3):
         victim.receive(victim.send())
-    assert victim.seen() == [Lost] * (not is_inbound)
+    assert victim.seen() == ([] if is_inbound else [Lost])
 
 
 @pytest.mark.parametrize("attack", ["repeat", "skip", "reflect", "size", "data"])
@@ -114,7 +116,7 @@ def test_a_record_counts_only_in_its_place(attack: str) -> None:
 
 
 def test_a_silent_stranger_is_disconnected() -> None:
-    server = End(True)
+    server = End(is_inbound=True)
     server.engine.monotonic_ms = PROOF_MS + 1
     assert [type(each) for each in server.layer.incoming(Tick())] == [Lost, Tick]
     server.send()

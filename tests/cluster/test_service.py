@@ -83,7 +83,9 @@ def test_a_replica_is_hidden_from_clients_while_it_loads_a_later_snapshot() -> N
 
 def test_asking_applies_to_the_commands_of_a_script() -> None:
     node, clock = make_node()
-    service, cluster, slot = node.service, node.service.cluster, slot_of(b"a")
+    service = node.service
+    cluster = node.service.cluster
+    slot = slot_of(b"a")
     other = add_known_node(node, "a")
     cluster.assign(ALL, cluster.myself)
     cluster.assign(1 << slot, other)
@@ -106,7 +108,9 @@ def test_asking_applies_to_the_commands_of_a_script() -> None:
 
 def test_asking_applies_to_a_write_that_waited_for_eviction() -> None:
     node, clock = make_node()
-    cluster, slot, other = node.service.cluster, slot_of(b"a"), add_known_node(node, "a")
+    cluster = node.service.cluster
+    slot = slot_of(b"a")
+    other = add_known_node(node, "a")
     cluster.assign(ALL, cluster.myself)
     cluster.assign(1 << slot, other)
     cluster.importing[slot] = other
@@ -160,7 +164,9 @@ def test_a_write_that_failed_is_tried_again() -> None:
 
 def test_moving_slots_does_not_wait_for_the_disk() -> None:
     node, clock = make_node()
-    service, shell, cluster = node.service, node.service.shell, node.service.cluster
+    service = node.service
+    shell = node.service.shell
+    cluster = node.service.cluster
     assert isinstance(shell, Shell)
     service.start()
     other = add_known_node(node, "a")
@@ -257,11 +263,9 @@ def test_debug_reaches_the_bus() -> None:
 def test_replicate_restarts_a_replica_that_has_stopped() -> None:
     node, clock = make_node()
     node.service.start()
-    client, primary, replica = (
-        EngineClient(node, clock),
-        add_known_node(node, "a"),
-        node.replication.replica,
-    )
+    client = EngineClient(node, clock)
+    primary = add_known_node(node, "a")
+    replica = node.replication.replica
     assert client("CLUSTER", "REPLICATE", primary.id) == b"OK"
     replica.suspend(node.engine.monotonic_ms, "a command is not understood")
     assert client("CLUSTER", "REPLICATE", primary.id) == b"OK"

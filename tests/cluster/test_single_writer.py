@@ -23,7 +23,7 @@ TREES = {
 }
 
 
-def assigned_attributes(node: ast.AST, is_initializer: bool = False) -> Iterator[str]:
+def assigned_attributes(node: ast.AST, *, is_initializer: bool = False) -> Iterator[str]:
     """Yield the attributes that code assigns, except an object's own in its ``__init__``."""
     if isinstance(node, ast.FunctionDef):
         is_initializer = node.name == "__init__"
@@ -34,7 +34,7 @@ def assigned_attributes(node: ast.AST, is_initializer: bool = False) -> Iterator
         ):
             yield target.attr
     for child in ast.iter_child_nodes(node):
-        yield from assigned_attributes(child, is_initializer)
+        yield from assigned_attributes(child, is_initializer=is_initializer)
 
 
 @pytest.mark.parametrize("writer", WRITERS)

@@ -29,7 +29,10 @@ from pyredis.raft.messages import AppendEntries, Entry, RequestVote
 from pyredis.raft.rules import Raft, Role
 
 NAMES = "abc"
-TIMEOUT, COMMAND, CRASH, HEARTBEAT = -1, -2, -3, -4  # Other events are the numbers of messages.
+TIMEOUT = -1
+COMMAND = -2
+CRASH = -3
+HEARTBEAT = -4  # Other events are the numbers of messages.
 _EVENTS = {TIMEOUT: "times out", COMMAND: "gets a command", CRASH: "restarts"}
 _REIGNS = 5
 
@@ -78,7 +81,9 @@ def _thaw(member: Member, log: Log) -> Raft:
     log.repeat_changes(1, member.log)
     peers = [name for name in NAMES if name != member.me]
     raft = Raft(member.me, peers, 1, Random(0), member.term, member.vote, log)
-    raft.commit_index, raft.role, raft.votes = member.commit_index, member.role, set(member.votes)
+    raft.commit_index = member.commit_index
+    raft.role = member.role
+    raft.votes = set(member.votes)
     raft.leader_id = member.me if member.role is Role.LEADER else None
     raft.next_index = {peer: next_index for peer, next_index, _ in member.indexes}
     raft.match_index = {peer: match_index for peer, _, match_index in member.indexes}
@@ -92,8 +97,13 @@ def _freeze(raft: Raft, saved: Any) -> Member:
             saved = save.current_term, save.voted_for, entries
     indexes = [(peer, raft.next_index[peer], raft.match_index[peer]) for peer in raft.next_index]
     return Member(
-        *(raft.me, raft.current_term, raft.voted_for, raft.log.entries_from(1, 1000), saved),
-        *(raft.commit_index, raft.role),
+        raft.me,
+        raft.current_term,
+        raft.voted_for,
+        raft.log.entries_from(1, 1000),
+        saved,
+        raft.commit_index,
+        raft.role,
         frozenset(raft.votes if raft.role is Role.CANDIDATE else ()),
         tuple(indexes if raft.role is Role.LEADER else ()),
     )

@@ -48,7 +48,9 @@ class Client:
         workload: Workload,
         rng: Random,
     ) -> None:
-        self._network, self._world, self._workload = network, network.world, workload
+        self._network = network
+        self._world = network.world
+        self._workload = workload
         self._name, self._rng = name, rng
         self._servers = itertools.cycle(rng.sample(servers, len(servers)))
         self.final_keys: list[str] | None = None  # once this is set, it only reads these
@@ -211,7 +213,10 @@ class Faults:
     """Draws faults. Each generator begins one, and ends it after its ``yield``."""
 
     def __init__(self, group: Group, clients: list[str], rng: Random) -> None:
-        self._group, self._network, self._rng, self._clients = group, group.network, rng, clients
+        self._group = group
+        self._network = group.network
+        self._rng = rng
+        self._clients = clients
         kinds = [getattr(self, name) for name in dir(self) if name.startswith("fault_")]
         # A run uses only some kinds, so that these meet each other more often.
         self._kinds: list[Callable[[SimRaftNode], Iterator[None]]] = rng.sample(

@@ -131,5 +131,8 @@ def test_the_story_has_logs_held_replies_and_the_reason_for_no_leader() -> None:
     assert (cut_off["held"], cut_off["log"]) == (1, [[1, 1, cut_off["commit"] + 1]])
     assert "1 of 3 members would vote for this one" in "\n".join(explain(story, 5_400_000))
     assert [each["name"] for each in story["outages"][0]["phases"]] == [
-        *("detect", "agree", "elect", "reconnect")
+        "detect",
+        "agree",
+        "elect",
+        "reconnect",
     ]

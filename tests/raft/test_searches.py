@@ -41,6 +41,7 @@ IN_THE_SERVER = {
     "backpressure": ("unbounded-queue", 67),
 }
 SEEDS_TRIED = 200
+TIMEOUT_MS = 100
 
 
 def test_every_safeguard_has_a_search() -> None:
@@ -55,18 +56,19 @@ def test_random_faults(seed: int) -> None:
     assert result.acknowledged > 20
 
 
-def test_a_stall_is_not_excused_once_answers_have_followed_it() -> None:
-    raft = Raft("a", ["b", "c"], 100, Random(0), 1, None, Log())
+def test_a_stall_is_not_discounted_once_answers_have_followed_it() -> None:
+    raft = Raft("a", ["b", "c"], TIMEOUT_MS, Random(0), current_term=1, voted_for=None, log=Log())
     quorum = Quorum(raft)
     quorum.begin_term()
     raft.now_ms = 5000
-    quorum.on_answer("b", 0)
+    quorum.on_answer("b", sent_round=0)
     quorum.discount_stall(4990)
-    assert quorum.deadline_ms == 5100
+    assert quorum.deadline_ms == raft.now_ms + TIMEOUT_MS
 
 
 def test_a_recovery_that_was_interrupted_in_a_later_term_ends() -> None:
-    recovery = Recovery(Raft("a", ["b", "c"], 100, Random(0), 7, "a", Log()), is_recovered=False)
+    raft = Raft("a", ["b", "c"], TIMEOUT_MS, Random(0), current_term=7, voted_for="a", log=Log())
+    recovery = Recovery(raft, is_recovered=False)
     recovery.on_reply(
         "b", RecoverReply(6, is_recovered=True, is_leader=False, last_log_index=3, last_log_term=6)
     )

@@ -227,7 +227,9 @@ def test_sentinel_commands_follow_the_leader(rig: Rig) -> None:
 
 @pytest.mark.parametrize("command", ["FAILOVER", "FAILOVER TO {} 6379", "SHUTDOWN"])
 def test_a_leader_hands_over_at_once(rig: Rig, command: str) -> None:
-    old, target, client = rig.leader, rig.followers[1], rig.connect()
+    old = rig.leader
+    target = rig.followers[1]
+    client = rig.connect()
     assert client.send("SET a 1", command.format(target.name), wait_us=30_000)[0] == "OK"
     assert rig.leader is not old
     assert rig.leader is target or "TO" not in command
@@ -236,7 +238,9 @@ def test_a_leader_hands_over_at_once(rig: Rig, command: str) -> None:
 
 
 def test_a_transfer_that_fails_lets_the_writes_go_on(rig: Rig) -> None:
-    old, target, client = rig.leader, rig.followers[0], rig.connect()
+    old = rig.leader
+    target = rig.followers[0]
+    client = rig.connect()
     target.pause()
     client("SET a 1")
     assert client(f"FAILOVER TO {target.name} 6379") == "OK"
@@ -416,12 +420,12 @@ def test_a_group_of_one_survives_a_full_disk_and_a_power_cut() -> None:
     rig = Rig(1)
     [node], client = rig.nodes, rig.connect()
     assert client.send("SET a 1", "GET a") == ["OK", b"1"]
-    node.fill_disk(True)
+    node.fill_disk(is_full=True)
     assert (client.send("SET a 2"), client.is_closed) == ([], True)
     assert rig.connect(node).send("READONLY", "GET a") == ["OK", b"1"]
     assert "cannot write its log: No space left" in rig.why(node)
     node.power_off()
-    node.fill_disk(False)
+    node.fill_disk(is_full=False)
     node.boot()
     assert rig.connect(node)("INCR a") == 2
     assert not rig.violations

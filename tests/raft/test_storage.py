@@ -17,12 +17,15 @@ from pyredis.raft.server.storage import FolderError, Notes, Storage
 from pyredis.server.inmemory.disk import PowerCut, SimDisk
 
 MEMBERS = ("a:1", "b:1", "c:1")
-NOTES = Notes("group", True, 0)
+NOTES = Notes("group", is_recovered=True, commit_index=0)
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_the_log_is_a_list(seed: int) -> None:
-    rng, log, twin, saved = Random(seed), Log(), [Entry(0, b"")], [Entry(0, b"")]
+    rng = Random(seed)
+    log = Log()
+    twin = [Entry(0, b"")]
+    saved = [Entry(0, b"")]
     for term in range(1, 100):
         index = rng.randint(log.snapshot_index + 1, log.last_index + 1)
         match rng.choice(["append", "append", "append", "delete", "save", "compact"]):

@@ -75,9 +75,13 @@ def _group(size: int, folder: Path) -> local.LocalRaftGroup:
     ]
     directives = [
         *(f"tls-{kind}-file {folder / 'own.pem'}" for kind in ("cert", "key")),
-        *(f"tls-ca-cert-file {login.ca_file}", "tls-auth-clients no", "tls-replication yes"),
-        *("requirepass secret", "user member on >peer +raft"),
-        *("masteruser member", "masterauth peer"),
+        f"tls-ca-cert-file {login.ca_file}",
+        "tls-auth-clients no",
+        "tls-replication yes",
+        "requirepass secret",
+        "user member on >peer +raft",
+        "masteruser member",
+        "masterauth peer",
     ]
     return local.LocalRaftGroup(members, election_timeout_ms=TIMEOUT_MS, directives=directives)
 

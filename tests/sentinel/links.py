@@ -17,7 +17,7 @@ ENDS = Address("10.0.0.1:6379", "10.0.0.9:5000")
 class LinkHarness:
     """A link to a data node, with access to the actions that it queues."""
 
-    def __init__(self, subscribes: bool = True, password: str = "") -> None:
+    def __init__(self, *, subscribes: bool = True, password: str = "") -> None:
         self.outbox = Outbox()
         self.received: list[bytes] = []
         self.now_ms = 1_000_000

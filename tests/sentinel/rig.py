@@ -37,29 +37,30 @@ RETRY_MS = 2 * FAILOVER_TIMEOUT_MS  # from one attempt to the next
 class Rig:
     """One Sentinel's view of a test group, with helpers to deliver replies and inspect actions.
 
-    The primary is ``a``, with replicas ``b`` (the best) and ``c``. The other Sentinels are ``p``
-    and ``q``, and the quorum is 2.
+    The data nodes are ``primary``, ``replica1`` (which has the best priority) and ``replica2``. The
+    other Sentinels are ``peer1`` and ``peer2``, and the quorum is 2.
     """
 
     def __init__(self, extensions: str = "all", **settings: Any) -> None:
         world = World(**settings)
         assert world.run(5000, world.is_ready)
         world.run(120)
-        self.machine, self.now = world.sentinels[0].machine, world.now_ms
+        self.machine = world.sentinels[0].machine
+        self.now = world.now_ms
         self.group: Group = world.sentinels[0].group
         self.shared = self.group.shared
         self.my_id = self.shared.settings.my_id
-        self.a, self.b, self.c = self.group.nodes()[:3]
-        self.p, self.q = list(self.group.peers.values())[:2]
+        self.primary, self.replica1, self.replica2 = self.group.nodes()[:3]
+        self.peer1, self.peer2 = list(self.group.peers.values())[:2]
         self._requests: dict[Instance, list[tuple[str, OnReply | None]]] = {}
         for member in self.group.members():
             self._requests[member] = []
             member.link.ping_pending_since_ms = None
             member.link.commands.request = partial(self._record, member)  # type: ignore[method-assign]
-        self.report(self.b, priority=50)
+        self.report(self.replica1, priority=50)
         admin.set_settings(self.machine, self.now, ["ha-extensions", extensions])
         for member in self.group.members():
-            member.hello_due_ms = self.now + 2000
+            member.hello_due_ms = self.now + HELLO_PERIOD_MS
         self.clear()
 
     def extension(self, kind: type[E]) -> E:
@@ -93,12 +94,13 @@ class Rig:
         """Deliver an INFO reply of a server that differs from its last one in the given fields."""
         if "offset" in facts and not facts.get("is_primary"):
             facts["replica_offset"] = facts["offset"]
-        node.report, node.info_ms = node.report._replace(**facts), self.now
+        node.report = node.report._replace(**facts)
+        node.info_ms = self.now
         node.info_asked_ms = self.now
 
     def fail_primary(self) -> None:
         """Make the primary SDOWN and ODOWN, with a fresh INFO of each replica."""
-        self.a.down_since_ms = self.group.odown_since_ms = self.now
+        self.primary.down_since_ms = self.group.odown_since_ms = self.now
         for node in self.group.replicas.values():
             self.report(node)
 
@@ -133,7 +135,7 @@ def address(instance: Instance) -> tuple[str, int]:
 
 
 def reach(rig: Rig, state: State, mode: Mode = Mode.AUTOMATIC) -> None:
-    """Advance a failover that promotes replica ``b`` until it is in ``state``.
+    """Advance a failover that promotes ``replica1`` until it is in ``state``.
 
     For an automatic failover, the primary is first marked as down.
     """
@@ -142,11 +144,13 @@ def reach(rig: Rig, state: State, mode: Mode = Mode.AUTOMATIC) -> None:
         if mode is Mode.AUTOMATIC:
             rig.fail_primary()
         rig.stand(mode)
-        rig.p.reported_vote = Vote(rig.my_id, failover.epoch)
+        rig.peer1.reported_vote = Vote(rig.my_id, failover.epoch)
     for _ in State:
         if failover.state is state:
             break
         for node in rig.group.replicas.values():
-            rig.report(node, is_primary=node is rig.b and failover.state is State.WAIT_PROMOTION)
+            rig.report(
+                node, is_primary=node is rig.replica1 and failover.state is State.WAIT_PROMOTION
+            )
         rig.step()
     assert failover.state is state

@@ -169,9 +169,23 @@ def test_a_random_scenario_can_be_printed_and_run_again() -> None:
 def test_the_campaign_includes_operator_commands() -> None:
     texts = [render(random_scenario(seed)) for seed in range(1, 201)]
     for words in (
-        *("group_b", ".svc.lab", "ip6-long", "slow-resolver", "break-resolver", "new-address"),
-        *("erase", "restart", "REPLICAOF", "SENTINEL RESET", "SENTINEL REMOVE", "COORDINATED"),
-        *("-failover", "rename-command", "masterauth", "primary of group_", " 180000"),
+        "group_b",
+        ".svc.lab",
+        "ip6-long",
+        "slow-resolver",
+        "break-resolver",
+        "new-address",
+        "erase",
+        "restart",
+        "REPLICAOF",
+        "SENTINEL RESET",
+        "SENTINEL REMOVE",
+        "COORDINATED",
+        "-failover",
+        "rename-command",
+        "masterauth",
+        "primary of group_",
+        " 180000",
     ):
         assert sum(words in text for text in texts) >= 4, words
 

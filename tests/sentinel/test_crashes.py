@@ -76,7 +76,7 @@ def test_a_sent_vote_survives_a_crash_at_each_disk_operation(loses_power: bool, 
 
 def test_a_vote_that_cannot_be_saved_is_kept_in_memory() -> None:
     node = voter(1)
-    node.fill_disk(True)
+    node.fill_disk(is_full=True)
     assert grants_vote(node, b"one")
     assert not grants_vote(node, b"other")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -14,6 +14,7 @@ from pyredis.sentinel.extensions.fast_failover import FastFailover
 from pyredis.sentinel.extensions.quick_retry import QuickRetry
 from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.events import SwitchReason, VoteReceived
+from pyredis.sentinel.model.instances import DUE_NOW, MonitoredNode
 from pyredis.sentinel.model.links import PENDING_MAX
 from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.model.votes import Vote
@@ -38,68 +39,97 @@ def rig() -> Rig:
     return Rig()
 
 
+class Answer(NamedTuple):
+    is_down: bool
+    vote: Vote = Vote()
+
+
+def ask(rig: Rig, about: MonitoredNode, epoch: int = 0, candidate: str = "*") -> Answer:
+    """Send the Sentinel IS-MASTER-DOWN-BY-ADDR. A ``candidate`` also requests its vote."""
+    is_down, *vote = rig.machine.is_master_down(rig.now, *address(about), epoch, candidate)
+    return Answer(is_down, Vote(*vote))
+
+
 # SDOWN and ODOWN
 
 
 def test_a_sentinel_in_tilt_denies_that_the_primary_is_down(rig: Rig) -> None:
-    rig.a.link.ping_pending_since_ms = rig.now - 5000
+    rig.primary.link.ping_pending_since_ms = rig.now - 5000
     rig.group.schedule_rules()
-    assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*") == (True, "", 0)
-    rig.shared.in_tilt, rig.machine.tilt.since_ms = True, rig.now
-    assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*") == (False, "", 0)
-    assert rig.a.is_down
+    assert ask(rig, rig.primary) == Answer(is_down=True)
+    rig.shared.in_tilt = True
+    rig.machine.tilt.since_ms = rig.now
+    assert ask(rig, rig.primary) == Answer(is_down=False)
+    assert rig.primary.is_down
 
 
 def test_a_reply_includes_an_sdown_that_is_due_now(rig: Rig) -> None:
-    rig.a.link.ping_pending_since_ms = rig.now - DOWN_AFTER_MS
+    rig.primary.link.ping_pending_since_ms = rig.now - DOWN_AFTER_MS
     rig.group.schedule_rules()
-    assert rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*")[0]
+    assert ask(rig, rig.primary).is_down
     rig.clear()
-    rig.machine.is_master_down(rig.now, *address(rig.a), 0, "*")
+    ask(rig, rig.primary)
     assert not rig.group.rules_are_due
-    assert rig.machine.is_master_down(rig.now, *address(rig.b), 1, "x") == (False, "", 0)
+    assert ask(rig, rig.replica1, epoch=1, candidate="x") == Answer(is_down=False)
 
 
 def test_odown_needs_our_own_sdown_and_recent_answers(rig: Rig) -> None:
-    for peer in (rig.p, rig.q):
-        peer.reports_sdown, peer.answered_ms = True, rig.now
+    for peer in (rig.peer1, rig.peer2):
+        peer.reports_sdown = True
+        peer.answered_ms = rig.now
     detection.check_odown(rig.group, rig.now)
     assert not rig.events
-    rig.a.down_since_ms = rig.now
+    rig.primary.down_since_ms = rig.now
     detection.check_odown(rig.group, rig.now + REPLY_VALID_MS - 1)
     assert rig.events == ["+odown"]
     rig.clear()
     detection.check_odown(rig.group, rig.now + REPLY_VALID_MS)
-    assert (rig.events, rig.group.odown_since_ms) == (["-odown"], None)
+    assert rig.events == ["-odown"]
+    assert rig.group.odown_since_ms is None
 
 
-def test_sdown_is_set_and_cleared(rig: Rig) -> None:
-    too_long_ago_ms = rig.now - DOWN_AFTER_MS
-    for since_ms in (too_long_ago_ms + 1, too_long_ago_ms, too_long_ago_ms, None):
-        rig.b.link.ping_pending_since_ms = since_ms
+@pytest.mark.parametrize(
+    ("silence_ms", "events"), [(DOWN_AFTER_MS - 1, []), (DOWN_AFTER_MS, ["+sdown"])]
+)
+def test_sdown_is_set_once_after_down_after(rig: Rig, silence_ms: int, events: list[str]) -> None:
+    rig.replica1.link.ping_pending_since_ms = rig.now - silence_ms
+    for _ in range(2):
         detection.check_sdown(rig.group, rig.now)
-        assert rig.b.is_down == (since_ms == too_long_ago_ms)
+    assert rig.events == events
+
+
+def test_a_reply_clears_sdown(rig: Rig) -> None:
+    rig.replica1.link.ping_pending_since_ms = rig.now - DOWN_AFTER_MS
+    detection.check_sdown(rig.group, rig.now)
+    assert rig.replica1.is_down
+    rig.replica1.link.ping_pending_since_ms = None
+    detection.check_sdown(rig.group, rig.now)
+    assert not rig.replica1.is_down
     assert rig.events == ["+sdown", "-sdown"]
 
 
 def test_a_script_is_killed_once_when_its_server_is_down(rig: Rig) -> None:
-    rig.b.link.ping_error, rig.b.link.ping_reply_ms = "BUSY", rig.now
+    rig.replica1.link.ping_error = "BUSY"
+    rig.replica1.link.ping_reply_ms = rig.now
     detection.check_sdown(rig.group, rig.now)
-    assert not rig.sent(rig.b)
-    rig.b.link.ping_pending_since_ms = rig.c.link.ping_pending_since_ms = rig.now - DOWN_AFTER_MS
+    assert not rig.sent(rig.replica1)
+    rig.replica1.link.ping_pending_since_ms = rig.replica2.link.ping_pending_since_ms = (
+        rig.now - DOWN_AFTER_MS
+    )
     for _ in range(2):
         detection.check_sdown(rig.group, rig.now)
-    assert (rig.sent(rig.b), rig.sent(rig.c)) == (["SCRIPT KILL"], [])
+    assert rig.sent(rig.replica1) == ["SCRIPT KILL"]
+    assert rig.sent(rig.replica2) == []
 
 
 def demote_primary(rig: Rig, follows: tuple[str, int], **facts: Any) -> None:
-    """Make the primary ``a`` report, from now on, that it is a replica of ``follows``."""
-    rig.a.role_since_ms = rig.now
-    rig.report(rig.a, is_primary=False, primary=follows, **facts)
+    """Make the primary report, from now on, that it is a replica of ``follows``."""
+    rig.primary.role_since_ms = rig.now
+    rig.report(rig.primary, is_primary=False, primary=follows, **facts)
 
 
 def time_to_sdown_ms(rig: Rig) -> int:
-    down_at_ms, _ = detection.down_at(rig.group, rig.a)
+    down_at_ms, _ = detection.down_at(rig.group, rig.primary)
     return down_at_ms - rig.now
 
 
@@ -109,36 +139,36 @@ def test_a_primary_that_follows_a_stranger_gets_two_more_info_periods(rig: Rig) 
 
 
 def test_a_primary_that_follows_its_own_replica_is_down_after_the_usual_time(rig: Rig) -> None:
-    demote_primary(rig, address(rig.b))
+    demote_primary(rig, address(rig.replica1))
     assert time_to_sdown_ms(rig) == DOWN_AFTER_MS
 
 
 def test_a_primary_that_is_handing_over_gets_two_more_info_periods(rig: Rig) -> None:
-    demote_primary(rig, address(rig.b), failover="failover-in-progress")
+    demote_primary(rig, address(rig.replica1), failover="failover-in-progress")
     assert time_to_sdown_ms(rig) == DOWN_AFTER_MS + 2 * INFO_PERIOD_MS
 
 
 def test_a_primary_that_hands_over_to_a_dead_replica_is_down_at_once(rig: Rig) -> None:
-    demote_primary(rig, address(rig.b), failover="failover-in-progress")
-    rig.b.down_since_ms = rig.now
+    demote_primary(rig, address(rig.replica1), failover="failover-in-progress")
+    rig.replica1.down_since_ms = rig.now
     assert time_to_sdown_ms(rig) == 0
 
 
 def test_a_primary_that_reaches_a_successor_that_we_do_not_gets_two_more_periods(rig: Rig) -> None:
-    demote_primary(rig, address(rig.b), is_synced=True)
-    rig.b.down_since_ms = rig.now
+    demote_primary(rig, address(rig.replica1), is_synced=True)
+    rig.replica1.down_since_ms = rig.now
     assert time_to_sdown_ms(rig) == DOWN_AFTER_MS + 2 * INFO_PERIOD_MS
 
 
 def test_a_primary_that_has_handed_over_is_down_unless_a_hello_announces_that(rig: Rig) -> None:
-    demote_primary(rig, address(rig.b), is_synced=True)
-    rig.report(rig.b, is_primary=True)
+    demote_primary(rig, address(rig.replica1), is_synced=True)
+    rig.report(rig.replica1, is_primary=True)
     assert time_to_sdown_ms(rig) == 4 * HELLO_PERIOD_MS
 
 
 def test_a_primary_that_has_handed_over_is_down_at_once_if_the_leader_has_stopped(rig: Rig) -> None:
-    demote_primary(rig, address(rig.b), is_synced=True)
-    rig.report(rig.b, is_primary=True)
+    demote_primary(rig, address(rig.replica1), is_synced=True)
+    rig.report(rig.replica1, is_primary=True)
     election.vote(rig.group, rig.now, 1, "x")
     rig.group.last_attempt_ms = None  # We no longer wait for the leader that we voted for.
     rig.extension(FailedHandover).act(rig.now)
@@ -146,12 +176,12 @@ def test_a_primary_that_has_handed_over_is_down_at_once_if_the_leader_has_stoppe
 
 
 def test_an_empty_primary_is_down_only_for_a_live_replica_with_data(rig: Rig) -> None:
-    rig.report(rig.a, is_guarded=True)
-    rig.c.down_since_ms = rig.now
+    rig.report(rig.primary, is_guarded=True)
+    rig.replica2.down_since_ms = rig.now
     assert best_copy.has_lost_data(rig.group)
-    rig.b.info_ms = None
+    rig.replica1.info_ms = None
     assert not best_copy.has_lost_data(rig.group)
-    rig.report(rig.b, is_empty=True, has_never_synced=True)
+    rig.report(rig.replica1, is_empty=True, has_never_synced=True)
     assert not best_copy.has_lost_data(rig.group)
 
 
@@ -160,59 +190,73 @@ def test_an_empty_primary_is_down_only_for_a_live_replica_with_data(rig: Rig) ->
 
 def test_peers_are_asked_only_by_usable_links(rig: Rig) -> None:
     rig.fail_primary()
-    rig.p.link.commands.is_open = False
-    rig.q.link.commands.pending.extend([None] * PENDING_MAX)
+    rig.peer1.link.commands.is_open = False
+    rig.peer2.link.commands.pending.extend([None] * PENDING_MAX)
     election.ask_peers(rig.group, rig.now)
-    assert (rig.p.asked_ms, rig.sent(rig.q)) == (0, [])
+    assert rig.peer1.asked_ms == 0
+    assert rig.sent(rig.peer2) == []
 
 
 @pytest.mark.parametrize("reply", [Failure("ERR"), 1, [1, b"*"], [1, 2, 3]], ids=repr)
 def test_a_malformed_answer_is_ignored(rig: Rig, reply: Any) -> None:
     rig.fail_primary()
     election.ask_peers(rig.group, rig.now)
-    rig.reply(rig.p, ASK, reply)
-    assert not rig.p.reports_sdown
+    rig.reply(rig.peer1, ASK, reply)
+    assert not rig.peer1.reports_sdown
 
 
 def test_an_answer_about_the_previous_primary_is_ignored(rig: Rig) -> None:
     rig.fail_primary()
     election.ask_peers(rig.group, rig.now)
-    switch_primary(rig.group, rig.now, rig.b, 1, SwitchReason.NEWER_CONFIG)
-    rig.reply(rig.p, ASK, [1, b"*", 0])
-    assert not rig.p.reports_sdown
+    switch_primary(rig.group, rig.now, rig.replica1, 1, SwitchReason.NEWER_CONFIG)
+    rig.reply(rig.peer1, ASK, [1, b"*", 0])
+    assert not rig.peer1.reports_sdown
 
 
 def test_a_reply_carries_a_vote_and_its_epoch(rig: Rig) -> None:
     rig.fail_primary()
     election.ask_peers(rig.group, rig.now)
     for _ in range(2):
-        rig.reply(rig.p, ASK, [1, b"x", 7])
-    assert (rig.p.reported_vote, rig.group.rules_are_due) == (Vote("x", 7), True)
-    assert rig.decisions == [VoteReceived("mymaster", rig.p.run_id, Vote("x", 7))], "only once"
-    rig.reply(rig.p, ASK, [0, b"*", 2**63 - 1])
-    assert (rig.p.reported_vote, rig.p.reports_sdown) == (Vote("x", 7), False)
+        rig.reply(rig.peer1, ASK, [1, b"x", 7])
+    assert rig.peer1.reported_vote == Vote("x", 7)
+    assert rig.group.rules_are_due
+    assert rig.decisions == [VoteReceived("mymaster", rig.peer1.run_id, Vote("x", 7))], "only once"
+    rig.reply(rig.peer1, ASK, [0, b"*", 2**63 - 1])
+    assert rig.peer1.reported_vote == Vote("x", 7)
+    assert not rig.peer1.reports_sdown
     assert rig.shared.current_epoch < 2**63 - 1, "epochs are left for later elections"
 
 
-def test_one_vote_in_an_epoch_is_saved_and_delays_our_own_attempt(rig: Rig) -> None:
+def test_a_vote_is_saved_and_delays_our_own_attempt(rig: Rig) -> None:
     assert election.vote(rig.group, rig.now, 3, "x") == Vote("x", 3)
-    assert (rig.events, rig.is_saved) == (["+new-epoch", "+vote-for-leader"], True)
+    assert rig.events == ["+new-epoch", "+vote-for-leader"]
+    assert rig.is_saved
     assert RETRY_MS <= election.next_attempt_ms(rig.group) - rig.now < RETRY_MS + DESYNC_MS
+
+
+def test_a_second_candidate_in_an_epoch_is_told_the_first_vote(rig: Rig) -> None:
+    first = election.vote(rig.group, rig.now, 3, "x")
     rig.clear()
-    assert election.vote(rig.group, rig.now, 3, "y") == Vote("x", 3)
-    assert (rig.events, rig.is_saved) == ([], False)
+    assert election.vote(rig.group, rig.now, 3, "y") == first
+    assert rig.events == []
+    assert not rig.is_saved
+
+
+def test_no_vote_is_cast_in_an_epoch_before_the_current_one(rig: Rig) -> None:
+    first = election.vote(rig.group, rig.now, 3, "x")
     rig.shared.current_epoch = 9  # by the election of another group
-    assert election.vote(rig.group, rig.now, 4, "y") == Vote("x", 3)
+    assert election.vote(rig.group, rig.now, 8, "y") == first
     assert election.vote(rig.group, rig.now, 9, "y") == Vote("y", 9)
 
 
 def test_a_candidate_votes_for_the_one_that_is_ahead_and_follows_the_epoch(rig: Rig) -> None:
-    rig.p.reported_vote = Vote("x", 1)
+    rig.peer1.reported_vote = Vote("x", 1)
     rig.stand()
     assert rig.group.vote == ("x", 1)
     rig.shared.current_epoch = 4
     election.cast_own_vote(rig.group, rig.now)
-    assert (rig.group.vote, rig.group.failover.epoch) == ((rig.my_id, 4), 4)
+    assert rig.group.vote == (rig.my_id, 4)
+    assert rig.group.failover.epoch == 4
 
 
 @pytest.mark.parametrize("extensions", ["none", "quick-retry"])
@@ -235,37 +279,36 @@ def candidate_in_epoch_5() -> Rig:
 
 def test_a_vote_of_an_earlier_epoch_does_not_count() -> None:
     rig = candidate_in_epoch_5()
-    rig.p.reported_vote = Vote(rig.my_id, 4)
+    rig.peer1.reported_vote = Vote(rig.my_id, 4)
     assert election.tally(rig.group).votes == (rig.my_id,)
     assert toolkit.is_election_open(rig.group, rig.now)
 
 
-@pytest.mark.parametrize(("answers", "is_open"), [(0, True), (1, False)])
-def test_an_election_is_open_while_enough_votes_are_outstanding(
-    answers: int, is_open: bool
-) -> None:
+def test_an_election_is_open_while_enough_votes_are_outstanding() -> None:
     rig = candidate_in_epoch_5()
-    rig.group.vote = rig.q.reported_vote = Vote("", 5)  # A restart forgets who got a vote.
-    for peer in [rig.p, rig.q][:answers]:
-        peer.answered_epoch = 5
-    assert toolkit.is_election_open(rig.group, rig.now) == is_open
+    rig.group.vote = rig.peer2.reported_vote = Vote("", 5)  # A restart forgets who got a vote.
+    assert toolkit.is_election_open(rig.group, rig.now)
+    rig.peer1.answered_epoch = 5
+    assert not toolkit.is_election_open(rig.group, rig.now)
 
 
 def test_the_votes_of_our_epoch_can_elect_another_candidate() -> None:
     rig = candidate_in_epoch_5()
-    rig.p.reported_vote = rig.q.reported_vote = Vote("x", 5)
+    rig.peer1.reported_vote = rig.peer2.reported_vote = Vote("x", 5)
     assert election.tally(rig.group).winner == "x"
 
 
 def test_a_peer_query_triggers_our_own_only_before_odown(rig: Rig) -> None:
-    rig.p.asked_ms, rig.q.asked_ms = rig.now - 100, rig.now
+    rig.peer1.asked_ms = rig.now - 100
+    rig.peer2.asked_ms = rig.now
     rig.extension(FastFailover).on_question(rig.now)
-    rig.a.down_since_ms = rig.group.odown_since_ms = rig.now - 200
+    rig.primary.down_since_ms = rig.group.odown_since_ms = rig.now - 200
     rig.extension(FastFailover).on_question(rig.now)
-    assert not rig.sent(rig.p)
+    assert not rig.sent(rig.peer1)
     rig.group.odown_since_ms = None
     rig.extension(FastFailover).on_question(rig.now)
-    assert (len(rig.sent(rig.p, ASK)), rig.sent(rig.q)) == (1, [])
+    assert len(rig.sent(rig.peer1, ASK)) == 1
+    assert rig.sent(rig.peer2) == []
 
 
 # Waiting for a leader
@@ -285,47 +328,56 @@ def test_a_peer_query_triggers_our_own_only_before_odown(rig: Rig) -> None:
     ],
 )
 def test_a_voter_waits_until_its_leader_is_idle(reply: Any, is_idle: bool) -> None:
-    rig = voter_of("p")
-    assert not rig.sent(rig.p), "most failovers end sooner"
+    rig = voter_for_peer1()
+    assert not rig.sent(rig.peer1), "most failovers end sooner"
     rig.step(500)
-    rig.reply(rig.p, "SENTINEL MASTER", reply)
-    assert (rig.group.last_attempt_ms is None) == (rig.b.info_requested_ms == 0) == is_idle
+    rig.reply(rig.peer1, "SENTINEL MASTER", reply)
+    assert (rig.group.last_attempt_ms is None) == is_idle
+    assert (rig.replica1.info_requested_ms == DUE_NOW) == is_idle
 
 
-def voter_of(leader: str) -> Rig:
+def voter_for_peer1() -> Rig:
     rig = Rig("quick-retry")
-    election.vote(rig.group, rig.now, 1, rig.p.run_id if leader == "p" else leader)
+    election.vote(rig.group, rig.now, 1, rig.peer1.run_id)
     rig.step()
     return rig
 
 
 def test_an_idle_reply_does_not_end_the_wait_for_a_later_leader() -> None:
-    rig = voter_of("p")
+    rig = voter_for_peer1()
     rig.step(500)
-    election.vote(rig.group, rig.now + 501, 2, rig.q.run_id)
+    election.vote(rig.group, rig.now + 501, 2, rig.peer2.run_id)
     rig.step(501)
-    rig.reply(rig.p, "SENTINEL MASTER", Failure("ERR No such master"))
-    assert rig.extension(QuickRetry).leader == rig.q.run_id
+    rig.reply(rig.peer1, "SENTINEL MASTER", Failure("ERR No such master"))
+    assert rig.extension(QuickRetry).leader == rig.peer2.run_id
 
 
-@pytest.mark.parametrize(("leader", "later_ms"), [("p", 1), ("unknown", 4000)])
-def test_a_leader_that_is_down_or_unknown_is_not_waited_for(leader: str, later_ms: int) -> None:
-    rig = voter_of(leader)
-    rig.step(later_ms - 1)
+def test_a_leader_that_is_down_is_not_waited_for() -> None:
+    rig = voter_for_peer1()
     assert rig.group.last_attempt_ms is not None
-    rig.p.down_since_ms = rig.now
-    rig.step(later_ms)
+    rig.peer1.down_since_ms = rig.now
+    rig.step()
+    assert rig.group.last_attempt_ms is None
+
+
+def test_an_unknown_leader_is_waited_for_during_two_hello_periods() -> None:
+    rig = Rig("quick-retry")
+    election.vote(rig.group, rig.now, 1, "unknown")
+    rig.step()
+    rig.step(2 * HELLO_PERIOD_MS - 1)
+    assert rig.group.last_attempt_ms is not None
+    rig.step(2 * HELLO_PERIOD_MS)
     assert rig.group.last_attempt_ms is None
 
 
 def test_an_election_without_enough_voters_is_put_off_for_no_longer_than_redis_waits() -> None:
     rig = Rig("quick-retry")
     rig.fail_primary()
-    rig.p.link.commands.is_open = False
-    rig.q.link.ping_pending_since_ms = rig.now - 501
+    rig.peer1.link.commands.is_open = False
+    rig.peer2.link.ping_pending_since_ms = rig.now - DOWN_AFTER_MS // 2 - 1
     assert rig.group.extensions.delay(rig.now + RETRY_MS - 1)
     assert not rig.group.extensions.delay(rig.now + RETRY_MS)
-    rig.q.link.ping_pending_since_ms = None
+    rig.peer2.link.ping_pending_since_ms = None
     assert not rig.group.extensions.delay(rig.now)
 
 
@@ -334,15 +386,16 @@ def test_the_wait_after_an_attempt_is_logged_once(rig: Rig) -> None:
     rig.group.last_attempt_ms = rig.now
     for later_ms in (0, RETRY_MS - 1):
         election.start_if_needed(rig.group, rig.now + later_ms)
-    assert (len(rig.shared.outbox.actions), rig.group.failover.is_active) == (1, False)
+    assert len(rig.shared.outbox.actions) == 1
+    assert not rig.group.failover.is_active
     election.start_if_needed(rig.group, rig.now + RETRY_MS)
-    assert rig.sent(rig.p, ASK)[0].endswith(f"1 {rig.my_id}")
+    assert rig.sent(rig.peer1, ASK)[0].endswith(f"1 {rig.my_id}")
 
 
 def test_redis_sentinels_are_not_ranked(rig: Rig) -> None:
     rig.shared.settings.my_id = "z"
     assert toolkit.rank(rig.group, rig.now) == 2
-    rig.p.link.is_pyredis = False
+    rig.peer1.link.is_pyredis = False
     assert toolkit.rank(rig.group, rig.now) == 1
 
 
@@ -350,22 +403,36 @@ def test_redis_sentinels_are_not_ranked(rig: Rig) -> None:
 
 
 def hello_of(rig: Rig, **changes: Any) -> Hello:
-    message = Hello(*address(rig.p), rig.p.run_id, 0, rig.group.name, *address(rig.a), 0)
+    message = Hello(
+        host=rig.peer1.host,
+        port=rig.peer1.port,
+        run_id=rig.peer1.run_id,
+        epoch=0,
+        group=rig.group.name,
+        primary_host=rig.primary.host,
+        primary_port=rig.primary.port,
+        config_epoch=0,
+    )
     return message._replace(**changes)
 
 
 def test_a_repeated_hello_changes_nothing(rig: Rig) -> None:
     scheduler.receive_hello(rig.group, rig.now, hello_of(rig))
-    scheduler.receive_hello(rig.group, rig.now, hello_of(rig, primary_port=rig.b.port))
+    scheduler.receive_hello(rig.group, rig.now, hello_of(rig, primary_port=rig.replica1.port))
     rig.group.config_epoch = 1
     scheduler.receive_hello(rig.group, rig.now, hello_of(rig, primary_port=1))
-    assert (rig.events, rig.is_saved, rig.group.probes) == ([], False, {})
-    assert (rig.group.primary, rig.group.peers[rig.p.run_id]) == (rig.a, rig.p)
+    assert rig.events == []
+    assert not rig.is_saved
+    assert rig.group.probes == {}
+    assert rig.group.primary == rig.primary
+    assert rig.group.peers[rig.peer1.run_id] == rig.peer1
 
 
 def test_a_later_epoch_in_a_hello_is_saved(rig: Rig) -> None:
     scheduler.receive_hello(rig.group, rig.now, hello_of(rig, epoch=5))
-    assert (rig.shared.current_epoch, rig.events, rig.is_saved) == (5, ["+new-epoch"], True)
+    assert rig.shared.current_epoch == 5
+    assert rig.events == ["+new-epoch"]
+    assert rig.is_saved
 
 
 @pytest.mark.parametrize(("config_epoch", "goes_on"), [(4, True), (5, False)])
@@ -376,7 +443,8 @@ def test_a_hello_that_confirms_the_primary_ends_only_older_failovers(
     rig.stand()
     rig.clear()
     scheduler.receive_hello(rig.group, rig.now, hello_of(rig, config_epoch=config_epoch))
-    assert (rig.group.config_epoch, rig.group.failover.is_active) == (config_epoch, goes_on)
+    assert rig.group.config_epoch == config_epoch
+    assert rig.group.failover.is_active == goes_on
     assert rig.is_saved
 
 
@@ -385,38 +453,44 @@ def test_a_hello_with_a_new_primary_ends_our_failover(rig: Rig) -> None:
     rig.stand()
     rig.clear()
     scheduler.receive_hello(
-        rig.group, rig.now, hello_of(rig, primary_port=rig.c.port, config_epoch=1)
+        rig.group, rig.now, hello_of(rig, primary_port=rig.replica2.port, config_epoch=1)
     )
-    assert (rig.group.primary, rig.group.failover.is_active, rig.is_saved) == (rig.c, False, True)
+    assert rig.group.primary == rig.replica2
+    assert not rig.group.failover.is_active
+    assert rig.is_saved
     assert rig.events == ["+config-update-from", "+switch-master", "+slave", "+slave"]
     rig.shared.scripts.run_due(rig.now)
     assert "observer" in str(rig.shared.outbox.actions[-1])
 
 
-def test_a_peer_moves_only_when_its_old_address_is_silent_or_unused(rig: Rig) -> None:
-    rig.p.reported_vote, rig.p.announced_ms = Vote("x", 3), rig.now
+def test_a_peer_that_still_announces_its_old_address_moves_only_if_that_is_silent(rig: Rig) -> None:
+    rig.peer1.reported_vote = Vote("x", 3)
+    rig.peer1.announced_ms = rig.now
     scheduler.receive_hello(rig.group, rig.now + 2 * HELLO_PERIOD_MS - 1, hello_of(rig, port=1))
     assert not rig.events
-    rig.p.link.commands.is_open = False
+    rig.peer1.link.commands.is_open = False
     scheduler.receive_hello(rig.group, rig.now, hello_of(rig, port=1))
-    moved = rig.group.peers[rig.p.run_id]
-    assert (rig.events, moved.port, moved.reported_vote) == (
-        ["+sentinel-address-switch"],
-        1,
-        rig.p.reported_vote,
-    )
-    assert (rig.p.link.users, rig.shared.has_unsaved, rig.group.rules_are_due) == ([], True, True)
-    assert rig.p.link not in rig.shared.peer_links.values()
-    rig.q.announced_ms = rig.now
+    moved = rig.group.peers[rig.peer1.run_id]
+    assert rig.events == ["+sentinel-address-switch"]
+    assert moved.port == 1
+    assert moved.reported_vote == rig.peer1.reported_vote
+    assert rig.peer1.link.users == []
+    assert rig.shared.has_unsaved
+    assert rig.group.rules_are_due
+    assert rig.peer1.link not in rig.shared.peer_links.values()
+
+
+def test_a_peer_moves_when_it_no_longer_announces_its_old_address(rig: Rig) -> None:
+    rig.peer2.announced_ms = rig.now
     scheduler.receive_hello(
-        rig.group, rig.now + 2 * HELLO_PERIOD_MS, hello_of(rig, run_id=rig.q.run_id, port=2)
+        rig.group, rig.now + 2 * HELLO_PERIOD_MS, hello_of(rig, run_id=rig.peer2.run_id, port=2)
     )
-    assert rig.group.peers[rig.q.run_id].port == 2
+    assert rig.group.peers[rig.peer2.run_id].port == 2
 
 
 def test_a_new_id_at_a_known_address_replaces_only_that_peer(rig: Rig) -> None:
     scheduler.receive_hello(rig.group, rig.now, hello_of(rig, run_id="new"))
-    assert set(rig.group.peers) == {"new", rig.q.run_id}
+    assert set(rig.group.peers) == {"new", rig.peer2.run_id}
     assert rig.events == ["+sentinel-invalid-addr", "+sentinel"]
 
 
@@ -427,10 +501,11 @@ def test_hellos_that_wait_for_a_lookup_are_bounded(rig: Rig) -> None:
     scheduler.receive_hello(
         rig.group, rig.now, hello_of(rig, run_id="0", port=1, primary_host="name")
     )
-    assert ("0" in rig.group.peers, "0" in rig.group.deferred) == (True, False)
+    assert "0" in rig.group.peers
+    assert "0" not in rig.group.deferred
     assert not rig.group.probes
     scheduler.receive_hello(rig.group, rig.now, hello_of(rig, primary_host="name", config_epoch=1))
-    assert rig.group.primary is rig.a
+    assert rig.group.primary is rig.primary
 
 
 @pytest.mark.parametrize("port", ["\u0661", "x", "65536"])
@@ -441,8 +516,8 @@ def test_a_hello_with_a_bad_port_is_rejected(port: str) -> None:
 
 
 def test_a_hello_with_our_id_from_another_address_is_reported_once(rig: Rig) -> None:
-    hello.send(rig.group, rig.now, rig.a)
-    own = rig.sent(rig.a)[0].split()[-1].encode()
+    hello.send(rig.group, rig.now, rig.primary)
+    own = rig.sent(rig.primary)[0].split()[-1].encode()
     rig.machine.on_hello(rig.now, own)
     assert not rig.shared.duplicate_id_address
     for port in (b"1", b"2"):
@@ -451,21 +526,24 @@ def test_a_hello_with_our_id_from_another_address_is_reported_once(rig: Rig) -> 
 
 
 def test_a_query_without_an_id_requests_no_vote(rig: Rig) -> None:
-    rig.a.link.ping_pending_since_ms = rig.a.down_since_ms = rig.p.asked_ms = rig.now - 2000
-    rig.q.asked_ms = rig.now
-    assert rig.machine.is_master_down(rig.now, *address(rig.a), 5, "*") == (True, "", 0)
-    assert (len(rig.sent(rig.p, ASK)), rig.sent(rig.q, ASK)) == (1, [])
-    assert rig.machine.is_master_down(rig.now, *address(rig.a), 5, "x") == (True, "x", 5)
+    rig.primary.link.ping_pending_since_ms = rig.primary.down_since_ms = rig.peer1.asked_ms = (
+        rig.now - 2000
+    )
+    rig.peer2.asked_ms = rig.now
+    assert ask(rig, rig.primary, epoch=5, candidate="*") == Answer(is_down=True)
+    assert len(rig.sent(rig.peer1, ASK)) == 1
+    assert rig.sent(rig.peer2, ASK) == []
+    assert ask(rig, rig.primary, epoch=5, candidate="x") == Answer(is_down=True, vote=Vote("x", 5))
     for _ in range(2):
         election.vote(rig.group, rig.now, 5, "y")
     assert [each.candidate for each in rig.group.vote_history] == ["x", "y"]
 
 
 def test_only_peers_that_report_sdown_count_for_odown(rig: Rig) -> None:
-    rig.a.down_since_ms = rig.p.answered_ms = rig.q.answered_ms = rig.now
+    rig.primary.down_since_ms = rig.peer1.answered_ms = rig.peer2.answered_ms = rig.now
     detection.check_odown(rig.group, rig.now)
     assert not rig.events
-    rig.p.reports_sdown = True
+    rig.peer1.reports_sdown = True
     for _ in range(2):
         detection.check_odown(rig.group, rig.now)
     assert rig.events == ["+odown"]

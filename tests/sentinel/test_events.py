@@ -28,7 +28,8 @@ def only(kind: type[E], decisions: list[Decision]) -> E:
 def test_the_events_explain_a_whole_failover() -> None:
     world = ready()
     primary, never, best = world.data
-    never.priority, best.offset = 0, 7
+    never.priority = 0
+    best.offset = 7
     for sentinel in world.sentinels:
         sentinel.decisions.clear()
     world.kill(primary)
@@ -51,17 +52,18 @@ def test_the_events_explain_a_whole_failover() -> None:
         Transition.RECONFIGURED,
     ]
     odown = only(events.MarkedOdown, decisions)
-    assert (len(odown.agreeing), odown.agreeing[0], odown.quorum) == (2, leader_id, 2)
+    assert len(odown.agreeing) == 2
+    assert odown.agreeing[0] == leader_id
+    assert odown.quorum == 2
     started = only(events.ElectionStarted, decisions)
-    assert (started.epoch, started.mode, started.voters, started.needed) == (
-        1,
-        Mode.AUTOMATIC,
-        3,
-        2,
-    )
+    assert started.epoch == 1
+    assert started.mode == Mode.AUTOMATIC
+    assert started.voters == 3
+    assert started.needed == 2
     assert only(events.Elected, decisions).tally.winner == leader_id
     excluded = only(events.ReplicaIneligible, decisions)
-    assert (excluded.replica.port, excluded.reason) == (never.port, Ineligibility.PRIORITY_ZERO)
+    assert excluded.replica.port == never.port
+    assert excluded.reason == Ineligibility.PRIORITY_ZERO
     ranking = only(events.ReplicaSelected, decisions).ranking
     assert [(member.port, rating.offset) for member, rating in ranking] == [(best.port, 7)]
     assert only(events.PrimarySwitched, decisions).reason is SwitchReason.OWN_FAILOVER
@@ -69,8 +71,10 @@ def test_the_events_explain_a_whole_failover() -> None:
     for voter in voters:
         assert only(events.VoteGranted, voter.decisions) == events.VoteGranted(NAME, leader_id, 1)
         switch = only(events.PrimarySwitched, voter.decisions)
-        assert (switch.old.port, switch.new.port) == (primary.port, best.port)
-        assert (switch.old_config_epoch, switch.config_epoch) == (0, 1)
+        assert switch.old.port == primary.port
+        assert switch.new.port == best.port
+        assert switch.old_config_epoch == 0
+        assert switch.config_epoch == 1
         assert switch.reason is SwitchReason.NEWER_CONFIG
 
 
@@ -83,11 +87,14 @@ REFUSALS: dict[Refusal, tuple[Callable[[Rig], Any], int]] = {
 
 @pytest.mark.parametrize("reason", Refusal)
 def test_a_refused_vote_has_its_reason(reason: Refusal) -> None:
-    rig, (prepare, epoch) = Rig(), REFUSALS[reason]
+    rig = Rig()
+    (prepare, epoch) = REFUSALS[reason]
     prepare(rig)
-    rig.machine.is_master_down(rig.now, rig.a.host, rig.a.port, epoch, "x")
+    rig.machine.is_master_down(rig.now, rig.primary.host, rig.primary.port, epoch, "x")
     event = only(events.VoteRefused, rig.decisions)
-    assert (event.candidate, event.epoch, event.reason) == ("x", epoch, reason)
+    assert event.candidate == "x"
+    assert event.epoch == epoch
+    assert event.reason == reason
     assert event.last_vote == rig.group.vote != Vote("x", epoch)
 
 
@@ -101,31 +108,34 @@ def test_a_repeated_request_is_neither_a_second_vote_nor_a_refusal() -> None:
 @pytest.mark.parametrize("reason", SdownReason)
 def test_sdown_has_its_reason(reason: SdownReason) -> None:
     rig = Rig()
-    settings, link = rig.group.settings, rig.a.link
+    settings, link = rig.group.settings, rig.primary.link
     if reason is SdownReason.NO_VALID_REPLY:
         link.ping_pending_since_ms = rig.now - 1000
     elif reason is SdownReason.REPORTS_REPLICA_ROLE:
-        rig.report(rig.a, is_primary=False)
-        rig.a.role_since_ms = rig.now - 21_000
+        rig.report(rig.primary, is_primary=False)
+        rig.primary.role_since_ms = rig.now - 21_000
     elif reason is SdownReason.SLOW_RESTART:
         settings.reboot_down_after_ms = 50
-        rig.a.rebooted_ms = link.pong_ms = rig.now - 50
+        rig.primary.rebooted_ms = link.pong_ms = rig.now - 50
     else:
-        rig.report(rig.a, is_guarded=True)
+        rig.report(rig.primary, is_guarded=True)
     detection.check_sdown(rig.group, rig.now)
     silence_ms = 1000 if reason is SdownReason.NO_VALID_REPLY else 0
-    primary = rig.group.as_member(rig.a)
+    primary = rig.group.as_member(rig.primary)
     assert rig.decisions == [events.MarkedSdown(NAME, primary, reason, silence_ms, 1000)]
 
 
 def test_a_split_vote_is_reported_with_its_tally() -> None:
     rig = Rig()
     rig.stand()
-    for peer in (rig.p, rig.q):
-        peer.reported_vote, peer.answered_epoch = Vote(peer.run_id, 1), 1
+    for peer in (rig.peer1, rig.peer2):
+        peer.reported_vote = Vote(peer.run_id, 1)
+        peer.answered_epoch = 1
     rig.step()
     tally = only(events.ElectionLost, rig.decisions).tally
-    assert (len(set(tally.votes)), tally.needed, tally.winner) == (3, 2, None)
+    assert len(set(tally.votes)) == 3
+    assert tally.needed == 2
+    assert tally.winner is None
     assert only(events.FailoverAborted, rig.decisions).reason is AbortReason.NOT_ELECTED
 
 
@@ -135,7 +145,8 @@ def test_a_superseded_attempt_has_an_event_but_no_notification() -> None:
     rig.clear()
     rig.group.abandon(rig.now + 30)
     expected = events.FailoverAborted(NAME, 1, Mode.FORCED, AbortReason.SUPERSEDED, 30)
-    assert (only(events.FailoverAborted, rig.decisions), rig.events) == (expected, [])
+    assert only(events.FailoverAborted, rig.decisions) == expected
+    assert rig.events == []
 
 
 def test_tilt_has_its_reason() -> None:
@@ -148,5 +159,6 @@ def test_tilt_has_its_reason() -> None:
     world.run(31_000)
     stall, jump = (only(events.TiltEntered, each.decisions) for each in (frozen, misled))
     assert jump == events.TiltEntered(events.TiltReason.CLOCK_JUMP, 60_000, 2000)
-    assert (stall.reason, 3000 < stall.gap_ms <= 4000) == (events.TiltReason.STALL, True)
+    assert stall.reason == events.TiltReason.STALL
+    assert 3000 < stall.gap_ms <= 4000
     assert only(events.TiltExited, frozen.decisions)

@@ -33,6 +33,9 @@ from tests.sentinel.rig import (
     reach,
 )
 
+INFO_WAIT_MS = 200  # for the offsets of the replicas
+VOTE_WAIT_MS = 200  # of a forced failover
+HELLO_WAIT_MS = 200  # for the peers to acknowledge a new primary
 EXTERNAL = ("10.9.9.9", 1)
 EMPTY = {"is_empty": True, "has_never_synced": True}
 
@@ -71,14 +74,14 @@ def orders(rig: Rig, node: MonitoredNode) -> list[str]:
 )
 def test_the_evidence_for_a_replicas_data(rig: Rig, facts: Any, expected: Holding) -> None:
     rig.group.replids = ["ours"]
-    rig.report(rig.b, **facts)
-    assert best_copy.holding(rig.group, rig.b) is expected
+    rig.report(rig.replica1, **facts)
+    assert best_copy.holding(rig.group, rig.replica1) is expected
 
 
 def test_the_server_that_the_primary_follows_has_taken_over(rig: Rig) -> None:
-    rig.report(rig.c, is_primary=True)
-    rig.report(rig.a, is_primary=False, primary=address(rig.c))
-    assert candidates(rig) == [rig.c, rig.b]
+    rig.report(rig.replica2, is_primary=True)
+    rig.report(rig.primary, is_primary=False, primary=address(rig.replica2))
+    assert candidates(rig) == [rig.replica2, rig.replica1]
 
 
 def test_only_replication_ids_of_a_working_primary_are_remembered(rig: Rig) -> None:
@@ -89,21 +92,19 @@ def test_only_replication_ids_of_a_working_primary_are_remembered(rig: Rig) -> N
         (("1",), {}),
         (("2", "1"), {}),
     ):
-        rig.report(rig.a, replids=replids, **good | facts)
-        histories.record(rig.group, rig.a)
+        rig.report(rig.primary, replids=replids, **good | facts)
+        histories.record(rig.group, rig.primary)
     assert rig.group.replids == ["2", "1"]
 
 
 def test_an_offset_beyond_the_fork_of_the_primary_is_useless(rig: Rig) -> None:
-    rig.report(rig.a, replica_position=("old", 10))
-    rig.report(rig.b, replids=("old",), offset=20)
-    rig.report(rig.c, replids=("new", "old"), offset=15)
-    assert [best_copy.useful_offset(rig.group, node) for node in (rig.b, rig.c)] == [
-        10,
-        15,
-    ]
-    rig.report(rig.a, is_primary=False)
-    assert best_copy.useful_offset(rig.group, rig.b) == 20
+    rig.report(rig.primary, replica_position=("old", 10))
+    rig.report(rig.replica1, replids=("old",), offset=20)
+    rig.report(rig.replica2, replids=("new", "old"), offset=15)
+    assert best_copy.useful_offset(rig.group, rig.replica1) == 10
+    assert best_copy.useful_offset(rig.group, rig.replica2) == 15
+    rig.report(rig.primary, is_primary=False)
+    assert best_copy.useful_offset(rig.group, rig.replica1) == 20
 
 
 @pytest.mark.parametrize(
@@ -122,44 +123,49 @@ def test_an_offset_beyond_the_fork_of_the_primary_is_useless(rig: Rig) -> None:
 )
 def test_priority_does_not_outweigh_stale_data(rig: Rig, facts: Any, is_stale: bool) -> None:
     rig.group.replids = ["ours"]
-    rig.report(rig.b, replids=("ours",), **facts)
-    rig.report(rig.c, replids=("ours",), offset=9)
-    assert candidates(rig)[0] is (rig.c if is_stale else rig.b)
+    rig.report(rig.replica1, replids=("ours",), **facts)
+    rig.report(rig.replica2, replids=("ours",), offset=9)
+    assert candidates(rig)[0] is (rig.replica2 if is_stale else rig.replica1)
 
 
 def test_a_promoted_replica_has_taken_over_if_it_had_the_most_data(rig: Rig) -> None:
-    rig.report(rig.b, is_primary=True, replica_position=("ours", 10))
+    rig.report(rig.replica1, is_primary=True, replica_position=("ours", 10))
     for copied, expected in ((("ours", 10), False), (("other", 9), False), (("ours", 9), True)):
-        rig.report(rig.c, replica_position=copied)
-        assert best_copy.has_taken_over(rig.group, rig.b) is expected
-    rig.c.down_since_ms = rig.now
-    assert not best_copy.has_taken_over(rig.group, rig.b), "there is no replica to compare with"
+        rig.report(rig.replica2, replica_position=copied)
+        assert best_copy.has_taken_over(rig.group, rig.replica1) is expected
+    rig.replica2.down_since_ms = rig.now
+    assert not best_copy.has_taken_over(rig.group, rig.replica1), (
+        "there is no replica to compare with"
+    )
 
 
 def test_an_outdated_replica_is_never_promoted(rig: Rig) -> None:
-    rig.report(rig.b, link_down_ms=15_000, is_synced=False)
-    rig.c.down_since_ms = rig.now - 60_000
+    rig.report(rig.replica1, link_down_ms=15_000, is_synced=False)
+    rig.replica2.down_since_ms = rig.now - 60_000
     assert candidates(rig, Mode.FORCED) == []
     rig.fail_primary()
-    rig.a.link.close()
-    assert selection.why_ineligible(rig.group, rig.now, rig.b) is Ineligibility.LINK_DOWN_TOO_LONG
+    rig.primary.link.close()
+    assert (
+        selection.why_ineligible(rig.group, rig.now, rig.replica1)
+        is Ineligibility.LINK_DOWN_TOO_LONG
+    )
     assert candidates(rig) == candidates(rig, Mode.FORCED) == []
 
 
 def test_offsets_are_awaited_from_each_replica_that_can_answer(rig: Rig) -> None:
     rig.fail_primary()
     assert not rig.group.extensions.delay(rig.now)
-    rig.b.link.commands.since_ms = rig.now + 1  # its INFO may be that of another process
-    assert rig.group.extensions.delay(rig.now + 199)
-    assert not rig.group.extensions.delay(rig.now + 200)
-    rig.b.link.commands.is_open = False
+    rig.replica1.link.commands.since_ms = rig.now + 1  # its INFO may be that of another process
+    assert rig.group.extensions.delay(rig.now + INFO_WAIT_MS - 1)
+    assert not rig.group.extensions.delay(rig.now + INFO_WAIT_MS)
+    rig.replica1.link.commands.is_open = False
     assert not rig.group.extensions.delay(rig.now)
 
 
 def test_a_handover_needs_a_replica_that_receives_the_stream(rig: Rig) -> None:
-    rig.report(rig.b, is_synced=False)
-    assert candidates(rig, Mode.COORDINATED) == [rig.c]
-    assert candidates(rig) == [rig.b, rig.c]
+    rig.report(rig.replica1, is_synced=False)
+    assert candidates(rig, Mode.COORDINATED) == [rig.replica2]
+    assert candidates(rig) == [rig.replica1, rig.replica2]
 
 
 # The states of a failover
@@ -178,66 +184,83 @@ def test_an_election_without_result_times_out() -> None:
 @pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
 def test_a_candidate_that_has_lost_waits_for_the_winner(rig: Rig, mode: Mode) -> None:
     rig.stand(mode)
-    rig.p.reported_vote = rig.q.reported_vote = Vote("z", 1)
+    rig.peer1.reported_vote = rig.peer2.reported_vote = Vote("z", 1)
     rig.step()
     assert not rig.group.failover.is_active
     assert rig.extension(QuickRetry).leader == ("z" if mode is Mode.AUTOMATIC else "")
 
 
-@pytest.mark.parametrize(("rival", "goes_on"), [("0", False), ("z", True)])
-def test_of_two_forced_failovers_the_smaller_id_leads(rig: Rig, rival: str, goes_on: bool) -> None:
+def test_a_forced_failover_waits_for_a_rival_with_a_smaller_id(rig: Rig) -> None:
     rig.stand(Mode.FORCED)
-    rig.p.reported_vote = Vote(rival, 1)
-    rig.step(200)
-    is_leading = rig.group.failover.state is State.SELECT_SLAVE
-    assert is_leading == (rig.shared.current_epoch > 1000) == goes_on
-    assert rig.events.count("+vote-for-leader") == 1 + goes_on
+    rig.peer1.reported_vote = Vote("0", 1)
+    rig.step(VOTE_WAIT_MS)
+    assert rig.group.failover.state is State.WAIT_START
+    assert rig.shared.current_epoch == 1
+    assert rig.events.count("+vote-for-leader") == 1
+
+
+def test_a_forced_failover_overtakes_a_rival_with_a_larger_id_in_a_distant_epoch(rig: Rig) -> None:
+    rig.stand(Mode.FORCED)
+    rig.peer1.reported_vote = Vote("z", 1)
+    rig.step(VOTE_WAIT_MS)
+    assert rig.group.failover.state is State.SELECT_SLAVE
+    assert rig.shared.current_epoch > 1000
+    assert rig.events.count("+vote-for-leader") == 2
 
 
 def test_a_forced_failover_waits_until_the_replica_has_all_writes(rig: Rig) -> None:
     reach(rig, State.SELECT_SLAVE, Mode.FORCED)
-    assert rig.sent(rig.a, "CLIENT") == ["CLIENT PAUSE 1000 WRITE"]
+    assert rig.sent(rig.primary, "CLIENT") == ["CLIENT PAUSE 1000 WRITE"]
     rig.step()
-    rig.reply(rig.a, "INFO", Failure("NOPERM"))
+    rig.reply(rig.primary, "INFO", Failure("NOPERM"))
     rig.group.rules_are_due = False
-    rig.reply(rig.a, "INFO", b"role:master\r\nmaster_repl_offset:7\r\n")
+    rig.reply(rig.primary, "INFO", b"role:master\r\nmaster_repl_offset:7\r\n")
     assert rig.group.rules_are_due
     rig.step()
     assert rig.group.failover.target is None
-    rig.report(rig.b, offset=7)
+    rig.report(rig.replica1, offset=7)
     rig.step()
-    assert rig.group.failover.target is rig.b
+    assert rig.group.failover.target is rig.replica1
     rig.group.abandon(rig.now)
-    assert orders(rig, rig.a)[-1] == "CLIENT UNPAUSE"
-    assert orders(rig, rig.b) == []
+    assert orders(rig, rig.primary)[-1] == "CLIENT UNPAUSE"
+    assert orders(rig, rig.replica1) == []
 
 
 @pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
 def test_the_selection_waits_only_briefly_for_info(mode: Mode) -> None:
     rig = Rig()
     reach(rig, State.SELECT_SLAVE, mode)
-    rig.c.info_ms = rig.now - 1
-    rig.step(199)
+    rig.replica2.info_ms = rig.now - 1
+    rig.step(INFO_WAIT_MS - 1)
     assert rig.group.failover.target is None
-    rig.step(200)
-    assert rig.group.failover.target is rig.b
+    rig.step(INFO_WAIT_MS)
+    assert rig.group.failover.target is rig.replica1
 
 
 @pytest.mark.parametrize("state", [State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION])
-@pytest.mark.parametrize("change", [{"down_since_ms": 1}, {"run_id": "restarted"}], ids=str)
-def test_a_lost_target_is_replaced(rig: Rig, state: State, change: Any) -> None:
+def test_a_target_that_is_down_is_replaced(rig: Rig, state: State) -> None:
     reach(rig, state)
-    vars(rig.b).update(change)
-    rig.b.link.commands.is_open = "run_id" in change
-    rig.report(rig.b, is_primary="run_id" in change)
+    rig.replica1.down_since_ms = rig.now
+    rig.replica1.link.commands.is_open = False
     rig.extension(QuickRetry).act(rig.now)
-    assert (rig.group.failover.state, rig.group.primary) == (State.SELECT_SLAVE, rig.a)
+    assert rig.group.failover.state == State.SELECT_SLAVE
+    assert rig.group.primary == rig.primary
+
+
+@pytest.mark.parametrize("state", [State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION])
+def test_a_target_that_has_restarted_as_a_primary_is_replaced(rig: Rig, state: State) -> None:
+    reach(rig, state)
+    rig.replica1.run_id = "restarted"
+    rig.report(rig.replica1, is_primary=True)
+    rig.extension(QuickRetry).act(rig.now)
+    assert rig.group.failover.state == State.SELECT_SLAVE
+    assert rig.group.primary == rig.primary
 
 
 @pytest.mark.parametrize("state", [State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION])
 def test_a_promotion_times_out_and_backs_off(rig: Rig, state: State) -> None:
     reach(rig, state)
-    rig.b.link.commands.is_open = False
+    rig.replica1.link.commands.is_open = False
     rig.step()
     assert rig.group.failover.state is state
     rig.step(FAILOVER_TIMEOUT_MS + 1)
@@ -248,21 +271,21 @@ def test_a_promotion_times_out_and_backs_off(rig: Rig, state: State) -> None:
 
 def test_an_info_from_before_the_order_does_not_show_a_promotion(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION)
-    rig.report(rig.b, is_primary=True)
-    rig.b.info_ms = rig.now - 1
+    rig.report(rig.replica1, is_primary=True)
+    rig.replica1.info_ms = rig.now - 1
     rig.step()
     assert rig.group.failover.state is State.WAIT_PROMOTION
 
 
 def test_a_replica_that_rejects_the_order_is_not_chosen_again(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION)
-    rig.reply(rig.b, "EXEC", [Failure("ERR no"), Failure("ERR no file"), 0, 0])
-    assert rig.b.command_error == "ERR no"
+    rig.reply(rig.replica1, "EXEC", [Failure("ERR no"), Failure("ERR no file"), 0, 0])
+    assert rig.replica1.command_error == "ERR no"
     rig.step()
-    assert rig.group.failover.target is rig.b, "only a later INFO shows the result"
-    rig.report(rig.b)
+    assert rig.group.failover.target is rig.replica1, "only a later INFO shows the result"
+    rig.report(rig.replica1)
     rig.step()
-    assert rig.group.failover.target is rig.c
+    assert rig.group.failover.target is rig.replica2
 
 
 @pytest.mark.parametrize(("later_ms", "repeats"), [(2, True), (FAILOVER_TIMEOUT_MS + 1, False)])
@@ -270,21 +293,36 @@ def test_an_order_lost_with_its_connection_is_repeated(
     rig: Rig, later_ms: int, repeats: bool
 ) -> None:
     reach(rig, State.WAIT_PROMOTION)
-    rig.b.link.commands.since_ms = rig.now + 1
+    rig.replica1.link.commands.since_ms = rig.now + 1
     rig.step(1)
-    rig.b.info_ms = rig.now + 2
+    rig.replica1.info_ms = rig.now + 2
     rig.step(later_ms)
     assert rig.group.failover.state is (State.SEND_SLAVEOF_NOONE if repeats else State.NONE)
 
 
-@pytest.mark.parametrize("state", list(State))
+@pytest.mark.parametrize(
+    "state", [State.WAIT_START, State.SELECT_SLAVE, State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION]
+)
 def test_tilt_ends_a_failover_that_has_no_result(rig: Rig, state: State) -> None:
-    if state is not State.NONE:
-        reach(rig, state)
+    reach(rig, state)
     rig.clear()
     rig.extension(QuickRetry).on_tilt(rig.now)
-    assert rig.group.failover.is_active == (state is State.RECONF_SLAVES)
-    assert bool(rig.events) == (state not in (State.NONE, State.RECONF_SLAVES))
+    assert not rig.group.failover.is_active
+    assert rig.events == ["-failover-abort-tilt"]
+
+
+def test_tilt_does_not_end_a_failover_after_the_promotion(rig: Rig) -> None:
+    reach(rig, State.RECONF_SLAVES)
+    rig.clear()
+    rig.extension(QuickRetry).on_tilt(rig.now)
+    assert rig.group.failover.is_active
+    assert rig.events == []
+
+
+def test_tilt_without_a_failover_reports_no_abort(rig: Rig) -> None:
+    rig.extension(QuickRetry).on_tilt(rig.now)
+    assert not rig.group.failover.is_active
+    assert rig.events == []
 
 
 @pytest.mark.parametrize("parallel_syncs", [1, 2])
@@ -292,28 +330,29 @@ def test_no_more_replicas_synchronize_at_once_than_parallel_syncs(parallel_syncs
     rig = Rig("none", replicas=5)
     rig.group.settings.parallel_syncs = parallel_syncs
     others = rig.group.nodes()[2:]
-    rig.report(rig.c, is_synced=False)
+    rig.report(rig.replica2, is_synced=False)
     reach(rig, State.RECONF_SLAVES)
     for progress, more in ((Reconf.SENT, 0), (Reconf.IN_PROGRESS, 0), (Reconf.DONE, 1)):
         rig.step()
-        rig.c.reconf = progress
+        rig.replica2.reconf = progress
         rig.step()
         assert sum(len(rig.sent(node, "SLAVEOF")) for node in others) == parallel_syncs + more
 
 
 def test_reconfiguration_skips_unreachable_replicas_and_ends_at_its_timeout() -> None:
     rig = Rig("none", replicas=4)
-    c, d, e = rig.group.nodes()[2:]
+    replicas = rig.group.nodes()[2:]
+    unreachable, slow, _ = replicas
     reach(rig, State.RECONF_SLAVES)
-    c.link.commands.is_open = False
+    unreachable.link.commands.is_open = False
     rig.step()
-    assert [node.reconf for node in (c, d, e)] == [Reconf.NONE, Reconf.SENT, Reconf.NONE]
+    assert [node.reconf for node in replicas] == [Reconf.NONE, Reconf.SENT, Reconf.NONE]
     rig.step()
     rig.clear()
-    d.commanded_ms = rig.now + FAILOVER_TIMEOUT_MS
+    slow.commanded_ms = rig.now + FAILOVER_TIMEOUT_MS
     rig.step(FAILOVER_TIMEOUT_MS + 1)
     assert rig.events[:3] == ["+failover-end-for-timeout", "+slave-reconf-sent-be", "+failover-end"]
-    assert [len(rig.sent(node, "SLAVEOF")) for node in (c, d, e)] == [0, 0, 1]
+    assert [len(rig.sent(node, "SLAVEOF")) for node in replicas] == [0, 0, 1]
     assert not rig.group.failover.is_active
 
 
@@ -328,42 +367,44 @@ def test_a_replica_that_ignores_its_order_does_not_hold_up_the_end(rig: Rig) -> 
 def test_a_replica_is_reconfigured_when_its_link_to_the_target_is_up(rig: Rig) -> None:
     reach(rig, State.RECONF_SLAVES)
     for follows, is_synced, expected in (
-        (rig.a, True, Reconf.SENT),
-        (rig.a, True, Reconf.SENT),
-        (rig.b, False, Reconf.IN_PROGRESS),
+        (rig.primary, True, Reconf.SENT),
+        (rig.primary, True, Reconf.SENT),
+        (rig.replica1, False, Reconf.IN_PROGRESS),
     ):
-        rig.report(rig.c, primary=address(follows), is_synced=is_synced)
+        rig.report(rig.replica2, primary=address(follows), is_synced=is_synced)
         rig.step()
-        assert rig.c.reconf is expected
-    assert (rig.group.primary, rig.group.announced_primary) == (rig.a, rig.b)
-    assert f"monitor mymaster 10.0.0.1 {rig.b.port} " in str(rig.machine.configuration())
-    rig.report(rig.c, is_synced=True)
+        assert rig.replica2.reconf is expected
+    assert rig.group.primary == rig.primary
+    assert rig.group.announced_primary == rig.replica1
+    assert f"monitor mymaster 10.0.0.1 {rig.replica1.port} " in str(rig.machine.configuration())
+    rig.report(rig.replica2, is_synced=True)
     rig.step()
-    assert (rig.group.primary, rig.group.failover.is_active) == (rig.b, False)
+    assert rig.group.primary == rig.replica1
+    assert not rig.group.failover.is_active
 
 
 def test_reconfiguration_ends_when_the_new_primary_is_down(rig: Rig) -> None:
     reach(rig, State.RECONF_SLAVES)
-    rig.b.down_since_ms = rig.now
+    rig.replica1.down_since_ms = rig.now
     rig.extension(QuickRetry).act(rig.now)
     rig.group.odown_since_ms = rig.now
     rig.step()
-    assert (rig.group.failover.is_active, rig.group.primary) == (False, rig.b)
+    assert not rig.group.failover.is_active
+    assert rig.group.primary == rig.replica1
 
 
 def test_a_primary_without_a_successor_is_restored_in_a_new_epoch(rig: Rig) -> None:
-    rig.report(rig.a, is_primary=False, primary=address(rig.b), priority=1)
-    rig.b.down_since_ms = rig.now
+    rig.report(rig.primary, is_primary=False, primary=address(rig.replica1), priority=1)
+    rig.replica1.down_since_ms = rig.now
     reach(rig, State.WAIT_PROMOTION)
     rig.clear()
-    rig.report(rig.a, is_primary=True)
+    rig.report(rig.primary, is_primary=True)
     rig.step()
-    assert (rig.events[0], rig.group.config_epoch, rig.group.primary) == (
-        "+promoted-slave",
-        1,
-        rig.a,
-    )
-    assert (rig.is_saved, rig.p.hello_due_ms) == (True, 0)
+    assert rig.events[0] == "+promoted-slave"
+    assert rig.group.config_epoch == 1
+    assert rig.group.primary == rig.primary
+    assert rig.is_saved
+    assert rig.peer1.hello_due_ms == 0
 
 
 # Coordinated failover
@@ -378,21 +419,21 @@ def test_a_handover_becomes_an_ordinary_failover_at_odown(rig: Rig, state: State
     rig.fail_primary()
     rig.step()
     undone = ["FAILOVER ABORT", "CLIENT UNPAUSE"] if state is State.WAIT_PROMOTION else []
-    assert orders(rig, rig.a) == undone
+    assert orders(rig, rig.primary) == undone
     reach(rig, State.WAIT_PROMOTION)
-    assert rig.sent(rig.b, "SLAVEOF") == ["SLAVEOF NO ONE"]
+    assert rig.sent(rig.replica1, "SLAVEOF") == ["SLAVEOF NO ONE"]
 
 
 def test_a_handover_waits_for_an_info_that_was_requested_after_the_command(rig: Rig) -> None:
     reach(rig, State.SELECT_SLAVE, Mode.COORDINATED)
-    rig.report(rig.b)
-    rig.report(rig.c)
-    rig.c.info_asked_ms -= 1  # the operator may have set its priority since
+    rig.report(rig.replica1)
+    rig.report(rig.replica2)
+    rig.replica2.info_asked_ms -= 1  # the operator may have set its priority since
     rig.step()
     assert rig.group.failover.target is None
-    rig.report(rig.c, priority=1)
+    rig.report(rig.replica2, priority=1)
     rig.step()
-    assert rig.group.failover.target is rig.c
+    assert rig.group.failover.target is rig.replica2
 
 
 def test_a_late_handover_is_aborted_once_and_then_fails_without_backoff(rig: Rig) -> None:
@@ -402,130 +443,155 @@ def test_a_late_handover_is_aborted_once_and_then_fails_without_backoff(rig: Rig
     for _ in range(2):
         rig.step(6000)
     rig.step(7000)
-    assert orders(rig, rig.a) == ["MULTI", "FAILOVER ABORT", "EXEC", "CLIENT UNPAUSE"]
-    assert (rig.events, rig.group.last_attempt_ms) == (["-failover-abort-master-timeout"], None)
+    assert orders(rig, rig.primary) == ["MULTI", "FAILOVER ABORT", "EXEC", "CLIENT UNPAUSE"]
+    assert rig.events == ["-failover-abort-master-timeout"]
+    assert rig.group.last_attempt_ms is None
 
 
 def test_a_handover_is_complete_when_the_primary_follows_the_target(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
-    for target, state in ((rig.c, "no-failover"), (rig.b, "failover-in-progress")):
-        rig.report(rig.a, is_primary=False, primary=address(target), failover=state)
+    for target, state in ((rig.replica2, "no-failover"), (rig.replica1, "failover-in-progress")):
+        rig.report(rig.primary, is_primary=False, primary=address(target), failover=state)
         rig.step()
-        assert rig.group.primary is rig.a
-    rig.report(rig.a, failover="no-failover")
+        assert rig.group.primary is rig.primary
+    rig.report(rig.primary, failover="no-failover")
     rig.step()
-    assert rig.group.primary is rig.b
+    assert rig.group.primary is rig.replica1
 
 
 @pytest.mark.parametrize("end", ["acknowledged", "late", "given up"])
 def test_clients_are_disconnected_once_the_peers_know_the_new_primary(rig: Rig, end: str) -> None:
     reach(rig, State.RECONF_SLAVES, Mode.COORDINATED)
-    rig.reply(rig.p, "PUBLISH", 1)
+    rig.reply(rig.peer1, "PUBLISH", 1)
     rig.step()
-    assert not rig.sent(rig.a, "CLIENT KILL")
+    assert not rig.sent(rig.primary, "CLIENT KILL")
     if end == "acknowledged":
-        rig.reply(rig.q, "PUBLISH", 1)
+        rig.reply(rig.peer2, "PUBLISH", 1)
     rig.clear()
     if end == "given up":
         rig.group.abandon(rig.now)
-    rig.step(200 * (end == "late"))
+    rig.step(HELLO_WAIT_MS if end == "late" else 0)
     kills = ["CLIENT KILL TYPE normal", "CLIENT KILL TYPE pubsub"]
-    assert orders(rig, rig.a) == ["MULTI", *kills, "EXEC", "CLIENT UNPAUSE", "CONFIG REWRITE"]
-    assert orders(rig, rig.b) == ["CONFIG REWRITE"]
+    assert orders(rig, rig.primary) == ["MULTI", *kills, "EXEC", "CLIENT UNPAUSE", "CONFIG REWRITE"]
+    assert orders(rig, rig.replica1) == ["CONFIG REWRITE"]
 
 
 # Reconfiguration
 
 
 def misconfigure(rig: Rig) -> None:
-    """Make replica ``b`` report the primary role for so long that Sentinel reconfigures it."""
-    rig.b.role_since_ms = rig.now - 4 * HELLO_PERIOD_MS - 1
-    rig.report(rig.b, is_primary=True)
+    """Make ``replica1`` report the primary role for so long that Sentinel reconfigures it."""
+    rig.replica1.role_since_ms = rig.now - 4 * HELLO_PERIOD_MS - 1
+    rig.report(rig.replica1, is_primary=True)
 
 
 def test_a_misconfigured_replica_is_corrected_after_four_hello_periods(rig: Rig) -> None:
     misconfigure(rig)
-    reconfigure.fix_server(rig.group, rig.now - 1, rig.b)
+    reconfigure.fix_server(rig.group, rig.now - 1, rig.replica1)
     assert not rig.events
-    reconfigure.fix_server(rig.group, rig.now, rig.b)
+    reconfigure.fix_server(rig.group, rig.now, rig.replica1)
     assert rig.events == ["+convert-to-slave"]
-    assert rig.sent(rig.b, "SLAVEOF") == ["SLAVEOF 10.0.0.1 7000"]
+    assert rig.sent(rig.replica1, "SLAVEOF") == ["SLAVEOF 10.0.0.1 7000"]
 
 
-DOUBTS = {
-    "a failover is in progress": lambda rig: rig.stand(),
-    "the primary is down": lambda rig: setattr(rig.a, "down_since_ms", 1),
-    "the primary is a replica": lambda rig: rig.report(rig.a, is_primary=False),
-    "the primary has sent no INFO": lambda rig: setattr(rig.a, "info_ms", None),
-    "the primary's INFO is old": lambda rig: setattr(
-        rig.a, "info_ms", rig.now - 2 * INFO_PERIOD_MS
-    ),
-    "the replica was down": lambda rig: setattr(
-        rig.b, "last_down_ms", rig.now - 4 * HELLO_PERIOD_MS
-    ),
-    "the replica is disconnected": lambda rig: rig.b.link.close(),
-    "the replica is the primary": lambda rig: setattr(rig.b, "run_id", rig.a.run_id),
-}
-
-
-@pytest.mark.parametrize("doubt", DOUBTS)
-def test_no_replica_is_corrected_on_uncertain_information(rig: Rig, doubt: str) -> None:
-    rig.a.info_ms = rig.now - 1
+def is_corrected(rig: Rig) -> bool:
     misconfigure(rig)
-    DOUBTS[doubt](rig)
-    reconfigure.fix_server(rig.group, rig.now, rig.b)
-    assert "+convert-to-slave" not in rig.events
+    reconfigure.fix_server(rig.group, rig.now, rig.replica1)
+    return "+convert-to-slave" in rig.events
+
+
+def test_no_replica_is_corrected_during_a_failover(rig: Rig) -> None:
+    rig.stand()
+    assert not is_corrected(rig)
+
+
+def test_no_replica_is_corrected_while_the_primary_is_down(rig: Rig) -> None:
+    rig.primary.down_since_ms = rig.now
+    assert not is_corrected(rig)
+
+
+def test_no_replica_is_corrected_while_the_primary_is_a_replica(rig: Rig) -> None:
+    rig.report(rig.primary, is_primary=False)
+    assert not is_corrected(rig)
+
+
+def test_no_replica_is_corrected_before_the_first_info_of_the_primary(rig: Rig) -> None:
+    rig.primary.info_ms = None
+    assert not is_corrected(rig)
+
+
+def test_no_replica_is_corrected_if_the_info_of_the_primary_is_old(rig: Rig) -> None:
+    rig.primary.info_ms = rig.now - 2 * INFO_PERIOD_MS
+    assert not is_corrected(rig)
+
+
+def test_no_replica_is_corrected_soon_after_it_was_down(rig: Rig) -> None:
+    rig.replica1.last_down_ms = rig.now - 4 * HELLO_PERIOD_MS
+    assert not is_corrected(rig)
+
+
+def test_no_replica_is_corrected_while_it_is_disconnected(rig: Rig) -> None:
+    rig.replica1.link.close()
+    assert not is_corrected(rig)
+
+
+def test_no_replica_is_corrected_that_is_the_primary_itself(rig: Rig) -> None:
+    rig.replica1.run_id = rig.primary.run_id
+    assert not is_corrected(rig)
 
 
 @pytest.mark.parametrize("is_in_contact", [False, True])
 def test_an_old_primary_is_demoted_early_only_from_the_majority(is_in_contact: bool) -> None:
     rig = Rig("early-demotion")
     rig.group.switched_ms = 1
-    rig.b.awaits_demotion, rig.b.role_since_ms = True, rig.now
-    rig.report(rig.b, is_primary=True)
-    rig.p.last_hello_ms, rig.q.last_hello_ms = rig.now * is_in_contact, 0
+    rig.replica1.awaits_demotion = True
+    rig.replica1.role_since_ms = rig.now
+    rig.report(rig.replica1, is_primary=True)
+    rig.peer1.last_hello_ms = rig.now if is_in_contact else 0
+    rig.peer2.last_hello_ms = 0
     rig.step(100)
     assert bool(rig.events) == is_in_contact
 
 
 def test_a_replica_is_outdated_if_it_returns_to_a_former_primary(rig: Rig) -> None:
-    rig.c.was_primary = True
-    rig.report(rig.b, primary=address(rig.c))
-    assert early_demotion.is_outdated(rig.group, rig.b)
+    rig.replica2.was_primary = True
+    rig.report(rig.replica1, primary=address(rig.replica2))
+    assert early_demotion.is_outdated(rig.group, rig.replica1)
 
 
 def test_a_replica_of_a_server_that_was_never_the_primary_is_not_outdated(rig: Rig) -> None:
-    for followed in (EXTERNAL, address(rig.c)):
-        rig.report(rig.b, primary=followed)
-        assert not early_demotion.is_outdated(rig.group, rig.b)
+    for followed in (EXTERNAL, address(rig.replica2)):
+        rig.report(rig.replica1, primary=followed)
+        assert not early_demotion.is_outdated(rig.group, rig.replica1)
 
 
 def test_just_after_a_switch_a_replica_of_the_former_primary_is_left_to_the_leader(
     rig: Rig,
 ) -> None:
-    rig.c.was_primary = True
-    rig.report(rig.b, primary=address(rig.c))
+    rig.replica2.was_primary = True
+    rig.report(rig.replica1, primary=address(rig.replica2))
     rig.group.switched_ms = rig.now
-    assert not early_demotion.is_outdated(rig.group, rig.b)
+    assert not early_demotion.is_outdated(rig.group, rig.replica1)
 
 
 def test_a_connection_blocked_by_a_hello_is_reopened_once() -> None:
     rig = Rig("early-demotion")
     rig.group.switched_ms = rig.now - 1
-    rig.report(rig.a)
-    for node in (rig.b, rig.c):
+    rig.report(rig.primary)
+    for node in (rig.replica1, rig.replica2):
         rig.report(node, failover="waiting-for-sync")
         node.link.ping_pending_since_ms = rig.now
-    rig.c.link.commands.since_ms = rig.now
+    rig.replica2.link.commands.since_ms = rig.now
     rig.step()
-    assert (rig.b.link.is_open, rig.c.link.is_open) == (False, True)
+    assert not rig.replica1.link.is_open
+    assert rig.replica2.link.is_open
 
 
 @pytest.mark.parametrize("host", ["", "name"])
 def test_a_replica_is_not_corrected_while_its_primary_is_unknown(rig: Rig, host: str) -> None:
-    rig.report(rig.b, primary=(host, rig.a.port))
+    rig.report(rig.replica1, primary=(host, rig.primary.port))
     rig.shared.names.request(rig.now, host)
-    assert not rig.group.follows_another(rig.b)
+    assert not rig.group.follows_another(rig.replica1)
 
 
 # Notifications, and rare cases
@@ -540,10 +606,10 @@ def test_the_events_of_a_failover(rig: Rig) -> None:
     assert rig.events == expected.split()
     rig.shared.scripts.run_due(rig.now)
     assert "leader" in str(rig.shared.outbox.actions[-1])
-    rig.c.down_since_ms = rig.now
+    rig.replica2.down_since_ms = rig.now
     rig.step()
     assert rig.events[-4:] == ["+failover-end", "+switch-master", "+slave", "+slave"]
-    assert rig.group.failover.outcome.endswith(f"promoted {rig.b.name}, 0 ms after it began")
+    assert rig.group.failover.outcome.endswith(f"promoted {rig.replica1.name}, 0 ms after it began")
 
 
 @pytest.mark.parametrize("has_result", [False, True])
@@ -555,29 +621,29 @@ def test_abandoning_keeps_the_outcome_of_a_promotion(rig: Rig, has_result: bool)
 
 def test_without_a_replica_no_election_starts_until_one_is_eligible(rig: Rig) -> None:
     reach(rig, State.SELECT_SLAVE)
-    rig.report(rig.b, priority=0)
-    rig.c.link.valid_reply_ms = rig.now - REPLY_VALID_MS - 1
+    rig.report(rig.replica1, priority=0)
+    rig.replica2.link.valid_reply_ms = rig.now - REPLY_VALID_MS - 1
     rig.step()
     assert rig.events[-1] == "-failover-abort-no-good-slave"
     reasons = [line.split(": ")[1] for line in rig.group.failover.ranking]
     assert reasons == ["its priority is 0", "it has not answered PING recently"]
     assert rig.group.extensions.delay(rig.now)
-    rig.report(rig.b, priority=1)
+    rig.report(rig.replica1, priority=1)
     assert not rig.group.extensions.delay(rig.now)
     assert election.next_attempt_ms(rig.group) == 0
 
 
-@pytest.mark.parametrize(("error", "unpauses"), [("ERR no", True), ("already in progress", False)])
-def test_a_refused_handover_ends_only_its_own_pause(rig: Rig, error: str, unpauses: bool) -> None:
+@pytest.mark.parametrize(
+    ("error", "sent"), [("ERR no", ["CLIENT UNPAUSE"]), ("already in progress", [])]
+)
+def test_a_refused_handover_ends_only_its_own_pause(rig: Rig, error: str, sent: list[str]) -> None:
     reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
-    assert rig.sent(rig.a, "FAILOVER") == ["FAILOVER TO 10.0.0.1 7001 TIMEOUT 5000"]
-    rig.reply(rig.a, "EXEC", [b"OK", Failure(error)])
+    assert rig.sent(rig.primary, "FAILOVER") == ["FAILOVER TO 10.0.0.1 7001 TIMEOUT 5000"]
+    rig.reply(rig.primary, "EXEC", [b"OK", Failure(error)])
     rig.clear()
     rig.step()
-    assert (rig.group.failover.is_active, orders(rig, rig.a)) == (
-        False,
-        ["CLIENT UNPAUSE"] * unpauses,
-    )
+    assert not rig.group.failover.is_active
+    assert orders(rig, rig.primary) == sent
 
 
 @pytest.mark.parametrize("is_lost", [False, True])
@@ -585,26 +651,32 @@ def test_an_ended_handover_is_tried_again_only_if_its_target_was_lost(
     rig: Rig, is_lost: bool
 ) -> None:
     reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
-    rig.reply(rig.a, "EXEC", [b"OK", b"OK"])
-    rig.report(rig.a, failover="waiting-for-sync")
+    rig.reply(rig.primary, "EXEC", [b"OK", b"OK"])
+    rig.report(rig.primary, failover="waiting-for-sync")
     rig.step()
-    rig.report(rig.a, failover="no-failover")
-    rig.b.down_since_ms = rig.now if is_lost else None
+    rig.report(rig.primary, failover="no-failover")
+    rig.replica1.down_since_ms = rig.now if is_lost else None
     rig.step()
     assert rig.group.failover.state is (State.SEND_SLAVEOF_NOONE if is_lost else State.NONE)
-    assert not rig.sent(rig.a, "FAILOVER ABORT")
+    assert not rig.sent(rig.primary, "FAILOVER ABORT")
 
 
 @pytest.mark.parametrize(
-    ("word", "state"), [("election", State.SELECT_SLAVE), ("promotion", State.RECONF_SLAVES)]
+    ("word", "before", "state"),
+    [
+        ("election", State.WAIT_START, State.SELECT_SLAVE),
+        ("promotion", State.WAIT_PROMOTION, State.RECONF_SLAVES),
+    ],
 )
-def test_a_simulated_crash_happens_at_its_point(rig: Rig, word: str, state: State) -> None:
+def test_a_simulated_crash_happens_at_its_point(
+    rig: Rig, word: str, before: State, state: State
+) -> None:
     modes = admin.simulate_failure(rig.machine, ["HELP"])
     with pytest.raises(Error, match="Unknown failure simulation"):
         admin.simulate_failure(rig.machine, ["sometime"])
     assert f"crash-after-{word}" in modes
     admin.simulate_failure(rig.machine, [f"crash-after-{word}"])
-    reach(rig, list(State)[list(State).index(state) - 1])
+    reach(rig, before)
     assert Exit not in map(type, rig.shared.outbox.actions)
     reach(rig, state)
     assert Exit in map(type, rig.shared.outbox.actions)

@@ -48,4 +48,6 @@ def test_a_failover_that_redis_makes_a_second_later_is_excused() -> None:
     (excuse,) = excuses.values()
     assert excuse is not None
     assert sum(one != other for one, other in zip(case.faults, excuse.faults, strict=True)) == 1
-    assert "'none' loses them too with 'pause a'" in "\n".join(harm.describe(verdict, False))
+    assert "'none' loses them too with 'pause a'" in "\n".join(
+        harm.describe(verdict, shows_runs=False)
+    )

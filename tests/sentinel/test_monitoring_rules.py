@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -22,7 +23,7 @@ from pyredis.sentinel.rules import election, monitoring, node_commands
 from pyredis.sentinel.rules.hello import switch_primary
 from pyredis.sentinel.server import admin
 from tests.sentinel.links import LinkHarness
-from tests.sentinel.rig import Rig, address
+from tests.sentinel.rig import INFO_PERIOD_MS, Rig, address
 from tests.sentinel.world import NAME
 
 
@@ -50,96 +51,161 @@ def count(rig: Rig, kind: type) -> int:
 
 
 def test_an_overloaded_link_gets_no_more_requests(rig: Rig) -> None:
-    for member in (rig.b, rig.p):
+    for member in (rig.replica1, rig.peer1):
         member.link.commands.pending.extend([None] * PENDING_MAX)
     monitoring.send_periodic_commands(rig.group, rig.now + 10_000)
-    assert (rig.sent(rig.b), rig.sent(rig.p)) == ([], [])
-    assert [text.split()[0] for text in rig.sent(rig.c)] == ["INFO", "PING", "PUBLISH"]
+    assert rig.sent(rig.replica1) == []
+    assert rig.sent(rig.peer1) == []
+    assert [text.split()[0] for text in rig.sent(rig.replica2)] == ["INFO", "PING", "PUBLISH"]
 
 
 def test_a_link_that_another_group_has_just_pinged_is_skipped(rig: Rig) -> None:
-    rig.p.link.ping_sent_ms = rig.now + 900
+    rig.peer1.link.ping_sent_ms = rig.now + 900
     rig.extension(FastFailover).act(rig.now + 1000)
-    assert (rig.sent(rig.p), rig.sent(rig.q)) == ([], ["PING"])
+    assert rig.sent(rig.peer1) == []
+    assert rig.sent(rig.peer2) == ["PING"]
 
 
 def test_no_hello_is_sent_where_paused_writes_could_block_it(rig: Rig) -> None:
     election.vote(rig.group, rig.now, 1, "x")
-    rig.b.writes_paused = True
-    rig.report(rig.c, failover="waiting-for-sync")
+    rig.replica1.writes_paused = True
+    rig.report(rig.replica2, failover="waiting-for-sync")
     rig.group.send_hello_now()
     monitoring.send_periodic_commands(rig.group, rig.now)
-    assert [each for each in rig.group.members() if rig.sent(each, "PUBLISH")] == [rig.p, rig.q]
+    assert [each for each in rig.group.members() if rig.sent(each, "PUBLISH")] == [
+        rig.peer1,
+        rig.peer2,
+    ]
 
 
 @pytest.mark.parametrize("is_down", [False, True])
 def test_redis_sentinels_learn_later_of_the_successor_of_a_dead_primary(
     rig: Rig, is_down: bool
 ) -> None:
-    rig.p.link.is_pyredis, rig.a.link.commands.is_open = False, not is_down
-    rig.b.link.ping_pending_since_ms = 1
-    switch_primary(rig.group, rig.now, rig.b, 1, SwitchReason.NEWER_CONFIG)
-    assert (rig.b.link.ping_pending_since_ms, rig.c.info_requested_ms) == (rig.now, 0)
+    rig.peer1.link.is_pyredis = False
+    rig.primary.link.commands.is_open = not is_down
+    rig.replica1.link.ping_pending_since_ms = 1
+    switch_primary(rig.group, rig.now, rig.replica1, 1, SwitchReason.NEWER_CONFIG)
+    assert rig.replica1.link.ping_pending_since_ms == rig.now
+    assert rig.replica2.info_requested_ms == 0
     rig.step()
     monitoring.send_periodic_commands(rig.group, rig.now)
-    assert bool(rig.sent(rig.p, "PUBLISH")) != is_down
-    assert rig.sent(rig.q, "PUBLISH")
+    assert bool(rig.sent(rig.peer1, "PUBLISH")) != is_down
+    assert rig.sent(rig.peer2, "PUBLISH")
     monitoring.send_periodic_commands(rig.group, rig.now + 200)
-    assert rig.sent(rig.p, "PUBLISH")
+    assert rig.sent(rig.peer1, "PUBLISH")
 
 
 @pytest.mark.parametrize("period_ms", [0, 5000])
 def test_a_new_run_id_is_a_reboot(rig: Rig, period_ms: int) -> None:
     rig.group.settings.reboot_down_after_ms = period_ms
-    rig.b.aliases.add(("10.0.0.2", 1))
-    rig.c.run_id = ""
+    rig.replica1.aliases.add(("10.0.0.2", 1))
+    rig.replica2.run_id = ""
     for node in rig.group.nodes():
-        reply_to_info(rig, node, None if node is rig.a else rig.a, f"new{node.port}")
-    assert (rig.events, rig.b.aliases) == (["+reboot"] * 2, set())
-    assert (rig.a.is_rebooting, rig.b.is_rebooting) == (bool(period_ms), False)
+        reply_to_info(rig, node, None if node is rig.primary else rig.primary, f"new{node.port}")
+    assert rig.events == ["+reboot"] * 2
+    assert rig.replica1.aliases == set()
+    assert rig.primary.is_rebooting == bool(period_ms)
+    assert not rig.replica1.is_rebooting
 
 
-@pytest.mark.parametrize("doubt", ["", "primary is up", "unobserved", "restart", "empty"])
-def test_a_change_of_role_is_a_promotion_only_during_an_outage(rig: Rig, doubt: str) -> None:
-    rig.a.down_since_ms = None if doubt == "primary is up" else rig.now
-    rig.report(rig.b, offset=1 if doubt == "empty" else 9)
-    rig.b.info_ms = rig.now - (doubt == "unobserved")  # it may have been detached earlier
-    for _ in range(2):
-        reply_to_info(rig, rig.b, None, "new" if doubt == "restart" else "")
-        assert has_taken_over(rig.group, rig.b) == (not doubt)
-    assert (rig.events.count("-role-change"), rig.b.role_since_ms) == (1, rig.now)
-    rig.b.awaits_demotion = True
-    reply_to_info(rig, rig.b, None)
-    assert rig.b.awaits_demotion
-    reply_to_info(rig, rig.b, rig.a)
-    assert (has_taken_over(rig.group, rig.b), rig.b.awaits_demotion, rig.events[-1]) == (
-        False,
-        False,
-        "+role-change",
-    )
+def begin_outage(rig: Rig) -> None:
+    """Mark the primary as down, and let ``replica1`` report after that, with some data."""
+    rig.primary.down_since_ms = rig.now
+    rig.report(rig.replica1, offset=9)
 
 
-@pytest.mark.parametrize("trouble", ["", "outage", "failover", "link", "never synced"])
-def test_replicas_are_sent_info_every_second_in_trouble(rig: Rig, trouble: str) -> None:
-    if trouble == "outage":
-        rig.fail_primary()
-    elif trouble == "failover":
-        rig.stand()
-    rig.report(rig.b, link_down_ms=1000 * (trouble == "link"), has_never_synced=" " in trouble)
-    rig.a.info_requested_ms = rig.b.info_requested_ms = rig.now
-    periods = [monitoring.info_due_ms(rig.group, node) - rig.now for node in (rig.a, rig.b)]
-    assert periods == [10_000, 1000 if trouble else 10_000]
+def counts_as_promoted(rig: Rig, run_id: str = "") -> bool:
+    """Let ``replica1`` report the primary role twice. Return whether it has taken over."""
+    reply_to_info(rig, rig.replica1, follows=None, run_id=run_id)
+    result = has_taken_over(rig.group, rig.replica1)
+    reply_to_info(rig, rig.replica1, follows=None, run_id=run_id)
+    assert has_taken_over(rig.group, rig.replica1) == result
+    assert rig.events.count("-role-change") == 1
+    assert rig.replica1.role_since_ms == rig.now
+    return result
+
+
+def test_a_change_of_role_during_an_outage_is_a_promotion(rig: Rig) -> None:
+    begin_outage(rig)
+    assert counts_as_promoted(rig)
+
+
+def test_a_change_of_role_while_the_primary_is_up_is_no_promotion(rig: Rig) -> None:
+    begin_outage(rig)
+    rig.primary.down_since_ms = None
+    assert not counts_as_promoted(rig)
+
+
+def test_a_change_of_role_that_may_precede_the_outage_is_no_promotion(rig: Rig) -> None:
+    begin_outage(rig)
+    rig.replica1.info_ms = rig.now - 1
+    assert not counts_as_promoted(rig)
+
+
+def test_a_change_of_role_without_data_is_no_promotion(rig: Rig) -> None:
+    begin_outage(rig)
+    rig.report(rig.replica1, offset=1)
+    assert not counts_as_promoted(rig)
+
+
+def test_a_restart_in_the_primary_role_is_no_promotion(rig: Rig) -> None:
+    begin_outage(rig)
+    assert not counts_as_promoted(rig, run_id="new")
+
+
+def test_a_demotion_is_awaited_until_the_server_reports_the_replica_role(rig: Rig) -> None:
+    begin_outage(rig)
+    assert counts_as_promoted(rig)
+    rig.replica1.awaits_demotion = True
+    reply_to_info(rig, rig.replica1, follows=None)
+    assert rig.replica1.awaits_demotion
+    reply_to_info(rig, rig.replica1, follows=rig.primary)
+    assert not has_taken_over(rig.group, rig.replica1)
+    assert not rig.replica1.awaits_demotion
+    assert rig.events[-1] == "+role-change"
+
+
+def info_period_ms(rig: Rig, node: MonitoredNode) -> int:
+    node.info_requested_ms = rig.now
+    return monitoring.info_due_ms(rig.group, node) - rig.now
+
+
+def test_healthy_servers_are_sent_info_at_the_usual_period(rig: Rig) -> None:
+    assert info_period_ms(rig, rig.primary) == INFO_PERIOD_MS
+    assert info_period_ms(rig, rig.replica1) == INFO_PERIOD_MS
+
+
+@pytest.mark.parametrize(
+    "cause_trouble",
+    [
+        pytest.param(Rig.fail_primary, id="outage"),
+        pytest.param(Rig.stand, id="failover"),
+        pytest.param(lambda rig: rig.report(rig.replica1, link_down_ms=1000), id="link down"),
+        pytest.param(
+            lambda rig: rig.report(rig.replica1, has_never_synced=True), id="never synced"
+        ),
+    ],
+)
+def test_replicas_are_sent_info_every_second_in_trouble(
+    rig: Rig, cause_trouble: Callable[[Rig], None]
+) -> None:
+    cause_trouble(rig)
+    assert info_period_ms(rig, rig.primary) == INFO_PERIOD_MS
+    assert info_period_ms(rig, rig.replica1) == 1000
 
 
 # Identity
 
 
 def test_a_listed_replica_is_added_once(rig: Rig) -> None:
-    listed = (address(rig.a), address(rig.b), ("name", 1), ("10.0.0.2", 1))
-    rig.report(rig.a, replicas=listed)
+    listed = (address(rig.primary), address(rig.replica1), ("name", 1), ("10.0.0.2", 1))
+    rig.report(rig.primary, replicas=listed)
     rig.fail_primary()
     identity.discover(rig.group, rig.now)
-    assert (rig.events, rig.shared.has_unsaved, rig.group.rules_are_due) == (["+slave"], True, True)
+    assert rig.events == ["+slave"]
+    assert rig.shared.has_unsaved
+    assert rig.group.rules_are_due
     rig.shared.names.resolved(rig.now, "name", ())
     identity.discover(rig.group, rig.now)
     assert len(rig.group.replicas) == 3
@@ -149,31 +215,30 @@ def test_a_listed_replica_is_added_once(rig: Rig) -> None:
 
 
 def test_duplicates_are_merged_except_the_target_of_a_failover(rig: Rig) -> None:
-    rig.b.run_id = rig.c.run_id = rig.a.run_id
-    rig.group.failover.target = rig.b
+    rig.replica1.run_id = rig.replica2.run_id = rig.primary.run_id
+    rig.group.failover.target = rig.replica1
     identity.merge(rig.group)
-    assert rig.group.nodes() == [rig.a, rig.b]
-    assert (rig.events, rig.shared.has_unsaved, rig.group.rules_are_due) == (
-        ["-dup-slave"],
-        True,
-        True,
-    )
-    assert (rig.a.is_at(*address(rig.c)), rig.c.link.is_open) == (True, False)
+    assert rig.group.nodes() == [rig.primary, rig.replica1]
+    assert rig.events == ["-dup-slave"]
+    assert rig.shared.has_unsaved
+    assert rig.group.rules_are_due
+    assert rig.primary.is_at(*address(rig.replica2))
+    assert not rig.replica2.link.is_open
 
 
 def test_three_entries_of_a_server_are_merged_at_once(rig: Rig) -> None:
-    rig.b.run_id = rig.c.run_id = rig.a.run_id
+    rig.replica1.run_id = rig.replica2.run_id = rig.primary.run_id
     identity.merge(rig.group)
-    assert rig.group.nodes() == [rig.a]
+    assert rig.group.nodes() == [rig.primary]
 
 
 def test_different_run_ids_outweigh_a_shared_address(rig: Rig) -> None:
-    rig.b.aliases.add(address(rig.c))
-    assert not rig.b.is_same(rig.c)
-    rig.c.run_id = ""
-    assert rig.b.is_same(rig.c)
-    rig.a.run_id = ""
-    assert not rig.a.is_same(rig.c)
+    rig.replica1.aliases.add(address(rig.replica2))
+    assert not rig.replica1.is_same(rig.replica2)
+    rig.replica2.run_id = ""
+    assert rig.replica1.is_same(rig.replica2)
+    rig.primary.run_id = ""
+    assert not rig.primary.is_same(rig.replica2)
 
 
 def test_probes_are_bounded_and_expire(rig: Rig) -> None:
@@ -183,41 +248,44 @@ def test_probes_are_bounded_and_expire(rig: Rig) -> None:
     identity.run_probes(rig.group, rig.now)
     assert count(rig, Connect) == identity.PROBES_MAX
     assert identity.run_probes(rig.group, rig.now + identity.PROBE_MS) == NEVER
-    assert (count(rig, Close), rig.group.probes) == (identity.PROBES_MAX, {})
+    assert count(rig, Close) == identity.PROBES_MAX
+    assert rig.group.probes == {}
 
 
 @pytest.mark.parametrize("is_known", [False, True])
 def test_a_probe_asks_once_and_finds_an_alias(rig: Rig, is_known: bool) -> None:
-    rig.c.run_id = ""
+    rig.replica2.run_id = ""
     identity.probe(rig.group, rig.now, "10.0.0.2", 1)
     identity.run_probes(rig.group, rig.now)
     [(link, _)] = rig.group.probes.values()
     link.connected(rig.now, link.commands, None)
-    info = b"$47\r\nrun_id:%s\r\n" % rig.a.run_id.encode() if is_known else b"-NOPERM\r\n"
+    info = b"$47\r\nrun_id:%s\r\n" % rig.primary.run_id.encode() if is_known else b"-NOPERM\r\n"
     link.received(rig.now, link.commands, b"+OK\r\n+PONG\r\n" + info)
     identity.probe(rig.group, rig.now, "10.0.0.2", 1)
     identity.run_probes(rig.group, rig.now + 1000)
-    assert (count(rig, Connect), count(rig, Close)) == (1, 1)
+    assert count(rig, Connect) == 1
+    assert count(rig, Close) == 1
     assert [bool(node.aliases) for node in rig.group.nodes()] == [is_known, False, False]
 
 
 def test_a_peer_that_is_this_sentinel_is_dropped(rig: Rig) -> None:
-    rig.p.link.reported_id = rig.my_id
+    rig.peer1.link.reported_id = rig.my_id
     scheduler.update_identities(rig.group, rig.now)
-    assert (rig.events, rig.is_saved, len(rig.group.peers)) == (["-dup-sentinel"], True, 1)
+    assert rig.events == ["-dup-sentinel"]
+    assert rig.is_saved
+    assert len(rig.group.peers) == 1
 
 
 def test_a_lookup_is_repeated_only_when_it_is_old_or_has_failed(rig: Rig) -> None:
     cache = rig.shared.names
     for at_ms in (0, names.REFRESH_MS):
         assert not cache.request(at_ms, "Name", (rig.group,))
-    assert (count(rig, Resolve), cache.is_pending("name"), cache.is_confirmed("name")) == (
-        1,
-        1,
-        0,
-    )
+    assert count(rig, Resolve) == 1
+    assert cache.is_pending("name")
+    assert not cache.is_confirmed("name")
     cache.resolved(0, "name", ["10.0.0.2"])
-    assert (rig.group.rules_are_due, cache.is_confirmed("name")) == (True, True)
+    assert rig.group.rules_are_due
+    assert cache.is_confirmed("name")
     rig.clear()
     for host in ("name", "", "10.0.0.2"):
         assert cache.request(names.REFRESH_MS - 1, host, (rig.group,))
@@ -225,9 +293,11 @@ def test_a_lookup_is_repeated_only_when_it_is_old_or_has_failed(rig: Rig) -> Non
     cache.request(names.REFRESH_MS, "name")
     version = cache.version
     cache.resolved(0, "name", ["10.0.0.2"])
-    assert (cache.version, rig.group.rules_are_due) == (version, False)
+    assert cache.version == version
+    assert not rig.group.rules_are_due
     cache.resolved(0, "name", [])
-    assert (cache.addresses("name"), cache.is_confirmed("name")) == (("10.0.0.2",), False)
+    assert cache.addresses("name") == ("10.0.0.2",)
+    assert not cache.is_confirmed("name")
     cache.request(names.RETRY_MS, "name")
     assert count(rig, Resolve) == 2
 
@@ -249,51 +319,58 @@ def test_a_full_cache_evicts_only_unused_names(rig: Rig, monkeypatch: pytest.Mon
 
 def test_a_ping_reply_wakes_the_group_only_if_late_or_invalid(rig: Rig) -> None:
     for silence_ms, reply, wakes in ((0, "PONG", False), (500, "PONG", True), (0, "OK", True)):
-        rig.b.link.ping(rig.now - silence_ms)
+        rig.replica1.link.ping(rig.now - silence_ms)
         rig.group.rules_are_due = False
-        rig.reply(rig.b, "PING", Status(reply))
+        rig.reply(rig.replica1, "PING", Status(reply))
         assert rig.group.rules_are_due == wakes
-    rig.reply(rig.b, "PING", b"PONG")
-    assert rig.b.link.ping_pending_since_ms is not None
+    rig.reply(rig.replica1, "PING", b"PONG")
+    assert rig.replica1.link.ping_pending_since_ms is not None
 
 
 def test_a_silent_subscription_is_reopened(rig: Rig) -> None:
-    link = rig.b.link
+    link = rig.replica1.link
     assert link.messages is not None
     link.messages.received_ms = rig.now + 10_000
     assert link.maintain(rig.now + 15_999, 1000) == rig.now + 16_000
     link.maintain(rig.now + 16_000, 1000)
-    assert (count(rig, Close), count(rig, Connect), link.is_open) == (1, 1, True)
+    assert count(rig, Close) == 1
+    assert count(rig, Connect) == 1
+    assert link.is_open
 
 
 def test_only_the_last_attempt_shows_a_closed_port(rig: Rig) -> None:
-    link = rig.b.link
+    link = rig.replica1.link
     link.lost(rig.now, link.commands, is_refused=True)
     assert link.messages is not None
     link.lost(rig.now, link.messages)
-    assert (link.is_refused, rig.group.rules_are_due) == (True, True)
+    assert link.is_refused
+    assert rig.group.rules_are_due
     for later_ms in (100, 100 + CONNECT_TIMEOUT_MS):
         link.maintain(rig.now + later_ms, 1000, is_eager=True)
-    assert (link.is_refused, count(rig, Connect), count(rig, Close)) == (False, 2, 3)
+    assert not link.is_refused
+    assert count(rig, Connect) == 2
+    assert count(rig, Close) == 3
     for is_refused in (True, False):
         link.lost(rig.now, link.commands, is_refused=is_refused)
     assert not link.is_refused
 
 
 def test_an_endless_reply_ends_the_connection(rig: Rig) -> None:
-    link = rig.b.link
+    link = rig.replica1.link
     link.received(rig.now, link.commands, b"$99999999\r\n" + bytes(REPLY_MAX_BYTES))
     assert not link.is_open
 
 
 def test_an_order_aborts_a_failover_command_and_keeps_the_first_error(rig: Rig) -> None:
-    rig.report(rig.b, failover="waiting-for-sync")
-    node_commands.point_at(rig.group, rig.now, rig.b, rig.a, ReconfigurationReason.WRONG_ROLE)
-    assert rig.sent(rig.b)[:3] == ["MULTI", "FAILOVER ABORT", "SLAVEOF 10.0.0.1 7000"]
-    assert rig.sent(rig.b)[-1] == "EXEC"
-    rig.reply(rig.b, "SLAVEOF", Failure("NOPERM"))
-    rig.reply(rig.b, "EXEC", Failure("EXECABORT"))
-    assert rig.b.command_error == "NOPERM / EXECABORT"
+    rig.report(rig.replica1, failover="waiting-for-sync")
+    node_commands.point_at(
+        rig.group, rig.now, rig.replica1, rig.primary, ReconfigurationReason.WRONG_ROLE
+    )
+    assert rig.sent(rig.replica1)[:3] == ["MULTI", "FAILOVER ABORT", "SLAVEOF 10.0.0.1 7000"]
+    assert rig.sent(rig.replica1)[-1] == "EXEC"
+    rig.reply(rig.replica1, "SLAVEOF", Failure("NOPERM"))
+    rig.reply(rig.replica1, "EXEC", Failure("EXECABORT"))
+    assert rig.replica1.command_error == "NOPERM / EXECABORT"
 
 
 # Stalls
@@ -302,12 +379,15 @@ def test_an_order_aborts_a_failover_command_and_keeps_the_first_error(rig: Rig) 
 def test_a_stall_is_discounted_except_for_servers_that_are_down(rig: Rig) -> None:
     due_ms = rig.machine.deadline()
     assert due_ms is not None
-    rig.b.link.ping_pending_since_ms = rig.c.link.ping_pending_since_ms = rig.c.down_since_ms = 1
+    rig.replica1.link.ping_pending_since_ms = rig.replica2.link.ping_pending_since_ms = (
+        rig.replica2.down_since_ms
+    ) = 1
     rig.machine.check_clocks(due_ms + 20)
-    assert rig.b.link.ping_pending_since_ms == 1
+    assert rig.replica1.link.ping_pending_since_ms == 1
     rig.machine.check_clocks(due_ms + 300)
     silences = [node.link.ping_pending_since_ms for node in rig.group.nodes()]
-    assert (silences, rig.events) == ([None, 301, 1], [])
+    assert silences == [None, 301, 1]
+    assert rig.events == []
 
 
 def test_tilt_begins_once_and_interrupts_a_failover(rig: Rig) -> None:
@@ -337,18 +417,23 @@ def test_a_change_is_published_and_saved(rig: Rig, name: str, arguments: Any, ev
     rig.shared.due_groups.clear()
     rig.clear()
     getattr(admin, name)(rig.machine, rig.now, *arguments)
-    assert (rig.events, rig.is_saved, bool(rig.shared.due_groups)) == ([event], True, True)
+    assert rig.events == [event]
+    assert rig.is_saved
+    assert bool(rig.shared.due_groups)
     is_kept = name in ("monitor", "set_options")
-    assert failover.is_active == rig.a.link.is_open == rig.b.link.is_open == is_kept
+    assert failover.is_active == rig.primary.link.is_open == rig.replica1.link.is_open == is_kept
 
 
 def test_new_credentials_reconnect_the_links_that_use_them(rig: Rig) -> None:
     admin.set_settings(rig.machine, rig.now, ["announce-port", "1"])
-    assert (rig.p.link.is_open, rig.p.hello_due_ms, rig.is_saved) == (True, 0, True)
+    assert rig.peer1.link.is_open
+    assert rig.peer1.hello_due_ms == 0
+    assert rig.is_saved
     admin.set_settings(rig.machine, rig.now, ["sentinel-pass", "x"])
-    assert (rig.p.link.is_open, rig.b.link.is_open) == (False, True)
+    assert not rig.peer1.link.is_open
+    assert rig.replica1.link.is_open
     admin.set_options(rig.machine, rig.now, NAME, ["auth-pass", "secret"])
-    assert not rig.b.link.is_open
+    assert not rig.replica1.link.is_open
     assert "secret" not in str(rig.shared.outbox.actions)
 
 
@@ -383,11 +468,12 @@ def test_a_rejected_command_changes_nothing(
 ) -> None:
     with pytest.raises(Error, match=error):
         getattr(admin, name)(rig.machine, rig.now, *arguments)
-    assert (rig.shared.outbox.actions, rig.is_saved) == ([], False)
+    assert rig.shared.outbox.actions == []
+    assert not rig.is_saved
 
 
 def test_a_manual_failover_needs_a_replica_and_no_other_failover(rig: Rig) -> None:
-    rig.report(rig.a, failover="")
+    rig.report(rig.primary, failover="")
     with pytest.raises(Error, match="NOGOODPRIMARY"):
         admin.failover(rig.machine, rig.now, NAME, "COORDINATED")
     with pytest.raises(Error, match="NOGOODSLAVE"):
@@ -398,10 +484,12 @@ def test_a_manual_failover_needs_a_replica_and_no_other_failover(rig: Rig) -> No
 
 
 def test_ckquorum_names_only_what_is_missing(rig: Rig) -> None:
-    rig.p.down_since_ms, rig.group.settings.quorum = rig.now, 3
+    rig.peer1.down_since_ms = rig.now
+    rig.group.settings.quorum = 3
     with pytest.raises(Error, match=r"2 usable Sentinels\. [^.]*specified quorum[^.]*$"):
         admin.check_quorum(rig.machine, NAME)
-    rig.q.down_since_ms, rig.group.settings.quorum = rig.now, 1
+    rig.peer2.down_since_ms = rig.now
+    rig.group.settings.quorum = 1
     with pytest.raises(Error, match=r"1 usable Sentinels\. [^.]*majority[^.]*$"):
         admin.check_quorum(rig.machine, NAME)
 
@@ -413,14 +501,16 @@ def test_options_and_periods_take_effect(rig: Rig) -> None:
     words = "parallel-syncs 3 auth-user u rename-command a b rename-command a A"
     admin.set_options(rig.machine, rig.now, NAME, [*words.split(), "notification-script", ""])
     settings = rig.group.settings
-    assert (settings.parallel_syncs, settings.auth_user) == (3, "u")
+    assert settings.parallel_syncs == 3
+    assert settings.auth_user == "u"
     assert not settings.renamed
     rig.clear()
     for words in ("ping-period", "ping-period 0", "unknown 1"):
         with pytest.raises(Error):
             admin.set_periods(rig.machine, words.split())
     admin.set_periods(rig.machine, ["ping-period", "7"])
-    assert (rig.shared.periods.ping_ms, rig.group.rules_are_due) == (7, True)
+    assert rig.shared.periods.ping_ms == 7
+    assert rig.group.rules_are_due
     assert admin.get_settings(rig.machine, ["*-PORT"]) == {b"announce-port": b"0"}
 
 
@@ -444,7 +534,8 @@ def test_a_removed_group_is_left_alone(rig: Rig) -> None:
     identity.run_probes(rig.group, rig.now)
     admin.remove(rig.machine, rig.now, NAME)
     rig.machine.run_rules(rig.now)
-    assert (rig.shared.outbox.connections, rig.machine.deadline()) == ({}, None)
+    assert rig.shared.outbox.connections == {}
+    assert rig.machine.deadline() is None
     rig.shared.save_soon()
     assert rig.machine.deadline() is not None
 
@@ -454,13 +545,15 @@ def test_peers_are_asked_with_sentinel_pass_or_else_requirepass(
     rig: Rig, password: str, login: str
 ) -> None:
     settings = rig.shared.settings
-    settings.requirepass, settings.sentinel_user = "required", "user"
-    settings.sentinel_pass, settings.announce_port = password, 77
-    rig.p.link.connected(rig.now, rig.p.link.commands, None)
-    assert rig.sent(rig.p)[0] == login
-    assert rig.shared.own_address(rig.p.link)[1] == 77
-    rig.reply(rig.p, "INFO", Failure("NOPERM"))
-    assert not rig.p.link.is_pyredis
+    settings.requirepass = "required"
+    settings.sentinel_user = "user"
+    settings.sentinel_pass = password
+    settings.announce_port = 77
+    rig.peer1.link.connected(rig.now, rig.peer1.link.commands, None)
+    assert rig.sent(rig.peer1)[0] == login
+    assert rig.shared.own_address(rig.peer1.link)[1] == 77
+    rig.reply(rig.peer1, "INFO", Failure("NOPERM"))
+    assert not rig.peer1.link.is_pyredis
 
 
 def test_monitor_waits_for_the_lookup_of_a_name(rig: Rig) -> None:
@@ -473,42 +566,47 @@ def test_monitor_waits_for_the_lookup_of_a_name(rig: Rig) -> None:
     rig.shared.names.resolved(rig.now - names.RETRY_MS, "name", ["10.0.0.2"])
     assert admin.monitor(*arguments), "a known address serves while it is looked up again"
     rig.clear()
-    assert (admin.reset(rig.machine, rig.now, "x*"), rig.is_saved) == (0, False)
+    assert admin.reset(rig.machine, rig.now, "x*") == 0
+    assert not rig.is_saved
 
 
 def test_groups_share_the_link_to_a_peer(rig: Rig) -> None:
     other = rig.machine.add_group(rig.now, "other", "10.0.0.2", 1, 1)
-    peer = other.add_peer(rig.now, rig.p.run_id, *address(rig.p))
-    assert peer.link is rig.p.link
+    peer = other.add_peer(rig.now, rig.peer1.run_id, *address(rig.peer1))
+    assert peer.link is rig.peer1.link
     peer.link.commands.pending.extend([None] * PENDING_MAX)
     assert not peer.link.is_overloaded, "each group may have that many requests in flight"
     other.drop(peer)
-    assert (rig.p.link.is_open, rig.p.link.users) == (True, [rig.group])
+    assert rig.peer1.link.is_open
+    assert rig.peer1.link.users == [rig.group]
 
 
 def test_addresses_are_compared_in_canonical_form(rig: Rig) -> None:
-    assert rig.b.is_at("::ffff:10.0.0.1", rig.b.port)
+    assert rig.replica1.is_at("::ffff:10.0.0.1", rig.replica1.port)
     node = rig.group.add_replica(rig.now, "Name", 1)
     assert node is not None
-    assert (rig.group.find("NAME", 1), node.ip) == (node, "Name")
+    assert rig.group.find("NAME", 1) == node
+    assert node.ip == "Name"
 
 
 def test_entries_are_not_merged_by_an_address_that_may_be_out_of_date(rig: Rig) -> None:
-    rig.group.add_replica(rig.now, "name", rig.b.port)
+    rig.group.add_replica(rig.now, "name", rig.replica1.port)
     rig.shared.names.request(rig.now, "name")
-    for answer, merges in ((["10.0.0.1"], None), ([], 0), (["10.0.0.1"], 1)):
-        rig.shared.names.resolved(rig.now, "name", answer)
-        if merges is not None:
-            scheduler.update_identities(rig.group, rig.now)
-            assert rig.events == ["-dup-slave"] * merges
+    rig.shared.names.resolved(rig.now, "name", [rig.replica1.host])
+    rig.shared.names.resolved(rig.now, "name", [])  # A failed lookup keeps the last address.
+    scheduler.update_identities(rig.group, rig.now)
+    assert not rig.events
+    rig.shared.names.resolved(rig.now, "name", [rig.replica1.host])
+    scheduler.update_identities(rig.group, rig.now)
+    assert rig.events == ["-dup-slave"]
 
 
 def test_a_replica_with_our_data_and_an_unknown_primary_starts_a_probe(rig: Rig) -> None:
-    reply_to_info(rig, rig.a, None, more="master_replid:ours")
+    reply_to_info(rig, rig.primary, None, more="master_replid:ours")
     for replid, count in (("other", 0), ("ours", 1)):
-        reply_to_info(rig, rig.c, rig.a, more=f"master_replid:{replid}")
+        reply_to_info(rig, rig.replica2, rig.primary, more=f"master_replid:{replid}")
         assert not rig.group.probes
-        reply_to_info(rig, rig.b, rig.p, more=f"master_replid:{replid}")  # type: ignore[arg-type]
+        reply_to_info(rig, rig.replica1, rig.peer1, more=f"master_replid:{replid}")  # type: ignore[arg-type]
         assert len(rig.group.probes) == count
 
 
@@ -524,8 +622,9 @@ def test_only_a_message_on_the_subscription_is_a_hello(push: bytes) -> None:
 
 @pytest.mark.parametrize("is_right", [False, True])
 def test_a_link_to_a_peer_checks_its_id_and_implementation(rig: Rig, is_right: bool) -> None:
-    link = rig.p.link
+    link = rig.peer1.link
     link.connected(rig.now, link.commands, None)
-    rig.reply(rig.p, "INFO", b"redis_version:7\r\n" + b"pyredis_version:1" * is_right)
-    rig.reply(rig.p, "SENTINEL MYID", (rig.p if is_right else rig.q).run_id.encode())
+    own_field = b"pyredis_version:1" if is_right else b""
+    rig.reply(rig.peer1, "INFO", b"redis_version:7\r\n" + own_field)
+    rig.reply(rig.peer1, "SENTINEL MYID", (rig.peer1 if is_right else rig.peer2).run_id.encode())
     assert link.is_open == link.is_pyredis == is_right

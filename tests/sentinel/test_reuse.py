@@ -26,7 +26,7 @@ class Pods(World):
         """Skip the check of the saved epochs, which supports only a single group."""
 
 
-def pods(count: int, by_name: bool = True) -> World:
+def pods(count: int, *, by_name: bool = True) -> World:
     """Return one Sentinel with servers ``db0``, ``db1``, ... on one port; db0 is primary."""
     world = Pods(sentinels=0)
     world.data = [NodeWithReplid(world, f"10.0.1.{number}", 7000) for number in range(count)]
@@ -74,7 +74,7 @@ def test_an_unrelated_server_at_the_address_of_a_deleted_primary_is_not_demoted(
 def test_an_unrelated_server_at_the_address_of_a_deleted_replica_gets_no_command(
     by_name: bool, replicas: int
 ) -> None:
-    world = pods(1 + replicas, by_name)
+    world = pods(1 + replicas, by_name=by_name)
     sentinel, primary = world.sentinels[0], world.data[0]
     unrelated = replace_by_unrelated_server(world, world.data[-1])
     if not by_name:

@@ -61,22 +61,27 @@ def test_a_primary_that_answers_never_becomes_sdown() -> None:
 
 def test_the_time_to_sdown_runs_from_the_oldest_unanswered_ping() -> None:
     world = ready(down_after_ms=DOWN_AFTER_MS)
-    group, pinged_ms = first(world), world.now_ms - 10
+    group = first(world)
+    pinged_ms = world.now_ms - 10
     group.primary.link.ping_pending_since_ms = pinged_ms
     assert detection.down_at(group, group.primary)[0] == pinged_ms + DOWN_AFTER_MS
 
 
 def test_a_primary_that_reports_the_replica_role_becomes_sdown() -> None:
     world = ready(down_after_ms=DOWN_AFTER_MS)
-    group, now_ms = first(world), world.now_ms
-    group.primary.report, group.primary.role_since_ms = Report(is_primary=False), now_ms
+    group = first(world)
+    now_ms = world.now_ms
+    group.primary.report = Report(is_primary=False)
+    group.primary.role_since_ms = now_ms
     assert detection.down_at(group, group.primary)[0] == now_ms + DOWN_AFTER_MS + 2 * INFO_PERIOD_MS
 
 
 @pytest.mark.parametrize("has_answered", [False, True])
 def test_a_restarted_primary_has_a_limit_of_its_own_until_it_answers(has_answered: bool) -> None:
     world = ready()
-    group, now_ms, limit_ms = first(world), world.now_ms, 300
+    group = first(world)
+    now_ms = world.now_ms
+    limit_ms = 300
     group.settings.reboot_down_after_ms = limit_ms
     group.primary.rebooted_ms = now_ms
     group.primary.link.pong_ms = now_ms + 1 if has_answered else now_ms - 5
@@ -110,7 +115,8 @@ def test_sdown_reports_of_peers_expire() -> None:
     world = ready()
     for sentinel in world.sentinels:
         sentinel.group.settings.quorum = 4
-    primary, group = world.primary(), first(world)
+    primary = world.primary()
+    group = first(world)
 
     def seen() -> set[str]:
         return {word for peer in group.peers.values() for word in flags(group, world.now_ms, peer)}
@@ -124,17 +130,17 @@ def test_sdown_reports_of_peers_expire() -> None:
 
 
 DEFECTS = {
-    Ineligibility.DOWN: lambda rig: setattr(rig.b, "down_since_ms", rig.now),
-    Ineligibility.DISCONNECTED: lambda rig: setattr(rig.b.link.commands, "is_open", False),
+    Ineligibility.DOWN: lambda rig: setattr(rig.replica1, "down_since_ms", rig.now),
+    Ineligibility.DISCONNECTED: lambda rig: setattr(rig.replica1.link.commands, "is_open", False),
     Ineligibility.NO_RECENT_PING: lambda rig: setattr(
-        rig.b.link, "valid_reply_ms", rig.now - REPLY_VALID_MS - 1
+        rig.replica1.link, "valid_reply_ms", rig.now - REPLY_VALID_MS - 1
     ),
-    Ineligibility.PRIORITY_ZERO: lambda rig: rig.report(rig.b, priority=0),
+    Ineligibility.PRIORITY_ZERO: lambda rig: rig.report(rig.replica1, priority=0),
     Ineligibility.NO_RECENT_INFO: lambda rig: setattr(
-        rig.b, "info_ms", rig.now - 3 * INFO_PERIOD_MS - 1
+        rig.replica1, "info_ms", rig.now - 3 * INFO_PERIOD_MS - 1
     ),
     Ineligibility.LINK_DOWN_TOO_LONG: lambda rig: rig.report(
-        rig.b, link_down_ms=10 * DOWN_AFTER_MS + 1
+        rig.replica1, link_down_ms=10 * DOWN_AFTER_MS + 1
     ),
 }
 
@@ -142,23 +148,24 @@ DEFECTS = {
 @pytest.mark.parametrize("reason", DEFECTS)
 def test_why_a_replica_is_ineligible(reason: Ineligibility) -> None:
     rig = Rig()
-    assert why_ineligible(rig.group, rig.now, rig.b) is None
+    assert why_ineligible(rig.group, rig.now, rig.replica1) is None
     DEFECTS[reason](rig)
-    assert why_ineligible(rig.group, rig.now, rig.b) is reason
-    assert rig.b not in select(rig.group, rig.now, Mode.AUTOMATIC).eligible
+    assert why_ineligible(rig.group, rig.now, rig.replica1) is reason
+    assert rig.replica1 not in select(rig.group, rig.now, Mode.AUTOMATIC).eligible
 
 
 def test_of_several_defects_of_a_replica_the_most_basic_is_reported() -> None:
     rig = Rig()
     for reason in (Ineligibility.NO_RECENT_INFO, Ineligibility.DISCONNECTED, Ineligibility.DOWN):
         DEFECTS[reason](rig)
-        assert why_ineligible(rig.group, rig.now, rig.b) is reason
+        assert why_ineligible(rig.group, rig.now, rig.replica1) is reason
 
 
 def test_the_order_of_replicas() -> None:
     def node(priority: int, offset: int, run_id: str) -> MonitoredNode:
         found = MonitoredNode.__new__(MonitoredNode)
-        found.report, found.run_id = Report(priority=priority, replica_offset=offset), run_id
+        found.report = Report(priority=priority, replica_offset=offset)
+        found.run_id = run_id
         return found
 
     best_first = [node(1, 0, "z"), node(100, 9, "z"), node(100, 5, "a"), node(100, 5, "B")]
@@ -189,7 +196,8 @@ def test_a_failover_command_on_the_primary_is_accepted() -> None:
     """An operator sends FAILOVER to the primary directly, and the Sentinels adopt its result."""
     world = ready()
     old, new, other = world.data
-    other.priority, other.offset = 1, 1_000_000  # it would be the first choice
+    other.priority = 1
+    other.offset = 1_000_000  # it would be the first choice
     old.hand_over(new)
     other.follow(new.address)
     assert world.run(10_000, lambda: world.primary() is new and world.has_converged())
@@ -206,7 +214,8 @@ def test_election_ranks_rotate_with_the_epoch() -> None:
             sentinel.group.config_epoch = epoch
         places = [toolkit.rank(group, world.now_ms) for group in groups]
         assert sorted(places) == [0, 1, 2]
-        assert places.index(0) != (places.index(1) if epoch else None)
+        by_id = sorted(groups, key=lambda group: group.my_id)
+        assert groups[places.index(0)] is by_id[epoch % len(groups)]
     groups[0].peers[world.sentinels[1].machine.settings.my_id].link.is_pyredis = False
     assert toolkit.rank(groups[0], world.now_ms) < 2
 
@@ -291,7 +300,8 @@ def test_a_primary_that_replies_noauth_is_distinguished_from_a_dead_one() -> Non
     world = ready()
     primary = world.primary()
     answer = "answers PING with: NOAUTH needed"
-    run, error = primary.run, Error("NOAUTH needed")
+    run = primary.run
+    error = Error("NOAUTH needed")
     primary.run = lambda wire, argv: error if argv[0] == "PING" else run(wire, argv)  # type: ignore[method-assign]
     assert world.run(3000, lambda: first(world).primary.is_down)
     assert world.sentinels[0].log[-1].endswith(f"10.0.0.1 7000 is reachable, but {answer}")
@@ -326,7 +336,8 @@ def test_why_reports_the_cause_and_the_end_of_tilt() -> None:
 def test_why_reports_the_votes_and_the_ranking_of_the_last_failover() -> None:
     world = ready()
     primary, one, two = world.data
-    one.priority, two.offset = 0, 7
+    one.priority = 0
+    two.offset = 7
     world.kill(primary)
     world.run(3000)
     (answer,) = [each for each in map(why_reply, world.sentinels) if each[b"last-choice"]]

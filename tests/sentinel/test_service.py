@@ -23,7 +23,9 @@ class ServiceHarness:
     def __init__(self, groups: int = 0) -> None:
         self.client, self.shell = new_sentinel()
         node: Any = self.client.node
-        self.engine, self.service, self.machine = node.engine, node.service, node.service.machine
+        self.engine = node.engine
+        self.service = node.service
+        self.machine = node.service.machine
         for number in range(groups):
             self.client("SENTINEL", "MONITOR", f"g{number}", "127.0.0.1", 100 + number, 2)
         self.shell.saves = 0
