@@ -30,40 +30,66 @@ class HistoryError(ValueError):
 
 def parse_history(lines: Iterable[str | bytes]) -> list[Operation]:
     """Return the operations of a file; their event numbers are its lines. Raises HistoryError."""
-    operations = []
-    waiting: dict[str, Operation] = {}  # by process
-    functions: dict[str, set[str]] = defaultdict(set)  # by key
-    key_types: dict[str, type] = {}  # 1 and "1" may be meant as one object, or as two
+    reader = _Reader()
     for number, line in enumerate(lines, 1):
         try:
-            if not line.strip() or (event := _event(line)) is None:
-                continue
-            process = _name(event["process"])
-            if event["type"] != "invoke":
-                if process not in waiting:
-                    raise ValueError(f"process {process} has a reply without a call")
-                _complete(waiting.pop(process), event, number)
-            elif process in waiting:
-                raise ValueError(f"process {process} still waits for line {waiting[process].call}")
-            else:
-                op = waiting[process] = _invoke(event, number)
-                operations.append(op)
-                if key_types.setdefault(op.key, kind := type(event.get("key", ""))) is not kind:
-                    raise ValueError(f"the key {op.key} is written both as a string and not")
-                functions[op.key].add(op.f)
-                model_of(functions[op.key])
+            reader.read(line, number)
         except ValueError as error:
             raise HistoryError(f"line {number}: {error}") from error
         except RecursionError as error:
             raise HistoryError(f"line {number}: the value is nested too deeply") from error
-    if not operations:
+    if not reader.operations:
         raise HistoryError("there are no operations")
-    # Redis returns a count as a string, which must not be mistaken for a wrong count.
-    are_counters = {op.f for op in operations} == {"add", "read"}
-    for op in operations:
-        if (are_counters or "add" in functions[op.key]) and not isinstance(op.result, int | None):
-            raise HistoryError(f"line {op.end}: a count must be null or an integer below 2**53")
-    return operations
+    reader.check_counts()
+    return reader.operations
+
+
+class _Reader:
+    """Pairs the calls and the replies of a file."""
+
+    def __init__(self) -> None:
+        self.operations: list[Operation] = []
+        self._waiting: dict[str, Operation] = {}  # by process
+        self._functions: dict[str, set[str]] = defaultdict(set)  # by key
+        self._key_types: dict[str, type] = {}
+
+    def read(self, line: str | bytes, number: int) -> None:
+        """Add the event of a line, if it has one. Raises ValueError."""
+        event = _event(line) if line.strip() else None
+        if event is None:
+            return
+        process = _name(event["process"])
+        pending = self._waiting.pop(process, None)
+        if event["type"] == "invoke":
+            if pending is not None:
+                raise ValueError(f"process {process} still waits for line {pending.call}")
+            self._waiting[process] = self._add_call(event, number)
+        elif pending is None:
+            raise ValueError(f"process {process} has a reply without a call")
+        else:
+            _complete(pending, event, number)
+
+    def _add_call(self, event: dict[str, Any], number: int) -> Operation:
+        op = _invoke(event, number)
+        key_type = type(event.get("key", ""))
+        # 1 and "1" may be meant as one object, or as two.
+        if self._key_types.setdefault(op.key, key_type) is not key_type:
+            raise ValueError(f"the key {op.key} is written both as a string and not")
+        self._functions[op.key].add(op.f)
+        model_of(self._functions[op.key])  # Raises ValueError if they fit no model.
+        self.operations.append(op)
+        return op
+
+    def check_counts(self) -> None:
+        """Raise HistoryError if a counter has returned something other than an integer.
+
+        Redis returns a count as a string, which must not be mistaken for a wrong count.
+        """
+        has_only_counters = {op.f for op in self.operations} == {"add", "read"}
+        for op in self.operations:
+            is_counter = has_only_counters or "add" in self._functions[op.key]
+            if is_counter and not isinstance(op.result, int | None):
+                raise HistoryError(f"line {op.end}: a count must be null or an integer below 2**53")
 
 
 def _event(line: str | bytes) -> dict[str, Any] | None:
@@ -94,14 +120,16 @@ def _invoke(event: dict[str, Any], number: int) -> Operation:
 
 
 def _complete(op: Operation, event: dict[str, Any], number: int) -> None:
-    is_repeated = op.f != "read" and event["type"] != "info" and event.get("value") is not None
+    repeats_value = op.f != "read" and event["type"] != "info" and event.get("value") is not None
     if (
         event["f"] != op.f
         or _name(event.get("key", op.key)) != op.key
-        or (is_repeated and _argument(event) != op.value)
+        or (repeats_value and _argument(event) != op.value)
     ):
         raise ValueError(f"the reply does not match the call in line {op.call}")
-    op.status, op.end, op.end_us = event["type"], number, _time_us(event)
+    op.status = event["type"]
+    op.end = number
+    op.end_us = _time_us(event)
     op.node = _name(event.get("node", ""))
     if op.status == "fail" and op.f in ("read", "write", "add"):
         op.status = "refused"  # these have no answer "no"
@@ -134,7 +162,8 @@ def _argument(event: dict[str, Any]) -> Any:
 
 def _number(text: str) -> float:
     """Parse a number so that 1.0 is the same as 1, also inside a list."""
-    return int(number) if (number := float(text)).is_integer() else number
+    number = float(text)
+    return int(number) if number.is_integer() else number
 
 
 def _hashable(value: Any) -> Any:

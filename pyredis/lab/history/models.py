@@ -40,13 +40,16 @@ def _register(value: Any, op: Operation) -> Any:
 
 def _counter(count: int, op: Operation) -> Any:
     if op.f == "read":
-        return count if (0 if op.result is None else op.result) == count else IMPOSSIBLE
+        seen = 0 if op.result is None else op.result  # A missing key counts as 0.
+        return count if seen == count else IMPOSSIBLE
     return count + op.value if op.result in (None, count + op.value) else IMPOSSIBLE
 
 
 def _lock(holders: tuple[Any, ...], op: Operation) -> Any:
     # Only a free lock can be acquired, and only its holder can release it.
-    before, after = ((), (op.value,)) if op.f == "acquire" else ((op.value,), ())
+    free: tuple[Any, ...] = ()
+    held: tuple[Any, ...] = (op.value,)
+    before, after = (free, held) if op.f == "acquire" else (held, free)
     if op.status == "fail":
         return holders if holders != before else IMPOSSIBLE
     return after if holders == before else IMPOSSIBLE

@@ -155,6 +155,9 @@ class History:
     def _end(
         self, op: Operation, status: Status, result: Any, time_us: int | None, node: str
     ) -> None:
-        op.status, op.result, op.node = status, result, node
+        op.status = status
+        op.result = result
+        op.node = node
         self.events += 1
-        op.end, op.end_us = self.events, time_us
+        op.end = self.events
+        op.end_us = time_us

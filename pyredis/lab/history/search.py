@@ -82,29 +82,36 @@ class Search:
         Otherwise return the first of them that no order reaches. Raises TooHardError.
         """
         self._budget.spend(len(required))
-        last, furthest = max(required, default=-1), 0
+        last = max(required, default=-1)
+        furthest = 0
         seen: dict[tuple[int, Any, frozenset[int]], list[frozenset[int]]] = {}
-        arrivals = itertools.count()
-        queue = [(0, 0, 0, Prefix(0, self._model.initial, frozenset(), frozenset()))]
+        arrivals = itertools.count()  # breaks ties in the queue
+        empty = Prefix(first=0, state=self._model.initial, placed=frozenset(), used=frozenset())
+        queue = [(self._priority(empty), next(arrivals), empty)]
         while queue:
-            prefix = heapq.heappop(queue)[-1]
+            _, _, prefix = heapq.heappop(queue)
             if prefix.first > last:
                 return None
             furthest = max(furthest, prefix.first)
             # Shortcut: an unused optional operation is never a burden. So skip a prefix that
             # equals an earlier one, except that it has used more of them.
-            rivals = seen.setdefault(prefix[:3], [])
+            rivals = seen.setdefault((prefix.first, prefix.state, prefix.placed), [])
             self._budget.spend(len(rivals) // 4)
             if any(map(prefix.used.issuperset, rivals)):
                 continue
             rivals.append(prefix.used)
             for each in self._extensions(prefix, required):
                 self._budget.spend(_PREFIX_STEPS + 2 * (len(each.placed) + len(each.used)))
-                # Go on with the longest of the prefixes that use the fewest operations without a
-                # reply. Then the shortcut applies most often.
-                guesses = sum(number >= self.answered for number in each.used)
-                heapq.heappush(queue, (guesses, -each.first, next(arrivals), each))
+                heapq.heappush(queue, (self._priority(each), next(arrivals), each))
         return furthest
+
+    def _priority(self, prefix: Prefix) -> tuple[int, int]:
+        """Put the prefixes with the fewest unanswered operations first, and of these the longest.
+
+        In this order, the shortcut in ``obstacle`` applies most often.
+        """
+        unanswered = sum(number >= self.answered for number in prefix.used)
+        return unanswered, -prefix.first
 
     def _extensions(self, prefix: Prefix, required: Collection[int]) -> Iterator[Prefix]:
         """Yield the prefixes that are one step longer."""
@@ -113,7 +120,8 @@ class Search:
             yield Prefix(first + 1, state, placed - {first}, used - {first})
             return
         self._budget.spend(2 * len(self._open[first]))
-        choices, kinds = [], set()
+        choices = []
+        kinds = set()
         for number in self._open[first]:
             op = self.operations[number]
             if number in placed or number in used:
@@ -153,7 +161,8 @@ def conflicts(search: Search) -> Iterator[list[Operation]]:
         return
     # ``needed`` and ``suspects`` together have no order. Find out how many of the latest suspects
     # must stay, by doubling and then halving. The oldest of those is needed; repeat without it.
-    needed, suspects = [last], range(last - 1, -1, -1)
+    needed = [last]
+    suspects = range(last - 1, -1, -1)
     yield search.operations[: last + 1]
     while suspects:
         low, high = 0, len(suspects)  # fewer than ``low`` are too few, and ``high`` are enough
@@ -165,5 +174,7 @@ def conflicts(search: Search) -> Iterator[list[Operation]]:
             else:
                 high = count
                 yield [search.operations[number] for number in kept]
-        needed += suspects[:high][-1:]
-        suspects = suspects[:high][:-1]
+        if high == 0:
+            return
+        needed.append(suspects[high - 1])
+        suspects = suspects[: high - 1]

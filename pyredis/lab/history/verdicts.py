@@ -40,21 +40,24 @@ def linearizable(
     operations = list(operations)
     if model is None and {op.f for op in operations} == set(COUNTER.functions):
         model = COUNTER  # also for a key that is only read, which could be taken for a register
-    budget, verdict = Budget(steps), Verdict("linearizable", True)
+    budget = Budget(steps)
+    verdict = Verdict("linearizable", holds=True)
     for on_key in _by_key(operations):
-        culprits, note = [], ""
+        culprits = []
+        note = ""
         try:
             search = Search(on_key, model or model_of(op.f for op in on_key), budget)
-            for smaller in conflicts(search):
+            for smaller in conflicts(search):  # The last set stands if the budget runs out.
                 culprits = smaller
         except TooHardError:
             note = " (the search for a smaller set has reached its limit)"
             text = "The search has reached its limit: too many operations overlap, or have no reply"
-            verdict = Verdict("linearizable", None, (), text)
+            verdict = Verdict("linearizable", holds=None, text=text)
         if culprits:
-            what = f"these {len(culprits)} operations" if culprits[1:] else "this operation"
+            what = f"these {len(culprits)} operations" if len(culprits) > 1 else "this operation"
             text = f"No order explains {what}, whichever of the others took effect{note}"
-            return Verdict("linearizable", False, tuple(sorted(culprits, key=_call)), text)
+            culprits.sort(key=_call)
+            return Verdict("linearizable", holds=False, culprits=tuple(culprits), text=text)
     return verdict
 
 
@@ -85,7 +88,8 @@ def _by_key(operations: Iterable[Operation]) -> Iterable[list[Operation]]:
     """Group the operations by key, without those that neither change nor tell anything."""
     groups = defaultdict(list)
     for op in sorted(operations, key=_call):
-        if op.status != "refused" and (op.f, op.status) != ("read", "info"):
+        is_unanswered_read = op.f == "read" and op.status == "info"
+        if op.status != "refused" and not is_unanswered_read:
             groups[op.key].append(op)
     return groups.values()
 
@@ -99,44 +103,65 @@ class _Age(NamedTuple):
     source: Operation | None = None  # the write, if only one is possible
 
 
+class _Session:
+    """What one client knows about one key from its own operations."""
+
+    def __init__(self, binding: tuple[str, ...]) -> None:
+        """``binding`` names the functions whose values a later read must not fall behind."""
+        self._binding = binding
+        self._newest: _Age | None = None  # of the binding operations
+        self._previous: _Age | None = None  # its last read or binding operation
+        self._replaced: dict[Operation, Operation] = {}  # by write: what showed it to be replaced
+
+    def knows_newer(self, read: _Age) -> Operation | None:
+        """Return the operation from which the client knows a newer value than that of a read."""
+        if self._newest is not None and read.latest < self._newest.earliest:
+            return self._newest.op
+        return None if read.source is None else self._replaced.get(read.source)
+
+    def learn(self, age: _Age) -> None:
+        """Take note of a reply."""
+        if age.op.f in self._binding:
+            if self._newest is None or age.earliest >= self._newest.earliest:
+                self._newest = age
+            self._note_replacement(age.op)
+            self._previous = age
+        elif age.op.f == "read":
+            self._previous = age
+
+    def _note_replacement(self, op: Operation) -> None:
+        previous = self._previous
+        if previous is None or previous.source is None or previous.op.reply > op.call:
+            return
+        if _stored(previous.op) != _stored(op):
+            self._replaced[previous.source] = op
+
+
 def _session_verdict(
-    guarantee: str, operations: Iterable[Operation], informers: tuple[str, ...], text: str
+    guarantee: str, operations: Iterable[Operation], binding: tuple[str, ...], text: str
 ) -> Verdict:
-    """Look for a read of an older value than its client knows from one of ``informers``."""
+    """Look for a read of an older value than its client knows from a ``binding`` function."""
     for on_key in _by_key(operations):
-        newest: dict[str, _Age] = {}  # by client
-        previous: dict[str, _Age] = {}
-        replaced: dict[tuple[str, Operation | None], Operation] = {}  # by client and write
+        sessions: dict[str, _Session] = defaultdict(lambda: _Session(binding))
         # A read is judged by what its client knew at the call. It learns from the reply.
         ages = list(_ages(on_key))
         events = {age.op.call: age for age in ages if age.op.f == "read"}
         events |= {age.op.reply: age for age in ages}
-        for at, age in sorted(events.items()):
-            op, client = age.op, age.op.process
-            known = newest.get(client)
-            if at == op.call:
-                if known and age.latest < known.earliest:
-                    return Verdict(guarantee, False, (known.op, op), text)
-                if witness := replaced.get((client, age.source)):
-                    return Verdict(guarantee, False, (witness, op), text)
-                continue
-            if op.f not in ("read", *informers):
-                continue
-            before, previous[client] = previous.get(client), age
-            if op.f not in informers:
-                continue
-            if known is None or age.earliest >= known.earliest:
-                newest[client] = age
-            if before is None or before.source is None or before.op.reply > op.call:
-                continue
-            if _stored(before.op) != _stored(op):
-                replaced[client, before.source] = op
-    return Verdict(guarantee, True)
+        for number, age in sorted(events.items()):
+            session = sessions[age.op.process]
+            if number != age.op.call:
+                session.learn(age)
+            elif witness := session.knows_newer(age):
+                return Verdict(guarantee, holds=False, culprits=(witness, age.op), text=text)
+    return Verdict(guarantee, holds=True)
 
 
 def _stored(op: Operation) -> Any:
     """Return the value of a register just after an operation that has succeeded."""
-    return op.result if op.f == "read" else op.value[1] if op.f == "cas" else op.value
+    if op.f == "cas":
+        _old, new = op.value
+        return new
+    return op.result if op.f == "read" else op.value
 
 
 def _ages(operations: Sequence[Operation]) -> Iterator[_Age]:
@@ -145,29 +170,46 @@ def _ages(operations: Sequence[Operation]) -> Iterator[_Age]:
     if functions <= set(REGISTER.functions):
         yield from _register_ages(operations)
     elif functions <= set(COUNTER.functions) and all((op.value or 0) >= 0 for op in operations):
-        added: dict[str, tuple[int, int]] = {}  # by client: its last reply, and its sum
-        for op in (each for each in operations if each.status == "ok"):
-            count = op.result if isinstance(op.result, int) else 0
-            if op.f == "add":
-                reply, total = added.get(op.process, (0, 0))
-                total = op.value + (total if reply < op.call else 0)
-                added[op.process], count = (op.reply, total), max(count, total)
-            yield _Age(op, count, count)
+        yield from _counter_ages(operations)
+
+
+def _counter_ages(operations: Sequence[Operation]) -> Iterator[_Age]:
+    """Use the count as the age. It is at least the sum of a client's successive additions."""
+    sums: dict[str, int] = defaultdict(int)  # by client
+    last_replies: dict[str, int] = defaultdict(int)
+    for op in operations:
+        if op.status != "ok":
+            continue
+        count = op.result if isinstance(op.result, int) else 0
+        if op.f == "add":
+            if last_replies[op.process] >= op.call:  # The two may take effect in either order.
+                sums[op.process] = 0
+            sums[op.process] += op.value
+            last_replies[op.process] = op.reply
+            count = max(count, sums[op.process])
+        yield _Age(op, count, count)
 
 
 def _register_ages(operations: Sequence[Operation]) -> Iterator[_Age]:
-    start = Operation("", "write", None, "", call=-NEVER, status="ok", end=-NEVER)
-    writes = defaultdict(list, {None: [start]})  # by value
+    """Bound the age of a value by the calls and replies of the writes that could have stored it."""
+    initial = Operation("", "write", None, "", call=-NEVER, status="ok", end=-NEVER)
+    writes = defaultdict(list, {None: [initial]})  # by value, in the order of the calls
     for op in operations:
         if op.f != "read" and op.status != "fail":
             writes[_stored(op)].append(op)
+    # For each write, the latest reply to it or to an earlier write of the same value.
     latest = {
-        value: list(itertools.accumulate((op.reply for op in each), max))
-        for value, each in writes.items()
+        value: list(itertools.accumulate((op.reply for op in same), max))
+        for value, same in writes.items()
     }
-    for op in (each for each in operations if each.status == "ok"):
+    for op in operations:
+        if op.status != "ok":
+            continue
+        sources = writes[_stored(op)]
+        only_source = sources[0] if len(sources) == 1 else None
         if op.f != "read":
-            yield _Age(op, op.call, op.reply, op if len(writes[_stored(op)]) == 1 else None)
-        elif count := bisect.bisect(sources := writes[op.result], op.reply, key=_call):
-            only = sources[0] if len(sources) == 1 else None
-            yield _Age(op, sources[0].call, latest[op.result][count - 1], only)
+            yield _Age(op, op.call, op.reply, only_source)
+            continue
+        called_in_time = bisect.bisect(sources, op.reply, key=_call)
+        if called_in_time:
+            yield _Age(op, sources[0].call, latest[op.result][called_in_time - 1], only_source)
