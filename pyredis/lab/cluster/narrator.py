@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
@@ -106,9 +106,9 @@ _SENTENCES: Final = {
 
 
 def _eligibility(
-    code: Ineligibility, met: str, waiting: str, is_automatic: bool = False
+    code: Ineligibility, met: str, waiting: str, *, is_automatic: bool = False
 ) -> Requirement:
-    return Requirement(code, met, waiting, why_ineligible, is_automatic)
+    return Requirement(code, met, waiting, why_ineligible, is_automatic=is_automatic)
 
 
 _REQUIREMENTS: Final = (
@@ -214,22 +214,31 @@ class ClusterNarrator(Narrator):
 
 
 def _state(node: ClusterNode, clock: Clock, names: Names) -> State:
-    cluster, ids = node.service.cluster, names.ids
-    election = None if why_ineligible(cluster) else cluster.election  # the last one is kept
+    cluster = node.service.cluster
+    ids = names.ids
+    # A node keeps its last election even when it is no candidate any more.
+    election = None if why_ineligible(cluster) else cluster.election
     return {
         "epoch": cluster.current_epoch,
         "config_epoch": cluster.myself.config_epoch,
         "vote": ids.get(cluster.voted_for or ""),
         "suspects": sorted(names.named(each.id) for each in cluster.pfail_nodes),
         "failed": sorted(names.named(each.id) for each in cluster.fail_nodes),
-        "phase": "" if election is None else "delay" if election.epoch is None else "election",
+        "phase": _phase(election),
         "deadline": next_deadline(clock, _timers(node, clock, names)),
-        "slots": [[*each] for each in slots.ranges(cluster.myself.slots)],
-        **_open_slots(node, names),
+        "slots": [list(each) for each in slots.ranges(cluster.myself.slots)],
+        "migrating": _moves({slot: peer.id for slot, peer in cluster.migrating.items()}, names),
+        "importing": _moves({slot: peer.id for slot, peer in cluster.importing.items()}, names),
         "refuses": "" if cluster.is_ok else _REFUSALS.get(why_down(cluster), "refused clients"),
         "primaries": sorted(ids.get(each.id, each.id[:8]) for each in cluster.voters()),
         **_counts(node, names, election),
     }
+
+
+def _phase(election: Election | None) -> str:
+    if election is None:
+        return ""
+    return "delay" if election.epoch is None else "election"
 
 
 def _counts(node: ClusterNode, names: Names, election: Election | None) -> State:
@@ -242,33 +251,34 @@ def _counts(node: ClusterNode, names: Names, election: Election | None) -> State
         needed = majority(len(cluster.voters()))
         counts["reports"] = {"about": names.named(suspect), "count": count, "needed": needed}
     if election is not None and election.epoch is not None:
-        voters, needed = sorted(map(names.named, election.votes)), majority(len(cluster.voters()))
+        voters = sorted(map(names.named, election.votes))
+        needed = majority(len(cluster.voters()))
         counts["ballot"] = {"epoch": election.epoch, "voters": voters, "needed": needed}
     return counts
 
 
-def _open_slots(node: ClusterNode, names: Names) -> State:
-    """Return the keys for the slots that are moving."""
-    cluster = node.service.cluster
-    moves: dict[str, Counter[str]] = {"migrating": Counter(), "importing": Counter()}
-    for key, peers in (("migrating", cluster.migrating), ("importing", cluster.importing)):
-        for slot, peer in peers.items():
-            moves[key][peer.id] |= 1 << slot
-    return {
-        key: [[*each, names.named(peer)] for peer in masks for each in slots.ranges(masks[peer])]
-        for key, masks in moves.items()
-    }
+def _moves(peer_ids: dict[int, str], names: Names) -> list[list[int | str]]:
+    """Convert the peer of each moving slot to ranges: the first slot, the last, and the peer."""
+    masks: dict[str, int] = defaultdict(int)
+    for slot, peer_id in peer_ids.items():
+        masks[peer_id] |= 1 << slot
+    return [
+        [first, last, names.named(peer_id)]
+        for peer_id, mask in masks.items()
+        for first, last in slots.ranges(mask)
+    ]
 
 
 def _timers(node: ClusterNode, clock: Clock, names: Names) -> Iterator[Timer]:
-    cluster, overdue_ms = node.service.cluster, clock_ms(clock) - OVERDUE_MS
+    cluster = node.service.cluster
+    overdue_ms = clock_ms(clock) - OVERDUE_MS
     for peer in cluster.nodes.values():
         since_ms = peer.silent_since_ms()
         if since_ms is not None and since_ms < overdue_ms:
             name = f"node timeout of {names.named(peer.id)}"
-            yield since_ms + cluster.node_timeout_ms, since_ms, name
+            yield Timer(since_ms + cluster.node_timeout_ms, since_ms, name)
     if (election := cluster.election) is not None and election.start_ms > cluster.now_ms:
-        yield election.start_ms, election.scheduled_ms, "election delay"
+        yield Timer(election.start_ms, election.scheduled_ms, "election delay")
 
 
 # The bus
@@ -287,8 +297,10 @@ class _BusReader:
 
 def describe_packet(message: bus.Message, to: str, named: Callable[[str], str]) -> Content:
     """Describe a bus message for the node ``to``; ``named`` converts an ID to a name."""
-    header, body = message.header, message.body
-    name, epoch = _PACKET_NAMES[message.type], message.current_epoch
+    header = message.header
+    body = message.body
+    name = _PACKET_NAMES[message.type]
+    epoch = message.current_epoch
     fields = {"epoch": epoch, "config_epoch": header.config_epoch, "offset": message.offset}
     if isinstance(body, bus.Heartbeat):
         return _heartbeat(name, header, body, to, fields, named)
@@ -296,7 +308,8 @@ def describe_packet(message: bus.Message, to: str, named: Callable[[str], str]) 
         node = named(body.node_id)
         return Content(name, f"notified {to} that {node} has failed", {**fields, "node": node})
     if isinstance(body, bus.Update):
-        node, owned = named(body.node_id), slots.describe(body.slots)
+        node = named(body.node_id)
+        owned = slots.describe(body.slots)
         claim = f"{node} has slots {owned} (config epoch {body.config_epoch})"
         return Content(
             name, f"notified {to} that {claim}", {**fields, "node": node, "slots": owned}
@@ -306,7 +319,7 @@ def describe_packet(message: bus.Message, to: str, named: Callable[[str], str]) 
         bus.AUTH_ACK: f"sent its vote to {to} in epoch {epoch}",
         bus.MFSTART: f"asked {to} to pause writes for a manual failover",
     }
-    return Content(name, descriptions.get(message.type, ""), fields, name)
+    return Content(name, descriptions.get(message.type, ""), fields, topic=name)
 
 
 def _heartbeat(
@@ -320,11 +333,12 @@ def _heartbeat(
     """Decode PING, PONG or MEET, which is an event if its role, slots or suspects changed."""
     down = (each for each in body.gossip if each.flags & (bus.PFAIL | bus.FAILED))
     suspects = sorted(named(bus.text(each.raw_id)) for each in down)
-    primary, owned = named(header.primary_id), slots.describe(header.slots)
+    primary = named(header.primary_id)
+    owned = slots.describe(header.slots)
     summary = f"has slots {owned or 'none'} (config epoch {header.config_epoch})"
     if primary:
         summary = f"is a replica of {primary}"
     if suspects:
         summary += f" and suspects {listed(suspects)}"
     fields |= {"primary": primary or None, "slots": owned, "suspects": suspects}
-    return Content(name, f"reported to {to} that it {summary}", fields, "header")
+    return Content(name, f"reported to {to} that it {summary}", fields, topic="header")

@@ -15,6 +15,7 @@ from pyredis.lab.run.narrator import (
     Requirement,
     Sentence,
     State,
+    Timer,
     answer_lines,
     next_deadline,
 )
@@ -36,11 +37,14 @@ if TYPE_CHECKING:
 
 _SENTENCES: Final = {
     "LeaderMissed": Sentence(
-        "had not heard its leader {leader} for {silence_ms:ms}", True, "detect", about="leader"
+        "had not heard its leader {leader} for {silence_ms:ms}",
+        is_major=True,
+        ends="detect",
+        about="leader",
     ),
     "PreVoteStarted": Sentence("asked whether it could win term {term}"),
     "PreVoteRefused": Sentence("would not vote for {candidate}: {why}"),
-    "ElectionStarted": Sentence("became a candidate in term {term}", True, "agree"),
+    "ElectionStarted": Sentence("became a candidate in term {term}", is_major=True, ends="agree"),
     "VoteGranted": Sentence("voted for {candidate} in term {term}"),
     "VoteRefused": Sentence("refused to vote for {candidate} in term {term}: {why}"),
     "Elected": Sentence(
@@ -52,11 +56,17 @@ _SENTENCES: Final = {
     "LeaderAccepted": Sentence("began to follow {leader} in term {term}"),
     "SteppedDown": Sentence("stopped leading term {term}: {why}", is_major=True),
     "EntriesRefused": Sentence("refused the entries of {leader} from {first_index} on: {why}"),
-    "EntriesDiscarded": Sentence("discarded its log from entry {first_index} on", True),
-    "SnapshotInstalled": Sentence("installed a snapshot of the entries up to {index}", True),
-    "TransferAbandoned": Sentence("stayed the leader, as no follower had taken over", True),
+    "EntriesDiscarded": Sentence("discarded its log from entry {first_index} on", is_major=True),
+    "SnapshotInstalled": Sentence(
+        "installed a snapshot of the entries up to {index}", is_major=True
+    ),
+    "TransferAbandoned": Sentence(
+        "stayed the leader, as no follower had taken over", is_major=True
+    ),
     "GroupFounded": Sentence("learned from all members that the group is new"),
-    "Recovered": Sentence("had caught up after the loss of its files, and could vote again", True),
+    "Recovered": Sentence(
+        "had caught up after the loss of its files, and could vote again", is_major=True
+    ),
 }
 
 _Code = status.Requirement
@@ -167,11 +177,10 @@ class RaftNarrator(Narrator):
 
 def rules_state(raft: Raft, clock: Clock, names: Names) -> State:
     """Return the part of a member's card that the variables of Figure 2 determine."""
-    is_leader, is_candidate = raft.role is Role.LEADER, raft.role is Role.CANDIDATE
+    is_leader = raft.role is Role.LEADER
+    is_candidate = raft.role is Role.CANDIDATE
     end_ms = raft.election_deadline_ms
-    timers = (
-        [] if is_leader else [(end_ms, end_ms - 2 * raft.election_timeout_ms, "election timer")]
-    )
+    timer = Timer(end_ms, end_ms - 2 * raft.election_timeout_ms, "election timer")
     return {
         "role": "primary" if is_leader else "replica",
         "primary": names.named(raft.leader_id) if raft.leader_id and not is_leader else None,
@@ -180,7 +189,7 @@ def rules_state(raft: Raft, clock: Clock, names: Names) -> State:
         "vote": raft.voted_for and names.named(raft.voted_for),
         "phase": "candidate" if is_candidate else "",
         "ballot": _ballot(raft, raft.current_term, raft.votes, names) if is_candidate else None,
-        "deadline": next_deadline(clock, iter(timers)),
+        "deadline": None if is_leader else next_deadline(clock, [timer]),
         "log": _runs(raft.log),
         "snapshot": raft.log.snapshot_index,
         "commit": raft.commit_index,
@@ -194,14 +203,16 @@ def _ballot(raft: Raft, term: int, voters: set[str], names: Names) -> State:
 
 def describe_request(request: messages.Request, to: str, names: Names) -> Content:
     """Describe a request. One without entries is a heartbeat."""
-    kind, fields = type(request).__name__, _fields(request, names)
+    kind = type(request).__name__
+    fields = _fields(request, names)
     match request:
         case messages.AppendEntries(entries=()):
             return Content("heartbeat")
         case messages.AppendEntries(prev_log_index=before, entries=entries):
-            first, last = before + 1, before + len(entries)
+            first = before + 1
+            last = before + len(entries)
             what = f"entry {first}" if first == last else f"the entries {first} to {last}"
-            return Content(kind, f"sent {to} {what}", fields, kind)
+            return Content(kind, f"sent {to} {what}", fields, topic=kind)
         case messages.RequestVote():
             return Content(kind, f"asked {to} for its vote in term {request.term}", fields)
         case messages.PreVote():
@@ -210,7 +221,7 @@ def describe_request(request: messages.Request, to: str, names: Names) -> Conten
             return Content(kind, f"sent {to} a part of its snapshot", fields)
         case messages.TimeoutNow():
             return Content(kind, f"asked {to} to take over", fields, is_major=True)
-    return Content(kind, f"asked {to} for its term and the end of its log", fields, kind)
+    return Content(kind, f"asked {to} for its term and the end of its log", fields, topic=kind)
 
 
 def describe_reply(request: str, reply: messages.Reply, to: str, names: Names) -> Content:
@@ -220,22 +231,24 @@ def describe_reply(request: str, reply: messages.Reply, to: str, names: Names) -
     if request == "heartbeat" and verdict:
         return Content("reply")
     answer = {True: ": yes", False: ": no", None: ""}[verdict]
-    return Content("reply", f"replied to {to} in term {reply.term}{answer}", fields, request)
+    return Content("reply", f"replied to {to} in term {reply.term}{answer}", fields, topic=request)
 
 
-def _fields(message: Any, names: Names) -> dict[str, Any]:
+def _fields(message: messages.Request | messages.Reply, names: Names) -> dict[str, Any]:
     """Return the fields of a message as JSON values. Of entries, only the terms are kept."""
-    fields = {
-        name: [entry.term for entry in value] if name == "entries" else value
-        for name, value in message._asdict().items()
-        if name != "data"
-    }
-    return {key: names.named(each) if type(each) is str else each for key, each in fields.items()}
+    fields: dict[str, Any] = {}
+    for name, value in message._asdict().items():
+        if name == "entries":
+            fields[name] = [entry.term for entry in value]
+        elif name != "data":  # the bytes of a snapshot
+            fields[name] = names.named(value) if type(value) is str else value
+    return fields
 
 
 def _runs(log: Log) -> list[list[int]]:
     """Return the term, the first and the last index of each run of entries with one term."""
-    runs, first = [], log.snapshot_index + 1
+    runs = []
+    first = log.snapshot_index + 1
     while first <= log.last_index:
         term = log.term_at(first)
         end = bisect_right(range(log.last_index + 1), term, first, key=log.term_at)

@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
 from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, TypedDict
 
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 State = dict[str, Any]
 """What the card of a node shows. ``story/format.py`` describes the keys."""
-Timer = tuple[int, int, str]  # its end and its start on the node's monotonic clock, and its name
 
 ID_DIGITS: Final = 8  # of a replication ID
 OVERDUE_MS: Final = 50  # every PING starts a timer; it is shown only if the reply is this late
@@ -44,6 +43,14 @@ class Requirement(NamedTuple):
     waiting: str  # what the node did for as long as this was its first unmet condition
     rule: Callable[..., Any]  # the function that checks it
     is_automatic: bool = False  # a failover that an operator has requested skips it
+
+
+class Timer(NamedTuple):
+    """A running timer, on the node's monotonic clock. Timers are ordered by their ends."""
+
+    end_ms: int
+    start_ms: int
+    name: str
 
 
 class Answer(TypedDict):
@@ -161,21 +168,23 @@ def clock_ms(clock: Clock) -> int:
     return clock.monotonic_us() // US_PER_MS
 
 
-def next_deadline(clock: Clock, timers: Iterator[Timer]) -> State | None:
+def next_deadline(clock: Clock, timers: Iterable[Timer]) -> State | None:
     """Return the timer that expires next, converted to virtual time, or None if none runs."""
     now_ms = clock_ms(clock)
-    first = min((each for each in timers if now_ms < each[0] < NEVER), default=None)
+    first = min((each for each in timers if now_ms < each.end_ms < NEVER), default=None)
     if first is None:
         return None
-    at_ms, since_ms, name = first
-    return {"name": name, "since": clock.until_us(since_ms), "at": clock.until_us(at_ms)}
+    return {
+        "name": first.name,
+        "since": clock.until_us(first.start_ms),
+        "at": clock.until_us(first.end_ms),
+    }
 
 
 def answer_lines(answer: dict[bytes, Any], names: Names) -> list[str]:
     """Convert a reply to WHY to lines, of which the first is that on the failover."""
-    return [
-        f"{topic.decode()}: {names.named(text(line))}"
-        for topic, value in {b"failover": None, **answer}.items()
-        for line in (value if isinstance(value, list) else [value])
-        if line
-    ]
+    lines: list[str] = []
+    for topic in sorted(answer, key=lambda topic: topic != b"failover"):
+        values = answer[topic] if isinstance(answer[topic], list) else [answer[topic]]
+        lines += (f"{topic.decode()}: {names.named(text(value))}" for value in values if value)
+    return lines

@@ -22,6 +22,7 @@ from pyredis.lab.run.narrator import (
 )
 from pyredis.protocol.client.replies import Reply, text
 from pyredis.sentinel.model.failover import Mode
+from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.rules import detection, election, failover, timer
 from pyredis.sentinel.rules.detection import confirms_sdown, down_at
 from pyredis.sentinel.rules.election import next_attempt_ms, votes_needed
@@ -32,9 +33,9 @@ from pyredis.sentinel.server.service import SentinelNode
 if TYPE_CHECKING:
     from pyredis.node.node import Node
     from pyredis.sentinel.model.group import Group
+    from pyredis.sentinel.model.instances import Instance
 
 HELLO_CHANNEL: Final = b"__sentinel__:hello"
-_HELLO_FIELDS: Final = 8
 _IS_MASTER_DOWN: Final = "SENTINEL is-master-down-by-addr"
 
 _SENTENCES: Final = {
@@ -198,7 +199,8 @@ class SentinelNarrator(Narrator):
         """Yield a Sentinel's reply to SENTINEL WHY for each of its groups."""
         if not isinstance(node, SentinelNode):
             return
-        machine, now_ms = node.service.machine, clock_ms(clock)
+        machine = node.service.machine
+        now_ms = clock_ms(clock)
         for name, group in machine.groups.items():
             yield Answer(
                 group=name,
@@ -213,12 +215,14 @@ class SentinelNarrator(Narrator):
             return _hello(argv[2], to, names)
         if name != _IS_MASTER_DOWN:
             return None
-        primary, epoch = names.host(text(argv[2])), int(argv[4])
-        fields = {"primary": primary, "epoch": epoch, "candidate": names.named(text(argv[5]))}
-        question = (
-            f"whether {primary} is down" if argv[5] == b"*" else f"for a vote in epoch {epoch}"
-        )
-        return Content(name, f"asked {to} {question}", fields, f"{name} {primary}")
+        host, _port, epoch, candidate = map(text, argv[2:6])
+        primary = names.host(host)
+        fields = {"primary": primary, "epoch": int(epoch), "candidate": names.named(candidate)}
+        if candidate == "*":
+            description = f"asked {to} whether {primary} is down"
+        else:
+            description = f"asked {to} for a vote in epoch {epoch}"
+        return Content(name, description, fields, topic=f"{name} {primary}")
 
     def reply(self, request: str, reply: Reply, to: str, names: Names) -> Content | None:
         """Describe a hello that a server passes on, or a report with perhaps a vote."""
@@ -228,25 +232,30 @@ class SentinelNarrator(Narrator):
             return _hello(reply[2], to, names)
         if request != _IS_MASTER_DOWN:
             return None
-        down, vote, epoch = reply[0] == 1, names.named(text(reply[1])), reply[2]
+        down = reply[0] == 1
+        vote = names.named(text(reply[1]))
+        epoch = reply[2]
         answer = f"replied to {to}: the primary is {'down' if down else 'not down'}"
-        answer += "" if vote == "*" else f"; its vote in epoch {epoch} is for {vote}"
-        return Content("reply", answer, {"down": down, "vote": vote, "epoch": epoch}, request)
+        if vote != "*":
+            answer += f"; its vote in epoch {epoch} is for {vote}"
+        return Content("reply", answer, {"down": down, "vote": vote, "epoch": epoch}, topic=request)
 
 
 def _hello(payload: bytes, to: str, names: Names) -> Content:
-    parts = text(payload).split(",")
-    if len(parts) != _HELLO_FIELDS or parts[7] == "0":
+    hello = parse_hello(payload)
+    if hello is None or hello.config_epoch == 0:  # Before the first failover, there is no news.
         return Content("hello")
-    author, group = names.named(parts[2]), parts[4]
-    primary, epoch = names.host(parts[5]), int(parts[7])
+    author = names.named(hello.run_id)
+    group = hello.group
+    primary = names.host(hello.primary_host)
+    epoch = hello.config_epoch
     fields = {"sentinel": author, "group": group, "primary": primary, "config_epoch": epoch}
     summary = f"sent {to} a hello: the primary of {group} is {primary} (config epoch {epoch})"
-    return Content("hello", summary, fields, f"hello {group}")
+    return Content("hello", summary, fields, topic=f"hello {group}")
 
 
 def _state(node: SentinelNode, clock: Clock, names: Names) -> State:
-    def host(member: Any) -> str:
+    def host(member: Instance) -> str:
         return names.host(member.host, member.port)
 
     machine = node.service.machine
@@ -280,28 +289,29 @@ def _reports(groups: list[Group], now_ms: int, names: Names) -> Iterator[State]:
 def _ballots(groups: list[Group], names: Names) -> Iterator[State]:
     for group in groups:
         if group.failover.is_active and group.failover.mode is not Mode.FORCED:
-            votes = {peer.run_id: peer.reported_vote for peer in group.peers.values()}
-            wanted = group.my_id, group.failover.epoch
-            voters = (
+            epoch = group.failover.epoch
+            votes = {group.my_id: group.vote}
+            votes |= {peer.run_id: peer.reported_vote for peer in group.peers.values()}
+            voters = [
                 names.named(voter)
-                for voter, vote in {group.my_id: group.vote, **votes}.items()
-                if (vote.leader, vote.epoch) == wanted
-            )
-            yield {"epoch": wanted[1], "voters": [*voters], "needed": votes_needed(group)}
+                for voter, vote in votes.items()
+                if vote.leader == group.my_id and vote.epoch == epoch
+            ]
+            yield {"epoch": epoch, "voters": voters, "needed": votes_needed(group)}
 
 
 def _timers(node: SentinelNode, clock: Clock, names: Names) -> Iterator[Timer]:
     machine = node.service.machine
     if machine.shared.in_tilt:
-        yield machine.tilt.ends_ms, machine.tilt.since_ms, "TILT"
+        yield Timer(machine.tilt.ends_ms, machine.tilt.since_ms, "TILT")
         return
     for group in machine.groups.values():
         primary = group.primary
         since_ms = primary.link.ping_pending_since_ms
         if not primary.is_down and since_ms is not None and since_ms + OVERDUE_MS < clock_ms(clock):
             name = f"down-after of {names.host(primary.host, primary.port)}"
-            yield down_at(group, primary)[0], since_ms, name
+            yield Timer(down_at(group, primary)[0], since_ms, name)
         if group.odown_since_ms is not None and not group.failover.is_active:
-            yield next_attempt_ms(group), group.voted_ms, "next attempt"
+            yield Timer(next_attempt_ms(group), group.voted_ms, "next attempt")
             if delay := group.extensions.delay(clock_ms(clock)):
-                yield delay.end_ms, group.odown_since_ms, "election delay"
+                yield Timer(delay.end_ms, group.odown_since_ms, "election delay")
