@@ -123,8 +123,10 @@ class LiveRecorder(StoryBuilder):
             self._add_fault(data["action"], data["nodes"], data.get("line", 0))
         elif kind == "status":
             change = data["change"]
-            self._add_status(name, change, data.get("reason", ""), data.get("is_unexpected", False))
-            self._update_state(name, {"status": STATUS[change][0]})
+            self._add_status(
+                name, change, data.get("reason", ""), is_major=data.get("is_unexpected", False)
+            )
+            self._update_state(name, {"status": STATUS[change]})
         elif kind == "state":
             self._update_state(name, data)
         elif kind == "decision":
@@ -184,7 +186,7 @@ class LiveRecorder(StoryBuilder):
         if code in REFUSALS and (last_us is None or self.now_us - last_us > _SERIES_US):
             keys = {"to": client, "arrived": self.now_us, "name": code, "fields": {"error": error}}
             text = f"{server} replied to {client}: {error}"
-            self._journal.add("message", server, text, None, True, **keys)
+            self._journal.add("message", server, text, cause=None, major=True, **keys)
 
     def _on_ack(self, client: ClientHistory, number: int, server: str) -> None:
         now_us, last = self.now_us, client.streaks[-1] if client.streaks else None

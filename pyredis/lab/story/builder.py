@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from pyredis.base.interfaces.machine import Origin
 from pyredis.lab.run.narrator import Narrator, Sentence
@@ -19,16 +19,25 @@ if TYPE_CHECKING:
     from pyredis.lab.story.format import Event, Source, State, StateChange, Story
     from pyredis.lab.story.journal import EventLog
 
-STATUS: Final = {
-    "up": ("up", "started"),
-    "down": ("down", "went down"),
-    "pause": ("paused", "was paused"),
-    "resume": ("up", "resumed"),
-}
-"""For each change of a process: its status afterwards, and the verb that describes the change."""
+STATUS: Final = {"up": "up", "down": "down", "pause": "paused", "resume": "up"}
+"""The status of a process after each kind of change."""
 
+_VERBS: Final = {"up": "started", "down": "went down", "pause": "was paused", "resume": "resumed"}
 _PRINTS_SHOWN: Final = 200
 _DURATION: Final = re.compile(r"-?[\d.]+ m?s\b")
+
+
+class _Gist(NamedTuple):
+    """The part of an answer to WHY whose change is worth an event."""
+
+    unmet: str
+    lines: list[str]  # without their durations, which change all the time
+
+
+def _gist(answer: Answer) -> _Gist:
+    topics = ("failover", "state", "suspects")
+    lines = [_DURATION.sub("", line) for line in answer["lines"] if line.startswith(topics)]
+    return _Gist(answer["unmet"], lines)
 
 
 class StoryBuilder:
@@ -36,7 +45,8 @@ class StoryBuilder:
 
     def __init__(self, journal: EventLog, kind: str, narrator: Narrator | None = None) -> None:
         """``kind`` is as in ``format.Story``. The default ``narrator`` is that of the kind."""
-        self._kind, self._narrator = kind, narrator or KINDS[kind].narrator
+        self._kind = kind
+        self._narrator = narrator or KINDS[kind].narrator
         self._journal = journal
         self._changes: list[StateChange] = []
         self._sources: dict[str, Source] = {}
@@ -45,16 +55,17 @@ class StoryBuilder:
         self._prints: deque[Event] = deque()
         # By node
         self._states: dict[str, dict[str, Any]] = {}
-        self._answers: dict[str, dict[str, str]] = {}  # the essence of the last one, by group
+        self._answers: dict[str, dict[str, _Gist]] = {}  # the last one, by group
 
     def add_violation(self, kind: str, reason: str) -> None:
         """Record that the check ``kind`` has failed."""
         text = f"the check '{kind}' failed: {reason.splitlines()[0]}"
-        self._journal.add("violation", "", text, None, True, kind=kind)
+        self._journal.add("violation", "", text, major=True, kind=kind)
 
     def add_print(self, name: str, line: str) -> None:
         """Record a line that a student's code has printed. Only the last ones are major events."""
-        self._prints.append(self._journal.add("print", name, f"{name} printed: {line}", None, True))
+        event = self._journal.add("print", name, f"{name} printed: {line}", major=True)
+        self._prints.append(event)
         if len(self._prints) > _PRINTS_SHOWN:
             self._prints.popleft()["major"] = False
 
@@ -73,13 +84,13 @@ class StoryBuilder:
             "passed": True,
             "summary": [],
             "nodes": [],
-            "events": [*self._journal.events],
+            "events": list(self._journal.events),
             "heartbeats": [],
-            "states": [*self._changes],
+            "states": list(self._changes),
             "outages": [],
             "losses": [],
             "unavailable": [],
-            "flags": [*self._narrator.flags],
+            "flags": list(self._narrator.flags),
             "terms": dict(self._narrator.terms),
             "conditions": conditions,
             "sources": sources | self._sources,
@@ -88,43 +99,68 @@ class StoryBuilder:
     def _add_fault(self, action: str, nodes: list[str], line: int) -> Event:
         self._suspicions.clear()
         node = nodes[0] if len(nodes) == 1 else ""
-        keys = {"action": action, "line": line, "nodes": nodes}
-        self._causes.steps.append(self._journal.add("fault", node, action, None, True, **keys))
-        return self._causes.steps[-1]
+        event = self._journal.add(
+            "fault", node, action, major=True, action=action, line=line, nodes=nodes
+        )
+        self._causes.steps.append(event)
+        return event
 
-    def _add_status(self, name: str, change: str, reason: str, is_major: bool) -> None:
+    def _add_status(self, name: str, change: str, reason: str, *, is_major: bool) -> None:
         """Record the event for a change of a process, which is a key of ``STATUS``."""
-        status, verb = STATUS[change]
-        text = f"{name} {verb}" + (f" ({reason})" if reason else "")
-        event = self._journal.add("process", name, text, None, is_major, status=status)
+        status = STATUS[change]
+        text = f"{name} {_VERBS[change]}" + (f" ({reason})" if reason else "")
+        event = self._journal.add("process", name, text, major=is_major, status=status)
         self._causes.on_process(event)
         if status == "down":
             self._answers.pop(name, None)
 
     def _add_decision(self, name: str, record: DecisionRecord, triggers: Sequence[int]) -> Event:
         """Record a decision. ``triggers`` are the IDs of its possible causes, the nearest first."""
-        rule, numbers = record["rule"], record["numbers"]
-        sentence = self._narrator.sentences.get(rule, Sentence(""))  # a log has rules of its own
-        is_major = sentence.is_major and numbers.get("reason") != "ELECTED"  # ElectionWon says that
-        file, line, function = "", 0, ""
+        numbers = record["numbers"]
+        # A decision that was read from a log may be of a type that the narrator does not know.
+        sentence = self._narrator.sentences.get(record["rule"], Sentence(""))
+        repeats_election_won = numbers.get("reason") == "ELECTED"
+        event = self._journal.add(
+            "decision",
+            name,
+            f"{name} {record['text']}",
+            cause=None,
+            major=sentence.is_major and not repeats_election_won,
+            rule=record["rule"],
+            numbers=numbers,
+            file="",
+            line=0,
+            **roles_of(sentence, name, numbers),
+            function="",
+        )
         if "origin" in record:
-            origin = Origin(*record["origin"])
-            file, line, function = source_file(origin.path), origin.line, origin.function
-            source = source_at(origin.path, origin.first_line)
-            self._sources.setdefault(f"{file}:{function}", source)
-        keys = {"rule": rule, "numbers": numbers, "file": file, "line": line}
-        keys |= roles_of(sentence, name, numbers)
-        text, view = f"{name} {record['text']}", self._states[name]
-        event = self._journal.add("decision", name, text, None, is_major, **keys, function=function)
-        if is_suspicion(event):
-            # After a failover, a Sentinel marks the old primary again, now as a replica.
-            is_known = (name, subject(event)) in self._suspicions
-            event["major"] = not (is_known or subject(event) in view.get("suspects", ()))
-            self._suspicions.add((name, subject(event)))
-        elif "phase" not in event:
-            self._suspicions.discard((name, subject(event)))
-        self._causes.on_decision(event, triggers, view)
+            self._add_source(event, Origin(*record["origin"]))
+        self._track_suspicion(event)
+        self._causes.on_decision(event, triggers, self._states[name])
         return event
+
+    def _add_source(self, decision: Event, origin: Origin) -> None:
+        """Record the place at which a decision was made, and the source of that function."""
+        decision["file"] = source_file(origin.path)
+        decision["line"] = origin.line
+        decision["function"] = origin.function
+        source = source_at(origin.path, origin.first_line)
+        self._sources.setdefault(f"{decision['file']}:{origin.function}", source)
+
+    def _track_suspicion(self, decision: Event) -> None:
+        """Make a suspicion a major event only if it is new.
+
+        After a failover, a Sentinel marks the old primary again, now as a replica.
+        """
+        node = decision["node"]
+        suspect = subject(decision)
+        if is_suspicion(decision):
+            is_recorded = (node, suspect) in self._suspicions
+            is_in_state = suspect in self._states[node].get("suspects", ())
+            decision["major"] = not (is_recorded or is_in_state)
+            self._suspicions.add((node, suspect))
+        elif "phase" not in decision:
+            self._suspicions.discard((node, suspect))
 
     def _last_event(self, name: str) -> int:
         """Return the ID of a node's last decision or change of status."""
@@ -132,26 +168,30 @@ class StoryBuilder:
 
     def _add_answer(self, name: str, answer: Answer) -> None:
         """Record a node's reply to SENTINEL WHY or CLUSTER WHY, if more than durations changed."""
-        lines, group, known = answer["lines"], answer["group"], self._answers.setdefault(name, {})
-        is_unchanged = known.get(group, "").partition("\n")[0] == answer["unmet"]
-        if is_unchanged and "not needed yet" in lines[0] and not self._states[name]["deadline"]:
-            return  # a PING is outstanding, and its reply is not late
-        decisive = (each for each in lines if each.startswith(("failover", "state", "suspects")))
-        essence = _DURATION.sub("", "\n".join((answer["unmet"], *decisive)))
-        if essence != known.get(group):
-            known[group] = essence
-            text = lines[0].removeprefix("failover: ")
-            self._journal.add("why", name, text, self._last_event(name), False, **answer)
+        by_group = self._answers.setdefault(name, {})
+        last = by_group.get(answer["group"], _Gist("", []))
+        text = answer["lines"][0].removeprefix("failover: ")
+        is_unchanged = last.unmet == answer["unmet"]
+        if is_unchanged and "not needed yet" in text and not self._states[name]["deadline"]:
+            return  # A PING is outstanding, and its reply is not late.
+        gist = _gist(answer)
+        if gist != by_group.get(answer["group"]):
+            by_group[answer["group"]] = gist
+            self._journal.add("why", name, text, self._last_event(name), major=False, **answer)
+
+    def _retract_answer(self, name: str, group: str) -> None:
+        """Replace a Sentinel's last answer on a group, which would otherwise stand forever."""
+        lines = ["failover: it does not monitor this group any more"]
+        self._add_answer(name, {"group": group, "lines": lines, "unmet": "", "manual": False})
 
     def _update_state(self, name: str, state: dict[str, Any]) -> dict[str, Any]:
         """Record the keys of a node's state that have changed, and return them."""
         known = self._states.setdefault(name, {})
         changed = {key: new for key, new in state.items() if key not in known or known[key] != new}
-        for group in known.get("groups", ()) if "groups" in changed else ():
-            if group not in changed["groups"]:  # its last answer would stand forever
-                lines = ["failover: it does not monitor this group any more"]
-                answer: Answer = {"group": group, "lines": lines, "unmet": "", "manual": False}
-                self._add_answer(name, answer)
+        if "groups" in changed:
+            for group in known.get("groups", ()):
+                if group not in changed["groups"]:
+                    self._retract_answer(name, group)
         if changed:
             known |= changed
             change = cast("State", changed)

@@ -23,19 +23,19 @@ def failover_conditions(narrator: Narrator) -> tuple[list[Condition], dict[str, 
     """Return the values of ``Story.conditions`` for a kind of group, and their source code."""
     conditions: list[Condition] = []
     sources = {}
-    for name, met, waiting, rule, is_automatic in narrator.requirements:
-        code = rule.__code__
+    for requirement in narrator.requirements:
+        code = requirement.rule.__code__
         file = source_file(code.co_filename)
         source = source_at(code.co_filename, code.co_firstlineno)
         sources[f"{file}:{code.co_name}"] = source
         conditions.append(
             {
-                "name": name.name,
-                "text": met,
-                "waiting": waiting,
-                "automatic": is_automatic,
+                "name": requirement.code.name,
+                "text": requirement.met,
+                "waiting": requirement.waiting,
+                "automatic": requirement.is_automatic,
                 "file": file,
-                "line": _line_of(name, source),
+                "line": _line_of(requirement.code, source),
                 "function": code.co_name,
             }
         )

@@ -26,7 +26,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast
 
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.clients.client import NEVER_US
@@ -36,6 +36,7 @@ from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.decisions import numbers_of, roles_of
 from pyredis.lab.story.inference import is_suspicion, subject
 from pyredis.lab.story.journal import Journal
+from pyredis.lab.story.queries import length_us
 from pyredis.lab.story.recorder import Recording, parts_of
 from pyredis.lab.story.summary import summarize
 from pyredis.lab.wording import listed
@@ -45,7 +46,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 if TYPE_CHECKING:
     from pyredis.lab.checks.outcome import Violation
     from pyredis.lab.scenario.model import Scenario, Step
-    from pyredis.lab.story.format import Because, Event, Loss, Outage
+    from pyredis.lab.story.format import Event, Loss, Outage
     from pyredis.lab.world.network import Endpoint
 
 T = TypeVar("T")
@@ -63,20 +64,30 @@ _DECISION_SLACK_US: Final = 3 * US_PER_S
 _SINGLE_MAX: Final = 5  # a line that repeats a step more often is left out as a whole
 _CONFIRMATIONS: Final = 2
 _EXTRA_SEEDS_MAX: Final = 5  # seeds to try, since the effect itself may be absent with some
-_OWN_VIEW: Final = ("TiltEntered", "TiltExited", "RoleChanged")
-_SYNCS: Final = ("FULLRESYNC", "CONTINUE")
-_SYNC_REPLIES: Final = tuple(f"+{each}".encode() for each in _SYNCS)
+_HOST_RATE: Final = 20  # A client with this many operations a second costs as much as a server.
+_PER_NODE_RULES: Final = ("TiltEntered", "TiltExited", "RoleChanged")  # It matters who decides.
+_SYNCS: Final = {b"+FULLRESYNC": "FULLRESYNC", b"+CONTINUE": "CONTINUE"}
+"""The replies that begin a sync, and the names of their events."""
 
 
-def _topic(event: Any) -> tuple[str, ...]:
-    """Return what makes two decisions, or two syncs, the same in different runs."""
+class _Topic(NamedTuple):
+    """What makes two decisions, or two syncs, the same in different runs."""
+
+    name: str  # of the rule or the sync
+    node: str  # that decides or is synchronized; "" if any node may decide
+    subject: str = ""  # the node whose health the decision is about, or the new role
+    group: str = ""  # a Sentinel group, or the primary of a shard
+
+
+def _topic(event: Event) -> _Topic:
     if "rule" not in event:
-        return event["name"], event["to"]
-    rule, numbers = event["rule"], event["numbers"]
-    node = event["node"] if rule in _OWN_VIEW or is_suspicion(event) else ""
+        return _Topic(event["name"], event["to"])
+    rule = event["rule"]
+    numbers = event["numbers"]
+    node = event["node"] if rule in _PER_NODE_RULES or is_suspicion(event) else ""
     if rule == "RoleChanged":
-        return rule, node, "replica" if numbers["primary_id"] else "primary"
-    return rule, node, subject(event), numbers.get("group") or numbers.get("primary_id", "")
+        return _Topic(rule, node, "replica" if numbers["primary_id"] else "primary")
+    return _Topic(rule, node, subject(event), numbers.get("group") or numbers.get("primary_id", ""))
 
 
 class _NoTrace(Trace):
@@ -85,14 +96,18 @@ class _NoTrace(Trace):
 
 
 class _Trial(Simulation):
-    """A run that has no end, no trace and no verdict."""
+    """A run that has no end, no trace and no verdict.
+
+    The ``has_`` methods look for an effect up to ``until_us``. They return None if the trial must
+    go on before they can tell.
+    """
 
     def __init__(self, scenario: Scenario, seed: int, salt: int) -> None:
         """A ``salt`` other than 0 changes the seed of everything but the data nodes."""
         super().__init__(scenario, seed, _NoTrace(), KINDS[scenario.kind])
         self._narrator = KINDS[scenario.kind].narrator
         self._names = Journal(self.network)
-        self._times: dict[tuple[str, ...], list[int]] = defaultdict(list)  # by topic
+        self._times: dict[_Topic, list[int]] = defaultdict(list)
         self._seen = dict.fromkeys(self.servers, 0)  # how many decisions are in ``_times``
         self.network.on_send = self._on_send
         self.start()
@@ -108,24 +123,32 @@ class _Trial(Simulation):
         """Compare no streams."""
 
     def _on_send(self, endpoint: Endpoint, data: bytes) -> None:
-        if data.startswith(_SYNC_REPLIES):
-            name = _SYNCS[data.startswith(_SYNC_REPLIES[1])]
-            self._times[name, endpoint.peer.host.name].append(self.world.now_us)
+        for reply, name in _SYNCS.items():
+            if data.startswith(reply):
+                self._times[_Topic(name, endpoint.peer.host.name)].append(self.world.now_us)
 
-    def has_decision(self, until_us: int, topic: tuple[str, ...], after_us: int) -> bool | None:
+    def has_decision(self, until_us: int, topic: _Topic, after_us: int) -> bool | None:
         """Return True if a decision on a topic was made between two times."""
+        self._collect_decisions()
+        if any(after_us < time_us <= until_us for time_us in self._times[topic]):
+            return True
+        return None
+
+    def _collect_decisions(self) -> None:
+        """Add the major decisions since the last call to ``_times``."""
         for name, node in self.servers.items():
             if node.incarnation and (node_id := self._narrator.node_id(parts_of(node))):
                 self._names.ids[node_id] = name
         for name, node in self.servers.items():
             for time_us, decision in node.decisions[self._seen[name] :]:
                 rule = type(decision).__name__
-                if (sentence := self._narrator.sentences[rule]).is_major:
+                sentence = self._narrator.sentences[rule]
+                if sentence.is_major:
                     numbers = numbers_of(decision, self._names)
                     event = {"rule": rule, "node": name, "numbers": numbers}
-                    self._times[_topic(event | roles_of(sentence, name, numbers))].append(time_us)
+                    event |= roles_of(sentence, name, numbers)
+                    self._times[_topic(cast("Event", event))].append(time_us)
             self._seen[name] = len(node.decisions)
-        return any(after_us < each <= until_us for each in self._times[topic]) or None
 
     def has_outage(self, until_us: int, name: str, window: range, least_us: int) -> bool | None:
         """Return whether a client has no service for ``least_us`` within a window of time."""
@@ -137,7 +160,8 @@ class _Trial(Simulation):
         if total_us >= least_us:
             return True
         served_us = client.served[-1].time_us if client.served else 0
-        return False if total_us + window.stop - served_us < least_us else None
+        still_possible_us = window.stop - served_us
+        return False if total_us + still_possible_us < least_us else None
 
     def has_loss(self, until_us: int, loss: Loss, end_us: int) -> bool | None:
         """Return whether at least half as many writes of that time are lost at ``end_us``."""
@@ -170,63 +194,65 @@ class Inquiry:
     """The search for the causes of what happened in one run. It adds them to the run's story."""
 
     def __init__(self, recording: Recording, runner: Runner, work_max: int = WORK_MAX) -> None:
-        self._story, self._runner = recording.story, runner
-        self._scenario = scenario = recording.outcome.scenario
-        self._trials: dict[tuple[_Steps, int], _Trial] = {}
-        operations = sum(US_PER_S / each.interval_us for each in scenario.loads)
-        self._left_us = work_max * US_PER_S / (len(scenario.servers) + operations / 20)
-        pending: dict[tuple[int, int], list[int]] = defaultdict(list)
-        for at, step in enumerate(scenario.steps):
-            pending[step.time_us, step.line].append(at)
-        faults = (each for each in self._story["events"] if each["type"] == "fault")
-        # By the ID of its event: the position of each step that was carried out, and the step
-        self._places = {each["id"]: pending[each["time"], each["line"]].pop(0) for each in faults}
-        self._steps: dict[int, Step] = {id_: scenario.steps[at] for id_, at in self._places.items()}
+        self._story = recording.story
+        self._runner = runner
+        scenario = recording.outcome.scenario
+        self._scenario = scenario
+        self._trials: dict[tuple[_Steps, int], _Trial] = {}  # by the absent steps and the salt
+        rate = sum(US_PER_S / load.interval_us for load in scenario.loads)
+        self._left_us = work_max * US_PER_S / (len(scenario.servers) + rate / _HOST_RATE)
+        self._places = _step_places(scenario.steps, self._story["events"])
+        self._steps = {event_id: scenario.steps[at] for event_id, at in self._places.items()}
 
     def of_harm(self) -> Work[None]:
         """Find the causes of the losses and the outages, the largest first."""
         # Losses come first: they are counted at the run's end, and an outage can take a shared
         # trial beyond that.
         story = self._story
-        for loss in sorted(story["losses"], key=lambda each: -each["count"]):
-            is_in = partial(_Trial.has_loss, loss=loss, end_us=story["end"])
-            if because := (yield from self._because(_Effect(is_in, story["end"], [*self._steps]))):
-                loss["because"] = because
-        for outage in sorted(story["outages"], key=lambda each: each["from"] - each["until"]):
-            if because := (yield from self._because(self._outage_effect(outage))):
-                outage["because"] = because
+        for loss in sorted(story["losses"], key=lambda each: each["count"], reverse=True):
+            yield from self._add_causes(loss, self._loss_effect(loss))
+        for outage in sorted(story["outages"], key=length_us, reverse=True):
+            yield from self._add_causes(outage, self._outage_effect(outage))
         story["summary"] = summarize(story)
 
     def of_events(self, events: Sequence[Event]) -> Work[None]:
         """Find the causes of the major decisions and the syncs among these events."""
-        everything = self._story["events"]
-        tested = [each for each in everything if _is_effect(each)]
+        effects = [event for event in self._story["events"] if _is_effect(event)]
         for event in filter(_is_effect, events):
-            time_us, topic = event["time"], _topic(event)
-            steps = [each for each in self._steps if each < event["id"]]
-            # Several nodes may reach the same conclusion at about the same time.
-            earlier = [
-                each["time"]
-                for each in tested
-                if each["id"] < event["id"]
-                and _topic(each) == topic
-                and (each["node"] == event["node"] or each["time"] < time_us - _DECISION_SLACK_US)
-            ]
-            after_us = (earlier[-1] + time_us) // 2 if earlier else -1
-            is_in = partial(_Trial.has_decision, topic=topic, after_us=after_us)
-            effect = _Effect(is_in, time_us + _DECISION_SLACK_US, steps)
-            if because := (yield from self._because(effect)):
-                event["because"] = because
-                if event["cause"] is None:
-                    event["cause"] = max(because["steps"])
+            yield from self._add_causes(event, self._event_effect(event, effects))
+            if "because" in event and event["cause"] is None:
+                event["cause"] = max(event["because"]["steps"])
 
     def of_all(self) -> Work[None]:
         """Find the causes of all effects."""
         yield from self.of_harm()
         yield from self.of_events(self._story["events"])
 
+    # Effects
+
+    def _loss_effect(self, loss: Loss) -> _Effect:
+        end_us = self._story["end"]
+        is_in = partial(_Trial.has_loss, loss=loss, end_us=end_us)
+        return _Effect(is_in, end_us, list(self._steps))
+
+    def _event_effect(self, event: Event, all_effects: Sequence[Event]) -> _Effect:
+        time_us = event["time"]
+        topic = _topic(event)
+        after_us = -1  # A trial's decision must be nearer to this one than to an earlier one.
+        for earlier in all_effects:
+            if earlier["id"] >= event["id"] or _topic(earlier) != topic:
+                continue
+            # The same conclusion of another node at about the same time is not a separate one.
+            if earlier["node"] == event["node"] or earlier["time"] < time_us - _DECISION_SLACK_US:
+                after_us = (earlier["time"] + time_us) // 2
+        is_in = partial(_Trial.has_decision, topic=topic, after_us=after_us)
+        steps = [event_id for event_id in self._steps if event_id < event["id"]]
+        return _Effect(is_in, time_us + _DECISION_SLACK_US, steps)
+
     def _outage_effect(self, outage: Outage) -> _Effect:
-        name, from_us, until_us = outage["client"], outage["from"], outage["until"]
+        name = outage["client"]
+        from_us = outage["from"]
+        until_us = outage["until"]
         # The window must not reach back to the client's outage before this one.
         own = (each for each in self._story["outages"] if each["client"] == name)
         middles = [(each["until"] + from_us) // 2 for each in own if each["from"] < from_us]
@@ -238,21 +264,26 @@ class Inquiry:
         steps = [id_ for id_, each in self._steps.items() if each.time_us < until_us]
         return _Effect(is_in, window.stop, steps)
 
-    # The search
+    # Causes
 
-    def _because(self, effect: _Effect) -> Work[Because | None]:
-        """Return the causes of an effect; None if it has none, or if that is too much work."""
+    def _add_causes(self, target: Event | Outage | Loss, effect: _Effect) -> Work[None]:
+        """Set the target's ``because``, unless the effect has no cause or needs too much work."""
         units = self._units(effect.steps)
-        if sum(not self._trials.get((each, 0)) for each in units) * effect.until_us > self._left_us:
-            return None
+        untried = [unit for unit in units if (unit, 0) not in self._trials]
+        if len(untried) * effect.until_us > self._left_us:
+            return
         causes = []
         try:
             for unit in units:
                 if (yield from self._is_cause(effect, unit)):
                     causes.append(unit)
         except _OutOfWorkError:
-            return None
-        return {"steps": [*map(min, causes)], "text": self._sentence(causes)} if causes else None
+            return
+        if causes:
+            target["because"] = {
+                "steps": [min(unit) for unit in causes],
+                "text": self._sentence(causes),
+            }
 
     def _units(self, steps: Sequence[int]) -> list[_Steps]:
         """Return the sets in which these steps are left out: one by one, or a whole ``every``."""
@@ -260,7 +291,7 @@ class Inquiry:
         for id_, step in self._steps.items():
             repeated[(step.line, step.action) if step.line else id_].append(id_)
         whole = {id_: ids for ids in repeated.values() if len(ids) > _SINGLE_MAX for id_ in ids}
-        return [*dict.fromkeys(frozenset(whole.get(each, [each])) for each in steps)]
+        return list(dict.fromkeys(frozenset(whole.get(each, [each])) for each in steps))
 
     def _is_cause(self, effect: _Effect, unit: _Steps) -> Work[bool]:
         """Return whether an effect needs these steps, with the run's seed and with others."""
@@ -285,7 +316,8 @@ class Inquiry:
             when = f" at {seconds(step['time'])}" if counts[step["action"]] > 1 else ""
             return f"'{step['action']}'{when}"
 
-        return f"because of {listed(map(name, causes))}" + (" together" if causes[1:] else "")
+        together = " together" if len(causes) > 1 else ""
+        return f"because of {listed(map(name, causes))}{together}"
 
     # Trials
 
@@ -302,13 +334,9 @@ class Inquiry:
 
     def _run(self, effect: _Effect, absent: _Steps, salt: int, until_us: int) -> Work[bool]:
         """Advance a trial until it has an effect, or cannot have it by a time."""
-        patches = partial(self._runner.patches, self._scenario)
-        if (trial := self._trials.get((absent, salt))) is None:
-            places = {self._places[each] for each in absent}
-            steps = tuple(each for at, each in enumerate(self._scenario.steps) if at not in places)
-            scenario = replace(self._scenario, steps=steps, expectations=(), end_us=NEVER_US)
-            with patches():
-                trial = self._trials[absent, salt] = _Trial(scenario, self._story["seed"], salt)
+        if (absent, salt) not in self._trials:
+            self._trials[absent, salt] = self._start_trial(absent, salt)
+        trial = self._trials[absent, salt]
         while (is_in := effect.is_in(trial, until_us)) is None:
             slice_us = min(_SLICE_US, until_us - trial.world.now_us)
             if slice_us <= 0:
@@ -316,14 +344,33 @@ class Inquiry:
             if self._left_us <= 0:
                 raise _OutOfWorkError
             self._left_us -= slice_us
-            with patches():
+            with self._runner.patches(self._scenario):
                 trial.advance(trial.world.now_us + slice_us)
             yield
         return is_in
 
+    def _start_trial(self, absent: _Steps, salt: int) -> _Trial:
+        places = {self._places[event_id] for event_id in absent}
+        steps = tuple(step for at, step in enumerate(self._scenario.steps) if at not in places)
+        scenario = replace(self._scenario, steps=steps, expectations=(), end_us=NEVER_US)
+        with self._runner.patches(scenario):
+            return _Trial(scenario, self._story["seed"], salt)
+
+
+def _step_places(steps: Sequence[Step], events: Sequence[Event]) -> dict[int, int]:
+    """Return the index of each step that was carried out, by the ID of its event."""
+    pending: dict[tuple[int, int], list[int]] = defaultdict(list)
+    for at, step in enumerate(steps):
+        pending[step.time_us, step.line].append(at)
+    places = {}
+    for event in events:
+        if event["type"] == "fault":
+            places[event["id"]] = pending[event["time"], event["line"]].pop(0)
+    return places
+
 
 def _is_effect(event: Event) -> bool:
-    return event["major"] and (event["type"] == "decision" or event.get("name") in _SYNCS)
+    return event["major"] and (event["type"] == "decision" or event.get("name") in _SYNCS.values())
 
 
 def finish(work: Iterator[None]) -> None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from itertools import groupby, islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.lab.checks.losses import bitmap, ledgers
@@ -34,11 +34,11 @@ _VALUE_BYTES: Final = 12
 class DataSampler:
     """A reader of the servers' data. It has no side effects on them."""
 
-    def __init__(self, has_streams: bool) -> None:
+    def __init__(self, *, has_streams: bool) -> None:
         self._has_streams = has_streams
-        self._named: set[bytes] = set()
+        self._named: set[bytes] = set()  # the keys of ``show_keys``
         self._moved: set[int] = set()  # the slots that have been migrating
-        self._versions: dict[str, tuple[Any, ...]] = {}  # by node, at its last sample
+        self._versions: dict[str, object] = {}  # by node, at its last sample
 
     def show_keys(self, names: Iterable[str]) -> None:
         """Show the keys with these names, such as the arguments of a step's command."""
@@ -60,7 +60,8 @@ class DataSampler:
 
     def _sample(self, host: SimDataNode) -> State:
         node = host.parts
-        db, keys = node.engine.ks.dbs[0], self._keys(node)
+        db = node.engine.ks.dbs[0]
+        keys = self._keys(node)
         # The story's clock is not the server's.
         offset_us = host.world.now_us - host.clock.now_us()
         expiring = (key for key in keys if key in db.expires)
@@ -89,7 +90,8 @@ def _short_value(key: bytes, value: object) -> str:
 
 def _streams(node: DataNode) -> State:
     """Return how much of its stream a server has in memory, in its backlog and on its disk."""
-    config, backlog = node.engine.config, node.replication.primary.backlog
+    config = node.engine.config
+    backlog = node.replication.primary.backlog
     return stream_state(node) | {
         "backlog": None if backlog is None else backlog.first,
         "synced": node.aof.feed.synced_offset if config.appendonly else None,
@@ -100,8 +102,10 @@ def _streams(node: DataNode) -> State:
 
 def set_bits(bits: bytes) -> list[list[int]]:
     """Return the first and last number of each run of ones in a bitmap, counted as by SETBIT."""
-    number, size = int.from_bytes(bits), 8 * len(bits)
-    edges, places = number ^ (number << 1), []  # a one wherever a run begins, or has ended
+    number = int.from_bytes(bits)
+    size = 8 * len(bits)
+    edges = number ^ (number << 1)  # a one wherever a run begins, or has ended
+    places = []
     while edges:
         highest = edges.bit_length() - 1
         places.append(size - highest)
@@ -112,15 +116,15 @@ def set_bits(bits: bytes) -> list[list[int]]:
 def acknowledgements(clients: Iterable[SimClient]) -> Iterator[Acks]:
     """Yield the clients' acknowledged writes, in series with one server and replication ID."""
     for client in clients:
-        for (node, replid), found in groupby(
-            client.acknowledged.items(), lambda each: (each[1].node, each[1].replid)
-        ):
-            numbers, marks = zip(*found, strict=True)
+        marks = client.acknowledged
+        origins = {number: (mark.node, mark.replid) for number, mark in marks.items()}
+        for (node, replid), series in groupby(origins, key=origins.__getitem__):
+            numbers = list(series)
             yield {
                 "client": client.name,
                 "node": node,
                 "replid": replid[:ID_DIGITS],
-                "numbers": [*numbers],
-                "times": [each.time_us for each in marks],
-                "offsets": [each.offset for each in marks],
+                "numbers": numbers,
+                "times": [marks[number].time_us for number in numbers],
+                "offsets": [marks[number].offset for number in numbers],
             }

@@ -32,6 +32,7 @@ _FORMATS: Final[dict[str, Callable[[Any], str]]] = {
         f"stopped serving: {_FORMATS['words'](reason)}" if reason else "began to serve clients"
     ),
 }
+"""The format specs in the templates of sentences, as in ``{silence_ms:ms}``."""
 
 
 class _TemplateFormatter(Formatter):
@@ -48,7 +49,8 @@ def numbers_of(decision: Decision, names: Names) -> dict[str, Any]:
         if isinstance(value, sentinel.Member):
             return names.host(value.host, value.port)
         if isinstance(value, tuple):
-            items, keys = list(map(plain, value)), getattr(value, "_fields", None)
+            items = list(map(plain, value))
+            keys = getattr(value, "_fields", None)
             return items if keys is None else dict(zip(keys, items, strict=True))
         return names.named(value) if isinstance(value, str) else value
 
@@ -60,8 +62,9 @@ def source_file(path: str) -> str:
     """Return the path of a rule's module as it is imported: "pyredis/sentinel/rules/tilt.py"."""
     parts = PurePath(path).parts
     start = max((at for at, part in enumerate(parts) if part in _PACKAGES), default=-1)
-    is_in_lab = parts[start - 1] == "lab"  # a function that ``--without`` substitutes
-    return "/".join(("pyredis", *parts[start - is_in_lab :]))
+    if parts[start - 1] == "lab":  # a function that ``--without`` substitutes
+        start -= 1
+    return "/".join(("pyredis", *parts[start:]))
 
 
 @cache
@@ -82,7 +85,8 @@ class DecisionRecord(TypedDict):
 
 def to_record(decision: Decision, narrator: Narrator, names: Names) -> DecisionRecord:
     """Convert a decision to JSON values."""
-    rule, numbers = type(decision).__name__, numbers_of(decision, names)
+    rule = type(decision).__name__
+    numbers = numbers_of(decision, names)
     values = {"why": narrator.reasons.get(numbers.get("reason", "")), **numbers}
     return {
         "rule": rule,

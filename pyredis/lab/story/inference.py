@@ -59,12 +59,13 @@ class CauseFinder:
 
     def on_process(self, event: Event) -> None:
         """Link the change of a process to its step, and remember that change."""
-        name, own = event["node"], self.by_node[event["node"]]
+        name = event["node"]
+        own = self.by_node[event["node"]]
         same = (each["id"] for each in reversed(own) if each.get("status") == event["status"])
-        since = next(same, -1)
+        last_same_id = next(same, -1)  # Earlier steps have had their effect.
         for step in self.steps:
             is_request = name in step["nodes"] and _leads_to(step["action"], event["status"])
-            if is_request and step["id"] > since:
+            if is_request and step["id"] > last_same_id:
                 event["cause"] = step["id"]
         own.append(event)
 
@@ -85,22 +86,33 @@ class CauseFinder:
         """Return whether an earlier event is on the same matter as a decision."""
         if decision["rule"] == "TiltExited":
             return earlier.get("rule") == "TiltEntered"
-        origin = earlier
-        while origin["type"] == "message" and origin["cause"] is not None:
-            origin = self._events[origin["cause"]]
         group = _group(decision)
-        if group and _group(origin) not in ("", group):
-            return False
         primary = view.get("groups", {}).get(group, view.get("primary"))
-        if group and subject(origin) not in ("", primary, *decision["numbers"].values()):
-            return False
-        if earlier["type"] != "decision" or earlier["node"] != decision["node"]:
-            return True
-        node = subject(earlier)
-        if subject(decision):
-            return node == subject(decision)
-        if not node or decision["rule"] == "ClusterStateChanged":
-            return True
-        if is_suspicion(earlier) and not earlier["major"]:
-            return False  # a Sentinel marks a replaced primary again, now as a replica
-        return node == primary or node in decision["numbers"].values()
+        involved = [primary, *decision["numbers"].values()]
+        if group:
+            origin = self._origin(earlier)
+            if _group(origin) not in ("", group) or subject(origin) not in ("", *involved):
+                return False
+        if earlier["type"] == "decision" and earlier["node"] == decision["node"]:
+            return _continues(earlier, decision, involved)
+        return True
+
+    def _origin(self, event: Event) -> Event:
+        """Return the event that began an exchange of messages; any other event is its own."""
+        while event["type"] == "message" and event["cause"] is not None:
+            event = self._events[event["cause"]]
+        return event
+
+
+def _continues(earlier: Event, decision: Event, involved: Sequence[object]) -> bool:
+    """Return whether a decision continues an earlier one of the same node.
+
+    ``involved`` has the node's primary and the values of the decision's fields.
+    """
+    if subject(decision):
+        return subject(earlier) == subject(decision)
+    if not subject(earlier) or decision["rule"] == "ClusterStateChanged":
+        return True
+    if is_suspicion(earlier) and not earlier["major"]:
+        return False  # A Sentinel marks a replaced primary again, now as a replica.
+    return subject(earlier) in involved

@@ -11,7 +11,9 @@ if TYPE_CHECKING:
     from pyredis.lab.story.format import Event
     from pyredis.lab.world.network import SimNetwork
 
-_ID_OR_ADDRESS: Final = re.compile(r"\b[0-9a-f]{40}\b|(\[[0-9a-f:.]+\]|[\w.]+):2?6379\b")
+_ID_OR_ADDRESS: Final = re.compile(
+    r"\b(?P<id>[0-9a-f]{40})\b|(?P<host>\[[0-9a-f:.]+\]|[\w.]+):2?6379\b"
+)
 
 
 class EventLog:
@@ -28,7 +30,14 @@ class EventLog:
         return self._clock()
 
     def add(
-        self, type_: str, node: str, text: str, cause: int | None, major: bool, **more: Any
+        self,
+        type_: str,
+        node: str,
+        text: str,
+        cause: int | None = None,
+        *,
+        major: bool,
+        **more: Any,
     ) -> Event:
         """Add an event at the current time, and return it. ``more`` has the keys of its type."""
         event: Event = {
@@ -53,7 +62,7 @@ class Journal(EventLog):
 
     def __init__(self, network: SimNetwork) -> None:
         super().__init__(lambda: network.world.now_us)
-        self.ids: dict[str, str] = {}
+        self.ids: dict[str, str] = {}  # the names of Sentinels and cluster nodes, by ID
         self.inputs: dict[str, int] = {}  # by node: the message or command that it handles next
         self.contexts: dict[str, int | None] = {}  # by node: the cause of what it sends now
         self.orders: dict[str, int] = {}  # by node: a major request since its last decision
@@ -69,6 +78,6 @@ class Journal(EventLog):
         return _ID_OR_ADDRESS.sub(self._name, text)
 
     def _name(self, match: re.Match[str]) -> str:
-        if match[1] is None:
-            return self.ids.get(match[0], match[0][:8])
-        return self.host(match[1].strip("[]"))
+        if node_id := match["id"]:
+            return self.ids.get(node_id, node_id[:8])
+        return self.host(match["host"].strip("[]"))

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.lab.run.narrator import Content, MessageReader, Narrator
 from pyredis.protocol.client.replies import Failure, Reply, ReplyReader, show, text
@@ -22,24 +22,59 @@ if TYPE_CHECKING:
 _GET_MASTER_ADDR: Final = "SENTINEL get-master-addr-by-name"
 _ROLE_COMMANDS: Final = ("SLAVEOF", "REPLICAOF", "FAILOVER")
 REFUSALS: Final = (
-    *("MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "READONLY", "MASTERDOWN", "LOADING"),
-    *("NOREPLICAS", "MISCONF", "BUSY", "NOAUTH", "NOPERM", "DENIED", "OOM", "NOMASTERLINK"),
+    "MOVED",
+    "ASK",
+    "TRYAGAIN",
+    "CLUSTERDOWN",
+    "READONLY",
+    "MASTERDOWN",
+    "LOADING",
+    "NOREPLICAS",
+    "MISCONF",
+    "BUSY",
+    "NOAUTH",
+    "NOPERM",
+    "DENIED",
+    "OOM",
+    "NOMASTERLINK",
 )
 """Error codes that are caused by the server's state, unlike WRONGTYPE, for example."""
+
+
+class _Request(NamedTuple):
+    """A request that has no reply yet."""
+
+    name: str
+    event_id: int | None  # None for a heartbeat
+
+
+class _Heartbeat(NamedTuple):
+    """One message of a series."""
+
+    series: Heartbeats
+    position: int
+
+
+class _InFlight(NamedTuple):
+    """A message that has been sent, but not delivered."""
+
+    end_offset: int  # in its stream
+    message: Event | _Heartbeat
 
 
 class _Stream:
     """One direction of a connection."""
 
     def __init__(self, sender: str, receiver: str, reader: MessageReader | None) -> None:
-        self.sender, self.receiver = sender, receiver
+        self.sender = sender
+        self.receiver = receiver
         self.reader = reader  # None for RESP
         self.values = ReplyReader()
         self.is_opaque = False  # it carries a snapshot or a replication stream
-        self.unanswered: deque[tuple[str, int | None]] = deque()  # the requests: name, event
-        self.sent_bytes = self.arrived_bytes = 0
-        # Undelivered messages with their end offsets: an event, or a heartbeat series and an index.
-        self.in_flight: deque[tuple[int, Event | tuple[Heartbeats, int]]] = deque()
+        self.unanswered: deque[_Request] = deque()
+        self.sent_bytes = 0
+        self.arrived_bytes = 0
+        self.in_flight: deque[_InFlight] = deque()
 
 
 class MessageRecorder:
@@ -55,7 +90,8 @@ class MessageRecorder:
 
     def on_send(self, endpoint: Endpoint, data: bytes) -> None:
         """Record the messages that end in ``data``, which a host is sending."""
-        sender, receiver = endpoint.host.name, endpoint.peer.host.name
+        sender = endpoint.host.name
+        receiver = endpoint.peer.host.name
         if sender == receiver:
             return
         stream = self._streams.get((endpoint.name, receiver))
@@ -70,7 +106,7 @@ class MessageRecorder:
             if stream.reader is not None:
                 for content in stream.reader.messages(data, receiver, self._journal):
                     self._add(stream, content)
-            elif endpoint.name.startswith(f"{sender}-"):
+            elif endpoint.name.startswith(f"{sender}-"):  # The sender has opened the connection.
                 self._on_requests(stream, data)
             else:
                 self._on_replies(stream, self._streams.get((endpoint.name, sender)), data)
@@ -84,9 +120,9 @@ class MessageRecorder:
             return
         stream.arrived_bytes += len(data)
         now_us = self._journal.now_us
-        while stream.in_flight and stream.in_flight[0][0] <= stream.arrived_bytes:
-            message = stream.in_flight.popleft()[1]
-            if isinstance(message, tuple):
+        while stream.in_flight and stream.in_flight[0].end_offset <= stream.arrived_bytes:
+            message = stream.in_flight.popleft().message
+            if isinstance(message, _Heartbeat):
                 series, at = message
                 series["delay"][at] = now_us - series["sent"][at]
             else:
@@ -100,36 +136,42 @@ class MessageRecorder:
 
     def _add(self, stream: _Stream, content: Content, request: int | None = None) -> int | None:
         """Record a message. Return the ID of its event, or None if it is a heartbeat."""
-        journal, sender, receiver = self._journal, stream.sender, stream.receiver
         is_event = bool(content.description)
         if content.topic is not None:
-            key = sender, receiver, content.topic
-            is_event = is_event and self._last.get(key) != content.description
+            key = stream.sender, stream.receiver, content.topic
+            if self._last.get(key) == content.description:
+                is_event = False
             self._last[key] = content.description
-        if not is_event:
-            series = self.heartbeats.setdefault(
-                (sender, receiver, content.name),
-                {"from": sender, "to": receiver, "name": content.name, "sent": [], "delay": []},
-            )
-            stream.in_flight.append((stream.sent_bytes, (series, len(series["sent"]))))
-            series["sent"].append(journal.now_us)
-            series["delay"].append(-1)
-            return None
-        cause = journal.contexts.get(sender) if request is None else request
-        event = journal.add(
+        if is_event:
+            return self._add_event(stream, content, request)
+        self._add_heartbeat(stream, content.name)
+        return None
+
+    def _add_heartbeat(self, stream: _Stream, name: str) -> None:
+        series = self.heartbeats.setdefault(
+            (stream.sender, stream.receiver, name),
+            {"from": stream.sender, "to": stream.receiver, "name": name, "sent": [], "delay": []},
+        )
+        heartbeat = _Heartbeat(series, len(series["sent"]))
+        series["sent"].append(self._journal.now_us)
+        series["delay"].append(-1)  # not delivered yet
+        stream.in_flight.append(_InFlight(stream.sent_bytes, heartbeat))
+
+    def _add_event(self, stream: _Stream, content: Content, request: int | None) -> int:
+        event = self._journal.add(
             "message",
-            sender,
-            f"{sender} {content.description}",
-            cause,
-            content.is_major,
-            to=receiver,
+            stream.sender,
+            f"{stream.sender} {content.description}",
+            cause=self._journal.contexts.get(stream.sender) if request is None else request,
+            major=content.is_major,
+            to=stream.receiver,
             arrived=None,
             name=content.name,
             fields=content.fields or {},
         )
         if request is not None:
             event["reply_to"] = request
-        stream.in_flight.append((stream.sent_bytes, event))
+        stream.in_flight.append(_InFlight(stream.sent_bytes, event))
         return event["id"]
 
     # RESP
@@ -140,17 +182,18 @@ class MessageRecorder:
             if isinstance(argv, list) and argv:
                 content = self._request(argv, stream)
                 event = self._add(stream, content)
-                stream.unanswered.append((content.name, event))
+                stream.unanswered.append(_Request(content.name, event))
                 if content.is_major and event is not None:
                     self._journal.orders[stream.sender] = event
 
     def _request(self, argv: list[Any], stream: _Stream) -> Content:
-        name, to, journal = text(argv[0]).upper(), stream.receiver, self._journal
+        name = text(argv[0]).upper()
+        to = stream.receiver
         if name in ("SENTINEL", "CLUSTER") and len(argv) > 1:
             name += " " + text(argv[1]).lower()
         elif stream.sender in self._clients and name not in ("ROLE", "WAIT"):
             return Content("write")
-        if content := self._narrator.request(name, argv, to, journal):
+        if content := self._narrator.request(name, argv, to, self._journal):
             return content
         if name == "PSYNC":
             fields = {"replid": text(argv[1]), "offset": text(argv[2])}
@@ -165,14 +208,16 @@ class MessageRecorder:
 
     def _on_replies(self, stream: _Stream, requests: _Stream | None, data: bytes) -> None:
         unanswered = deque() if requests is None else requests.unanswered
-        if unanswered and unanswered[0][0] == "PSYNC":
+        if unanswered and unanswered[0].name == "PSYNC":
             data = data.lstrip(b"\n")  # keep-alives, while the snapshot is prepared
         stream.values.receive(data)
         for reply in stream.values.replies():
             is_push = isinstance(reply, list) and reply[:1] == [b"message"]
             name, request = unanswered.popleft() if unanswered and not is_push else ("", None)
             content = self._reply(name, reply, stream.receiver)
-            self._add(stream, content._replace(topic=None) if request else content, request)
+            if request:  # The reply to an event is an event too, even if it repeats the last one.
+                content = content._replace(topic=None)
+            self._add(stream, content, request)
             if name == "PSYNC" and not isinstance(reply, Failure):
                 stream.is_opaque = True
                 return
@@ -180,19 +225,28 @@ class MessageRecorder:
     def _reply(self, name: str, reply: Reply, to: str) -> Content:
         """Decode the reply to a request of the type ``name``."""
         if isinstance(reply, Failure):
-            kind, error = reply.partition(" ")[0], self._journal.named(reply)
+            kind = reply.partition(" ")[0]
+            error = self._journal.named(reply)
             if kind in REFUSALS or name in (*_ROLE_COMMANDS, "PSYNC"):
                 is_major = to in self._clients
-                return Content(kind, f"replied to {to}: {error}", {"error": error}, kind, is_major)
+                return Content(
+                    kind,
+                    f"replied to {to}: {error}",
+                    {"error": error},
+                    topic=kind,
+                    is_major=is_major,
+                )
         elif content := self._narrator.reply(name, reply, to, self._journal):
             return content
         elif name == _GET_MASTER_ADDR and isinstance(reply, list):
             primary = self._journal.host(text(reply[0]))
-            return Content("reply", f"sent {to} to {primary}", {"primary": primary}, name)
+            return Content("reply", f"sent {to} to {primary}", {"primary": primary}, topic=name)
         elif name == "PSYNC":
             kind = text(reply).partition(" ")[0]
             sync = "partial" if kind == "CONTINUE" else "full"
-            return Content(kind, f"began a {sync} sync of {to}", {"reply": text(reply)}, None, True)
+            return Content(
+                kind, f"began a {sync} sync of {to}", {"reply": text(reply)}, is_major=True
+            )
         elif name in _ROLE_COMMANDS:
             return Content("reply", f"accepted the {name} of {to}", {"reply": show(reply)})
         return Content("PONG" if name == "PING" else "reply")

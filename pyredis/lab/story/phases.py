@@ -18,14 +18,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from itertools import groupby, pairwise
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.clients.outages import Gap, outages
+from pyredis.lab.story.queries import is_raft_member, length_us
 from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import Load, SimClient
-    from pyredis.lab.story.format import Event, Outage, Phase, Reason, Story
+    from pyredis.lab.story.format import Event, Outage, Phase, Reason, State, Story
 
 SHORTEST_US: Final = 200 * US_PER_MS
 """A story leaves out shorter outages, such as those of a redirection, and shorter reasons."""
@@ -51,7 +52,8 @@ def milestones(events: Iterable[Event], primary: str, group: str) -> list[Event]
     found: list[Event] = []
     reached = ""  # the last phase that has ended
     for event in events:
-        phase, its_group = event.get("phase", ""), event.get("numbers", {}).get("group", "")
+        phase = event.get("phase", "")
+        its_group = event.get("numbers", {}).get("group", "")
         # A decision that names no node continues the failover of its group, if that is known.
         is_ours = event["subject"] == primary if "subject" in event else bool(group or reached)
         if not is_ours or group not in ("", its_group):
@@ -60,9 +62,11 @@ def milestones(events: Iterable[Event], primary: str, group: str) -> list[Event]
             found[-1] = event  # the last leader has promoted no replica
         elif _ORDER.index(phase) > _ORDER.index(reached):
             found.append(event)
-            reached, group = phase, its_group
+            reached = phase
+            group = its_group
             if "successor" in event:
-                reached, primary = "", event["successor"]
+                reached = ""
+                primary = event["successor"]
     return found
 
 
@@ -76,27 +80,25 @@ def describe_outage(load: Load, gap: Gap, story: Story) -> Outage:
     refusing = dict.fromkeys(each["node"] for each in errors)
     phases: list[Phase] = []
     primary = gap.before
+    # Each phase lies between two milestones. None stands for the start or the end of the outage.
     for last, event in pairwise((None, *ends, None)):
-        primary = last.get("successor", primary) if last else primary
-        is_promoted = last is not None and "successor" in last
-        phase: Phase = {
-            "name": "reconnect" if is_promoted and gap.after == primary else "wait",
-            "from": last["time"] if last else gap.start_us,
-            "until": gap.end_us,
-            "text": gap.after and f"until {gap.after} served {load.name}",
-            "event": None,
-            "reasons": [],
-        }
+        successor = last.get("successor") if last else None
+        if successor is not None:
+            primary = successor
+        from_us = last["time"] if last else gap.start_us
+        if event is None:
+            phase = _final_phase(load, gap, from_us, successor)
+        else:
+            phase = _phase_ended_by(event, from_us)
+
+        reasons = [reason for node in refusing for reason in _refusals(story, node, phase)]
+        is_only_refused = bool(reasons) and not ends
+        deciders = _deciders(story, primary, load.group, from_us)
         if event is not None:
-            phase["name"], phase["until"] = event["phase"], event["time"]
-            phase["text"], phase["event"] = f"until {event['text']}", event["id"]
-        reasons = [each for node in refusing for each in _refusals(story, node, phase)]
-        deciders = _deciders(story, primary, load.group, phase["from"])
-        if event is not None:
-            deciders = [each for each in deciders if each == event["node"]]
-        elif is_promoted or (reasons and not last) or not load.finds_primary:
-            deciders = []  # the client is not waiting for a failover
-        reasons += _furthest(story, [_waits(story, each, load.group, phase) for each in deciders])
+            deciders = [node for node in deciders if node == event["node"]]
+        elif successor is not None or is_only_refused or not load.finds_primary:
+            deciders = []  # The client is not waiting for a failover.
+        reasons += _furthest(story, [_waits(story, node, load.group, phase) for node in deciders])
         phase["reasons"] = sorted(reasons, key=lambda each: each["from"])
         phases.append(phase)
     return {
@@ -108,14 +110,38 @@ def describe_outage(load: Load, gap: Gap, story: Story) -> Outage:
     }
 
 
+def _phase_ended_by(decision: Event, from_us: int) -> Phase:
+    return {
+        "name": decision["phase"],
+        "from": from_us,
+        "until": decision["time"],
+        "text": f"until {decision['text']}",
+        "event": decision["id"],
+        "reasons": [],
+    }
+
+
+def _final_phase(load: Load, gap: Gap, from_us: int, successor: str | None) -> Phase:
+    """Return the phase after the last milestone, which may have promoted ``successor``."""
+    return {
+        "name": "reconnect" if gap.after == successor else "wait",
+        "from": from_us,
+        "until": gap.end_us,
+        "text": f"until {gap.after} served {load.name}" if gap.after else "",
+        "event": None,
+        "reasons": [],
+    }
+
+
 def _refusals(story: Story, node: str, phase: Phase) -> list[Reason]:
     """Return the reasons for which a running server has refused all clients."""
-    state: dict[str, object] = {}
+    state: State = {}
     changes = []
-    for change in (each for each in story["states"] if each["node"] == node):
-        state |= change["set"]
-        text = state.get("refuses", "") if state.get("status") == "up" else ""
-        changes.append((change["time"], str(text)))
+    for change in story["states"]:
+        if change["node"] == node:
+            state.update(change["set"])
+            text = state.get("refuses", "") if state.get("status") == "up" else ""
+            changes.append((change["time"], text))
     return _reasons(node, changes, phase)
 
 
@@ -126,11 +152,16 @@ def _waits(story: Story, node: str, group: str, phase: Phase) -> list[Reason]:
         # The first condition of an automatic failover is a suspicion, which this phase is about.
         automatic = (each["name"] for each in story["conditions"] if each["automatic"])
         texts.pop(next(automatic, ""), None)
-    text, status, changes = "", "up", []
-    for event in (each for each in story["events"] if each["node"] == node):
+    text = ""
+    status = "up"
+    changes = []
+    for event in story["events"]:
+        if event["node"] != node:
+            continue
         if event["type"] == "process":
             status = event["status"]
-            text = "" if status == "down" else text
+            if status == "down":
+                text = ""
         elif event["type"] == "why" and group in ("", event["group"]):
             text = texts.get(event["unmet"], "")
         changes.append((event["time"], text if status == "up" else ""))
@@ -142,13 +173,14 @@ def _deciders(story: Story, primary: str, group: str, time_us: int) -> list[str]
 
     A member of a Raft group forgets a silent leader, and may then replace any.
     """
-    views: dict[str, dict[str, Any]] = {}
-    for change in (each for each in story["states"] if each["time"] <= time_us):
-        views.setdefault(change["node"], {}).update(change["set"])
+    views: dict[str, State] = {}
+    for change in story["states"]:
+        if change["time"] <= time_us:
+            views.setdefault(change["node"], {}).update(change["set"])
     return [
         name
         for name, view in views.items()
-        if group in view.get("groups", ()) or view.get("primary") == primary or "log" in view
+        if group in view.get("groups", ()) or view.get("primary") == primary or is_raft_member(view)
     ]
 
 
@@ -157,7 +189,7 @@ def _furthest(story: Story, choices: Sequence[list[Reason]]) -> list[Reason]:
     order = [each["waiting"] for each in story["conditions"]]
 
     def progress(reasons: Sequence[Reason]) -> tuple[int, int]:
-        ranks = ((order.index(each["text"]), each["until"] - each["from"]) for each in reasons)
+        ranks = ((order.index(each["text"]), length_us(each)) for each in reasons)
         return max(ranks, default=(-1, 0))
 
     return max(choices, key=progress, default=[])
@@ -168,7 +200,8 @@ def _reasons(node: str, changes: Iterable[tuple[int, str]], phase: Phase) -> lis
     starts = [next(same) for _, same in groupby(changes, key=lambda change: change[1])]
     found: list[Reason] = []
     for (start_us, text), (end_us, _) in pairwise([*starts, (phase["until"], "")]):
-        from_us, until_us = max(start_us, phase["from"]), min(end_us, phase["until"])
+        from_us = max(start_us, phase["from"])
+        until_us = min(end_us, phase["until"])
         if text and until_us - from_us >= SHORTEST_US:
             found.append({"node": node, "from": from_us, "until": until_us, "text": text})
     return found

@@ -52,8 +52,8 @@ if TYPE_CHECKING:
     from pyredis.node.node import Node
 
 _SAMPLE_US: Final = 100 * US_PER_MS  # the interval at which the nodes' data are sampled
-_PART_US: Final = 10_000 * US_PER_MS
-_SLICE_US: Final = 20 * US_PER_MS
+_PART_US: Final = 10_000 * US_PER_MS  # the most that one call advances a live recording
+_SLICE_US: Final = 20 * US_PER_MS  # how often such a call looks at the work done
 
 _Holders = Callable[[str, int], list[str]]  # the servers that have ever had a client's write
 
@@ -121,7 +121,8 @@ class LiveRecording:
     def advance(self, until_us: int) -> None:
         """Run toward a time, but stop after about 1,000 trace records or ten virtual seconds."""
         run = self._run
-        until_us, count = min(until_us, self.now_us + _PART_US), run.trace.count
+        until_us = min(until_us, self.now_us + _PART_US)
+        count = run.trace.count
         with self._runner.patches(run.scenario):
             # The trace updates its count in blocks of about 1,000 records.
             while not run.is_over and run.trace.count == count:
@@ -152,7 +153,7 @@ class _Recorder(StoryBuilder):
         self._messages = MessageRecorder(self._journal, run.clients, self._narrator)
         self._operations: dict[Action, int] = {}  # event IDs of steps, by their words
         self._labelled: dict[tuple[str, str], int] = {}  # those of unanswered commands with labels
-        self._data = DataSampler(self._narrator.has_streams)
+        self._data = DataSampler(has_streams=self._narrator.has_streams)
         self._data.show_keys(each.user.key for each in run.clients.values() if each.user)
         self._next_data_us = 0  # when the data of all nodes are sampled next
         # By node
@@ -189,90 +190,103 @@ class _Recorder(StoryBuilder):
     def on_operator_command(self, action: Action, node: str, command: str) -> None:
         """Record a command sent to a node by an action such as ``reshard``."""
         journal = self._journal
+        # MIGRATE and CLUSTER MEET take an address as two words, but ``named`` looks for one.
         command = journal.named(re.sub(r"([\d.]+) 6379", r"\1:6379", command))
-        text, cause = (
-            f"operator to {node}: {short_command([command])}",
-            self._operations.get(action),
-        )
+        text = f"operator to {node}: {short_command([command])}"
+        cause = self._operations.get(action)
         is_major = "KEYSINSLOT" not in command
-        event = journal.add("command", node, text, cause, is_major, command=command)
+        event = journal.add("command", node, text, cause, major=is_major, command=command)
         journal.inputs[node] = event["id"]
 
     def _on_record(self, record: Record) -> None:
-        kind, journal = record[1], self._journal
-        if kind in ("ask", "down"):
-            self._sample_data()
-        if kind == "data":
-            self._messages.on_arrival(*record[2:])
-        elif kind in ("ack", "served"):
-            client = self._run.clients[record[2]]
-            server = client.served[-1].node
-            self._update_state(client.name, {"server": server})
-            self._messages.on_served(server, client.name)
-            if client.user is not None:
-                self._sample_data()  # the value on each server belongs to this moment
-        elif kind == "lock":
-            text = f"{record[2]} took the lock, and holds it until {seconds(record[3])}"
-            journal.add("lock", record[2], text, None, True, until=record[3])
-        elif kind == "ask" and record[2:4] in self._labelled:
-            name, command, reply = *record[2:4], journal.named(record[4])
-            text, cause = f"{name} replied to {command}: {reply}", self._labelled.pop(record[2:4])
-            journal.add("reply", name, text, cause, True, command=command, reply=reply)
-        elif kind in STATUS:
-            name, is_down = record[2], kind == "down"
-            is_major = is_down and self._run.servers[name].exited_unexpectedly
-            self._add_status(name, kind, record[3] if is_down else "", is_major)
-            self._next_sample_us.pop(name, None)
-            if kind == "down" and name in self._run.nodes:  # its final offset
-                self._update_state(name, self._node_state(self._run.nodes[name]))
-            self._update_state(name, {"status": STATUS[kind][0]})
-            journal.inputs.pop(name, None)
-        elif kind == "print":
-            self.add_print(record[2], record[3])
-        elif kind == "fail":
-            self.add_violation(record[2], record[3])
+        match record[1:]:  # A record begins with its time.
+            case ["data", connection, receiver, data]:
+                self._messages.on_arrival(connection, receiver, data)
+            case ["ack" | "served", client, *_]:
+                self._on_served(self._run.clients[client])
+            case ["lock", client, until_us]:
+                text = f"{client} took the lock, and holds it until {seconds(until_us)}"
+                self._journal.add("lock", client, text, major=True, until=until_us)
+            case ["ask", name, command, reply]:
+                self._on_reply(name, command, reply)
+            case ["down", name, reason]:
+                self._on_exit(name, reason)
+            case ["up" | "pause" | "resume" as change, name, *_]:
+                self._add_status(name, change, reason="", is_major=False)
+                self._set_status(name, STATUS[change])
+            case ["print", name, line]:
+                self.add_print(name, line)
+            case ["fail", check, reason]:
+                self.add_violation(check, reason)
+
+    def _on_served(self, client: SimClient) -> None:
+        server = client.served[-1].node
+        self._update_state(client.name, {"server": server})
+        self._messages.on_served(server, client.name)
+        if client.user is not None:
+            self._sample_data()  # The value on each server belongs to this moment.
+
+    def _on_reply(self, name: str, command: str, reply: str) -> None:
+        """Record the effect of a step's command, and its reply if the step has a label."""
+        self._sample_data()
+        step = self._labelled.pop((name, command), None)
+        if step is not None:
+            reply = self._journal.named(reply)
+            text = f"{name} replied to {command}: {reply}"
+            self._journal.add("reply", name, text, step, major=True, command=command, reply=reply)
+
+    def _on_exit(self, name: str, reason: str) -> None:
+        self._sample_data()
+        self._add_status(name, "down", reason, is_major=self._run.servers[name].exited_unexpectedly)
+        if name in self._run.nodes:  # Record its final offset.
+            self._update_state(name, self._node_state(self._run.nodes[name]))
+        self._set_status(name, "down")
+
+    def _set_status(self, name: str, status: str) -> None:
+        self._update_state(name, {"status": status})
+        self._next_sample_us.pop(name, None)
+        self._journal.inputs.pop(name, None)
 
     # Nodes
 
     def _on_batch(self, previous: Callable[[Any], None] | None, node: SimNode) -> None:
+        """Record what a node has done in one batch. ``previous`` is the hook that this replaced."""
         if previous is not None:
             previous(node)
-        journal, name = self._journal, node.name
-        parts = parts_of(node)
-        journal.ids[self._narrator.node_id(parts)] = name
-        journal.ids.pop("", None)
-        triggers = [journal.inputs.pop(name)] if name in journal.inputs else []
-        if name in journal.orders:  # a later decision follows the command that the node has sent
+        journal = self._journal
+        name = node.name
+        if node_id := self._narrator.node_id(parts_of(node)):
+            journal.ids[node_id] = name
+        if name in journal.orders:  # A later decision follows the command that the node has sent.
             self._causes.by_node[name].append(journal.events[journal.orders.pop(name)])
-        for _, decision in node.decisions[self._decided[name] :]:
-            triggers.insert(
-                0,
-                self._add_decision(name, to_record(decision, self._narrator, journal), triggers)[
-                    "id"
-                ],
-            )
-        has_decided = self._decided[name] < len(node.decisions)
+
+        triggers = [journal.inputs.pop(name)] if name in journal.inputs else []  # the latest first
+        decisions = node.decisions[self._decided[name] :]
+        for _, decision in decisions:
+            event = self._add_decision(name, to_record(decision, self._narrator, journal), triggers)
+            triggers.insert(0, event["id"])
         self._decided[name] = len(node.decisions)
         journal.contexts[name] = triggers[0] if triggers else self._last_event(name)
+
         if triggers or journal.now_us >= self._next_sample_us.get(name, 0):
-            self._next_sample_us[name] = journal.now_us + self._narrator.sample_us
-            state = self._node_state(node)
-            state.pop("offset", None)  # the offsets of all nodes are sampled together
-            changed = self._update_state(name, state)
-            if "replid" in changed:
-                self._sample_data()
-            # WHY is expensive, so it is not asked while the node's view is stable.
-            state = self._states[name]
-            suspects = {*state.get("suspects", ()), *state.get("failed", ())}
-            if "groups" in state:  # a Sentinel's answer is about its primaries
-                suspects &= set(state["groups"].values())
-            is_unknown = name not in self._answers  # it has just started
-            if changed or has_decided or is_unknown or suspects or state.get("phase"):
-                for answer in self._narrator.answers(parts, node.clock, journal):
-                    self._add_answer(name, answer)
+            self._sample_state(node, has_decided=bool(decisions))
         # Without clients, data change so rarely that every change is recorded.
         if triggers or journal.now_us >= self._next_data_us or not self._run.clients:
             self._sample_data()
+
+    def _sample_state(self, node: SimNode, *, has_decided: bool) -> None:
+        name = node.name
+        self._next_sample_us[name] = self._journal.now_us + self._narrator.sample_us
+        state = self._node_state(node)
+        state.pop("offset", None)  # The offsets of all nodes are sampled together.
+        changed = self._update_state(name, state)
+        if "replid" in changed:
+            self._sample_data()
+        # WHY is expensive, so it is not asked while the node's view is stable.
+        has_just_started = name not in self._answers
+        if changed or has_decided or has_just_started or _may_fail_over(self._states[name]):
+            for answer in self._narrator.answers(parts_of(node), node.clock, self._journal):
+                self._add_answer(name, answer)
 
     def _sample_data(self) -> None:
         self._next_data_us = self._journal.now_us + _SAMPLE_US
@@ -287,16 +301,26 @@ class _Recorder(StoryBuilder):
 
     def story(self, outcome: Outcome, without: tuple[str, ...]) -> Story:
         """Return the story of the finished run."""
-        run, story = self._run, self._story()
-        story["without"], story["trace"] = [*without], outcome.trace_hash
-        story["heartbeats"] = [*self._messages.heartbeats.values()]
-        story["acks"] = [*acknowledgements(run.clients.values())]
+        run = self._run
+        story = self._story()
+        story["without"] = list(without)
+        story["trace"] = outcome.trace_hash
+        story["heartbeats"] = list(self._messages.heartbeats.values())
+        story["acks"] = list(acknowledgements(run.clients.values()))
         story["unavailable"] = [
             {"client": client, "count": count, "where": where}
             for client, found in run.checkers.findings.items()
             for where, count in found.unavailable.items()
         ]
         return finished_story(story, outcome, run.clients.values(), run.checkers.ever_on)
+
+
+def _may_fail_over(state: State) -> bool:
+    """Return whether a node is in a failover, or has a suspicion that could lead to one."""
+    suspects = {*state.get("suspects", ()), *state.get("failed", ())}
+    if "groups" in state:  # A Sentinel's answer is about its primaries.
+        suspects &= set(state["groups"].values())
+    return bool(suspects or state.get("phase"))
 
 
 def finished_story(
@@ -350,30 +374,39 @@ def parts_of(node: SimNode) -> Node:
     return cast("EngineProgram", node.program).parts
 
 
+class _Copies(NamedTuple):
+    """The servers that have ever had a write."""
+
+    acknowledged_by: str
+    others: list[str] | None  # None if they are unknown
+
+
 def _losses(outcome: Outcome, client: SimClient, ever_on: _Holders | None) -> Iterator[Loss]:
     """Yield a client's lost writes, in series that had the same copies."""
+    lost: set[int] = set()
+    for finding in outcome.lost:
+        if finding.client == client.name:
+            lost.update(finding.numbers)
 
-    lost = {n for each in outcome.lost if each.client == client.name for n in each.numbers}
-
-    def fate(number: int) -> tuple[str, list[str] | None] | None:
-        node = client.acknowledged[number].node
+    def copies_if_lost(number: int) -> _Copies | None:
         if number not in lost:
             return None
+        node = client.acknowledged[number].node
         if ever_on is None:
-            return node, None
-        return node, [each for each in ever_on(client.name, number) if each != node]
+            return _Copies(node, None)
+        return _Copies(node, [each for each in ever_on(client.name, number) if each != node])
 
-    for copies, series in groupby(client.acknowledged, fate):
+    for copies, series in groupby(client.acknowledged, copies_if_lost):
         if copies is not None:
-            numbers = [*series]
+            numbers = list(series)
             yield {
                 "client": client.name,
                 "count": len(numbers),
-                "ranges": [[*each] for each in ranges(numbers)],
-                "node": copies[0],
+                "ranges": [list(each) for each in ranges(numbers)],
+                "node": copies.acknowledged_by,
                 "from": client.acknowledged[numbers[0]].time_us,
                 "until": client.acknowledged[numbers[-1]].time_us,
-                "reached": copies[1],
+                "reached": copies.others,
             }
 
 
@@ -381,6 +414,6 @@ def network_state(network: Mapping[tuple[str, str], Route]) -> State:
     """Return the blocked and the delayed routes among those of a network."""
     routes = sorted(network.items())
     return {
-        "blocked": [[*hosts] for hosts, route in routes if route.blocked],
+        "blocked": [list(hosts) for hosts, route in routes if route.blocked],
         "slow": [[*hosts, route.lag_us] for hosts, route in routes if route.lag_us],
     }

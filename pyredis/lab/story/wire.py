@@ -20,7 +20,7 @@ _MESSAGE_CHARACTERS: Final = 200
 def readable(records: Sequence[Record]) -> Iterator[tuple[Record, str]]:
     """Yield each record with its line. All are read first, so that every ID has its name."""
     decoder = Decoder()
-    lines = [*map(decoder.line, records)]
+    lines = list(map(decoder.line, records))
     return zip(records, map(decoder.named, lines), strict=True)
 
 
@@ -52,8 +52,9 @@ class _Stream:
     """One direction of a connection. It adds the ID of its sender to ``names``."""
 
     def __init__(self, link: str, receiver: str, first: bytes, names: dict[str, str]) -> None:
-        one, _, other = link.partition("#")[0].partition("-")
-        self._sender, self._receiver = other if one == receiver else one, receiver
+        one, _, other = link.partition("#")[0].partition("-")  # as in "n2-n1#3"
+        self._sender = other if one == receiver else one
+        self._receiver = receiver
         self._names = names
         is_bus = packets.SIGNATURE.startswith(first[: len(packets.SIGNATURE)])
         self._packets = packets.PacketReader() if is_bus else None
@@ -65,21 +66,27 @@ class _Stream:
         if self._is_opaque:
             return None
         try:
-            found = [*(self._resp(data) if self._packets is None else self._bus(data))]
+            if self._packets is None:
+                messages = list(self._resp(data))
+            else:
+                messages = list(self._bus(self._packets, data))
         except ValueError:
             self._is_opaque = True
-        if self._is_opaque:
+        if self._is_opaque:  # ``_resp`` also sets this, when a synchronization begins.
             return None
-        more = " ..." if len(found) > _MESSAGES_MAX else ""
-        return " | ".join(found[:_MESSAGES_MAX]) + more or "(part of a message)"
+        if len(messages) > _MESSAGES_MAX:
+            return " | ".join(messages[:_MESSAGES_MAX]) + " ..."
+        return " | ".join(messages) or "(part of a message)"
 
-    def _bus(self, data: bytes) -> Iterator[str]:
-        assert self._packets is not None
-        for packet in self._packets.feed(data):
+    def _bus(self, reader: packets.PacketReader, data: bytes) -> Iterator[str]:
+        for packet in reader.feed(data):
             message = packets.decode(packet)
             self._names[message.header.node_id] = self._sender
             content = describe_packet(message, self._receiver, str)
-            yield content.name + (content.description and f": {self._sender} {content.description}")
+            if content.description:
+                yield f"{content.name}: {self._sender} {content.description}"
+            else:
+                yield content.name
 
     def _resp(self, data: bytes) -> Iterator[str]:
         self._values.receive(data)
@@ -88,6 +95,7 @@ class _Stream:
                 self._is_opaque = True
                 return
             if isinstance(value, list) and value[:2] == [b"PUBLISH", HELLO_CHANNEL]:
-                self._names.update(dict.fromkeys(_ID.findall(text(value[2:])), self._sender))
+                for run_id in _ID.findall(text(value[2:])):
+                    self._names[run_id] = self._sender
             shown = show(value, _MESSAGE_CHARACTERS)
             yield shown if shown.isprintable() else ascii(shown)
