@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from statistics import median_low
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.clients.outages import outages
@@ -17,8 +18,14 @@ if TYPE_CHECKING:
     from pyredis.lab.scenario.model import Scenario
 
 HEADERS: Final = (
-    *("outage: min", "median", "max", "(seed)", "unended"),
-    *("runs with loss", "most lost", "violations"),
+    "outage: min",
+    "median",
+    "max",
+    "(seed)",
+    "unended",
+    "runs with loss",
+    "most lost",
+    "violations",
 )
 """The columns of ``statistics``."""
 BARS: Final = "▁▂▃▄▅▆▇█"
@@ -61,16 +68,24 @@ def _measure(runner: Runner, scenario: Scenario, seed: int) -> Measurement:
     with runner.simulation(scenario, seed) as run:
         outcome = run.run()
     gaps = (gap for client in run.clients.values() for gap in outages(client, run.world.now_us))
-    longest = max(((gap.end_us - gap.start_us, not gap.after) for gap in gaps), default=(0, False))
-    violation = str(outcome.violations[0]) if outcome.violations else ""
-    return Measurement(seed, *longest, outcome.counters["lost-writes"], violation)
+    lengths = [(gap.end_us - gap.start_us, not gap.after) for gap in gaps]
+    outage_us, is_unended = max(lengths, default=(0, False))
+    return Measurement(
+        seed=seed,
+        outage_us=outage_us,
+        is_unended=is_unended,
+        lost=outcome.counters["lost-writes"],
+        violation=str(outcome.violations[0]) if outcome.violations else "",
+    )
 
 
 def statistics(runs: Sequence[Measurement]) -> tuple[object, ...]:
     """Summarize the runs of one setting as the cells of a table row (see ``HEADERS``)."""
-    lengths = sorted(run.outage_us for run in runs)
+    lengths = [run.outage_us for run in runs]
     return (
-        *map(duration, (lengths[0], lengths[(len(lengths) - 1) // 2], lengths[-1])),
+        duration(min(lengths)),
+        duration(median_low(lengths)),
+        duration(max(lengths)),
         max(runs, key=lambda run: run.outage_us).seed,
         sum(run.is_unended for run in runs),
         sum(run.lost > 0 for run in runs),
@@ -89,11 +104,14 @@ def chart(results: Mapping[str, Sequence[Measurement]], bars: str = BARS) -> Ite
     indent = max(map(len, results))
     for name, runs in results.items():
         counts = Counter(run.outage_us * (_CHART_WIDTH - 1) // longest_us for run in runs)
-        cells = (
-            bars[(counts[at] * len(bars) - 1) // len(runs)] if counts[at] else " "
-            for at in range(_CHART_WIDTH)
-        )
+        cells = (_bar(counts[column], len(runs), bars) for column in range(_CHART_WIDTH))
         yield f"{name:{indent}} |{''.join(cells)}|"
-    middle, end = duration(longest_us // 2), duration(longest_us)
+    middle = duration(longest_us // 2)
+    end = duration(longest_us)
     third = _CHART_WIDTH // 3
     yield f"{'':{indent}}  {'0':<{third}}{middle:^{third}}{end:>{third}}"
+
+
+def _bar(count: int, total: int, bars: str) -> str:
+    """Return the character for a share of the runs. It is rounded up, so that one run shows."""
+    return bars[(count * len(bars) - 1) // total] if count else " "

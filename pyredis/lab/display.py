@@ -69,7 +69,8 @@ def track(items: Iterable[T], total: int, title: str) -> Iterator[T]:
         redirect_stdout=sys.stdout.isatty(),
     )
     with progress:
-        task, due_s = progress.add_task(title, total=total), 0.0
+        task = progress.add_task(title, total=total)
+        due_s = 0.0
         for item in items:
             progress.advance(task)
             if progress.get_time() >= due_s:

@@ -20,7 +20,7 @@ from pyredis.lab.world.trace import Trace
 
 T = TypeVar("T")
 
-_BATCH: Final = 20
+_BATCH: Final = 20  # the most seeds that a worker process gets at once
 KINDS: Final[dict[str, DeploymentKind]] = {
     kind.name: kind for kind in (REPLICATION, SENTINELS, CLUSTERS, RAFT)
 }
@@ -47,9 +47,7 @@ class Runner(NamedTuple):
     def simulation(
         self, scenario: Scenario, seed: int, trace: Trace | None = None
     ) -> Iterator[Simulation]:
-        """Provide a new simulation for a ``with`` block, in which the chosen safety rules
-        are off.
-        """
+        """Provide a new simulation for a ``with`` block, with the chosen safeguards off."""
         with self.patches(scenario):
             yield Simulation(scenario, seed, trace, KINDS[scenario.kind])
 
@@ -83,7 +81,7 @@ def map_seeds(function: Callable[[int], T], seeds: Sequence[int], jobs: int) -> 
 def reduced_gc() -> Iterator[None]:
     """Keep the garbage collector from visiting long-lived objects: saves a tenth of the time."""
     thresholds = gc.get_threshold()
-    reduced = (50_000, 2, 2)  # each run leaves megabytes of cycles, so not fewer
+    reduced = (50_000, 2, 2)  # Higher ones cost memory: each run leaves megabytes of cycles.
     if thresholds == reduced:  # nested: unfreezing at the end would undo the outer call, too
         yield
         return

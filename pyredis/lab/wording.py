@@ -15,7 +15,9 @@ def duration(time_us: int) -> str:
         return f"{time_us / US_PER_S:.0f} s"
     if time_us >= US_PER_S:
         return f"{time_us / US_PER_S:.1f} s"
-    return f"{time_us / US_PER_MS:.{0 if time_us >= US_PER_MS else 1}f} ms"
+    if time_us >= US_PER_MS:
+        return f"{time_us / US_PER_MS:.0f} ms"
+    return f"{time_us / US_PER_MS:.1f} ms"
 
 
 def counted(count: int, noun: str) -> str:
@@ -25,5 +27,7 @@ def counted(count: int, noun: str) -> str:
 
 def listed(names: Iterable[str]) -> str:
     """Join the distinct names, as in "a, b and c"."""
-    *first, last = dict.fromkeys(names) or ("",)
-    return f"{', '.join(first)} and {last}" if first else last
+    distinct = list(dict.fromkeys(names))
+    if len(distinct) < 2:
+        return "".join(distinct)
+    return f"{', '.join(distinct[:-1])} and {distinct[-1]}"

@@ -89,7 +89,7 @@ def test_each_pitfall_claims_something_about_its_harm_and_its_cure() -> None:
 @pytest.mark.parametrize("pitfall", PITFALLS, ids=name_of)
 def test_the_claims_about_a_cure_fail_without_it(pitfall: Document) -> None:
     claims = "\n".join(pitfall["experiments"]["cure"]["expectations"])
-    scenario = parse_scenario(scenario_text(pitfall, "harm", False) + claims)
+    scenario = parse_scenario(scenario_text(pitfall, "harm", with_expectations=False) + claims)
     assert not Runner().run(scenario, 1).succeeded
 
 

@@ -173,6 +173,7 @@ class _Parser:
         head = re.match(r"\s*# (.+)\n\s*((?:(?!```|#).+\n)+)", text)
         if head is None:
             self._fail("expected a line '# Title', and a paragraph that summarizes the document")
+        title, summary = head.groups()
         parsers: dict[str, Callable[[str, list[str]], Block]] = {
             "scenario": self._scenario,
             "predict": self._predict,
@@ -185,19 +186,21 @@ class _Parser:
         at = head.end()
         for fence in _FENCE.finditer(text, at):
             blocks += self._prose(text, at, fence.start())
-            self._line, at = text.count("\n", 0, fence.start()) + 1, fence.end()
-            lines = [line.rstrip() for line in fence[3].splitlines() if line.strip()]
+            self._line = text.count("\n", 0, fence.start()) + 1
+            at = fence.end()
+            kind, header, body = fence.groups()
+            lines = [line.rstrip() for line in body.splitlines() if line.strip()]
             if any(line.startswith("```") for line in lines):
                 self._fail("this block is not closed")
-            if fence[1] == "view":
+            if kind == "view":
                 self._view = _joined(lines)
             else:
-                blocks.append(parsers[fence[1]](fence[2].strip(), lines))
+                blocks.append(parsers[kind](header.strip(), lines))
         blocks += self._prose(text, at, len(text))
         return {
             "name": self._name,
-            "title": head[1].strip(),
-            "summary": _joined([head[2]]),
+            "title": title.strip(),
+            "summary": _joined([summary]),
             "blocks": blocks,
             "experiments": self._experiments,
         }
@@ -262,14 +265,18 @@ class _Parser:
             if change.startswith("+ "):
                 lines.insert(at, change[2:])
                 at += 1
-            elif not change.startswith("- "):
-                self._fail(f"expected '+ ' or '- ' before {change!r}")
-            elif (statement := _statement(change[2:])) in (statements := [*map(_statement, lines)]):
-                at = statements.index(statement)
+            elif change.startswith("- "):
+                at = self._index_of(_statement(change[2:]), lines)
                 del lines[at]
             else:
-                self._fail(f"cannot remove {statement!r}: the scenario has no such line")
+                self._fail(f"expected '+ ' or '- ' before {change!r}")
         return lines
+
+    def _index_of(self, statement: str, lines: list[str]) -> int:
+        for at, line in enumerate(lines):
+            if _statement(line) == statement:
+                return at
+        self._fail(f"cannot remove {statement!r}: the scenario has no such line")
 
     # Blocks
 
@@ -328,7 +335,8 @@ class _Parser:
         }
 
     def _compare(self, header: str, lines: list[str]) -> Comparison:
-        names, fields = header.split(), self._fields(lines, ("simulator only",))
+        names = header.split()
+        fields = self._fields(lines, ("simulator only",))
         if len(names) != 2:
             self._fail("expected 'compare NAME NAME'")
         for name in names:
@@ -336,7 +344,9 @@ class _Parser:
         return {
             "type": "compare",
             "experiments": names,
-            "rows": [{"label": one, "measure": other} for one, other in self._pairs(fields[""])],
+            "rows": [
+                {"label": label, "measure": measure} for label, measure in self._pairs(fields[""])
+            ],
             "simulator_only": _joined(fields["simulator only"]),
         }
 

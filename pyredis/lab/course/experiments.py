@@ -10,19 +10,21 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from string import ascii_lowercase
 from typing import TYPE_CHECKING, Final, TypedDict
 
-from pyredis.lab.course.document import CourseError, Document, Prediction, Task
+from pyredis.lab.course.document import Caption, CourseError, Document, Prediction, Task
+from pyredis.lab.course.feedback import describe_failure
 from pyredis.lab.course.library import find_code
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario import conditions
 from pyredis.lab.scenario.expect import check_condition
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.vocabulary import COUNTERS, DURATIONS
+from pyredis.lab.scenario.vocabulary import DURATIONS
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.counterfactual import Inquiry, finish
-from pyredis.lab.story.queries import states_at
+from pyredis.lab.story.queries import is_raft_member, states_at
 from pyredis.lab.story.recorder import record
 from pyredis.lab.world.world import US_PER_S
 from pyredis.protocol.client.info import parse_info
@@ -30,27 +32,10 @@ from pyredis.protocol.client.replies import show, text
 
 if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
-    from pyredis.lab.story.format import Event, Story
+    from pyredis.lab.story.format import Event, State, Story
 
 _EVENT_CONDITION: Final = re.compile(r"(no )?event (.+)")
-_RELATIONS: Final = {
-    "==": "be",
-    "!=": "not be",
-    "in": "be one of",
-    "contains": "contain",
-    "lacks": "lack",
-    "<": "be less than",
-    "<=": "be at most",
-    ">": "be more than",
-    ">=": "be at least",
-}
-_MISSED_GOAL: Final = re.compile(
-    rf"expect (at \S+ )?(.+) ({'|'.join(_RELATIONS)}) (.+?): "
-    r"(?:found|the longest \w+ lasted) '?(.*?)'?",
-    re.S,
-)
 _NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
-_CHOICE_LETTERS: Final = "abcdefghijklmnopqrstuvwxyz"
 
 
 class Scene(TypedDict):
@@ -89,7 +74,7 @@ class Attempt(TypedDict):
 
 
 def scenario_text(
-    document: Document, name: str, with_expectations: bool = True, added: Sequence[str] = ()
+    document: Document, name: str, *, with_expectations: bool = True, added: Sequence[str] = ()
 ) -> str:
     """Return an experiment as a scenario file, with a student's lines ``added``.
 
@@ -100,13 +85,15 @@ def scenario_text(
         names = ", ".join(document["experiments"])
         raise CourseError(f"{document['name']} has no scenario {name!r}; choose from {names}")
     lines = [f"title {document['title']} ({name})", *experiment["text"].splitlines(), *added]
-    lines += experiment["expectations"] if with_expectations else []
-    lines += [f"view {experiment['view']}"] if experiment["view"] else []
+    if with_expectations:
+        lines += experiment["expectations"]
+    if experiment["view"]:
+        lines.append(f"view {experiment['view']}")
     return "\n".join([*lines, ""])
 
 
 def run_experiment(
-    document: Document, name: str, seed: int = 1, finds_causes: bool = False
+    document: Document, name: str, seed: int = 1, *, finds_causes: bool = False
 ) -> Result:
     """Run an experiment, and bind the document's captions and questions to the run.
 
@@ -115,7 +102,8 @@ def run_experiment(
     source = scenario_text(document, name)
     scenario, runner = _prepare(document, name, source)
     runs: list[Simulation] = []
-    _, story = recording = record(scenario, seed, runner, on_end=runs.append)
+    recording = record(scenario, seed, runner, on_end=runs.append)
+    story = recording.story
     if finds_causes:
         finish(Inquiry(recording, runner).of_harm())
     result: Result = {"story": story, "scenes": [], "unmatched": [], "holds": {}, "values": {}}
@@ -125,26 +113,37 @@ def run_experiment(
             for row in block["rows"]:
                 result["values"][row["measure"]] = queries.value(row["measure"])
         elif block["type"] == "predict" and block["experiment"] == name:
-            if block["measure"]:
-                result["values"][block["measure"]] = queries.value(block["measure"])
-            for condition in filter(None, (each["condition"] for each in block["choices"])):
-                result["holds"][condition] = queries.holds(condition)
+            _evaluate_prediction(block, queries, result)
         elif block["type"] == "watch" and block["experiment"] == name:
-            start = 0
-            for caption in block["captions"]:
-                if event := _find_event(story["events"][start:], caption["pattern"]):
-                    result["scenes"].append(_scene(story, event, caption["text"]))
-                    start = event["id"] + 1
-                else:
-                    result["unmatched"].append(caption["pattern"])
+            _bind_captions(block["captions"], result)
     return result
+
+
+def _evaluate_prediction(prediction: Prediction, queries: _Queries, result: Result) -> None:
+    if measure := prediction["measure"]:
+        result["values"][measure] = queries.value(measure)
+    for choice in prediction["choices"]:
+        if condition := choice["condition"]:
+            result["holds"][condition] = queries.holds(condition)
+
+
+def _bind_captions(captions: Sequence[Caption], result: Result) -> None:
+    """Add a scene for each caption, at the first matching event after the previous scene."""
+    story = result["story"]
+    start = 0
+    for caption in captions:
+        if event := _find_event(story["events"][start:], caption["pattern"]):
+            result["scenes"].append(_scene(story, event, caption["text"]))
+            start = event["id"] + 1
+        else:
+            result["unmatched"].append(caption["pattern"])
 
 
 def judge(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
     """Compare a number, or the index of a choice, with the run. None is never right."""
     if prediction["choices"]:
         right = _right_choices(prediction, result)
-        shown = (f"{_CHOICE_LETTERS[at]}) {prediction['choices'][at]['text']}" for at in right)
+        shown = (f"{ascii_lowercase[at]}) {prediction['choices'][at]['text']}" for at in right)
         return {"is_right": answer in right, "answer": "; ".join(shown) or "none of the choices"}
     value = result["values"][prediction["measure"]]
     number = _NUMBER.fullmatch(value.removesuffix(" s"))
@@ -162,17 +161,14 @@ def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = 1)
             allowed = " or ".join(f"'{each.replace('*', '...')}'" for each in task["allowed"])
             return _refused(f"in this task a line must begin with {allowed}")
     goal = document["experiments"][task["experiment"]]["expectations"]
-    source = scenario_text(document, task["base"], False, lines) + "\n".join([*goal, ""])
+    source = scenario_text(document, task["base"], with_expectations=False, added=lines)
+    source += "\n".join([*goal, ""])
     try:
         scenario, runner = _prepare(document, task["experiment"], source)
     except CourseError as error:
         return _refused(str(error).partition(": ")[2])
     outcome, story = record(scenario, seed, runner)
-    problem = "".join(_in_words(each.text) for each in outcome.violations[:1])
-    if problem:  # an error reply, such as that to a mistyped command, is often the reason
-        refusals = [each for each in outcome.remarks if each.startswith("refused at ")]
-        problem += "".join(f". A command was {each}" for each in refusals[:1])
-    return {"is_solved": outcome.succeeded, "problem": problem, "story": story}
+    return {"is_solved": outcome.succeeded, "problem": describe_failure(outcome), "story": story}
 
 
 def check_document(document: Document, seed: int = 1) -> Iterator[str]:
@@ -182,27 +178,43 @@ def check_document(document: Document, seed: int = 1) -> Iterator[str]:
     """
     results = {name: run_experiment(document, name, seed) for name in document["experiments"]}
     for name, result in results.items():
-        is_unsafe = bool(document["experiments"][name]["without"])  # invariants may then fail
-        for event in result["story"]["events"]:
-            if event["type"] == "violation" and (event["kind"] == "expectation" or not is_unsafe):
-                yield f"{name}: {event['text']}"
-        yield from (f"{name}: no event matches '{each}'" for each in result["unmatched"])
+        yield from _check_run(document, name, result)
     for block in document["blocks"]:
         if block["type"] == "predict":
-            name = block["experiment"]
-            if block["choices"] and (count := len(_right_choices(block, results[name]))) != 1:
-                yield f"{name}: {count} choices are right for '{block['question']}'"
-            value = results[name]["values"].get(block["measure"], "0")
-            if not _NUMBER.fullmatch(value.removesuffix(" s")):
-                yield f"{name}: '{block['measure']}' is not a number: {value}"
+            yield from _check_prediction(block, results[block["experiment"]])
         elif block["type"] == "task":
-            if attempt(document, block, [], seed)["is_solved"]:
-                yield f"{block['experiment']}: the goal is reached without any change"
-            if problem := attempt(document, block, block["solution"], seed)["problem"]:
-                yield f"{block['experiment']}: the solution is not accepted: {problem}"
+            yield from _check_task(document, block, seed)
         elif block["type"] == "reading":
             for reference in block["code"]:
                 find_code(reference["target"])
+
+
+def _check_run(document: Document, name: str, result: Result) -> Iterator[str]:
+    is_unsafe = bool(document["experiments"][name]["without"])  # Invariants may then fail.
+    for event in result["story"]["events"]:
+        if event["type"] == "violation" and (event["kind"] == "expectation" or not is_unsafe):
+            yield f"{name}: {event['text']}"
+    for pattern in result["unmatched"]:
+        yield f"{name}: no event matches '{pattern}'"
+
+
+def _check_prediction(prediction: Prediction, result: Result) -> Iterator[str]:
+    name = prediction["experiment"]
+    if prediction["choices"]:
+        count = len(_right_choices(prediction, result))
+        if count != 1:
+            yield f"{name}: {count} choices are right for '{prediction['question']}'"
+    elif measure := prediction["measure"]:
+        value = result["values"][measure]
+        if not _NUMBER.fullmatch(value.removesuffix(" s")):
+            yield f"{name}: '{measure}' is not a number: {value}"
+
+
+def _check_task(document: Document, task: Task, seed: int) -> Iterator[str]:
+    if attempt(document, task, [], seed)["is_solved"]:
+        yield f"{task['experiment']}: the goal is reached without any change"
+    if problem := attempt(document, task, task["solution"], seed)["problem"]:
+        yield f"{task['experiment']}: the solution is not accepted: {problem}"
 
 
 def _prepare(document: Document, name: str, source: str) -> tuple[Scenario, Runner]:
@@ -214,32 +226,20 @@ def _prepare(document: Document, name: str, source: str) -> tuple[Scenario, Runn
     except ScenarioError as error:
         raise CourseError(f"{place}: {_quote_line(error, source)}") from error
     runner = Runner(KINDS[scenario.kind], tuple(document["experiments"][name]["without"]))
-    for unknown in set(runner.disabled) - {each.name for each in runner.kind.safeguards}:
-        raise CourseError(f"{place}: there is no safeguard {unknown!r}")
+    known = {safeguard.name for safeguard in runner.kind.safeguards}
+    for safeguard in runner.disabled:
+        if safeguard not in known:
+            raise CourseError(f"{place}: there is no safeguard {safeguard!r}")
     return scenario, runner
 
 
 def _quote_line(error: ScenarioError, source: str) -> str:
     """Return a parser's message with the line itself, since its number is not the document's."""
-    match = re.fullmatch(r"(?:, line (\d+))?: (.*)", str(error), re.S)
-    if match is None or match[1] is None:
+    match = re.fullmatch(r", line (?P<number>\d+): (?P<problem>.*)", str(error), re.S)
+    if match is None:
         return str(error).removeprefix(": ")
-    return f"in '{source.splitlines()[int(match[1]) - 1]}': {match[2]}"
-
-
-def _in_words(violation: str) -> str:
-    """Return a missed goal as a sentence; any other violation stays as it is."""
-    match = _MISSED_GOAL.fullmatch(violation)
-    if match is None:  # such as "expect served: REASON"
-        return violation.partition(": ")[2] if violation.startswith("expect ") else violation
-    when, what, operator, wanted, found = match.groups("")
-    if node := re.fullmatch(r"(\w+) INFO \w+ (\w+)", what):
-        what = f"{node[2]} of {node[1]}"
-    elif command := re.fullmatch(r"(\w+): (.+)", what):
-        what = f"reply of {command[1]} to {command[2]}"
-    elif what.partition(" ")[0] in (*COUNTERS, "checks", "events"):
-        what = "number of " + re.sub(r"(?<=^lost)-|(?<=^full)-|(?<=^partial)-", " ", what)
-    return f"{when}the {what} is {found}, but should {_RELATIONS[operator]} {wanted}"
+    line = source.splitlines()[int(match["number"]) - 1]
+    return f"in '{line}': {match['problem']}"
 
 
 def _refused(problem: str) -> Attempt:
@@ -263,25 +263,26 @@ def _find_event(events: Sequence[Event], pattern: str) -> Event | None:
 
 
 def _scene(story: Story, event: Event, caption: str) -> Scene:
-    states, nodes = states_at(story, event["time"]), []
-    for name in (node["name"] for node in story["nodes"] if node["type"] == "data"):
-        state = states[name]
-        if state.get("status") != "up":
-            nodes.append(f"{name}: {state.get('status', 'down')}")
-        elif "log" in state:  # a member of a Raft group
-            role = "leader" if state["role"] == "primary" else state.get("phase") or "follower"
-            nodes.append(f"{name}: {role} in term {state['epoch']}")
-        elif state.get("role") == "replica":
-            nodes.append(f"{name}: replica of {state.get('primary')}")
-        else:
-            nodes.append(f"{name}: {state.get('role', 'starting')}")
+    states = states_at(story, event["time"])
+    names = [node["name"] for node in story["nodes"] if node["type"] == "data"]
     return {
         "event": event["id"],
         "time": event["time"],
         "sentence": event["text"],
         "caption": caption,
-        "nodes": nodes,
+        "nodes": [f"{name}: {_role(states[name])}" for name in names],
     }
+
+
+def _role(state: State) -> str:
+    if state.get("status") != "up":
+        return state.get("status", "down")
+    if is_raft_member(state):
+        role = "leader" if state["role"] == "primary" else state.get("phase") or "follower"
+        return f"{role} in term {state['epoch']}"
+    if state.get("role") == "replica":
+        return f"replica of {state.get('primary')}"
+    return state.get("role", "starting")
 
 
 class _Queries:
@@ -296,7 +297,9 @@ class _Queries:
     def holds(self, condition: str) -> bool:
         """Return whether a condition holds. Raises CourseError if it is invalid."""
         if match := _EVENT_CONDITION.fullmatch(condition):
-            return (_find_event(self._events, match[2]) is None) == bool(match[1])
+            negation, pattern = match.groups()
+            event = _find_event(self._events, pattern)
+            return event is None if negation else event is not None
         return not check_condition(self._parse(condition), self._run)
 
     def value(self, measure: str) -> str:

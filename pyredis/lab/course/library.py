@@ -64,7 +64,9 @@ def find_code(target: str) -> Code:
         found = next((each for each in definitions if each.name == name), None)
         if found is None:
             raise CourseError(f"{target}: the file does not define {name!r}")
-        body, line, end = found.body, found.lineno, found.end_lineno
+        body = found.body
+        line = found.lineno
+        end = found.end_lineno
     return {
         "file": str(resource),
         "line": line,
@@ -74,7 +76,9 @@ def find_code(target: str) -> Code:
 
 def _paths(kind: Kind) -> list[tuple[str, Path]]:
     """Return the name and the file of each document, in the order of their numbers."""
-    roots = filter(None, (os.path.dirname(__file__), os.environ.get("PYREDIS_COURSE")))
+    roots = [Path(__file__).parent]
+    if own_course := os.environ.get("PYREDIS_COURSE"):
+        roots.append(Path(own_course))
     paths = (path for root in roots for path in sorted(Path(root, f"{kind}s").glob("*.md")))
     return [(re.sub(r"^\d+-", "", path.stem), path) for path in paths]
 

@@ -31,6 +31,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
 
+from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
 from pyredis.lab.scenario.parser import parse_scenario
@@ -92,7 +93,9 @@ class _Run:
         if experiment == self.experiment:
             return []
         old = self.experiment.scenario.rstrip() + "\n"
-        if experiment[1:] != self.experiment[1:] or not experiment.scenario.startswith(old):
+        if experiment.seed != self.experiment.seed or experiment.without != self.experiment.without:
+            return None
+        if not experiment.scenario.startswith(old):
             return None
         added = [step for step in scenario.steps if step.line > old.count("\n")]
         kept = tuple(step for step in scenario.steps if step not in added)
@@ -114,19 +117,18 @@ class Sandbox:
         self.first = first or Experiment(editing.add_client(group, US_PER_S))
         self._examples = dict(examples or {})
         self._runs: list[_Run] = []  # the most recently used comes last
-        self._finished: dict[
-            Experiment, Recording
-        ] = {}  # the last one, until its causes are sought
-        self._inquiries: dict[Experiment, Iterator[Json]] = {}  # the last one
+        # These two hold one entry at most: that of the latest experiment.
+        self._finished: dict[Experiment, Recording] = {}  # until its causes are requested
+        self._inquiries: dict[Experiment, Iterator[Json]] = {}  # the responses to ``causes``
         self.handlers: dict[str, Callable[[Json], Json]] = {
             "open": self._open,
             "new-group": _new_group,
             "add-step": _add_step,
-            "add-client": lambda r: {"scenario": editing.add_client(_text(r), _time(r, "time"))},
-            "extend": lambda r: {"scenario": editing.extend(_text(r))},
-            "remove-expectations": lambda r: {"scenario": editing.remove_expectations(_text(r))},
+            "add-client": _add_client,
+            "extend": _extend,
+            "remove-expectations": _remove_expectations,
             "run": self._run,
-            "prepare": lambda request: {"progress": self._advance(request)[1]},
+            "prepare": self._prepare,
             "causes": self._causes,
         }
 
@@ -180,21 +182,23 @@ class Sandbox:
         if not run.recording.is_over:
             return {"progress": 1, "story": run.recording.so_far(), "complete": False, "notes": []}
         self._runs.remove(run)
-        outcome, story = recording = run.recording.finish()
+        recording = run.recording.finish()
         self._finished = {run.experiment: recording}
-        notes = [{"text": each, "type": "remark", "line": 0} for each in outcome.remarks]
-        for each in outcome.violations[:1]:
-            text = f"The run stopped at {each.time_us / US_PER_S:g} s. {each.text}"
-            kind = "expectation" if each.line else "violation"
-            notes = [{"text": text, "type": kind, "line": each.line}]
-        return {"progress": 1, "story": story, "complete": True, "notes": notes}
+        notes = _notes(recording.outcome)
+        return {"progress": 1, "story": recording.story, "complete": True, "notes": notes}
+
+    def _prepare(self, request: Json) -> Json:
+        _, progress = self._advance(request)
+        return {"progress": progress}
 
     def _causes(self, request: Json) -> Json:
         experiment = _experiment(request)
         if experiment not in self._inquiries:
             self._inquiries = {experiment: self._inquire(experiment)}
-        responses = self._inquiries.pop(experiment)  # an error ends them, and so does the story
-        if "story" not in (response := next(responses)):
+        # The iterator is put back only if it can go on: an error ends it, and so does the story.
+        responses = self._inquiries.pop(experiment)
+        response = next(responses)
+        if "story" not in response:
             self._inquiries[experiment] = responses
         return response
 
@@ -226,11 +230,12 @@ class Sandbox:
         """Return the most advanced run that is not past ``until_us``, or else a new one."""
         known = [run.scenario for run in self._runs if run.experiment == experiment]
         scenario = known[0] if known else experiment.parse()
-        for run in sorted(self._runs, key=lambda each: -each.recording.now_us):
+        for run in sorted(self._runs, key=lambda each: each.recording.now_us, reverse=True):
             steps = run.added_steps(experiment, scenario)
             if steps is not None and run.recording.now_us <= until_us:
                 self._runs.remove(run)
-                run.experiment, run.scenario = experiment, scenario
+                run.experiment = experiment
+                run.scenario = scenario
                 run.recording.add_steps(steps)
                 break
         else:
@@ -265,13 +270,14 @@ def _time(request: Json, name: str) -> int:
 
 
 def _new_group(request: Json) -> Json:
-    kind, given = field(request, "kind", str), field(request, "sizes", dict)
+    kind = field(request, "kind", str)
+    given = field(request, "sizes", dict)
     if kind not in editing.SIZES:
         raise RequestError("The request has no valid kind.")
     sizes = {name: field(given, name, int) for name in editing.SIZES[kind]}
-    for name, (low, _, high) in editing.SIZES[kind].items():
-        if not low <= sizes[name] <= high:
-            raise RequestError(f"The number of {name} must be from {low} to {high}.")
+    for name, size in editing.SIZES[kind].items():
+        if not size.least <= sizes[name] <= size.most:
+            raise RequestError(f"The number of {name} must be from {size.least} to {size.most}.")
     return {"scenario": editing.new_group(kind, sizes)}
 
 
@@ -280,18 +286,44 @@ def _add_step(request: Json) -> Json:
     return {"scenario": editing.add_step(_text(request), _time(request, "time"), action)}
 
 
+def _add_client(request: Json) -> Json:
+    return {"scenario": editing.add_client(_text(request), _time(request, "time"))}
+
+
+def _extend(request: Json) -> Json:
+    return {"scenario": editing.extend(_text(request))}
+
+
+def _remove_expectations(request: Json) -> Json:
+    return {"scenario": editing.remove_expectations(_text(request))}
+
+
+def _notes(outcome: Outcome) -> list[Json]:
+    """Return the violation that has stopped a run, or else the remarks on it."""
+    if not outcome.violations:
+        return [{"text": remark, "type": "remark", "line": 0} for remark in outcome.remarks]
+    violation = outcome.violations[0]
+    text = f"The run stopped at {violation.time_us / US_PER_S:g} s. {violation.text}"
+    kind = "expectation" if violation.line else "violation"
+    return [{"text": text, "type": kind, "line": violation.line}]
+
+
+def _too_large(limit: str) -> RequestError:
+    return RequestError(f"The sandbox allows at most {limit}; use 'pyredis lab run'.")
+
+
 def _check_limits(scenario: Scenario) -> None:
     """Raise RequestError if a scenario is too large for a page, or needs what is not installed."""
+    # The expected number of random faults: the length of each block over its mean interval.
     faults = sum(
         (each.end_us - each.start_us) * 2 // max(1, sum(each.every_us)) for each in scenario.faults
     )
-    for excess, limit in (
-        (len(scenario.servers) + len(scenario.loads) > _HOSTS_MAX, f"{_HOSTS_MAX} hosts"),
-        (len(scenario.steps) + faults > _STEPS_MAX, f"{_STEPS_MAX} steps"),
-        (scenario.end_us > _END_MAX_US, f"a length of {show_time(_END_MAX_US)}"),
-    ):
-        if excess:
-            raise RequestError(f"The sandbox allows at most {limit}; use 'pyredis lab run'.")
+    if len(scenario.servers) + len(scenario.loads) > _HOSTS_MAX:
+        raise _too_large(f"{_HOSTS_MAX} hosts")
+    if len(scenario.steps) + faults > _STEPS_MAX:
+        raise _too_large(f"{_STEPS_MAX} steps")
+    if scenario.end_us > _END_MAX_US:
+        raise _too_large(f"a length of {show_time(_END_MAX_US)}")
     commands = [each.argv[0].upper() for each in scenario.commands]
     has_scripts = any("scripts" in load.mix for load in scenario.loads)
     needs_lua = has_scripts or any(each.startswith(_LUA_COMMANDS) for each in commands)

@@ -27,7 +27,8 @@ _LINK: Final = re.compile(r"https?://|#(lesson|pitfall|exercise)/")
 
 def catalog() -> Json:
     """Return the items of the course by kind. Raises CourseError or ExerciseError."""
-    documents, exercises = {kind: installed(kind) for kind in _KINDS}, all_exercises()
+    documents = {kind: installed(kind) for kind in _KINDS}
+    exercises = all_exercises()
     links = {
         f"pyredis lab start {each.name}": (f"#exercise/{each.name}", each.title)
         for each in exercises
@@ -90,15 +91,17 @@ class _Converter:
             texts = (each["text"] for each in block["captions"])
             return {"captions": [[text, self._phrase(text)] for text in texts]}
         if block["type"] == "task":
-            question, hint = map(self._phrase, (block["question"], block["hint"]))
-            return {"question": question, "hint": hint}
+            return {
+                "question": self._phrase(block["question"]),
+                "hint": self._phrase(block["hint"]),
+            }
         if block["type"] == "reading":
             docs = [
                 {"target": each["target"], "note": self._phrase(each["note"])}
                 for each in block["docs"]
                 if _LINK.match(each["target"])
             ]
-            return {"code": [*map(self._code, block["code"])], "docs": docs}
+            return {"code": list(map(self._code, block["code"])), "docs": docs}
         return {}
 
     def _code(self, reference: Reference) -> Json:

@@ -80,7 +80,8 @@ def _text(request: Json) -> str:
 
 
 def _experiment(request: Json) -> Json:
-    document, name = _document(request), field(request, "name", str)
+    document = _document(request)
+    name = field(request, "name", str)
     answers = field(request, "answers", dict)
     if not all(type(each) in (int, float) for each in answers.values()):
         raise RequestError("The request has no valid answers.")
@@ -104,17 +105,19 @@ def _experiment(request: Json) -> Json:
 
 def _attempt(request: Json) -> Json:
     document = _document(request)
-    task = dict(enumerate(document["blocks"])).get(field(request, "block", int))
+    blocks = document["blocks"]
+    index = field(request, "block", int)
+    task = blocks[index] if 0 <= index < len(blocks) else None
     if task is None or task["type"] != "task":
         raise RequestError("The request has no valid block.")
-    lines = [*filter(str.strip, _text(request).replace(";", "\n").splitlines())]
+    lines = [line for line in _text(request).replace(";", "\n").splitlines() if line.strip()]
     if len(lines) > _TASK_LINES_MAX:
         raise RequestError(f"An answer can have at most {_TASK_LINES_MAX} lines.")
     return dict(experiments.attempt(document, task, lines))
 
 
 def _exercise(name: str) -> Exercise:
-    if name.endswith(".toml"):
+    if name.endswith(".toml"):  # ``find_exercise`` would read that file.
         raise RequestError("The request has no valid name.")
     return find_exercise(name)
 
@@ -141,7 +144,7 @@ class _Grades:
         response = next(steps)
         if not response["complete"]:
             self._unfinished[key] = steps
-        for abandoned in [*self._unfinished][:-_GRADES_KEPT]:
+        for abandoned in list(self._unfinished)[:-_GRADES_KEPT]:
             self._unfinished.pop(abandoned).close()
         return response
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from itertools import count
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyredis.base.quorum import majority
 from pyredis.lab.scenario.parser import parse_scenario
@@ -17,13 +17,22 @@ from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.wording import counted
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
+
+class Size(NamedTuple):
+    """The values that the page offers for one size of a group."""
+
+    least: int
+    default: int
+    most: int
+
+
 SIZES: Final = {
-    "sentinels": {"replicas": (1, 2, 4), "sentinels": (1, 3, 5)},
-    "cluster": {"shards": (3, 3, 6), "replicas": (0, 1, 2)},
-    "raft": {"tolerated failures": (1, 1, 3)},
-    "replication": {"replicas": (0, 2, 4)},
+    "sentinels": {"replicas": Size(1, 2, 4), "sentinels": Size(1, 3, 5)},
+    "cluster": {"shards": Size(3, 3, 6), "replicas": Size(0, 1, 2)},
+    "raft": {"tolerated failures": Size(1, 1, 3)},
+    "replication": {"replicas": Size(0, 2, 4)},
 }
-"""For each kind of group, the smallest, the default and the largest value of its sizes."""
+"""The sizes of each kind of group."""
 
 _EXTENSION_US: Final = 10 * US_PER_S
 _TAIL_US: Final = 3 * US_PER_S  # a run is extended if less than this follows a new step

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Final
 
 from pyredis.lab.exercises.library import COURSE_VARIABLE
-from pyredis.lab.web.api import RequestError, Sandbox
+from pyredis.lab.web.api import Json, RequestError, Sandbox
 from pyredis.lab.web.page import app_files
 
 PYODIDE: Final = "pyodide@314.0.8"
@@ -33,8 +33,12 @@ _SHA512: Final = base64.b64decode(
     "74Wq1kXOC+CCEzAfxuRAO701nAcCMLjf8NrwvWpu8S41dVMXwXmLQ05dYB+F4e46AdnGo0oq7YHSVUpHsoarLQ=="
 )
 _PYODIDE_FILES: Final = (
-    *("pyodide.mjs", "pyodide.asm.mjs", "pyodide.asm.wasm", "python_stdlib.zip"),
-    *("pyodide-lock.json", "package.json"),  # the latter names the license and the source
+    "pyodide.mjs",
+    "pyodide.asm.mjs",
+    "pyodide.asm.wasm",
+    "python_stdlib.zip",
+    "pyodide-lock.json",
+    "package.json",  # names the license and the source
 )
 _LIBRARIES: Final = ("msgpack", "sortedcontainers")  # both work as pure Python
 _PACKAGES: Final = ("pyredis", "pyredis.sentinel", "pyredis.cluster")
@@ -47,6 +51,7 @@ _OMITTED: Final = (
     "testbed",
     "lab/web/static",
 )
+"""Folders of ``pyredis`` that the browser does not need, or that are in ``_PACKAGES``."""
 _OWN_COURSE: Final = ("lessons/*.md", "pitfalls/*.md", "exercises/*.toml", "exercises/*.json")
 _GENERATED: Final = (".pyc", ".so", ".pyd")
 
@@ -59,12 +64,11 @@ def site_files(sandbox: Sandbox, pyodide_archive: bytes) -> dict[str, bytes]:
     """Return the files of the site by their relative paths. Raises SiteError or RequestError."""
     pyodide = _unpack_pyodide(pyodide_archive)
     start = sandbox.handle({"type": "open"})
-    request = {**start["experiment"], "without": [*sandbox.first.without], "type": "run"}
-    while "story" not in (result := sandbox.handle(request)):
-        if "error" in result:
-            raise RequestError(result["error"])
-    if "error" in (course := sandbox.handle({"type": "course"})):
-        raise RequestError(course["error"])
+    request = {**start["experiment"], "without": list(sandbox.first.without), "type": "run"}
+    result = _ask(sandbox, request)
+    while "story" not in result:  # Each request does only a part of the run.
+        result = _ask(sandbox, request)
+    course = _ask(sandbox, {"type": "course"})
     return {
         **app_files("app/site.js", "pyredis lab"),
         "start.json": json.dumps({**start, "result": result}, separators=(",", ":")).encode(),
@@ -72,6 +76,13 @@ def site_files(sandbox: Sandbox, pyodide_archive: bytes) -> dict[str, bytes]:
         "pyredis.zip": _zip(dict(_sources())),
         **pyodide,
     }
+
+
+def _ask(sandbox: Sandbox, request: Json) -> Json:
+    response = sandbox.handle(request)
+    if "error" in response:
+        raise RequestError(response["error"])
+    return response
 
 
 def _unpack_pyodide(archive: bytes) -> dict[str, bytes]:
@@ -97,8 +108,9 @@ def _sources() -> Iterator[tuple[str, bytes]]:
                 name = f"{package.replace('.', '/')}/{path.relative_to(root).as_posix()}"
                 yield name, path.read_bytes()
     if course := os.environ.get(COURSE_VARIABLE):
-        for path in (path for pattern in _OWN_COURSE for path in Path(course).glob(pattern)):
-            yield f"own-course/{path.parent.name}/{path.name}", path.read_bytes()
+        for pattern in _OWN_COURSE:
+            for path in Path(course).glob(pattern):
+                yield f"own-course/{path.parent.name}/{path.name}", path.read_bytes()
     for library in _LIBRARIES:
         for file in metadata.files(library) or ():
             if file.suffix == ".py" or file.name.startswith(("LICENSE", "COPYING")):

@@ -53,7 +53,9 @@ def _read_text(name: str) -> str:
     if not path.exists() and kind in ("lesson", "pitfall") and "/" in rest:
         document, _, experiment = rest.rpartition("/")
         # A lesson's scenarios are there to be changed, so the author's claims are left out.
-        return scenario_text(find(cast("Kind", kind), document), experiment, kind == "pitfall")
+        return scenario_text(
+            find(cast("Kind", kind), document), experiment, with_expectations=kind == "pitfall"
+        )
     if not path.exists() and (SHIPPED / f"{name}.txt").exists():
         path = SHIPPED / f"{name}.txt"
     try:

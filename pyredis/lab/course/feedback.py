@@ -1,0 +1,85 @@
+"""What a student is told about an attempt at a task that has not reached the goal."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.scenario import conditions
+from pyredis.lab.scenario.comparison import Comparison
+from pyredis.lab.scenario.model import Expectation
+from pyredis.lab.scenario.render import show_expectation
+from pyredis.lab.scenario.tokenizer import quote, show_time
+from pyredis.lab.scenario.vocabulary import Operator
+
+_RELATIONS: Final[dict[Operator, str]] = {
+    "==": "be",
+    "!=": "not be",
+    "in": "be one of",
+    "contains": "contain",
+    "lacks": "lack",
+    "<": "be less than",
+    "<=": "be at most",
+    ">": "be more than",
+    ">=": "be at least",
+}
+_FOUND: Final = re.compile(r"(?:found|the longest \w+ lasted) '?(?P<value>.*?)'?", re.S)
+"""The reasons of ``check_condition`` that quote a value."""
+
+
+def describe_failure(outcome: Outcome) -> str:
+    """Return why a run has failed; "" if it has not."""
+    if not outcome.violations:
+        return ""
+    violation = outcome.violations[0]
+    problem = violation.text
+    for goal in outcome.scenario.expectations:
+        is_plain_expect = goal.within_us is None and goal.until_us is None
+        if goal.line == violation.line and is_plain_expect:
+            reason = violation.text.removeprefix(f"{show_expectation(goal)}: ")
+            problem = _missed_goal(goal, reason)
+    # An error reply, such as that to a mistyped command, is often the reason.
+    for remark in outcome.remarks:
+        if remark.startswith("refused at "):
+            return f"{problem}. A command was {remark}"
+    return problem
+
+
+def _missed_goal(goal: Expectation, reason: str) -> str:
+    """Return a sentence such as "the number of lost writes is 6, but should be 0"."""
+    condition = goal.condition
+    if isinstance(condition, conditions.LongestWait):
+        comparison = Comparison(condition.operator, show_time(condition.limit_us))
+    elif isinstance(condition, conditions.ValueCondition):
+        comparison = condition.comparison
+    else:
+        return reason
+    found = _FOUND.fullmatch(reason)
+    if found is None:
+        if isinstance(condition, conditions.CommandReply):
+            return f"{_command(condition)} {comparison}: {reason}"
+        return reason
+    when = "" if goal.time_us is None else f"at {show_time(goal.time_us)} "
+    wanted = f"{_RELATIONS[comparison.operator]} {quote(comparison.value)}"
+    return f"{when}the {_subject(condition, comparison)} is {found['value']}, but should {wanted}"
+
+
+def _command(condition: conditions.CommandReply) -> str:
+    return " ".join(map(quote, condition.argv))
+
+
+def _subject(condition: conditions.Condition, comparison: Comparison) -> str:
+    """Return a noun phrase for what a condition compares."""
+    left_side = str(condition).removesuffix(f" {comparison}")
+    match condition:
+        case conditions.InfoField(server=server, field=field):
+            return f"{field} of {server}"
+        case conditions.CommandReply(server):
+            return f"reply of {server} to {_command(condition)}"
+        case conditions.Count("lost-writes" | "lost-confirmed" | "full-syncs" | "partial-syncs"):
+            return f"number of {left_side.replace('-', ' ')}"
+        case conditions.Count() | conditions.CheckCount() | conditions.EventCount():
+            return f"number of {left_side}"
+        case _:
+            return left_side
