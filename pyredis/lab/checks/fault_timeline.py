@@ -57,15 +57,6 @@ class FaultTimeline:
         late = (each.late_us for each in self._routes(node, others))
         return max([self.fault_free_since_us(node, others), *late])
 
-    def reached(self, node: SimNode, others: Iterable[SimNode]) -> list[SimNode]:
-        """Return those of ``others`` that run and can exchange packets with ``node``."""
-        return [
-            each
-            for each in others
-            if each.state is ProcessState.UP
-            and not any(way.blocked for way in self._routes(node, [each]))
-        ]
-
     def _routes(self, node: SimNode, others: Iterable[SimNode]) -> list[Route]:
         routes = self._network.routes
         names = [each.name for each in others]

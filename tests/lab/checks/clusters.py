@@ -4,30 +4,39 @@ from __future__ import annotations
 
 from typing import Any
 
+from pyredis.cluster.model import events
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import ALL, slot_of
 from pyredis.config.ha_extensions import ALL as EXTENSIONS
 from pyredis.lab.cluster.checks import ClusterChecks
-from tests.lab.checks.stubs import Changes, Run, Stub, event
+from tests.lab.checks.stubs import Stub, StubDataNode, StubRun
 
 SLOT = slot_of(b"ledger:w")
 SLOTS = {"a": 1 << SLOT, "b": 0b1111, "c": ALL & ~(1 << SLOT | 0b1111), "d": 0, "e": 0}
 
 
-class View(Stub):
+class ClusterView:
     """What the node ``name`` knows about the cluster."""
 
     def __init__(self, name: str) -> None:
         self.nodes = {each.upper(): KnownNode(each.upper(), each, 6379) for each in SLOTS}
         for epoch, known in enumerate(self.nodes.values(), 1):
-            known.slots, known.config_epoch, known.shard_id = SLOTS[known.host], epoch, known.id
+            known.slots = SLOTS[known.host]
+            known.config_epoch = epoch
+            known.shard_id = known.id
             if not known.slots:
-                known.is_replica, known.primary, known.shard_id = True, self.nodes["A"], "A"
+                known.is_replica = True
+                known.primary = self.nodes["A"]
+                known.shard_id = "A"
         self.myself = self.nodes[name.upper()]
-        self.current_epoch, self.last_vote_epoch, self.is_ok = 5, 0, True
+        self.current_epoch = 5
+        self.last_vote_epoch = 0
+        self.is_ok = True
         self.migrating: dict[int, Any] = {}
         self.importing: dict[int, Any] = {}
-        self.election, self.data_age_ms, self.now_ms = None, 0, 0
+        self.election = None
+        self.data_age_ms = 0
+        self.now_ms = 0
         self.server = Stub(silence_ms=lambda: self.data_age_ms)
         self.settings = Stub(cluster_manual_failover_timeout=2500)
 
@@ -35,22 +44,25 @@ class View(Stub):
         return [each for each in self.nodes.values() if each.is_voter]
 
 
-class Cluster(Run):
+class ClusterRun(StubRun):
     """The primaries a, b and c, and the replicas d and e of a. The node timeout is 2 s.
 
-    The ID of a node is its name in upper case. ``a.me`` is the record that a has of itself, and
-    ``b.sees.a`` the one that b has of a. The key of the client w is in the only slot of a.
+    The ID of a node is its name in upper case. ``a.myself`` is the record that a has of itself,
+    and ``b.sees.a`` the one that b has of a. The key of the client w is in the only slot of a.
     """
 
     def __init__(self) -> None:
         super().__init__(" ".join(SLOTS))
         self.scenario.shards = [("a", "d", "e"), ("b",), ("c",)]
         for node in self.nodes.values():
-            node.cluster = View(node.name)
-            node.me = node.cluster.myself
+            node.cluster = ClusterView(node.name)
+            node.myself = node.cluster.myself
             node.sees = Stub(**{each.host: each for each in node.cluster.nodes.values()})
-            node.vote, node.is_watched, node.knows_others = (0, None), False, True
-            node.clock, node.engine.monotonic_ms = Stub(monotonic_us=lambda: 7000), 7
+            node.vote = (0, None)
+            node.is_watched = False
+            node.knows_others = True
+            node.clock = Stub(monotonic_us=lambda: 7000)
+            vars(node.engine).update(monotonic_ms=7)
             vars(node.config).update(
                 cluster_node_timeout=2000,
                 cluster_replica_no_failover=False,
@@ -65,18 +77,26 @@ class Cluster(Run):
         self.d.follow(self.a)
         self.e.follow(self.a)
         self.copies = Stub(owners={}, of={})
-        self.checkers.loss_checker = Stub(copies=self.copies)
+        vars(self.checkers).update(loss_checker=Stub(copies=self.copies))
         self.checks = ClusterChecks(self)
         self.liveness = self.checks.liveness
         for node in (self.d, self.e):
             node.on_change(node)
         self.checkers.checks_made["epoch"] = 0
 
-    def decide(self, node: Any, kind: type, **fields: Any) -> None:
-        node.decisions.append((self.world.now_us, event(kind, **fields)))
+    def decide(self, node: StubDataNode, kind: type, **fields: Any) -> None:
+        """Make a node report a decision now."""
+        node.record(self.world.now_us, kind, **fields)
         node.on_change(node)
 
+    def vote(self, voter: StubDataNode, candidate: str, epoch: int) -> None:
+        """Make a node report its vote for the node with the ID ``candidate``."""
+        voter.vote = (epoch, candidate)
+        voter.cluster.last_vote_epoch = epoch
+        voter.on_change(voter)
 
-def agreed(name: str, attribute: str, value: Any) -> Changes:
-    """Return the changes that set an attribute of one node in the views of all."""
-    return {f"{viewer}.sees.{name}.{attribute}": value for viewer in SLOTS}
+    def win(self, node: StubDataNode, epoch: int) -> None:
+        self.decide(node, events.ElectionWon, epoch=epoch)
+
+    def start_failover(self, node: StubDataNode, mode: events.FailoverMode) -> None:
+        self.decide(node, events.ManualFailoverStarted, mode=mode)

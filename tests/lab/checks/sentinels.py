@@ -7,7 +7,7 @@ from typing import Any
 from pyredis.config.ha_extensions import ALL
 from pyredis.lab.sentinel.checks import GroupChecks
 from pyredis.sentinel.model.events import Member, MonitoringStarted, Role
-from tests.lab.checks.stubs import NOW, Run, Stub, event
+from tests.lab.checks.stubs import NOW, Stub, StubHost, StubRun
 
 
 def member(name: str, role: Role = Role.REPLICA) -> Member:
@@ -17,16 +17,21 @@ def member(name: str, role: Role = Role.REPLICA) -> Member:
 PRIMARY = member("a", Role.PRIMARY)
 
 
-class Group(Stub):
+class GroupView:
     """What a Sentinel knows about the group g."""
 
     def __init__(self, primary_host: str) -> None:
-        self.name, self.vote, self.config_epoch = "g", ("", 0), 0
+        self.name = "g"
+        self.vote = ("", 0)
+        self.config_epoch = 0
         self.primary = Stub(host=primary_host, port=6379, is_down=False)
-        self.replicas, self.peers = ["b", "c"], ["one", "another"]
+        self.replicas = ["b", "c"]
+        self.peers = ["one", "another"]
         self.settings = Stub(quorum=2, down_after_ms=2000, failover_timeout_ms=20_000)
-        self.shared = Stub(periods=Stub(info_ms=10_000, election_ms=10_000))
-        self.shared.settings = Stub(ha_extensions=ALL - {"best-copy"}, ha_data_wait=-1)
+        self.shared = Stub(
+            periods=Stub(info_ms=10_000, election_ms=10_000),
+            settings=Stub(ha_extensions=ALL - {"best-copy"}, ha_data_wait=-1),
+        )
         self.failover = Stub(is_active=False)
 
     @property
@@ -37,7 +42,7 @@ class Group(Stub):
         return [self.primary, *map(member, self.replicas)]
 
 
-class Deployment(Run):
+class SentinelRun(StubRun):
     """The primary a and its replicas b and c, monitored by s, t and u since time 0.
 
     The ID of a Sentinel repeats its name, and ``s.group`` is the view of s.
@@ -49,7 +54,7 @@ class Deployment(Run):
         self.c.follow(self.a)
         self.sentinels = [self.s, self.t, self.u]
         for node in self.sentinels:
-            node.group = Group(self.a.host.address)
+            node.group = GroupView(self.a.host.address)
             node.sentinel = Stub(
                 settings=Stub(ha_extensions=ALL, my_id=node.name * 9),
                 groups={"g": node.group},
@@ -61,12 +66,7 @@ class Deployment(Run):
             self.decide(node, MonitoringStarted)
         self.world.now_us = NOW
 
-    def decide(self, node: Any, kind: type, **fields: Any) -> None:
-        """Make a Sentinel report an event of the group g, unless ``fields`` name another."""
-        node.decisions.append((self.world.now_us, event(kind, **{"group": "g"} | fields)))
+    def decide(self, node: StubHost, kind: type, group: str = "g", **fields: Any) -> None:
+        """Make a Sentinel report a decision now."""
+        node.record(self.world.now_us, kind, group=group, **fields)
         node.on_change(node)
-
-
-def everywhere(path: str, value: Any) -> dict[str, Any]:
-    """Return the changes that set one attribute on all Sentinels."""
-    return {f"{name}.{path}": value for name in "stu"}

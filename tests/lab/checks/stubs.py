@@ -1,43 +1,37 @@
 """A simulated run whose servers are plain records, so that a test can put them in any state.
 
-The checkers only read the state of servers. A test builds one case, and a ``table`` lists how each
-row differs from it and what the checker must then say. So a limit can be tested to the microsecond,
-and an excuse with each of its conditions missing. The clock and the network are the real ones.
+The checkers only read the state of servers. A test starts from a healthy run, sets the attributes
+in which its case differs, and asks the checker. So a limit can be tested to the microsecond, and an
+exemption with each of its conditions missing. The clock and the network are the simulator's own.
 
-That the checkers are connected to real servers is tested by whole simulations, as in
+That the checkers are connected to running servers is tested by whole simulations, as in
 ``tests/lab/test_checkers.py``.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Any
-
-import pytest
 
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
 from pyredis.lab.checks.losses import Verdict
 from pyredis.lab.clients.client import ReplyPosition
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.world.network import NetworkSettings, SimNetwork
+from pyredis.lab.world.network import NetworkSettings, Route, SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import World
 
-MS, S = 1000, 1_000_000
+MS = 1000
+S = 1_000_000
 NOW = 100 * S
-UP, DOWN, PAUSED = ProcessState.UP, ProcessState.DOWN, ProcessState.PAUSED
-PASSED, SKIPPED = "checks made: 1", "checks made: 0"
-LOSSY = {"network.settings.loss_ppm": 1}
-
-Changes = dict[str, Any]
-
-
-def table(*rows: tuple[Changes, object]) -> pytest.MarkDecorator:
-    """Parametrize a test with ``changes``, for ``Run.apply``, and the ``expected`` result."""
-    ids = [str(number) for number in range(1, len(rows) + 1)]
-    return pytest.mark.parametrize(("changes", "expected"), rows, ids=ids)
+UP = ProcessState.UP
+DOWN = ProcessState.DOWN
+PAUSED = ProcessState.PAUSED
+# The values of ``StubRun.result`` if there is no violation
+PASSED = "checks made: 1"
+SKIPPED = "checks made: 0"
 
 
 def command(node: str, time_us: int, line: str) -> OperatorCommand:
@@ -52,39 +46,49 @@ def event(kind: type, **fields: Any) -> Any:
     return made
 
 
-def names(nodes: Iterable[Any]) -> str:
-    return " ".join(each.name for each in nodes)
-
-
 class Stub:
     """An object with the given attributes. It is equal only to itself."""
 
     def __init__(self, **attributes: Any) -> None:
         vars(self).update(attributes)
 
+    def __setattr__(self, name: str, value: Any) -> None:
+        # A misspelled attribute would leave the case unchanged, and its test might still pass.
+        assert hasattr(self, name), f"the stub has no attribute {name}"
+        super().__setattr__(name, value)
 
-class Server(Stub):
+
+class StubHost:
     """The host of a data server or a Sentinel, running without faults since time 0."""
 
-    def __init__(self, run: Run, name: str) -> None:
-        self.name, self.world, self.host = name, run.world, run.network.host(name)
-        self.state, self.incarnation, self.end = UP, 1, "killed"
+    def __init__(self, run: StubRun, name: str) -> None:
+        self.name = name
+        self.world = run.world
+        self.host = run.network.host(name)
+        self.state = UP
+        self.incarnation = 1
+        self.end = "killed"
         self.booted_us = self.ended_us = self.paused_us = self.resumed_us = self.fault_free_us = 0
-        self.last_command_us, self.sync_us = -1, 100
+        self.last_command_us = -1
+        self.sync_us = 100
         self.exited_unexpectedly = self.lost_power = self.saved_all = False
         self.decisions: list[tuple[int, Any]] = []
         self.has_snapshot = False
         self.erase()
+
+    def record(self, time_us: int, kind: type, **fields: Any) -> None:
+        """Add a decision to those that the server has made, without telling the checkers."""
+        self.decisions.append((time_us, event(kind, **fields)))
 
     def erase(self) -> None:
         self.disk = Stub(room_bytes=None, actions=0, lives=0, exists=lambda name: self.has_snapshot)
         self.files = Stub(disk=self.disk)
 
 
-class Node(Server):
+class StubDataNode(StubHost):
     """A data server. It begins as an empty primary whose replication ID repeats its name."""
 
-    def __init__(self, run: Run, name: str) -> None:
+    def __init__(self, run: StubRun, name: str) -> None:
         super().__init__(run, name)
         self.data: dict[bytes, Any] = {}
         self.replies: dict[str, Any] = {}  # by command name, in place of the usual reply
@@ -103,10 +107,10 @@ class Node(Server):
             ks=Stub(dbs=[Stub(index=0, data=self.data, expires={}), Stub(data={})]),
             pause=Stub(pauses_writes=False, reasons=()),
         )
-        self.history = Stub(replid=name * 40, offset=0, replid2="0" * 40, second_offset=-1)
-        self.primary = Stub(history=self.history, backlog=None, full_syncs=0, replicas={})
+        stream = Stub(replid=name * 40, offset=0, replid2="0" * 40, second_offset=-1)
+        self.primary = Stub(history=stream, backlog=None, full_syncs=0, replicas={})
         self.replication = Stub(
-            history=self.history,
+            history=stream,
             primary=self.primary,
             has_history=True,
             divergence=Stub(is_detected=False),
@@ -128,19 +132,22 @@ class Node(Server):
         if numbers:
             self.data[key] = sum(0x8000 >> number for number in numbers).to_bytes(2)
 
-    def follow(self, primary: Node, is_synced: bool = True) -> None:
+    def follow(self, primary: StubDataNode, *, is_synced: bool = True) -> None:
         self.engine.role = "slave"
-        self.replication.address, self.replication.link_up = (primary.name, 6379), is_synced
+        self.replication.address = (primary.name, 6379)
+        self.replication.link_up = is_synced
         if is_synced:
-            self.history.replid = primary.history.replid
+            self.replication.history.replid = primary.replication.history.replid
 
     def promote(self) -> None:
         self.engine.role = "master"
-        self.replication.address, self.replication.link_up = None, False
-        self.history.replid = f"{self.name}{self.world.now_us}"
+        self.replication.address = None
+        self.replication.link_up = False
+        self.replication.history.replid = f"{self.name}{self.world.now_us}"
 
     def ask_now(self, name: str, *args: Any) -> Any:
-        role, replication = self.engine.role, self.replication
+        role = self.engine.role
+        replication = self.replication
         if name in self.replies:
             return self.replies[name]
         if name == "GET":
@@ -148,7 +155,7 @@ class Node(Server):
         if name == "PING":
             return "PONG"
         if name == "INFO":
-            down = f"master_link_down_since_seconds:{self.link_down_s}" * bool(self.link_down_s)
+            down = f"master_link_down_since_seconds:{self.link_down_s}" if self.link_down_s else ""
             return f"role:{role}\r\n{down}\r\n".encode()
         assert name == "ROLE"
         if role == "master":
@@ -157,11 +164,13 @@ class Node(Server):
         return [b"slave", host.encode(), port, b"connected" if replication.link_up else b"sync", 0]
 
 
-class Client(Stub):
+class StubClient:
     """A client that has sent the writes 0 to 15."""
 
     def __init__(self, name: str) -> None:
-        self.name, self.ledger, self.attempted = name, f"ledger:{name}".encode(), 16
+        self.name = name
+        self.ledger = f"ledger:{name}".encode()
+        self.attempted = 16
         self.load = Stub(mix=(), wait=None, group="")
         self.acknowledged: dict[int, ReplyPosition] = {}
         self.complaint = ""
@@ -180,19 +189,20 @@ class Client(Stub):
         return self.complaint
 
 
-class Run:
+class StubRun:
     """A run at the time ``NOW``, with the client w. Servers and clients are attributes, too."""
 
     def __init__(self, nodes: str = "a b c", sentinels: str = "", clients: str = "w") -> None:
         self.world = World(1)
         self.world.now_us = NOW
         self.network = SimNetwork(self.world, Trace(), NetworkSettings())
-        self.nodes: dict[str, Any] = {name: Node(self, name) for name in nodes.split()}
-        self.servers = self.nodes | {name: Server(self, name) for name in sentinels.split()}
-        self.clients: dict[str, Any] = {name: Client(name) for name in clients.split()}
+        self.nodes: dict[str, Any] = {name: StubDataNode(self, name) for name in nodes.split()}
+        self.servers = self.nodes | {name: StubHost(self, name) for name in sentinels.split()}
+        self.clients: dict[str, Any] = {name: StubClient(name) for name in clients.split()}
         vars(self).update(self.servers | self.clients)
         self.scenario = Stub(
             steps=[],
+            shards=[],
             sentinels=sentinels.split(),
             lines={},
             directives=lambda name: self.scenario.lines.get(name, []),
@@ -201,26 +211,9 @@ class Run:
         self.checkers: Any = Stub(fail=self.fail, checks_made=Counter())
         self._step_callbacks: list[Callable[[Any], None]] = []
 
-    def apply(self, changes: Changes, **options: Any) -> Any:
-        """Set attributes by their paths, such as ``a.engine.role`` or the route ``a>b.blocked``.
-
-        A name without a dot overrides one of the test's own ``options``, which are returned.
-        """
-        for path, value in changes.items():
-            if "." not in path:
-                assert path in options, f"the test has no option {path}"
-                options[path] = value
-                continue
-            first, *middle, last = path.split(".")
-            if ">" in first:
-                owner = self.network.route(*map(self.network.host, first.split(">")))
-            else:
-                owner = getattr(self, first)
-            for name in middle:
-                owner = getattr(owner, name)
-            assert hasattr(owner, last), f"there is no attribute {path}"
-            setattr(owner, last, value)
-        return Stub(**options)
+    def route(self, source: StubHost, target: StubHost) -> Route:
+        """Return the one-way route between two servers."""
+        return self.network.route(source.host, target.host)
 
     def result(self, kind: str) -> str:
         """Return the violations or, if there is none, how often the check ``kind`` was made."""
@@ -248,7 +241,7 @@ class Run:
         return self.scenario.sentinels
 
     def position(self, node: str) -> int:
-        return self.nodes[node].history.offset
+        return self.nodes[node].replication.history.offset
 
     def resolve(self, text: str) -> str:
         return text
@@ -287,7 +280,7 @@ class ScriptedModel(FailoverModel):
     def migration_verdict(
         self, client: Any, deleter: Any = None, *, is_sent: bool = False
     ) -> Verdict | None:
-        self.calls.append(("migration", deleter, is_sent))
+        self.calls.append(("migration", deleter, {"is_sent": is_sent}))
         return self.separation
 
     def on_new_primary(self, node: Any, old: Any) -> None:

@@ -1,418 +1,534 @@
-"""The safety checks of a cluster, each at its limit."""
+"""The checks of a cluster's elections, each at its limit."""
 
 from __future__ import annotations
 
+import pytest
+
 from pyredis.cluster.model import events
 from pyredis.cluster.model.events import FailoverMode
-from pyredis.lab.clients.client import ReplyPosition
-from tests.lab.checks.clusters import SLOT, Cluster, agreed
-from tests.lab.checks.stubs import (
-    DOWN,
-    LOSSY,
-    MS,
-    NOW,
-    PASSED,
-    PAUSED,
-    SKIPPED,
-    Changes,
-    S,
-    Stub,
-    table,
-)
+from tests.lab.checks.clusters import ClusterRun
+from tests.lab.checks.stubs import DOWN, MS, NOW, PASSED, PAUSED, SKIPPED, S, Stub, StubDataNode
 
 
-def play(run: Cluster, *lines: str) -> None:
-    """Make nodes report what the lines say, such as "b votes D 3" or "d wins 3"."""
-    for line in lines:
-        name, verb, *args = line.split()
-        node = run.nodes[name]
-        if verb == "votes":
-            node.vote, node.cluster.last_vote_epoch = (int(args[1]), args[0]), int(args[1])
-            node.on_change(node)
-        elif verb == "wins":
-            run.decide(node, events.ElectionWon, epoch=int(args[0]))
-        elif verb == "starts":
-            run.decide(node, events.ManualFailoverStarted, mode=FailoverMode[args[0]])
-        else:
-            run.decide(node, getattr(events, verb))
+@pytest.fixture
+def run() -> ClusterRun:
+    return ClusterRun()
 
 
 def test_all_checks_are_listed_before_they_are_made() -> None:
-    assert "moved-write" in Cluster().checkers.checks_made
+    assert "moved-write" in ClusterRun().checkers.checks_made
 
 
-@table(
-    ({}, PASSED),
-    ({"b.vote": (4, "E"), "b.cluster.last_vote_epoch": 4}, "checks made: 2"),
-    ({"b.vote": (4, "E")}, PASSED),
-    ({"b.vote": (3, None)}, PASSED),
-    ({"b.vote": (3, "E")}, "vote: b votes twice in epoch 3: D, then E"),
-    ({"b.cluster.last_vote_epoch": 2}, "vote: b has forgotten its vote in epoch 3"),
-)
-def test_one_vote_per_epoch(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    play(run, "b votes D 3")
-    run.apply(changes)
-    run.b.on_change(run.b)
-    assert run.result("vote") == expected
+class TestOneVotePerEpoch:
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: ClusterRun) -> None:
+        run.vote(run.b, candidate="D", epoch=3)
+
+    def test_a_vote_is_counted_once(self, run: ClusterRun) -> None:
+        run.b.on_change(run.b)
+        assert run.result("vote") == PASSED
+
+    def test_a_vote_in_the_next_epoch(self, run: ClusterRun) -> None:
+        run.b.vote = (4, "E")
+        run.b.cluster.last_vote_epoch = 4
+        run.b.on_change(run.b)
+        assert run.result("vote") == "checks made: 2"
+
+    def test_a_vote_beyond_the_last_vote_epoch_is_ignored(self, run: ClusterRun) -> None:
+        run.b.vote = (4, "E")
+        run.b.on_change(run.b)
+        assert run.result("vote") == PASSED
+
+    def test_a_vote_without_a_candidate_is_ignored(self, run: ClusterRun) -> None:
+        run.b.vote = (3, None)
+        run.b.on_change(run.b)
+        assert run.result("vote") == PASSED
+
+    def test_a_second_vote(self, run: ClusterRun) -> None:
+        run.b.vote = (3, "E")
+        run.b.on_change(run.b)
+        assert run.result("vote") == "vote: b votes twice in epoch 3: D, then E"
+
+    def test_a_forgotten_vote(self, run: ClusterRun) -> None:
+        run.b.cluster.last_vote_epoch = 2
+        run.b.on_change(run.b)
+        assert run.result("vote") == "vote: b has forgotten its vote in epoch 3"
 
 
 TWO_WINNERS = "winner: epoch 3 has two winners, D and E"
-BOTH = ["b votes D 3", "c votes E 3", "e wins 3"]
 
 
-@table(
-    ({}, PASSED),
-    ({"lines": ["d wins 3", "e wins 4"]}, "checks made: 3"),
-    ({"lines": ["d votes D 3", "e votes E 3", "e wins 3"]}, TWO_WINNERS),
-    ({"lines": BOTH}, TWO_WINNERS),
-    ({"lines": ["a votes D 3", *BOTH], "c.me.shard_id": "B"}, "checks made: 2"),
-)
-def test_one_winner_per_epoch(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    play(run, "d wins 3", *run.apply(changes, lines=[]).lines)
-    assert run.result("winner") == expected
+class TestOneWinnerPerEpoch:
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: ClusterRun) -> None:
+        run.win(run.d, epoch=3)
+
+    def test_one_winner(self, run: ClusterRun) -> None:
+        assert run.result("winner") == PASSED
+
+    def test_the_same_winner_again_and_another_epoch(self, run: ClusterRun) -> None:
+        run.win(run.d, epoch=3)
+        run.win(run.e, epoch=4)
+        assert run.result("winner") == "checks made: 3"
+
+    def test_two_winners_with_their_own_votes(self, run: ClusterRun) -> None:
+        run.vote(run.d, candidate="D", epoch=3)
+        run.vote(run.e, candidate="E", epoch=3)
+        run.win(run.e, epoch=3)
+        assert run.result("winner") == TWO_WINNERS
+
+    def test_two_winners_with_the_votes_of_two_shards(self, run: ClusterRun) -> None:
+        run.vote(run.b, candidate="D", epoch=3)
+        run.vote(run.c, candidate="E", epoch=3)
+        run.win(run.e, epoch=3)
+        assert run.result("winner") == TWO_WINNERS
+
+    def test_two_primaries_of_one_shard_may_elect_two_winners(self, run: ClusterRun) -> None:
+        run.c.myself.shard_id = "B"
+        run.vote(run.a, candidate="D", epoch=3)
+        run.vote(run.b, candidate="D", epoch=3)
+        run.vote(run.c, candidate="E", epoch=3)
+        run.win(run.e, epoch=3)
+        assert run.result("winner") == "checks made: 2"
 
 
-RESTARTED = {"b.incarnation": 2, "b.cluster.current_epoch": 6}
+def report_epoch_7(node: StubDataNode, *, claim: int = 2, vote: int = 0) -> None:
+    """Let a node report the current epoch 7, with a claim and a vote of these epochs."""
+    node.cluster.current_epoch = 7
+    node.vote = (vote, None)
+    node.myself.config_epoch = claim
+    node.on_change(node)
+    node.myself.config_epoch = 2
 
 
-@table(
-    ({}, "checks made: 2"),
-    ({"b.cluster.current_epoch": 6}, "epoch: b went back from epoch 7 to 6"),
-    ({"b.sees.c.config_epoch": 7}, "checks made: 2"),
-    ({"b.sees.c.config_epoch": 8}, "epoch: b knows config epoch 8 in epoch 7"),
-    (RESTARTED | {"claim": 6, "vote": 6}, "checks made: 2"),
-    (RESTARTED | {"claim": 7}, "epoch: b is in epoch 6, but announced 7"),
-    (RESTARTED | {"vote": 7}, "epoch: b is in epoch 6, but announced 7"),
-    (RESTARTED | {"claim": 7, "is_replica": True}, "checks made: 2"),
-    (RESTARTED | {"claim": 7, "room_bytes": 0}, "checks made: 2"),
-)
-def test_epochs_never_decrease(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    b = run.b
-    b.cluster.current_epoch, b.vote = 7, (changes.get("vote", 0), None)
-    b.me.config_epoch, b.me.is_replica = changes.get("claim", 2), "is_replica" in changes
-    b.disk.room_bytes = changes.get("room_bytes")
-    b.on_change(b)
-    b.me.config_epoch = 2
-    run.apply(changes, claim=0, vote=0, is_replica=False, room_bytes=None)
-    b.on_change(b)
-    assert run.result("epoch") == expected
+class TestEpochsNeverDecrease:
+    def test_the_epoch_stays(self, run: ClusterRun) -> None:
+        report_epoch_7(run.b)
+        run.b.on_change(run.b)
+        assert run.result("epoch") == "checks made: 2"
+
+    def test_the_epoch_goes_back(self, run: ClusterRun) -> None:
+        report_epoch_7(run.b)
+        run.b.cluster.current_epoch = 6
+        run.b.on_change(run.b)
+        assert run.result("epoch") == "epoch: b went back from epoch 7 to 6"
+
+    def test_a_config_epoch_equals_the_current_one(self, run: ClusterRun) -> None:
+        report_epoch_7(run.b)
+        run.b.sees.c.config_epoch = 7
+        run.b.on_change(run.b)
+        assert run.result("epoch") == "checks made: 2"
+
+    def test_a_config_epoch_exceeds_the_current_one(self, run: ClusterRun) -> None:
+        report_epoch_7(run.b)
+        run.b.sees.c.config_epoch = 8
+        run.b.on_change(run.b)
+        assert run.result("epoch") == "epoch: b knows config epoch 8 in epoch 7"
+
+    def test_a_restart_may_forget_an_unannounced_epoch(self, run: ClusterRun) -> None:
+        report_epoch_7(run.b, claim=6, vote=6)
+        run.b.incarnation = 2
+        run.b.cluster.current_epoch = 6
+        run.b.on_change(run.b)
+        assert run.result("epoch") == "checks made: 2"
+
+    def test_a_restart_must_not_forget_a_claim(self, run: ClusterRun) -> None:
+        report_epoch_7(run.b, claim=7)
+        run.b.incarnation = 2
+        run.b.cluster.current_epoch = 6
+        run.b.on_change(run.b)
+        assert run.result("epoch") == "epoch: b is in epoch 6, but announced 7"
+
+    def test_a_restart_must_not_forget_a_vote(self, run: ClusterRun) -> None:
+        report_epoch_7(run.b, vote=7)
+        run.b.incarnation = 2
+        run.b.cluster.current_epoch = 6
+        run.b.on_change(run.b)
+        assert run.result("epoch") == "epoch: b is in epoch 6, but announced 7"
+
+    def test_a_replica_makes_no_claim(self, run: ClusterRun) -> None:
+        run.b.myself.is_replica = True
+        report_epoch_7(run.b, claim=7)
+        run.b.incarnation = 2
+        run.b.cluster.current_epoch = 6
+        run.b.on_change(run.b)
+        assert run.result("epoch") == "checks made: 2"
+
+    def test_a_full_disk_may_lose_a_claim(self, run: ClusterRun) -> None:
+        run.b.disk.room_bytes = 0
+        report_epoch_7(run.b, claim=7)
+        run.b.incarnation = 2
+        run.b.cluster.current_epoch = 6
+        run.b.on_change(run.b)
+        assert run.result("epoch") == "checks made: 2"
 
 
-def test_a_new_replica_may_stay_in_epoch_0() -> None:
-    run = Cluster()
-    run.d.cluster.nodes, run.d.cluster.current_epoch = {"new": run.d.me}, 0
-    run.d.me.id, run.d.me.config_epoch = "new", 0
+def test_a_new_replica_may_stay_in_epoch_0(run: ClusterRun) -> None:
+    run.d.cluster.nodes = {"new": run.d.myself}
+    run.d.cluster.current_epoch = 0
+    run.d.myself.id = "new"
+    run.d.myself.config_epoch = 0
     for _ in range(2):
         run.d.on_change(run.d)
     assert not run.violations
 
 
 FLAGGED = "false-alarm: b flags the healthy a as FAIL"
-QUIET = NOW - 6600 * MS  # three node timeouts, and 0.6 s
+QUIET_US = NOW - 6600 * MS  # three node timeouts, and 0.6 s
 
 
-@table(
-    ({}, FLAGGED),
-    (LOSSY, SKIPPED),
-    ({"node_id": "unknown"}, SKIPPED),
-    ({"b.sees.a.host": "gone"}, SKIPPED),
-    ({"a.fault_free_us": QUIET, "a.last_command_us": QUIET}, FLAGGED),
-    ({"a.fault_free_us": QUIET + 1}, PASSED),
-    ({"a.last_command_us": QUIET + 1}, PASSED),
-    ({"a>b.blocked": True, "a>c.fault_free_us": QUIET}, FLAGGED),
-    ({"a>b.blocked": True, "a>c.fault_free_us": QUIET + 1}, PASSED),
-    ({"a>b.blocked": True, "b.sees.c.host": "gone"}, PASSED),
-    ({"a>b.blocked": True, "was_flagged": True}, PASSED),
-)
-def test_a_healthy_node_is_not_flagged(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    case = run.apply(changes, node_id="A", was_flagged=False)
-    run.decide(run.c, events.FailReceived, node_id="A" if case.was_flagged else "unknown")
-    run.decide(run.b, events.MarkedFail, node_id=case.node_id)
-    assert run.result("false-alarm") == expected
+class TestFailFlag:
+    """A node that a majority has reached for long enough must not be flagged."""
+
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: ClusterRun) -> None:
+        run.decide(run.c, events.FailReceived, node_id="unknown")
+
+    def test_a_healthy_node(self, run: ClusterRun) -> None:
+        run.decide(run.b, events.MarkedFail, node_id="A")
+        assert run.result("false-alarm") == FLAGGED
+
+    def test_on_a_lossy_network(self, run: ClusterRun) -> None:
+        run.network.settings.loss_ppm = 1
+        run.decide(run.b, events.MarkedFail, node_id="A")
+        assert run.result("false-alarm") == SKIPPED
+
+    def test_an_unknown_id(self, run: ClusterRun) -> None:
+        run.decide(run.b, events.MarkedFail, node_id="unknown")
+        assert run.result("false-alarm") == SKIPPED
+
+    def test_an_unknown_address(self, run: ClusterRun) -> None:
+        run.b.sees.a.host = "gone"
+        run.decide(run.b, events.MarkedFail, node_id="A")
+        assert run.result("false-alarm") == SKIPPED
+
+    def test_an_old_fault_and_an_old_command(self, run: ClusterRun) -> None:
+        run.a.fault_free_us = QUIET_US
+        run.a.last_command_us = QUIET_US
+        run.decide(run.b, events.MarkedFail, node_id="A")
+        assert run.result("false-alarm") == FLAGGED
+
+    def test_a_recent_fault(self, run: ClusterRun) -> None:
+        run.a.fault_free_us = QUIET_US + 1
+        run.decide(run.b, events.MarkedFail, node_id="A")
+        assert run.result("false-alarm") == PASSED
+
+    def test_a_recent_command(self, run: ClusterRun) -> None:
+        run.a.last_command_us = QUIET_US + 1
+        run.decide(run.b, events.MarkedFail, node_id="A")
+        assert run.result("false-alarm") == PASSED
+
+    def test_a_majority_has_reached_it(self, run: ClusterRun) -> None:
+        run.route(run.a, run.b).blocked = True
+        run.route(run.a, run.c).fault_free_us = QUIET_US
+        run.decide(run.b, events.MarkedFail, node_id="A")
+        assert run.result("false-alarm") == FLAGGED
+
+    def test_only_a_minority_has_reached_it(self, run: ClusterRun) -> None:
+        run.route(run.a, run.b).blocked = True
+        run.route(run.a, run.c).fault_free_us = QUIET_US + 1
+        run.decide(run.b, events.MarkedFail, node_id="A")
+        assert run.result("false-alarm") == PASSED
+
+    def test_a_voter_at_an_unknown_address_reaches_nobody(self, run: ClusterRun) -> None:
+        run.route(run.a, run.b).blocked = True
+        run.b.sees.c.host = "gone"
+        run.decide(run.b, events.MarkedFail, node_id="A")
+        assert run.result("false-alarm") == PASSED
+
+    def test_once_flagged_it_must_reach_the_observer(self, run: ClusterRun) -> None:
+        run.route(run.a, run.b).blocked = True
+        run.decide(run.c, events.FailReceived, node_id="A")
+        run.decide(run.b, events.MarkedFail, node_id="A")
+        assert run.result("false-alarm") == PASSED
 
 
 NEEDLESS = "false-alarm: d requests votes against the healthy a"
 TOO_OLD = "choice: d requests votes, but its data is too old"
-FAILED = {"a.state": DOWN}
 
 
-@table(
-    ({}, NEEDLESS),
-    ({"primary": None}, NEEDLESS),
-    ({"primary": "b"}, NEEDLESS.replace("healthy a", "healthy b")),
-    ({"d.sees.a.host": "gone"}, SKIPPED),
-    ({"flagged_us": NOW - 4600 * MS}, PASSED),
-    ({"flagged_us": NOW - 4600 * MS - 1}, NEEDLESS),
-    ({"flagged_us": NOW - 5600 * MS, "d.config.ha_extensions": ()}, PASSED),
-    ({"flagged_us": NOW - 5600 * MS - 1, "d.config.ha_extensions": ()}, NEEDLESS),
-    ({"d.resumed_us": NOW - 4600 * MS + 1}, SKIPPED),
-    ({"d.resumed_us": NOW - 4600 * MS, "d.fault_free_us": NOW - 4599 * MS}, NEEDLESS),
-    ({"lines": ["d starts FORCE"]}, SKIPPED),
-    ({"lines": ["d starts DEFAULT"]}, NEEDLESS),
-    ({"lines": ["d ManualFailoverCaughtUp"]}, SKIPPED),
-    ({"lines": ["d starts FORCE", "d ManualFailoverTimedOut"]}, NEEDLESS),
+def flag_a(run: ClusterRun, time_us: int) -> None:
+    """Let b have flagged a as FAIL at an earlier time, when a command justified that."""
+    run.world.now_us = run.a.last_command_us = time_us
+    run.decide(run.b, events.MarkedFail, node_id="A")
+    run.world.now_us = NOW
+    run.a.last_command_us = -1
+
+
+class TestRequestForVotes:
+    """The replica d needs a reason to stand against a, and recent data."""
+
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: ClusterRun) -> None:
+        run.d.cluster.election = Stub(primary=run.d.sees.a)
+
+    def test_against_a_healthy_primary(self, run: ClusterRun) -> None:
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == NEEDLESS
+
+    def test_in_an_election_that_has_already_ended(self, run: ClusterRun) -> None:
+        run.d.cluster.election = None
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == NEEDLESS
+
+    def test_against_a_new_primary(self, run: ClusterRun) -> None:
+        run.d.cluster.election.primary = run.d.sees.b
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == NEEDLESS.replace("healthy a", "healthy b")
+
+    def test_against_an_unknown_address(self, run: ClusterRun) -> None:
+        run.d.sees.a.host = "gone"
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == SKIPPED
+
+    def test_while_the_flag_may_last(self, run: ClusterRun) -> None:
+        flag_a(run, NOW - 4600 * MS)
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == PASSED
+
+    def test_after_the_flag_must_have_ended(self, run: ClusterRun) -> None:
+        flag_a(run, NOW - 4600 * MS - 1)
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == NEEDLESS
+
+    def test_the_flag_lasts_longer_without_extensions(self, run: ClusterRun) -> None:
+        run.d.config.ha_extensions = ()
+        flag_a(run, NOW - 5600 * MS)
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == PASSED
+
+    def test_the_flag_also_ends_without_extensions(self, run: ClusterRun) -> None:
+        run.d.config.ha_extensions = ()
+        flag_a(run, NOW - 5600 * MS - 1)
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == NEEDLESS
+
+    def test_after_a_recent_pause(self, run: ClusterRun) -> None:
+        run.d.resumed_us = NOW - 4600 * MS + 1
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == SKIPPED
+
+    def test_after_an_old_pause(self, run: ClusterRun) -> None:
+        run.d.resumed_us = NOW - 4600 * MS
+        run.d.fault_free_us = NOW - 4599 * MS
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == NEEDLESS
+
+    def test_in_a_forced_failover(self, run: ClusterRun) -> None:
+        run.start_failover(run.d, FailoverMode.FORCE)
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == SKIPPED
+
+    def test_in_a_manual_failover_before_catching_up(self, run: ClusterRun) -> None:
+        run.start_failover(run.d, FailoverMode.DEFAULT)
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == NEEDLESS
+
+    def test_in_a_manual_failover_after_catching_up(self, run: ClusterRun) -> None:
+        run.decide(run.d, events.ManualFailoverCaughtUp)
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == SKIPPED
+
+    def test_after_a_manual_failover_has_timed_out(self, run: ClusterRun) -> None:
+        run.start_failover(run.d, FailoverMode.FORCE)
+        run.decide(run.d, events.ManualFailoverTimedOut)
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == NEEDLESS
+
     # Data may be as old as 11 node timeouts and a ping period.
-    (FAILED | {"d.cluster.data_age_ms": 32_000}, PASSED),
-    (FAILED | {"d.cluster.data_age_ms": 32_001}, TOO_OLD),
-    (FAILED | {"d.cluster.data_age_ms": None}, TOO_OLD),
-    (FAILED | {"d.cluster.data_age_ms": None, "d.cluster.now_ms": 20_000}, TOO_OLD),
-    (FAILED | {"d.cluster.data_age_ms": None, "d.me.is_replica": False}, PASSED),
-    (
-        FAILED | {"d.cluster.data_age_ms": None, "d.config.cluster_replica_validity_factor": 0},
-        PASSED,
-    ),
-)
-def test_a_request_for_votes_needs_a_reason(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    case = run.apply(changes, primary="a", flagged_us=0, lines=[])
-    if case.flagged_us:
-        run.world.now_us = run.a.last_command_us = case.flagged_us
-        run.decide(run.b, events.MarkedFail, node_id="A")
-        run.world.now_us, run.a.last_command_us = NOW, -1
-    run.d.cluster.election = case.primary and Stub(primary=getattr(run.d.sees, case.primary))
-    play(run, *case.lines, "d ElectionStarted")
-    assert run.result("false-alarm") == expected
+
+    def test_with_data_at_the_age_limit(self, run: ClusterRun) -> None:
+        run.a.state = DOWN
+        run.d.cluster.data_age_ms = 32_000
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == PASSED
+
+    def test_with_older_data(self, run: ClusterRun) -> None:
+        run.a.state = DOWN
+        run.d.cluster.data_age_ms = 32_001
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == TOO_OLD
+
+    def test_without_ever_having_synced(self, run: ClusterRun) -> None:
+        run.a.state = DOWN
+        run.d.cluster.data_age_ms = None
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == TOO_OLD
+
+    def test_without_having_synced_long_after_the_start(self, run: ClusterRun) -> None:
+        run.a.state = DOWN
+        run.d.cluster.data_age_ms = None
+        run.d.cluster.now_ms = 20_000
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == TOO_OLD
+
+    def test_by_a_node_that_has_already_won(self, run: ClusterRun) -> None:
+        run.a.state = DOWN
+        run.d.cluster.data_age_ms = None
+        run.d.myself.is_replica = False
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == PASSED
+
+    def test_with_validity_factor_0(self, run: ClusterRun) -> None:
+        run.a.state = DOWN
+        run.d.cluster.data_age_ms = None
+        run.d.config.cluster_replica_validity_factor = 0
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == PASSED
 
 
-BARRED = {"d.config.cluster_replica_no_failover": True}
+class TestReplicaNoFailover:
+    def test_an_ordinary_replica_may_win(self, run: ClusterRun) -> None:
+        run.win(run.d, epoch=6)
+        assert run.result("choice") == PASSED
 
+    def test_a_barred_replica_must_not_win(self, run: ClusterRun) -> None:
+        run.d.config.cluster_replica_no_failover = True
+        run.win(run.d, epoch=6)
+        assert run.result("choice") == "choice: d was elected despite cluster-replica-no-failover"
 
-@table(
-    ({}, PASSED),
-    (BARRED, "choice: d was elected despite cluster-replica-no-failover"),
-    (BARRED | {"lines": ["d starts FORCE"]}, SKIPPED),
-    ({"lines": ["d starts FORCE", "d wins 5"]}, PASSED),
-    (BARRED | {"a.incarnation": 0}, SKIPPED),
-    (BARRED | {"d.sees.a.host": "gone", "lines": ["d FailCleared"]}, SKIPPED),
-)
-def test_a_replica_that_must_not_fail_over(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    play(run, *run.apply(changes, lines=[]).lines, "d wins 6")
-    assert run.result("choice") == expected
+    def test_a_barred_replica_may_be_forced(self, run: ClusterRun) -> None:
+        run.d.config.cluster_replica_no_failover = True
+        run.start_failover(run.d, FailoverMode.FORCE)
+        run.win(run.d, epoch=6)
+        assert run.result("choice") == SKIPPED
+
+    def test_forcing_covers_only_one_election(self, run: ClusterRun) -> None:
+        run.start_failover(run.d, FailoverMode.FORCE)
+        run.win(run.d, epoch=5)
+        run.win(run.d, epoch=6)
+        assert run.result("choice") == PASSED
+
+    def test_the_primary_never_started(self, run: ClusterRun) -> None:
+        run.d.config.cluster_replica_no_failover = True
+        run.a.incarnation = 0
+        run.win(run.d, epoch=6)
+        assert run.result("choice") == SKIPPED
+
+    def test_the_primary_has_an_unknown_address(self, run: ClusterRun) -> None:
+        run.d.config.cluster_replica_no_failover = True
+        run.d.sees.a.host = "gone"
+        run.decide(run.d, events.FailCleared)
+        run.win(run.d, epoch=6)
+        assert run.result("choice") == SKIPPED
 
 
 def slow(spent: str) -> str:
     return f"failover-time: d was elected {spent} s after a failed (limit: {spent} s)"
 
 
-CALM = 85_400 * MS  # two node timeouts and 0.6 s before the failure
+CALM_US = 85_400 * MS  # two node timeouts and 0.6 s before the failure
 
 
-@table(
-    ({}, PASSED),
-    ({"spent_us": 2600 * MS + 1}, slow("2.600")),
-    ({"a.end": "power off", "spent_us": 3600 * MS}, PASSED),
-    ({"a.end": "power off", "spent_us": 3600 * MS + 1}, slow("3.600")),
-    ({"a.state": PAUSED}, SKIPPED),
-    (LOSSY, SKIPPED),
-    ({"liveness.last_healthy_since_us": -1}, SKIPPED),
-    ({"liveness.last_healthy_since_us": CALM}, PASSED),
-    ({"liveness.last_healthy_since_us": CALM + 1}, SKIPPED),
-    ({"b>c.fault_free_us": CALM, "b.last_command_us": CALM}, PASSED),
-    ({"b>c.fault_free_us": CALM + 1}, SKIPPED),
-    ({"b.last_command_us": CALM + 1}, SKIPPED),
-    ({"d>a.fault_free_us": CALM + 1}, PASSED),  # a cut link alone is no excuse
-)
-def test_failover_time(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    run.a.state, run.a.ended_us, run.liveness.last_healthy_since_us = DOWN, 90 * S, 0
-    run.world.now_us = 90 * S + run.apply(changes, spent_us=2600 * MS).spent_us
-    play(run, "d wins 6")
-    assert run.result("failover-time") == expected
+def fail_a_at_90_s(run: ClusterRun) -> None:
+    run.a.state = DOWN
+    run.a.ended_us = 90 * S
+    run.liveness.last_healthy_since_us = 0
 
 
-@table(
-    ({"d>a.fault_free_us": CALM + 1, "spare_ms": 1000}, PASSED),
-    ({"d>a.fault_free_us": CALM + 1, "spare_ms": 999}, SKIPPED),
-    ({"spare_ms": 999}, PASSED),
-)
-def test_only_a_barred_replica_may_be_late(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    run.a.state, run.a.ended_us, run.liveness.last_healthy_since_us = DOWN, 90 * S, 0
-    run.world.now_us, config = 92 * S, run.d.engine.config
-    oldest_ms = 11 * config.cluster_node_timeout + 1000 * config.repl_ping_replica_period
-    run.d.cluster.data_age_ms = oldest_ms - run.apply(changes, spare_ms=0).spare_ms
-    run.decide(run.d, events.ElectionScheduled)
-    play(run, "d wins 6")
-    assert run.result("failover-time") == expected
+def elect_d(run: ClusterRun, spent_us: int = 2600 * MS) -> None:
+    """Let d win at this time after the failure of a."""
+    run.world.now_us = run.a.ended_us + spent_us
+    run.win(run.d, epoch=6)
 
 
-UNAWARE = "moved-write: d was promoted, but does not know that keys of w are on b"
+class TestFailoverTime:
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: ClusterRun) -> None:
+        fail_a_at_90_s(run)
+
+    def test_at_the_limit(self, run: ClusterRun) -> None:
+        elect_d(run)
+        assert run.result("failover-time") == PASSED
+
+    def test_beyond_the_limit(self, run: ClusterRun) -> None:
+        elect_d(run, spent_us=2600 * MS + 1)
+        assert run.result("failover-time") == slow("2.600")
+
+    def test_at_the_limit_after_a_power_cut(self, run: ClusterRun) -> None:
+        run.a.end = "power off"
+        elect_d(run, spent_us=3600 * MS)
+        assert run.result("failover-time") == PASSED
+
+    def test_beyond_the_limit_after_a_power_cut(self, run: ClusterRun) -> None:
+        run.a.end = "power off"
+        elect_d(run, spent_us=3600 * MS + 1)
+        assert run.result("failover-time") == slow("3.600")
+
+    def test_a_paused_primary(self, run: ClusterRun) -> None:
+        run.a.state = PAUSED
+        elect_d(run)
+        assert run.result("failover-time") == SKIPPED
+
+    def test_a_lossy_network(self, run: ClusterRun) -> None:
+        run.network.settings.loss_ppm = 1
+        elect_d(run)
+        assert run.result("failover-time") == SKIPPED
+
+    def test_the_cluster_was_not_healthy(self, run: ClusterRun) -> None:
+        run.liveness.last_healthy_since_us = -1
+        elect_d(run)
+        assert run.result("failover-time") == SKIPPED
+
+    def test_the_cluster_was_healthy_for_long_enough(self, run: ClusterRun) -> None:
+        run.liveness.last_healthy_since_us = CALM_US
+        elect_d(run)
+        assert run.result("failover-time") == PASSED
+
+    def test_the_cluster_was_healthy_too_briefly(self, run: ClusterRun) -> None:
+        run.liveness.last_healthy_since_us = CALM_US + 1
+        elect_d(run)
+        assert run.result("failover-time") == SKIPPED
+
+    def test_an_old_fault_and_an_old_command(self, run: ClusterRun) -> None:
+        run.route(run.b, run.c).fault_free_us = CALM_US
+        run.b.last_command_us = CALM_US
+        elect_d(run)
+        assert run.result("failover-time") == PASSED
+
+    def test_a_recent_fault(self, run: ClusterRun) -> None:
+        run.route(run.b, run.c).fault_free_us = CALM_US + 1
+        elect_d(run)
+        assert run.result("failover-time") == SKIPPED
+
+    def test_a_recent_command(self, run: ClusterRun) -> None:
+        run.b.last_command_us = CALM_US + 1
+        elect_d(run)
+        assert run.result("failover-time") == SKIPPED
+
+    def test_a_cut_link_to_the_primary_justifies_no_delay(self, run: ClusterRun) -> None:
+        run.route(run.d, run.a).fault_free_us = CALM_US + 1
+        elect_d(run)
+        assert run.result("failover-time") == PASSED
 
 
-@table(
-    ({}, UNAWARE),
-    ({"d.cluster.migrating": {SLOT: "B"}}, PASSED),
-    ({"d.me.slots": 2 << SLOT}, PASSED),
-    ({"has_key": True}, PASSED),
-    (LOSSY, SKIPPED),
-    ({"a.cluster.migrating": {}}, SKIPPED),
-    ({"owners": "b"}, SKIPPED),
-    ({"owners": "acb"}, UNAWARE),
-    ({"moved_us": 600 * MS}, SKIPPED),
-    ({"moved_us": 600 * MS + 1}, UNAWARE),
-    ({"moved_us": NOW - 50 * MS - 1}, UNAWARE),
-    ({"moved_us": NOW - 50 * MS}, SKIPPED),
-)
-def test_a_new_primary_knows_of_moved_keys(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    run.a.state, run.a.ended_us, run.a.cluster.migrating = DOWN, NOW, {SLOT: "B"}
-    run.d.me.slots = 1 << SLOT
-    case = run.apply(changes, owners="ab", moved_us=50 * S, has_key=False)
-    run.copies.owners["w", 0] = [Stub(node=name) for name in case.owners]
-    run.copies.of["b"] = Stub(node=run.b, memory=Stub(arrived_us={"w": {0: case.moved_us}}))
-    if case.has_key:
-        run.d.hold(0)
-    play(run, "d wins 6")
-    assert run.result("moved-write") == expected
+DATA_AGE_MAX_MS = 32_000  # 11 node timeouts and a ping period
 
 
-# Primaries that must stop accepting writes
+class TestFailoverTimeWithOldData:
+    """A replica may be late if its data expire within Redis' delay of one second."""
 
-REPLACED = "replaced: a accepts writes 3.600 s after another node was elected in its place"
-LATE = 3600 * MS + 1
-ISOLATED = {"a>b.blocked": True, "c>a.blocked": True}
-UNANNOUNCED = {f"{voter}.sees.d.config_epoch": 3 for voter in "abc"}
-TAKEOVER = ["e starts TAKEOVER", "e votes D 4"]
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: ClusterRun) -> None:
+        fail_a_at_90_s(run)
+        run.world.now_us = 92 * S
 
+    def test_the_data_last_long_enough(self, run: ClusterRun) -> None:
+        run.route(run.d, run.a).fault_free_us = CALM_US + 1
+        run.d.cluster.data_age_ms = DATA_AGE_MAX_MS - 1000
+        run.decide(run.d, events.ElectionScheduled)
+        run.win(run.d, epoch=6)
+        assert run.result("failover-time") == PASSED
 
-def replace_a(run: Cluster, before: list[str], after: list[str]) -> None:
-    run.d.me.slots = 1 << SLOT
-    run.world.run(NOW + 200 * MS)
-    play(run, *before, "d wins 4")
-    play(run, *after)
+    def test_the_data_expire(self, run: ClusterRun) -> None:
+        run.route(run.d, run.a).fault_free_us = CALM_US + 1
+        run.d.cluster.data_age_ms = DATA_AGE_MAX_MS - 999
+        run.decide(run.d, events.ElectionScheduled)
+        run.win(run.d, epoch=6)
+        assert run.result("failover-time") == SKIPPED
 
-
-@table(
-    ({}, REPLACED),
-    ({"spent_us": LATE - 1}, PASSED),
-    ({"a.engine.monotonic_ms": 6}, PASSED),  # its last batch began 1 ms ago
-    ({"a.cluster.is_ok": False}, PASSED),
-    ({"a.engine.pause.pauses_writes": True}, PASSED),
-    ({"a.me.slots": 0}, SKIPPED),
-    ({"a.me.slots": 1}, SKIPPED),
-    ({"a.me.config_epoch": 3}, REPLACED),
-    ({"a.me.config_epoch": 4}, SKIPPED),
-    ({"after": ["a wins 5"]}, SKIPPED),
-    ({"after": ["a starts TAKEOVER"]}, SKIPPED),
-    # The winner was cut off before it could tell any voter.
-    (UNANNOUNCED, REPLACED),
-    (UNANNOUNCED | {"d>a.blocked": True}, SKIPPED),
-    (UNANNOUNCED | {"d>a.blocked": True, "b.sees.d.config_epoch": 4}, REPLACED),
-    # A TAKEOVER can give the minority a majority of its own.
-    ({"after": ["e starts TAKEOVER"]}, REPLACED),
-    (ISOLATED | {"after": ["e starts TAKEOVER"]}, SKIPPED),
-    (ISOLATED | {"after": ["e starts TAKEOVER"], "e>a.blocked": True}, REPLACED),
-    ({"before": ["b starts TAKEOVER", *TAKEOVER]}, SKIPPED),
-    ({"before": TAKEOVER[:1]}, REPLACED),
-    ({"before": ["e starts TAKEOVER", "e wins 3", "e votes D 4"]}, REPLACED),
-    ({"before": ["b starts TAKEOVER", "b votes D 4"]}, REPLACED),
-    ({"before": TAKEOVER, "e.sees.a.host": "b", "b.me.slots": 0}, REPLACED),
-)
-def test_a_replaced_primary_stops_being_ready(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    case = run.apply(changes, spent_us=LATE, before=[], after=[])
-    replace_a(run, case.before, case.after)
-    run.world.now_us += case.spent_us
-    run.a.on_change(run.a)
-    assert run.result("replaced") == expected
-
-
-def test_a_replaced_primary_is_watched_for_as_long_as_it_has_slots() -> None:
-    run = Cluster()
-    replace_a(run, [], [])
-    assert run.a.is_watched
-    play(run, "b FailCleared")
-    run.a.me.slots = 0
-    play(run, "a FailCleared")
-    assert not run.a.is_watched
-    assert not run.b.is_watched
-
-
-def acknowledged(kind: str, spent: str, what: str) -> str:
-    return f"{kind}: a acknowledges a write to w {spent} s after {what}"
-
-
-@table(
-    ({"spent_us": 0}, SKIPPED),
-    ({"spent_us": 1, "a.me.slots": 0}, PASSED),
-    ({"spent_us": LATE - 1}, PASSED),
-    (
-        {"spent_us": LATE},
-        acknowledged("replaced", "3.600", "another node was elected in its place"),
-    ),
-)
-def test_a_replaced_primary_stops_acknowledging(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    replace_a(run, [], [])
-    case = run.apply(changes, spent_us=0)
-    run.a.on_change(run.a)
-    run.checkers.checks_made["replaced"] = 0
-    run.w.on_served(run.w, ReplyPosition("a", run.world.now_us + case.spent_us, "", 0))
-    assert run.result("replaced") == expected
-    assert run.checkers.checks_made["minority"] == 0
-
-
-MINORITY = acknowledged("minority", "5.600", "it was cut off from the majority")
-
-
-@table(
-    (ISOLATED, MINORITY),
-    (ISOLATED | {"spent_us": 5600 * MS}, PASSED),
-    ({"a>b.blocked": True}, SKIPPED),
-    ({"a>b.blocked": True, "c.state": PAUSED}, MINORITY),
-    ({"a>b.blocked": True, "a.sees.c.host": "gone"}, MINORITY),
-    ({"a>b.blocked": True, "a.state": PAUSED}, SKIPPED),
-    (ISOLATED | {"a.state": DOWN}, SKIPPED),
-    (ISOLATED | {"a.cluster.nodes": {}}, SKIPPED),
-    (ISOLATED | {"then": {"a>b.blocked": False, "c>a.blocked": False}}, SKIPPED),
-    (ISOLATED | {"lines": ["a wins 6"]}, SKIPPED),
-)
-def test_a_primary_in_a_minority_stops_acknowledging(changes: Changes, expected: str) -> None:
-    run = Cluster()
-    case = run.apply(changes, spent_us=5600 * MS + 1, then={}, lines=[])
-    run.add_step(NOW, "partition a")
-    run.world.run(NOW + 1)
-    run.apply(case.then)
-    run.world.run(NOW + 200 * MS)
-    play(run, *case.lines)
-    run.w.on_served(run.w, ReplyPosition("a", NOW + 1 + case.spent_us, "", 0))
-    assert run.result("minority") == expected
-
-
-COLLIDED = ["agreement: a and b keep the same config epoch"]
-
-
-@table(
-    ({}, COLLIDED),
-    ({"b.me.config_epoch": 2}, []),
-    ({"b.me.is_replica": True}, []),
-    ({"a.state": PAUSED}, []),
-    ({"b.me.id": "unknown"}, []),
-    (LOSSY, []),
-    ({"a.fault_free_us": NOW + 400 * MS - 1}, COLLIDED),
-    ({"a.fault_free_us": NOW + 400 * MS}, []),
-    ({"a>b.fault_free_us": NOW + 400 * MS}, []),
-)
-def test_equal_config_epochs_last_6_s_at_most(changes: Changes, expected: list[str]) -> None:
-    run = Cluster()
-    run.apply(agreed("b", "config_epoch", 1) | {"e.state": DOWN} | changes)
-    run.world.run(NOW + 6200 * MS)
-    assert not run.violations
-    run.world.run(NOW + 6400 * MS)
-    assert run.violations == expected
-
-
-def test_liveness_is_checked_periodically_and_at_the_end_of_a_complete_run() -> None:
-    run = Cluster()
-    run.world.run(NOW + 400 * MS - 1)
-    run.checks.finish(complete=False)
-    assert run.checks.unsettled() == "the cluster has not recovered yet"
-    run.checks.finish(complete=True)
-    assert not run.checks.unsettled()
-    run.e.state = DOWN
-    assert run.checks.unsettled()
+    def test_the_data_expire_although_the_link_was_healthy(self, run: ClusterRun) -> None:
+        run.d.cluster.data_age_ms = DATA_AGE_MAX_MS - 999
+        run.decide(run.d, events.ElectionScheduled)
+        run.win(run.d, epoch=6)
+        assert run.result("failover-time") == PASSED

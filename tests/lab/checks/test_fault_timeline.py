@@ -2,96 +2,174 @@
 
 from __future__ import annotations
 
+import pytest
+
 from pyredis.lab.checks.fault_timeline import FaultTimeline
-from tests.lab.checks.stubs import DOWN, NOW, PAUSED, Changes, Run, names, table
+from tests.lab.checks.stubs import DOWN, NOW, PAUSED, StubRun
 
 
-def history(changes: Changes) -> tuple[Run, FaultTimeline]:
-    run = Run()
-    run.apply(changes)
-    return run, FaultTimeline(run.servers, run.network)
+@pytest.fixture
+def run() -> StubRun:
+    return StubRun()
 
 
-@table(
-    ({}, False),
-    ({"network.settings.loss_ppm": 1}, True),
-    ({"network.settings.rate_bytes_s": 1}, True),
-    ({"network.settings.delay_max_us": 50_000}, False),
-    ({"network.settings.delay_max_us": 50_001}, True),
-)
-def test_lossy_network(changes: Changes, expected: bool) -> None:
-    assert history(changes)[1].is_lossy is expected
+def faults(run: StubRun) -> FaultTimeline:
+    return FaultTimeline(run.servers, run.network)
 
 
-@table(
-    ({"a.fault_free_us": NOW, "a>b.fault_free_us": NOW}, True),
-    ({"b.state": PAUSED}, False),
-    ({"b.state": DOWN}, False),
-    ({"a>b.blocked": True, "b>a.blocked": False}, False),
-    ({"a>b.lag_us": 1}, False),
-)
-def test_only_current_faults_count_for_fault_free(changes: Changes, expected: bool) -> None:
-    assert history(changes)[1].is_fault_free is expected
+class TestLossyNetwork:
+    def test_default_settings(self, run: StubRun) -> None:
+        assert faults(run).is_lossy is False
+
+    def test_packet_loss(self, run: StubRun) -> None:
+        run.network.settings.loss_ppm = 1
+        assert faults(run).is_lossy is True
+
+    def test_a_rate_limit(self, run: StubRun) -> None:
+        run.network.settings.rate_bytes_s = 1
+        assert faults(run).is_lossy is True
+
+    def test_delays_up_to_50_ms(self, run: StubRun) -> None:
+        run.network.settings.delay_max_us = 50_000
+        assert faults(run).is_lossy is False
+
+    def test_longer_delays(self, run: StubRun) -> None:
+        run.network.settings.delay_max_us = 50_001
+        assert faults(run).is_lossy is True
 
 
-@table(
-    ({}, 0),
-    ({"b.fault_free_us": 7}, 7),
-    ({"b.last_command_us": 7}, 7),
-    ({"b.host.resolver.changed_us": 7}, 7),
-    ({"a>b.fault_free_us": 7, "c.fault_free_us": 6}, 7),
-)
-def test_last_change(changes: Changes, expected: int) -> None:
-    assert history(changes)[1].changed_us() == expected
+class TestFaultFree:
+    def test_past_faults_do_not_count(self, run: StubRun) -> None:
+        run.a.fault_free_us = NOW
+        run.route(run.a, run.b).fault_free_us = NOW
+        assert faults(run).is_fault_free is True
+
+    def test_a_paused_node(self, run: StubRun) -> None:
+        run.b.state = PAUSED
+        assert faults(run).is_fault_free is False
+
+    def test_a_node_that_is_down(self, run: StubRun) -> None:
+        run.b.state = DOWN
+        assert faults(run).is_fault_free is False
+
+    def test_a_route_that_is_blocked_one_way(self, run: StubRun) -> None:
+        run.route(run.a, run.b).blocked = True
+        run.route(run.b, run.a).blocked = False
+        assert faults(run).is_fault_free is False
+
+    def test_a_slow_route(self, run: StubRun) -> None:
+        run.route(run.a, run.b).lag_us = 1
+        assert faults(run).is_fault_free is False
 
 
-@table(
-    ({}, (0, 0)),
-    ({"a.state": PAUSED}, (NOW, NOW)),
-    ({"a.fault_free_us": 7}, (7, 7)),
-    ({"a>b.fault_free_us": 7}, (7, 7)),
-    ({"b>a.fault_free_us": 7}, (7, 7)),
-    ({"b>a.lag_us": 1}, (NOW, NOW)),
-    ({"b>a.late_us": 7, "a.fault_free_us": 6}, (6, 7)),
-    ({"b.state": DOWN, "a>c.blocked": True, "a>c.late_us": 7}, (0, 0)),
-)
-def test_fault_free_and_reliable_since(changes: Changes, expected: tuple[int, int]) -> None:
-    run, faults = history(changes)
-    assert (
-        faults.fault_free_since_us(run.a, [run.b]),
-        faults.reliable_since_us(run.a, [run.b]),
-    ) == expected
+class TestLastChange:
+    def test_none(self, run: StubRun) -> None:
+        assert faults(run).changed_us() == 0
+
+    def test_a_fault_of_a_node(self, run: StubRun) -> None:
+        run.b.fault_free_us = 7
+        assert faults(run).changed_us() == 7
+
+    def test_a_command(self, run: StubRun) -> None:
+        run.b.last_command_us = 7
+        assert faults(run).changed_us() == 7
+
+    def test_a_fault_of_a_resolver(self, run: StubRun) -> None:
+        run.b.host.resolver.changed_us = 7
+        assert faults(run).changed_us() == 7
+
+    def test_the_later_of_two_faults(self, run: StubRun) -> None:
+        run.route(run.a, run.b).fault_free_us = 7
+        run.c.fault_free_us = 6
+        assert faults(run).changed_us() == 7
 
 
-@table(
-    ({"a>b.lag_us": 1}, "a b c"),
-    ({"b.state": PAUSED}, "a c"),
-    ({"a>b.blocked": True, "b>a.blocked": False}, "a c"),
-    ({"c>a.blocked": True}, "a b"),
-)
-def test_reached_nodes(changes: Changes, expected: str) -> None:
-    run, faults = history(changes)
-    assert names(faults.reached(run.a, run.nodes.values())) == expected
+class TestFaultFreeAndReliableSince:
+    def test_no_fault(self, run: StubRun) -> None:
+        assert faults(run).fault_free_since_us(run.a, [run.b]) == 0
+        assert faults(run).reliable_since_us(run.a, [run.b]) == 0
+
+    def test_a_current_fault_of_the_node(self, run: StubRun) -> None:
+        run.a.state = PAUSED
+        assert faults(run).fault_free_since_us(run.a, [run.b]) == NOW
+        assert faults(run).reliable_since_us(run.a, [run.b]) == NOW
+
+    def test_a_past_fault_of_the_node(self, run: StubRun) -> None:
+        run.a.fault_free_us = 7
+        assert faults(run).fault_free_since_us(run.a, [run.b]) == 7
+        assert faults(run).reliable_since_us(run.a, [run.b]) == 7
+
+    def test_a_past_fault_of_the_outgoing_route(self, run: StubRun) -> None:
+        run.route(run.a, run.b).fault_free_us = 7
+        assert faults(run).fault_free_since_us(run.a, [run.b]) == 7
+        assert faults(run).reliable_since_us(run.a, [run.b]) == 7
+
+    def test_a_past_fault_of_the_incoming_route(self, run: StubRun) -> None:
+        run.route(run.b, run.a).fault_free_us = 7
+        assert faults(run).fault_free_since_us(run.a, [run.b]) == 7
+        assert faults(run).reliable_since_us(run.a, [run.b]) == 7
+
+    def test_a_current_fault_of_a_route(self, run: StubRun) -> None:
+        run.route(run.b, run.a).lag_us = 1
+        assert faults(run).fault_free_since_us(run.a, [run.b]) == NOW
+        assert faults(run).reliable_since_us(run.a, [run.b]) == NOW
+
+    def test_a_late_packet_affects_only_reliability(self, run: StubRun) -> None:
+        run.route(run.b, run.a).late_us = 7
+        run.a.fault_free_us = 6
+        assert faults(run).fault_free_since_us(run.a, [run.b]) == 6
+        assert faults(run).reliable_since_us(run.a, [run.b]) == 7
+
+    def test_other_nodes_and_routes_do_not_count(self, run: StubRun) -> None:
+        run.b.state = DOWN
+        run.route(run.a, run.c).blocked = True
+        run.route(run.a, run.c).late_us = 7
+        assert faults(run).fault_free_since_us(run.a, [run.b]) == 0
+        assert faults(run).reliable_since_us(run.a, [run.b]) == 0
 
 
-@table(
-    ({"a.host.resolver.changed_us": 7}, 7),
-    ({"a.host.resolver.fails": True}, NOW),
-    ({"a.host.resolver.delay_us": 1}, NOW),
-)
-def test_resolves_since(changes: Changes, expected: int) -> None:
-    run, faults = history(changes)
-    assert faults.resolves_since_us(run.a) == expected
+class TestResolvesSince:
+    def test_a_repaired_resolver(self, run: StubRun) -> None:
+        run.a.host.resolver.changed_us = 7
+        assert faults(run).resolves_since_us(run.a) == 7
+
+    def test_a_failing_resolver(self, run: StubRun) -> None:
+        run.a.host.resolver.fails = True
+        assert faults(run).resolves_since_us(run.a) == NOW
+
+    def test_a_slow_resolver(self, run: StubRun) -> None:
+        run.a.host.resolver.delay_us = 1
+        assert faults(run).resolves_since_us(run.a) == NOW
 
 
-@table(
-    ({"a.fault_free_us": 7, "b.last_command_us": 7, "a>c.fault_free_us": 7}, "a b c"),
-    ({"a.fault_free_us": 8}, "b c"),
-    ({"b.last_command_us": 8}, "a c"),
-    ({"c.host.resolver.changed_us": 8}, "a b"),
-    ({"b.state": PAUSED}, "a c"),
-    ({"c>b.fault_free_us": 8}, "a c"),
-    ({"a>c.blocked": True, "c>b.blocked": True}, "a b"),
-)
-def test_nodes_that_are_stable_since_a_time(changes: Changes, expected: str) -> None:
-    assert history(changes)[1].stable(7) == set(expected.split())
+class TestStableNodes:
+    def test_faults_until_that_time_do_not_count(self, run: StubRun) -> None:
+        run.a.fault_free_us = 7
+        run.b.last_command_us = 7
+        run.route(run.a, run.c).fault_free_us = 7
+        assert faults(run).stable(since_us=7) == {"a", "b", "c"}
+
+    def test_a_later_fault(self, run: StubRun) -> None:
+        run.a.fault_free_us = 8
+        assert faults(run).stable(since_us=7) == {"b", "c"}
+
+    def test_a_later_command(self, run: StubRun) -> None:
+        run.b.last_command_us = 8
+        assert faults(run).stable(since_us=7) == {"a", "c"}
+
+    def test_a_later_fault_of_a_resolver(self, run: StubRun) -> None:
+        run.c.host.resolver.changed_us = 8
+        assert faults(run).stable(since_us=7) == {"a", "b"}
+
+    def test_a_paused_node(self, run: StubRun) -> None:
+        run.b.state = PAUSED
+        assert faults(run).stable(since_us=7) == {"a", "c"}
+
+    def test_a_faulty_route_removes_one_of_its_ends(self, run: StubRun) -> None:
+        run.route(run.c, run.b).fault_free_us = 8
+        assert faults(run).stable(since_us=7) == {"a", "c"}
+
+    def test_the_node_with_most_faulty_routes_is_removed(self, run: StubRun) -> None:
+        run.route(run.a, run.c).blocked = True
+        run.route(run.c, run.b).blocked = True
+        assert faults(run).stable(since_us=7) == {"a", "b"}

@@ -1,250 +1,52 @@
-"""The invariants of ``pyredis/lab/checks/checkers.py``, each at its limit."""
+"""The invariants of WAIT, of data and streams, and of the end of a run, each at its limit."""
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Sequence
+
+import pytest
 
 from pyredis.lab.checks.checkers import Checkers, comparable
 from pyredis.lab.checks.failover_model import ElectionRecord
 from pyredis.lab.checks.fingerprint import fingerprint
 from pyredis.lab.checks.outcome import Violation
 from pyredis.lab.nodes.server import SimDataNode
-from pyredis.lab.world.network import Endpoint
-from pyredis.persistence.aof.manager import ON
-from pyredis.replication.attached_replica import Phase
 from pyredis.replication.backlog import Backlog
+from tests.lab.checks.invariants import REPLID_A, REPLID_B, attach, checked_run
 from tests.lab.checks.stubs import (
     DOWN,
     NOW,
     PASSED,
     PAUSED,
     SKIPPED,
-    Changes,
-    Node,
-    Run,
     S,
     ScriptedModel,
     Stub,
-    table,
+    StubDataNode,
+    StubRun,
 )
 
-A, B = "a" * 40, "b" * 40
 
-
-def checked() -> Run:
-    """Return a run with checkers, in which the primary a and its replicas b and c have started."""
-    run = Run()
-    run.checkers = Checkers(ScriptedModel(run), lambda found: run.fail(found.kind, found.text))
-    run.a.primary.backlog = Backlog(100, 0)
-    run.b.follow(run.a)
-    run.c.follow(run.a)
-    run.world.now_us = 0
-    for node in run.nodes.values():
-        node.on_ready(node)
-    run.world.now_us = NOW
-    return run
-
-
-def attach(run: Run, primary: Node, name: str, is_open: bool = True, phase: Any = None) -> Stub:
-    """Give a primary a connection from the replica ``name``, and return its session."""
-    wire = Endpoint.__new__(Endpoint)
-    wire.peer = Stub(open=is_open, host=run.network.host(name))
-    session = Stub(id=len(primary.primary.replicas), wire=wire)
-    primary.primary.replicas[session] = Stub(phase=phase)
-    return session
+@pytest.fixture
+def run() -> StubRun:
+    return checked_run()
 
 
 def test_servers_report_defects_with_the_time() -> None:
-    run, found = Run(), []
+    run = StubRun()
+    found = []
     Checkers(ScriptedModel(run), found.append)
     run.a.on_defect("bug")
     run.a.on_endless_script("loop")
     assert found == [Violation("defect", "bug", NOW), Violation("script", "loop", NOW)]
 
 
-def test_a_reply_is_marked_with_the_position_of_its_server() -> None:
-    run = checked()
+def test_a_reply_is_marked_with_the_position_of_its_server(run: StubRun) -> None:
     owner = SimDataNode.__new__(SimDataNode)
-    owner.name, owner.server, run.a.history.offset = "a", run.a.server, 7
-    assert run.checkers.mark(Stub(owner=owner)) == ("a", NOW, A, 7)
-
-
-# full-sync
-
-
-def needless(offset: int, replid: str = "aaaaaaaa") -> str:
-    return (
-        f"full-sync: a gives b a full sync, although it is at {replid}:{offset} "
-        "and the rest is in the backlog"
-    )
-
-
-FORKED = {"a.history.replid2": B, "b.history.replid": B}
-
-
-@table(
-    ({"b.history.offset": 9}, PASSED),
-    ({"b.history.offset": 10}, needless(10)),
-    ({"b.history.offset": 20}, needless(20)),
-    ({"b.history.offset": 21}, PASSED),
-    ({"phase": Phase.WAIT_END}, needless(15)),
-    ({"b.replication.has_history": False}, PASSED),
-    ({"b.replication.divergence.is_detected": True}, PASSED),
-    ({"a.primary.backlog": None}, PASSED),
-    ({"b.history.replid": B, "a.history.second_offset": 16}, PASSED),
-    (FORKED | {"a.history.second_offset": 16}, needless(15, "bbbbbbbb")),
-    (FORKED | {"a.history.second_offset": 15}, PASSED),
-    ({"a.primary.full_syncs": 0}, SKIPPED),
-    ({"phase": Phase.ONLINE}, SKIPPED),
-    ({"is_open": False}, SKIPPED),
-    ({"replica": "w"}, SKIPPED),
-    ({"b.state": DOWN}, SKIPPED),
-)
-def test_full_sync_with_the_bytes_11_to_20_in_the_backlog(changes: Changes, expected: str) -> None:
-    run = checked()
-    run.a.primary.backlog = Stub(first=11)
-    run.a.history.offset, run.b.history.offset, run.a.primary.full_syncs = 20, 15, 1
-    case = run.apply(changes, replica="b", is_open=True, phase=Phase.WAIT_START)
-    attach(run, run.a, "c").wire = Stub()  # an operator's connection
-    attach(run, run.a, case.replica, case.is_open, case.phase)
-    run.a.on_stream_change(run.a)
-    assert run.result("full-sync") == expected
-
-
-def test_each_full_sync_is_checked_once_also_after_a_restart() -> None:
-    run = checked()
-    a, run.b.replication.has_history = run.a, False
-    attach(run, a, "b", phase=Phase.WAIT_START)
-    for a.primary.full_syncs in (2, 1):
-        a.on_stream_change(a)
-    assert run.result("full-sync") == PASSED
-    a.on_end(a)
-    a.incarnation = 2
-    a.on_stream_change(a)
-    assert run.result("full-sync") == "checks made: 2"
-
-
-# restart
-
-AOF = {"a.config.appendonly": True}
-ALWAYS = AOF | {"a.config.appendfsync": "always"}
-NEVER = AOF | {"a.config.appendfsync": "no"}
-POWER = {"a.lost_power": True}
-DELAYED = {"a.aof.feed.buffered_bytes": 1}
-FAILING = {"a.aof.feed.error": "No space left on device"}
-REPLICATED = {"by": "b"}
-WINDOW = 2 * S + 100  # of everysec, with the duration of one sync
-UNSAVED = "restart: a lost write 9 of w, although it saved its data and shut down cleanly"
-GAP = "restart: a lost write 0 of w in a restart, but kept write 9"
-
-
-def unsynced(age: str, policy: str = "everysec", number: int = 9) -> str:
-    return (
-        f"restart: a lost write {number} of w, acknowledged {age} s before it went down "
-        f"with appendfsync {policy}"
-    )
-
-
-@table(
-    ({}, PASSED),
-    ({"kept": ()}, PASSED),
-    ({"kept": (8, 9)}, GAP),
-    ({"kept": (7,)}, GAP.replace("9", "7")),
-    ({"kept": (0, 9)}, GAP.replace("write 0", "write 8")),
-    ({"a.saved_all": True}, UNSAVED),
-    ({"a.saved_all": True, "kept": (0,)}, UNSAVED.replace("9", "8")),
-    (ALWAYS | {"a.saved_all": True, "kept": (0, 8, 9)}, PASSED),
-    ({"a.saved_all": True, "is_erased": True}, SKIPPED),
-    # The fsync policy. The end of a process alone loses nothing that was written.
-    (AOF, unsynced("0.000")),
-    (NEVER, unsynced("0.000", "no")),
-    (NEVER | DELAYED, unsynced("0.000", "no")),
-    (NEVER | POWER | {"age_us": 50 * S}, PASSED),
-    (ALWAYS | POWER, unsynced("0.000", "always")),
-    (ALWAYS | {"age_us": -1}, PASSED),
-    (ALWAYS | {"kept": ()}, unsynced("99.000", "always", 0)),
-    (ALWAYS | {"by": None}, PASSED),
-    (ALWAYS | {"a.exited_unexpectedly": True}, unsynced("0.000", "always")),
-    (AOF | POWER | {"age_us": WINDOW - 1}, PASSED),
-    (AOF | POWER | {"age_us": WINDOW}, unsynced("2.000")),
-    (AOF | DELAYED | {"age_us": WINDOW - 1}, PASSED),
-    (AOF | DELAYED | {"age_us": WINDOW}, unsynced("2.000")),
-    (AOF | FAILING, PASSED),
-    (ALWAYS | FAILING, unsynced("0.000", "always")),
-    # A pause that ended within the window extends it.
-    *(
-        (AOF | POWER | {"a.paused_us": end - S, "a.resumed_us": end, "age_us": age}, expected)
-        for end, age, expected in (
-            (NOW - WINDOW, WINDOW, unsynced("2.000")),
-            (NOW - WINDOW + 1, WINDOW + S - 1, PASSED),
-            (NOW - WINDOW + 1, WINDOW + S, unsynced("3.000")),
-        )
-    ),
-    # A replicated write is covered once its batch is over.
-    (ALWAYS | REPLICATED | {"age_us": 100}, PASSED),
-    (ALWAYS | REPLICATED | {"age_us": 101}, unsynced("0.000", "always")),
-    (ALWAYS | REPLICATED | {"age_us": S, "a.exited_unexpectedly": True}, PASSED),
-    (
-        ALWAYS | REPLICATED | {"kept": (0,), "a.exited_unexpectedly": True},
-        unsynced("99.000", "always", 8),
-    ),
-    # After a full sync, the files have the new data only when they have been rewritten.
-    ({"kept": (8, 9), "is_copy": True}, SKIPPED),
-    ({"kept": (8, 9), "is_copy": True, "a.aof.state": ON}, GAP),
-    ({"kept": (8, 9), "is_copy": True, "a.aof.state": ON, "a.aof.rewriting": True}, SKIPPED),
-    ({"is_copy": True, "a.saved_all": True}, UNSAVED),
-)
-def test_restart_of_a_server_that_had_the_writes_0_8_9(changes: Changes, expected: str) -> None:
-    run = checked()
-    a = run.a
-    run.b.replication.link_up = run.c.replication.link_up = False
-    case = run.apply(changes, kept=(0, 8), age_us=0, by="a", is_erased=False, is_copy=False)
-    for run.world.now_us, held in ((S, [0]), (S, [0, 8]), (NOW - case.age_us, [0, 8, 9])):
-        a.hold(*held)
-        a.on_batch(a)
-        if case.by:
-            run.w.acknowledge(held[-1], case.by, run.world.now_us)
-    if case.is_copy:
-        a.on_copy(a)
-    run.world.now_us = a.ended_us = NOW
-    a.on_end(a)
-    if case.is_erased:
-        a.erase()
-    a.hold(*case.kept)
-    a.on_ready(a)
-    assert run.result("restart") == expected
-    assert run.checkers.checks_made["defect"] == 4
-
-
-def test_the_fsync_policy_ignores_a_ledger_without_a_client() -> None:
-    run = checked()
-    run.apply(ALWAYS)
-    run.a.hold(0, client="stranger")
-    run.a.on_end(run.a)
-    run.a.data.clear()
-    run.a.on_ready(run.a)
-    assert run.result("restart") == PASSED
-
-
-@table(
-    ({}, "without an AOF or a snapshot"),
-    ({"a.has_snapshot": True}, "without an AOF, after its last snapshot"),
-    (AOF, "with appendfsync everysec: not written yet"),
-    (NEVER | POWER, "with appendfsync no: not synced"),
-    (AOF | {"a.disk": Stub()}, "and its disk was erased"),
-)
-def test_a_restart_is_described(changes: Changes, expected: str) -> None:
-    run = checked()
-    copy, run.a.ended_us = run.checkers.loss_checker.copies.of["a"], 5 * S
-    assert copy.period.start.previous_exit == ""
-    run.a.on_end(run.a)
-    assert not copy.is_ready
-    run.apply(changes)
-    run.a.on_ready(run.a)
-    assert copy.period.start.previous_exit == f"a went down at 5.000 s (killed) {expected}"
-
-
-# wait
+    owner.name = "a"
+    owner.server = run.a.server
+    run.a.replication.history.offset = 7
+    assert run.checkers.mark(Stub(owner=owner)) == ("a", NOW, REPLID_A, 7)
 
 
 def overcounted(count: int, holders: str) -> str:
@@ -253,80 +55,151 @@ def overcounted(count: int, holders: str) -> str:
     )
 
 
-RESTARTED = {"count": 2, "c_had": (3,)}
+def reply_to_wait(
+    run: StubRun,
+    count: int,
+    *,
+    c_has: Sequence[int] = (2,),
+    c_had: Sequence[int] = (),
+    is_open: bool = True,
+) -> str:
+    """Let a claim that ``count`` replicas have write 3, and return the result of the check.
 
-
-@table(
-    ({"count": 0}, SKIPPED),
-    ({}, PASSED),
-    ({"count": 2}, overcounted(2, "b")),
-    ({"count": 2, "c_has": (3,)}, PASSED),
-    ({"count": 3, "c_has": (3,)}, overcounted(3, "b, c")),
-    ({"b.incarnation": 0}, overcounted(1, "none")),
-    ({"b.state": PAUSED}, PASSED),
-    ({"b.state": DOWN}, overcounted(1, "none")),
-    (RESTARTED | {"c.state": DOWN}, PASSED),
-    # A replica that has restarted counts until the primary notices.
-    (RESTARTED, overcounted(2, "b")),
-    (RESTARTED | {"is_open": False}, PASSED),
-    (RESTARTED | {"is_open": False, "c_had": (2,)}, overcounted(2, "b")),
-)
-def test_wait_for_a_write_that_b_has(changes: Changes, expected: str) -> None:
-    run = checked()
-    case = run.apply(changes, count=1, c_has=(2,), c_had=(), is_open=True)
-    run.c.hold(*case.c_had)
+    The replica b has it. ``c_had`` are the writes of c at its last exit, and ``is_open`` says
+    whether c still has its end of the connection.
+    """
+    run.c.hold(*c_had)
     run.c.on_end(run.c)
     run.a.hold(2, 3)
     run.b.hold(2, 3)
-    run.c.hold(*case.c_has)
+    run.c.hold(*c_has)
     attach(run, run.a, "b").wire = Stub()  # an operator's connection
-    attach(run, run.a, "c", case.is_open)
-    run.checkers.on_wait(run.w, "a", 3, case.count)
-    assert run.result("wait") == expected
+    attach(run, run.a, "c", is_open=is_open)
+    run.checkers.on_wait(run.w, "a", 3, count)
+    return run.result("wait")
 
 
-# equal-data
+class TestWait:
+    def test_zero_is_never_too_high(self, run: StubRun) -> None:
+        assert reply_to_wait(run, count=0) == SKIPPED
+
+    def test_one_of_one_holder(self, run: StubRun) -> None:
+        assert reply_to_wait(run, count=1) == PASSED
+
+    def test_two_of_one_holder(self, run: StubRun) -> None:
+        assert reply_to_wait(run, count=2) == overcounted(2, "b")
+
+    def test_two_of_two_holders(self, run: StubRun) -> None:
+        assert reply_to_wait(run, count=2, c_has=(3,)) == PASSED
+
+    def test_three_of_two_holders(self, run: StubRun) -> None:
+        assert reply_to_wait(run, count=3, c_has=(3,)) == overcounted(3, "b, c")
+
+    def test_a_replica_that_never_started(self, run: StubRun) -> None:
+        run.b.incarnation = 0
+        assert reply_to_wait(run, count=1) == overcounted(1, "none")
+
+    def test_a_paused_replica(self, run: StubRun) -> None:
+        run.b.state = PAUSED
+        assert reply_to_wait(run, count=1) == PASSED
+
+    def test_a_replica_that_went_down_without_the_write(self, run: StubRun) -> None:
+        run.b.state = DOWN
+        assert reply_to_wait(run, count=1) == overcounted(1, "none")
+
+    def test_a_replica_that_went_down_with_the_write(self, run: StubRun) -> None:
+        run.c.state = DOWN
+        assert reply_to_wait(run, count=2, c_had=(3,)) == PASSED
+
+    # A replica that has restarted counts until the primary notices.
+
+    def test_a_restarted_replica_with_a_new_connection(self, run: StubRun) -> None:
+        assert reply_to_wait(run, count=2, c_had=(3,)) == overcounted(2, "b")
+
+    def test_a_restarted_replica_with_a_dead_connection(self, run: StubRun) -> None:
+        assert reply_to_wait(run, count=2, c_had=(3,), is_open=False) == PASSED
+
+    def test_a_restarted_replica_that_never_had_the_write(self, run: StubRun) -> None:
+        assert reply_to_wait(run, count=2, c_had=(2,), is_open=False) == overcounted(2, "b")
 
 
-@table(
-    ({}, (True, True)),
-    ({"a.primary.backlog": None, "b.replication.has_history": False}, (False, False)),
-    ({"a.config.replica_read_only": False, "b.config.replica_read_only": False}, (True, False)),
-    ({"a.parts.saver.loading": 1, "b.replication.incoming_snapshot": 1}, (False, False)),
-)
-def test_whose_offset_determines_its_data(changes: Changes, expected: object) -> None:
-    run = checked()
-    run.apply(changes)
-    assert (comparable(run.a.parts), comparable(run.b.parts)) == expected
+class TestWhoseOffsetDeterminesItsData:
+    def test_a_primary_and_its_replica(self, run: StubRun) -> None:
+        assert comparable(run.a.parts) is True
+        assert comparable(run.b.parts) is True
+
+    def test_not_before_replication_has_begun(self, run: StubRun) -> None:
+        run.a.primary.backlog = None
+        run.b.replication.has_history = False
+        assert comparable(run.a.parts) is False
+        assert comparable(run.b.parts) is False
+
+    def test_not_a_writable_replica(self, run: StubRun) -> None:
+        run.a.config.replica_read_only = False
+        run.b.config.replica_read_only = False
+        assert comparable(run.a.parts) is True
+        assert comparable(run.b.parts) is False
+
+    def test_not_while_loading(self, run: StubRun) -> None:
+        run.a.parts.saver.loading = 1
+        run.b.replication.incoming_snapshot = 1
+        assert comparable(run.a.parts) is False
+        assert comparable(run.b.parts) is False
 
 
-DIFFERENT = "equal-data: b and a were both at aaaaaaaa:0 and held different data (HASHES)"
+def different(run: StubRun) -> str:
+    hashes = " and ".join(fingerprint(node.engine.ks.dbs)[:12] for node in (run.b, run.a))
+    return f"equal-data: b and a were both at aaaaaaaa:0 and held different data ({hashes})"
 
 
-@table(
-    ({}, (DIFFERENT, 3)),
-    ({"keys": 1}, (PASSED, 2)),
-    ({"b.history.offset": 1}, (SKIPPED, 0)),
-    ({"b.history.replid": B}, (SKIPPED, 0)),
-    ({"b.state": PAUSED}, (SKIPPED, 0)),
-    ({"b.replication.has_history": False}, (SKIPPED, 0)),
-)
-def test_data_at_one_offset(changes: Changes, expected: tuple[str, int]) -> None:
-    for is_sample in (False, True):
-        run = checked()
-        case = run.apply(changes | {"c.state": DOWN}, keys=2)
-        run.a.data[b"0"] = b"v"
-        run.b.data.update({b"%d" % number: b"v" for number in range(case.keys)})
-        hashes = " and ".join(fingerprint(each.engine.ks.dbs)[:12] for each in (run.b, run.a))
-        if is_sample:
-            run.checkers.sample()
+class TestEqualData:
+    """The primary has one key and its replica two.
+
+    Each case is checked both by ``compare``, which returns the number of keys that it has read, and
+    by ``sample``.
+    """
+
+    @pytest.fixture(autouse=True, params=["compare", "sample"])
+    def set_up(self, run: StubRun, request: pytest.FixtureRequest) -> None:
+        self.method = request.param
+        run.c.state = DOWN
+        run.a.data.update({b"0": b"v"})
+        run.b.data.update({b"0": b"v", b"1": b"v"})
+
+    def check(self, run: StubRun, keys_compared: int) -> str:
+        if self.method == "compare":
+            assert run.checkers.compare() == keys_compared
         else:
-            assert run.checkers.compare() == expected[1]
-        assert run.result("equal-data") == expected[0].replace("HASHES", hashes)
+            run.checkers.sample()
+        return run.result("equal-data")
+
+    def test_different_data(self, run: StubRun) -> None:
+        assert self.check(run, keys_compared=3) == different(run)
+
+    def test_equal_data(self, run: StubRun) -> None:
+        del run.b.data[b"1"]
+        assert self.check(run, keys_compared=2) == PASSED
+
+    def test_another_offset(self, run: StubRun) -> None:
+        run.b.replication.history.offset = 1
+        assert self.check(run, keys_compared=0) == SKIPPED
+
+    def test_another_replication_id(self, run: StubRun) -> None:
+        run.b.replication.history.replid = REPLID_B
+        assert self.check(run, keys_compared=0) == SKIPPED
+
+    def test_a_paused_replica(self, run: StubRun) -> None:
+        run.b.state = PAUSED
+        assert self.check(run, keys_compared=0) == SKIPPED
+
+    def test_a_replica_that_has_never_synced(self, run: StubRun) -> None:
+        run.b.replication.has_history = False
+        assert self.check(run, keys_compared=0) == SKIPPED
 
 
-def test_data_is_hashed_again_only_at_a_new_offset_or_after_a_restart_or_at_the_end() -> None:
-    run = checked()
+def test_data_is_hashed_again_only_at_a_new_offset_or_after_a_restart_or_at_the_end(
+    run: StubRun,
+) -> None:
     run.checkers.sample()
     run.b.data[b"k"] = b"v"
     assert run.checkers.compare() == 0
@@ -338,9 +211,6 @@ def test_data_is_hashed_again_only_at_a_new_offset_or_after_a_restart_or_at_the_
     assert len(run.violations) == 2
 
 
-# same-stream
-
-
 def differs(node: str, offset: int, replid: str = "aaaaaaaa") -> str:
     return (
         f"same-stream: {node} and another server have different bytes in stream {replid} "
@@ -348,91 +218,237 @@ def differs(node: str, offset: int, replid: str = "aaaaaaaa") -> str:
     )
 
 
-def seen(*backlogs: str) -> Changes:
-    """Each backlog is "SERVER STREAM BYTES", with a dot for each byte that has left it.
+def sample_backlog(
+    run: StubRun, node: StubDataNode, data: bytes, first_offset: int = 1, replid: str = REPLID_A
+) -> None:
+    """Give a server a backlog with these bytes, and let the checkers sample all servers."""
+    node.replication.history.replid = replid
+    node.replication.history.offset = first_offset - 1 + len(data)
+    node.primary.backlog = Backlog(100, first_offset - 1)
+    node.primary.backlog.append(data)
+    run.checkers.sample()
 
-    The stream "b<3" is b, which has the bytes of stream a before offset 3.
-    """
-    return {"backlogs": backlogs}
+
+def inherit_stream_a(node: StubDataNode, before_offset: int) -> None:
+    node.replication.history.replid2 = REPLID_A
+    node.replication.history.second_offset = before_offset
 
 
-@table(
-    (seen("a a xyz", "b a xyz"), PASSED),
-    (seen("a a xyz", "b a xy!"), differs("b", 1)),
-    (seen("a a xyz", "b b xy!"), SKIPPED),
-    (seen("a a xyz", "b a ..z"), PASSED),
-    (seen("a a xyz", "b a ..!"), differs("b", 3)),
-    (seen("a a xyz", "b a x"), PASSED),
-    (seen("a a ..z", "b a !!z"), PASSED),
-    (seen("a a ..z", "b a xy!"), differs("b", 3)),
-    (seen("a a .....", "b a xyz", "c a xy!"), differs("c", 1)),
+class TestSameStream:
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: StubRun) -> None:
+        run.a.primary.backlog = None
+
+    def test_equal_bytes(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.b, b"xyz")
+        assert run.result("same-stream") == PASSED
+
+    def test_different_bytes(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.b, b"xy!")
+        assert run.result("same-stream") == differs("b", 1)
+
+    def test_different_streams(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.b, b"xy!", replid=REPLID_B)
+        assert run.result("same-stream") == SKIPPED
+
+    def test_an_equal_suffix(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.b, b"z", first_offset=3)
+        assert run.result("same-stream") == PASSED
+
+    def test_a_different_suffix(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.b, b"!", first_offset=3)
+        assert run.result("same-stream") == differs("b", 3)
+
+    def test_a_prefix(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.b, b"x")
+        assert run.result("same-stream") == PASSED
+
+    def test_bytes_before_the_record_are_ignored(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"z", first_offset=3)
+        sample_backlog(run, run.b, b"!!z")
+        assert run.result("same-stream") == PASSED
+
+    def test_the_rest_of_such_a_backlog_is_compared(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"z", first_offset=3)
+        sample_backlog(run, run.b, b"xy!")
+        assert run.result("same-stream") == differs("b", 3)
+
+    def test_an_empty_backlog_is_not_recorded(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"", first_offset=6)
+        sample_backlog(run, run.b, b"xyz")
+        sample_backlog(run, run.c, b"xy!")
+        assert run.result("same-stream") == differs("c", 1)
+
     # New bytes extend the record. After a gap, it begins again.
-    (seen("a a xyz", "b a ...u"), SKIPPED),
-    (seen("a a xyz", "b a ..zu", "c a ...!"), differs("c", 4)),
-    (seen("a a xyz", "b a ...u", "c a !"), differs("c", 1)),
-    (seen("a a xyz", "b a ....u", "c a ....u"), PASSED),
-    (seen("a a xyz", "b a ....u", "c a ....!"), differs("c", 5)),
+
+    def test_adjacent_bytes_have_nothing_in_common(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.b, b"u", first_offset=4)
+        assert run.result("same-stream") == SKIPPED
+
+    def test_overlapping_bytes_extend_the_record(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.b, b"zu", first_offset=3)
+        sample_backlog(run, run.c, b"!", first_offset=4)
+        assert run.result("same-stream") == differs("c", 4)
+
+    def test_adjacent_bytes_keep_the_record(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.b, b"u", first_offset=4)
+        sample_backlog(run, run.c, b"!")
+        assert run.result("same-stream") == differs("c", 1)
+
+    def test_equal_bytes_after_a_gap(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.b, b"u", first_offset=5)
+        sample_backlog(run, run.c, b"u", first_offset=5)
+        assert run.result("same-stream") == PASSED
+
+    def test_different_bytes_after_a_gap(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.b, b"u", first_offset=5)
+        sample_backlog(run, run.c, b"!", first_offset=5)
+        assert run.result("same-stream") == differs("c", 5)
+
     # The bytes of a server are read once for each stream and process.
-    (seen("a a xyz", "a a xy!u"), SKIPPED),
-    (seen("a a xyz", "a a xyzu", "b a ...!"), differs("b", 4)),
-    (seen("a a x", "a a ..z", "b a ..!"), differs("b", 3)),
-    (seen("b b xyz", "a a xyz", "a b xy!"), differs("a", 1, "bbbbbbbb")),
-    (seen("a a xyz", "restart", "a a xy!"), differs("a", 1)),
+
+    def test_old_bytes_are_not_read_again(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.a, b"xy!u")
+        assert run.result("same-stream") == SKIPPED
+
+    def test_new_bytes_are_read(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.a, b"xyzu")
+        sample_backlog(run, run.b, b"!", first_offset=4)
+        assert run.result("same-stream") == differs("b", 4)
+
+    def test_bytes_that_have_left_the_backlog_are_skipped(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"x")
+        sample_backlog(run, run.a, b"z", first_offset=3)
+        sample_backlog(run, run.b, b"!", first_offset=3)
+        assert run.result("same-stream") == differs("b", 3)
+
+    def test_a_new_stream_is_read_from_its_start(self, run: StubRun) -> None:
+        sample_backlog(run, run.b, b"xyz", replid=REPLID_B)
+        sample_backlog(run, run.a, b"xyz")
+        sample_backlog(run, run.a, b"xy!", replid=REPLID_B)
+        assert run.result("same-stream") == differs("a", 1, "bbbbbbbb")
+
+    def test_a_new_process_is_read_from_its_start(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        run.a.on_end(run.a)
+        sample_backlog(run, run.a, b"xy!")
+        assert run.result("same-stream") == differs("a", 1)
+
     # A promoted replica
-    (seen("a a xyz", "b b<3 xy!"), PASSED),
-    (seen("a a xyz", "b b<3 x!z"), differs("b", 1)),
-    (seen("a a xyz", "b b<3 ..!"), SKIPPED),
-    (seen("b b<3 xyz", "c b ..!"), differs("c", 3, "bbbbbbbb")),
-    (seen("b b<3 xyz", "c b !!z"), PASSED),
-)
-def test_bytes_of_a_stream(changes: Changes, expected: str) -> None:
-    run = checked()
-    run.a.primary.backlog = None
-    for line in changes["backlogs"]:
-        if line == "restart":
-            run.a.on_end(run.a)
-            continue
-        name, stream, text = line.split()
-        node, data = run.nodes[name], text.lstrip(".")
-        node.history.replid, node.history.offset = stream[0] * 40, len(text)
-        if stream[2:]:
-            node.history.replid2, node.history.second_offset = A, int(stream[2:])
-        node.primary.backlog = Backlog(100, len(text) - len(data))
-        node.primary.backlog.append(data.encode())
-        run.checkers.sample()
-    assert run.result("same-stream") == expected
+
+    def test_its_own_bytes_may_differ(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        inherit_stream_a(run.b, before_offset=3)
+        sample_backlog(run, run.b, b"xy!", replid=REPLID_B)
+        assert run.result("same-stream") == PASSED
+
+    def test_its_inherited_bytes_must_not_differ(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        inherit_stream_a(run.b, before_offset=3)
+        sample_backlog(run, run.b, b"x!z", replid=REPLID_B)
+        assert run.result("same-stream") == differs("b", 1)
+
+    def test_it_has_only_its_own_bytes(self, run: StubRun) -> None:
+        sample_backlog(run, run.a, b"xyz")
+        inherit_stream_a(run.b, before_offset=3)
+        sample_backlog(run, run.b, b"!", first_offset=3, replid=REPLID_B)
+        assert run.result("same-stream") == SKIPPED
+
+    def test_its_own_bytes_belong_to_its_stream(self, run: StubRun) -> None:
+        inherit_stream_a(run.b, before_offset=3)
+        sample_backlog(run, run.b, b"xyz", replid=REPLID_B)
+        sample_backlog(run, run.c, b"!", first_offset=3, replid=REPLID_B)
+        assert run.result("same-stream") == differs("c", 3, "bbbbbbbb")
+
+    def test_its_inherited_bytes_do_not_belong_to_its_stream(self, run: StubRun) -> None:
+        inherit_stream_a(run.b, before_offset=3)
+        sample_backlog(run, run.b, b"xyz", replid=REPLID_B)
+        sample_backlog(run, run.c, b"!!z", replid=REPLID_B)
+        assert run.result("same-stream") == PASSED
 
 
-# At the end
-
-CRASHED = {"b.state": DOWN, "b.exited_unexpectedly": True}
-UNSERVED = {"w.complaint": "w could never connect"}
 STALE = "lost-write: a serves a stale ledger of w"
 
 
-@table(
-    ({}, ""),
-    (CRASHED, "down: b exited unexpectedly at 0.000 s: killed"),
-    ({"b.state": DOWN}, ""),
-    ({"b.exited_unexpectedly": True}, ""),
-    (CRASHED | {"exempt": ["b"]}, ""),
-    (UNSERVED, "client: w could never connect"),
-    (UNSERVED | {"exempt": ["w"]}, ""),
-    ({"a.replies": {"GET": b"\x80"}}, STALE),
-    ({"a.replies": {"GET": None}}, STALE),
-    ({"a.replies": {"GET": "LOADING"}}, ""),
-    ({"a.replies": {"GET": None}, "a.state": PAUSED}, ""),
-    (CRASHED | UNSERVED | {"a.replies": {"GET": None}, "complete": False}, ""),
-)
-def test_final_checks(changes: Changes, expected: str) -> None:
-    run = checked()
-    case = run.apply(changes, complete=True, exempt=())
-    run.a.history.offset = 1
-    run.a.hold(0, 1)
-    run.checkers.finish(case.complete, case.exempt)
-    assert "\n".join(run.violations) == expected
-    made = run.checkers.checks_made
-    assert (made["down"], made["client"]) == ((3, 1) if case.complete else (0, 0))
+class TestFinalChecks:
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: StubRun) -> None:
+        run.a.replication.history.offset = 1
+        run.a.hold(0, 1)
+
+    def test_a_healthy_run(self, run: StubRun) -> None:
+        assert finish(run) == []
+
+    def test_an_unexpected_exit(self, run: StubRun) -> None:
+        run.b.state = DOWN
+        run.b.exited_unexpectedly = True
+        assert finish(run) == ["down: b exited unexpectedly at 0.000 s: killed"]
+
+    def test_an_intended_exit(self, run: StubRun) -> None:
+        run.b.state = DOWN
+        assert finish(run) == []
+
+    def test_a_restart_after_an_unexpected_exit(self, run: StubRun) -> None:
+        run.b.exited_unexpectedly = True
+        assert finish(run) == []
+
+    def test_an_exempt_server(self, run: StubRun) -> None:
+        run.b.state = DOWN
+        run.b.exited_unexpectedly = True
+        assert finish(run, exempt=["b"]) == []
+
+    def test_an_unserved_client(self, run: StubRun) -> None:
+        run.w.complaint = "w could never connect"
+        assert finish(run) == ["client: w could never connect"]
+
+    def test_an_exempt_client(self, run: StubRun) -> None:
+        run.w.complaint = "w could never connect"
+        assert finish(run, exempt=["w"]) == []
+
+    def test_get_returns_an_old_ledger(self, run: StubRun) -> None:
+        run.a.replies = {"GET": b"\x80"}
+        assert finish(run) == [STALE]
+
+    def test_get_returns_no_ledger(self, run: StubRun) -> None:
+        run.a.replies = {"GET": None}
+        assert finish(run) == [STALE]
+
+    def test_get_returns_an_error(self, run: StubRun) -> None:
+        run.a.replies = {"GET": "LOADING"}
+        assert finish(run) == []
+
+    def test_a_paused_server_is_not_asked(self, run: StubRun) -> None:
+        run.a.replies = {"GET": None}
+        run.a.state = PAUSED
+        assert finish(run) == []
+
+    def test_an_incomplete_run_is_not_checked(self, run: StubRun) -> None:
+        run.b.state = DOWN
+        run.b.exited_unexpectedly = True
+        run.w.complaint = "w could never connect"
+        run.a.replies = {"GET": None}
+        assert finish(run, complete=False) == []
+
+
+def finish(run: StubRun, *, complete: bool = True, exempt: Sequence[str] = ()) -> list[str]:
+    """Make the final checks, and return the violations."""
+    run.checkers.finish(complete=complete, exempt=exempt)
+    assert run.checkers.checks_made["down"] == (3 if complete else 0)
+    assert run.checkers.checks_made["client"] == (1 if complete else 0)
+    return run.violations
 
 
 DELETED = (
@@ -441,30 +457,43 @@ DELETED = (
 )
 
 
-@table(
-    ({}, [DELETED]),
-    ({"earlier": ["wait"]}, ["wait: earlier", DELETED]),
-    ({"earlier": ["lost-write", "wait"]}, ["lost-write: earlier", "wait: earlier"]),
-    ({"command": b"FLUSHALL"}, []),
-)
-def test_a_loss_without_a_cause_is_reported_once(changes: Changes, expected: list[str]) -> None:
-    run = checked()
-    case = run.apply(changes, earlier=[], command=b"PING")
-    run.a.history.offset = 1
-    run.a.hold(0)
-    run.a.on_batch(run.a)
-    run.w.acknowledge(0, "a", S)
-    run.a.on_request(run.a, [case.command])
-    run.a.hold()
-    for kind in case.earlier:
-        run.checkers.fail(kind, "earlier")
-    run.checkers.finish(complete=True)
-    assert run.violations == expected
-    assert run.checkers.checks_made["lost-write"] == 1
+class TestDeletedWrite:
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: StubRun) -> None:
+        run.a.replication.history.offset = 1
+        run.a.hold(0)
+        run.a.on_batch(run.a)
+        run.w.acknowledge(0, "a", S)
+
+    def test_is_reported(self, run: StubRun) -> None:
+        run.a.on_request(run.a, [b"PING"])
+        run.a.hold()
+        assert finish(run) == [DELETED]
+        assert run.checkers.checks_made["lost-write"] == 1
+
+    def test_is_reported_after_another_kind_of_violation(self, run: StubRun) -> None:
+        run.a.on_request(run.a, [b"PING"])
+        run.a.hold()
+        run.checkers.fail("wait", "earlier")
+        assert finish(run) == ["wait: earlier", DELETED]
+        assert run.checkers.checks_made["lost-write"] == 1
+
+    def test_is_not_reported_after_another_loss(self, run: StubRun) -> None:
+        run.a.on_request(run.a, [b"PING"])
+        run.a.hold()
+        run.checkers.fail("lost-write", "earlier")
+        run.checkers.fail("wait", "earlier")
+        assert finish(run) == ["lost-write: earlier", "wait: earlier"]
+        assert run.checkers.checks_made["lost-write"] == 1
+
+    def test_is_accepted_after_a_command(self, run: StubRun) -> None:
+        run.a.on_request(run.a, [b"FLUSHALL"])
+        run.a.hold()
+        assert finish(run) == []
+        assert run.checkers.checks_made["lost-write"] == 1
 
 
-def test_takeovers_are_counted() -> None:
-    run = checked()
+def test_takeovers_are_counted(run: StubRun) -> None:
     run.model.chosen = ElectionRecord({}, is_handover=True)
     run.b.promote()
     run.checkers.finish(complete=True)

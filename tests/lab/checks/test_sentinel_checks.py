@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+import pytest
+
+from pyredis.lab.world.dns import initial_address
 from pyredis.sentinel.model.events import (
     ClearedSdown,
     Elected,
@@ -13,40 +18,32 @@ from pyredis.sentinel.model.events import (
     VoteGranted,
 )
 from pyredis.sentinel.model.failover import Mode
-from tests.lab.checks.sentinels import PRIMARY, Deployment, member
-from tests.lab.checks.stubs import (
-    DOWN,
-    LOSSY,
-    NOW,
-    PASSED,
-    SKIPPED,
-    Changes,
-    S,
-    Stub,
-    table,
-)
+from tests.lab.checks.sentinels import PRIMARY, SentinelRun, member
+from tests.lab.checks.stubs import DOWN, NOW, PASSED, SKIPPED, S, Stub, StubHost
 
 
-def vote(run: Deployment, voter: str, candidate: str, epoch: int, group: str = "g") -> None:
-    node = run.servers[voter]
+@pytest.fixture
+def run() -> SentinelRun:
+    return SentinelRun()
+
+
+def vote(run: SentinelRun, voter: StubHost, candidate: str, epoch: int, group: str = "g") -> None:
+    candidate_id = candidate * 9
     if group == "g":
-        node.group.vote = candidate * 9, epoch
-    run.decide(node, VoteGranted, group=group, candidate=candidate * 9, epoch=epoch)
+        voter.group.vote = candidate_id, epoch
+    run.decide(voter, VoteGranted, group=group, candidate=candidate_id, epoch=epoch)
 
 
-def start_election(run: Deployment, epoch: int = 1, mode: Mode = Mode.AUTOMATIC) -> None:
+def start_election(run: SentinelRun, epoch: int = 1, mode: Mode = Mode.AUTOMATIC) -> None:
     run.decide(run.s, ElectionStarted, epoch=epoch, mode=mode, primary=PRIMARY)
 
 
-def with_sdown() -> Deployment:
-    run = Deployment()
+def reach_quorum(run: SentinelRun) -> None:
     for node in (run.s, run.t):
         run.decide(node, MarkedSdown, member=PRIMARY)
-    return run
 
 
-def test_all_checks_are_listed_before_they_are_made() -> None:
-    run = Deployment()
+def test_all_checks_are_listed_before_they_are_made(run: SentinelRun) -> None:
     run.decide(run.s, Elected, group="removed", epoch=1)
     run.s.decisions.append((NOW, TiltExited()))
     run.s.on_change(run.s)
@@ -54,84 +51,163 @@ def test_all_checks_are_listed_before_they_are_made() -> None:
     assert "split-vote" in run.checkers.checks_made
 
 
-@table(
-    ({"votes": [("s", "x", 1), ("s", "x", 1)]}, PASSED),
-    ({"votes": [("s", "x", 1), ("s", "y", 2), ("t", "y", 1)]}, "checks made: 3"),
-    (
-        {"votes": [("s", "x", 1), ("s", "y", 1)]},
-        "vote: s votes twice in epoch 1: for xxxxxxxx, then for yyyyyyyy",
-    ),
-    ({"votes": [("s", "x", 1), ("s", "", 1)]}, PASSED),
-)
-def test_one_vote_per_epoch(changes: Changes, expected: str) -> None:
-    run = Deployment()
-    for each in changes["votes"]:
-        vote(run, *each)
-    assert run.result("vote") == expected
+class TestOneVotePerEpoch:
+    def test_the_same_vote_again(self, run: SentinelRun) -> None:
+        vote(run, run.s, candidate="x", epoch=1)
+        vote(run, run.s, candidate="x", epoch=1)
+        assert run.result("vote") == PASSED
+
+    def test_other_epochs_and_other_voters(self, run: SentinelRun) -> None:
+        vote(run, run.s, candidate="x", epoch=1)
+        vote(run, run.s, candidate="y", epoch=2)
+        vote(run, run.t, candidate="y", epoch=1)
+        assert run.result("vote") == "checks made: 3"
+
+    def test_a_second_vote(self, run: SentinelRun) -> None:
+        vote(run, run.s, candidate="x", epoch=1)
+        vote(run, run.s, candidate="y", epoch=1)
+        assert (
+            run.result("vote") == "vote: s votes twice in epoch 1: for xxxxxxxx, then for yyyyyyyy"
+        )
+
+    def test_a_vote_loaded_from_the_file_has_no_candidate(self, run: SentinelRun) -> None:
+        vote(run, run.s, candidate="x", epoch=1)
+        vote(run, run.s, candidate="", epoch=1)
+        assert run.result("vote") == PASSED
 
 
 NO_CANDIDATE = "candidacy: s votes for t, which is not a candidate for g in epoch 1"
 
 
-@table(
-    ({"votes": [("t", "t", 1), ("s", "t", 1)]}, "checks made: 2"),
-    ({"votes": [("s", "x", 1)]}, SKIPPED),
-    ({"votes": [("t", "t", 2), ("s", "t", 1)]}, NO_CANDIDATE),
-    ({"votes": [("t", "t", 0), ("s", "t", 1)]}, NO_CANDIDATE),
-    ({"votes": [("t", "t", 0), ("s", "t", 1)], "is_active": True}, "checks made: 2"),
-    ({"votes": [("t", "x", 1), ("s", "t", 1)]}, NO_CANDIDATE),
-    ({"votes": [("t", "t", 1, "other"), ("s", "t", 1)]}, NO_CANDIDATE),
-)
-def test_a_vote_goes_to_a_candidate(changes: Changes, expected: str) -> None:
-    run = Deployment()
-    run.t.group.failover.is_active = changes.get("is_active", False)
-    for voter, candidate, epoch, *other in changes["votes"]:
-        if voter == candidate:
-            started = {"group": (*other, "g")[0], "epoch": epoch, "mode": Mode.FORCED}
-            run.decide(run.servers[voter], ElectionStarted, **started)
-        else:
-            run.decide(run.t, EpochAdvanced, group="other", epoch=epoch)
-        vote(run, voter, candidate, epoch, *other)
-    assert run.result("candidacy") == expected
+class TestVoteGoesToACandidate:
+    def test_in_its_epoch(self, run: SentinelRun) -> None:
+        run.decide(run.t, ElectionStarted, epoch=1, mode=Mode.FORCED)
+        vote(run, run.t, candidate="t", epoch=1)
+        run.decide(run.t, EpochAdvanced, group="other", epoch=1)
+        vote(run, run.s, candidate="t", epoch=1)
+        assert run.result("candidacy") == "checks made: 2"
+
+    def test_a_client_has_asked_for_the_vote(self, run: SentinelRun) -> None:
+        run.decide(run.t, EpochAdvanced, group="other", epoch=1)
+        vote(run, run.s, candidate="x", epoch=1)
+        assert run.result("candidacy") == SKIPPED
+
+    def test_a_candidate_of_a_later_epoch(self, run: SentinelRun) -> None:
+        run.decide(run.t, ElectionStarted, epoch=2, mode=Mode.FORCED)
+        vote(run, run.t, candidate="t", epoch=2)
+        run.decide(run.t, EpochAdvanced, group="other", epoch=1)
+        vote(run, run.s, candidate="t", epoch=1)
+        assert run.result("candidacy") == NO_CANDIDATE
+
+    def test_a_candidate_of_an_earlier_epoch(self, run: SentinelRun) -> None:
+        run.decide(run.t, ElectionStarted, epoch=0, mode=Mode.FORCED)
+        vote(run, run.t, candidate="t", epoch=0)
+        run.decide(run.t, EpochAdvanced, group="other", epoch=1)
+        vote(run, run.s, candidate="t", epoch=1)
+        assert run.result("candidacy") == NO_CANDIDATE
+
+    def test_an_active_attempt_moves_on_with_the_epoch(self, run: SentinelRun) -> None:
+        run.t.group.failover.is_active = True
+        run.decide(run.t, ElectionStarted, epoch=0, mode=Mode.FORCED)
+        vote(run, run.t, candidate="t", epoch=0)
+        run.decide(run.t, EpochAdvanced, group="other", epoch=1)
+        vote(run, run.s, candidate="t", epoch=1)
+        assert run.result("candidacy") == "checks made: 2"
+
+    def test_a_mere_voter(self, run: SentinelRun) -> None:
+        run.decide(run.t, EpochAdvanced, group="other", epoch=1)
+        vote(run, run.t, candidate="x", epoch=1)
+        run.decide(run.t, EpochAdvanced, group="other", epoch=1)
+        vote(run, run.s, candidate="t", epoch=1)
+        assert run.result("candidacy") == NO_CANDIDATE
+
+    def test_a_candidate_for_another_group(self, run: SentinelRun) -> None:
+        run.decide(run.t, ElectionStarted, epoch=1, mode=Mode.FORCED, group="other")
+        vote(run, run.t, candidate="t", epoch=1, group="other")
+        run.decide(run.t, EpochAdvanced, group="other", epoch=1)
+        vote(run, run.s, candidate="t", epoch=1)
+        assert run.result("candidacy") == NO_CANDIDATE
 
 
-@table(
-    ({"views": ["s 0 a", "t 0 b"]}, SKIPPED),
-    ({"views": ["s 1 a", "s 1 a"]}, PASSED),
-    ({"views": ["s 2 b", "t 1 a"]}, "checks made: 2"),
-    ({"views": ["s 2 a", "s 1 a"]}, "config-epoch: s goes back from epoch 2 to 1"),
-    ({"views": ["s 2 a", "s removes", "s 1 a"]}, "checks made: 2"),
-    ({"views": ["s 2 a", "t removes", "s 1 a"]}, "config-epoch: s goes back from epoch 2 to 1"),
-    ({"views": ["s 1 a", "t 1 b"]}, "config-epoch: epoch 1 has two primaries, a and b"),
-    ({"views": ["s 1 a", "a moves", "s 1 a"]}, PASSED),
-)
-def test_config_epochs(changes: Changes, expected: str) -> None:
-    run = Deployment()
-    addresses = {name: node.host.address for name, node in run.nodes.items()}
-    for line in changes["views"]:
-        name, epoch, *primary = line.split()
-        node = run.servers[name]
-        if epoch == "moves":
-            run.network.readdress(name)
-            continue
-        node.sentinel.groups = {"g": node.group} if primary else {}
-        if primary:
-            node.group.config_epoch, node.group.primary.host = int(epoch), addresses[primary[0]]
-        node.on_change(node)
-    assert run.result("config-epoch") == expected
+ADDRESS_OF_A = initial_address(1)
+ADDRESS_OF_B = initial_address(2)
 
 
-@table(
-    ({"leaders": [("s", 1)]}, PASSED),
-    ({"leaders": [("s", 1), ("t", 2)]}, "checks made: 2"),
-    ({"leaders": [("s", 1), ("t", 1)]}, "leader: epoch 1 has two leaders, s and t"),
-)
-def test_one_leader_per_epoch(changes: Changes, expected: str) -> None:
-    run = Deployment()
-    for name, epoch in changes["leaders"]:
-        run.decide(run.servers[name], Elected, epoch=epoch)
-    run.s.on_change(run.s)
-    assert run.result("leader") == expected
+def configure(node: StubHost, epoch: int, primary: str) -> None:
+    """Let a Sentinel report a config epoch, with the address of its primary."""
+    node.sentinel.groups = {"g": node.group}
+    node.group.config_epoch = epoch
+    node.group.primary.host = primary
+    node.on_change(node)
+
+
+def remove_group(node: StubHost) -> None:
+    node.sentinel.groups = {}
+    node.on_change(node)
+
+
+class TestConfigEpochs:
+    def test_epoch_0_may_have_two_primaries(self, run: SentinelRun) -> None:
+        configure(run.s, epoch=0, primary=ADDRESS_OF_A)
+        configure(run.t, epoch=0, primary=ADDRESS_OF_B)
+        assert run.result("config-epoch") == SKIPPED
+
+    def test_an_epoch_is_counted_once(self, run: SentinelRun) -> None:
+        configure(run.s, epoch=1, primary=ADDRESS_OF_A)
+        configure(run.s, epoch=1, primary=ADDRESS_OF_A)
+        assert run.result("config-epoch") == PASSED
+
+    def test_another_sentinel_may_be_behind(self, run: SentinelRun) -> None:
+        configure(run.s, epoch=2, primary=ADDRESS_OF_B)
+        configure(run.t, epoch=1, primary=ADDRESS_OF_A)
+        assert run.result("config-epoch") == "checks made: 2"
+
+    def test_an_epoch_must_not_go_back(self, run: SentinelRun) -> None:
+        configure(run.s, epoch=2, primary=ADDRESS_OF_A)
+        configure(run.s, epoch=1, primary=ADDRESS_OF_A)
+        assert run.result("config-epoch") == "config-epoch: s goes back from epoch 2 to 1"
+
+    def test_a_removed_group_starts_again(self, run: SentinelRun) -> None:
+        configure(run.s, epoch=2, primary=ADDRESS_OF_A)
+        remove_group(run.s)
+        configure(run.s, epoch=1, primary=ADDRESS_OF_A)
+        assert run.result("config-epoch") == "checks made: 2"
+
+    def test_a_removal_on_another_sentinel_does_not_count(self, run: SentinelRun) -> None:
+        configure(run.s, epoch=2, primary=ADDRESS_OF_A)
+        remove_group(run.t)
+        configure(run.s, epoch=1, primary=ADDRESS_OF_A)
+        assert run.result("config-epoch") == "config-epoch: s goes back from epoch 2 to 1"
+
+    def test_two_primaries_in_one_epoch(self, run: SentinelRun) -> None:
+        configure(run.s, epoch=1, primary=ADDRESS_OF_A)
+        configure(run.t, epoch=1, primary=ADDRESS_OF_B)
+        assert run.result("config-epoch") == "config-epoch: epoch 1 has two primaries, a and b"
+
+    def test_a_primary_is_recognized_at_its_old_address(self, run: SentinelRun) -> None:
+        configure(run.s, epoch=1, primary=ADDRESS_OF_A)
+        run.network.readdress("a")
+        configure(run.s, epoch=1, primary=ADDRESS_OF_A)
+        assert run.result("config-epoch") == PASSED
+
+
+class TestOneLeaderPerEpoch:
+    def test_one_leader(self, run: SentinelRun) -> None:
+        run.decide(run.s, Elected, epoch=1)
+        run.s.on_change(run.s)
+        assert run.result("leader") == PASSED
+
+    def test_leaders_of_two_epochs(self, run: SentinelRun) -> None:
+        run.decide(run.s, Elected, epoch=1)
+        run.decide(run.t, Elected, epoch=2)
+        run.s.on_change(run.s)
+        assert run.result("leader") == "checks made: 2"
+
+    def test_two_leaders_of_one_epoch(self, run: SentinelRun) -> None:
+        run.decide(run.s, Elected, epoch=1)
+        run.decide(run.t, Elected, epoch=1)
+        run.s.on_change(run.s)
+        assert run.result("leader") == "leader: epoch 1 has two leaders, s and t"
 
 
 def minority(votes: int, voters: int) -> str:
@@ -141,142 +217,357 @@ def minority(votes: int, voters: int) -> str:
     )
 
 
-ALONE = {"voters": "s", "s.group.peers": []}
+def elect_s(run: SentinelRun, voters: Sequence[StubHost], mode: Mode = Mode.COORDINATED) -> None:
+    start_election(run, mode=mode)
+    for voter in voters:
+        vote(run, voter, candidate="s", epoch=1)
+    run.decide(run.s, Elected, epoch=1)
 
 
-@table(
-    ({}, PASSED),
-    ({"voters": "s"}, minority(1, 3)),
-    ({"voters": "s", "again": True}, minority(1, 3)),
-    ({"voters": "s", "complete": False}, PASSED),
-    ({"voters": "s", "mode": Mode.FORCED}, SKIPPED),
-    ({"s.group.peers": [1, 2, 3]}, minority(2, 4)),
-    # Only a restart or an operator makes a Sentinel forget its peers.
-    (ALONE, minority(1, 3)),
-    (ALONE | {"s.incarnation": 2}, PASSED),
-    (ALONE | {"s.last_command_us": 0}, PASSED),
-    (ALONE | {"s.incarnation": 2, "knew": 1}, minority(1, 2)),
-    (ALONE | {"knew": 4}, minority(1, 3)),
-)
-def test_a_leader_has_a_majority(changes: Changes, expected: str) -> None:
-    run = with_sdown()
-    case = run.apply(changes, voters="st", mode=Mode.COORDINATED, complete=True, knew=0, again=0)
-    if case.knew:
-        run.s.group.peers = [1] * case.knew
-        run.s.on_change(run.s)
-        run.s.group.peers = []
-    start_election(run, mode=case.mode)
-    for voter in case.voters:
-        vote(run, voter, "s", 1)
-    for epoch in (1, 2) if case.again else (1,):
-        run.decide(run.s, Elected, epoch=epoch)
+def discover_and_forget_peers(node: StubHost, count: int) -> None:
+    node.group.peers = ["a peer"] * count
+    node.on_change(node)
+    node.group.peers = []
+
+
+def majority_at_end(run: SentinelRun, *, complete: bool = True) -> str:
+    """End the run. A missing majority is reported only then, in place of the liveness check."""
     assert not run.violations
-    run.checks.finish(case.complete)
-    assert run.result("majority") == expected
-    assert run.checkers.checks_made["liveness"] == (case.complete and not run.violations)
+    run.checks.finish(complete=complete)
+    assert run.checkers.checks_made["liveness"] == (1 if complete and not run.violations else 0)
+    return run.result("majority")
+
+
+class TestLeaderHasAMajority:
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: SentinelRun) -> None:
+        reach_quorum(run)
+
+    def test_two_of_three(self, run: SentinelRun) -> None:
+        elect_s(run, voters=[run.s, run.t])
+        assert majority_at_end(run) == PASSED
+
+    def test_one_of_three(self, run: SentinelRun) -> None:
+        elect_s(run, voters=[run.s])
+        assert majority_at_end(run) == minority(1, 3)
+
+    def test_only_the_first_such_leader_is_reported(self, run: SentinelRun) -> None:
+        elect_s(run, voters=[run.s])
+        run.decide(run.s, Elected, epoch=2)
+        assert majority_at_end(run) == minority(1, 3)
+
+    def test_an_incomplete_run_reports_nothing(self, run: SentinelRun) -> None:
+        elect_s(run, voters=[run.s])
+        assert majority_at_end(run, complete=False) == PASSED
+
+    def test_a_forced_failover_needs_no_votes(self, run: SentinelRun) -> None:
+        elect_s(run, voters=[run.s], mode=Mode.FORCED)
+        assert majority_at_end(run) == SKIPPED
+
+    def test_two_of_four(self, run: SentinelRun) -> None:
+        run.s.group.peers = ["t", "u", "v"]
+        elect_s(run, voters=[run.s, run.t])
+        assert majority_at_end(run) == minority(2, 4)
+
+    # Only a restart or an operator makes a Sentinel forget its peers.
+
+    def test_forgotten_peers_count(self, run: SentinelRun) -> None:
+        run.s.group.peers = []
+        elect_s(run, voters=[run.s])
+        assert majority_at_end(run) == minority(1, 3)
+
+    def test_not_after_a_restart(self, run: SentinelRun) -> None:
+        run.s.group.peers = []
+        run.s.incarnation = 2
+        elect_s(run, voters=[run.s])
+        assert majority_at_end(run) == PASSED
+
+    def test_not_after_a_command(self, run: SentinelRun) -> None:
+        run.s.group.peers = []
+        run.s.last_command_us = 0
+        elect_s(run, voters=[run.s])
+        assert majority_at_end(run) == PASSED
+
+    def test_peers_known_since_the_restart_count(self, run: SentinelRun) -> None:
+        run.s.group.peers = []
+        run.s.incarnation = 2
+        discover_and_forget_peers(run.s, 1)
+        elect_s(run, voters=[run.s])
+        assert majority_at_end(run) == minority(1, 2)
+
+    def test_no_more_count_than_exist(self, run: SentinelRun) -> None:
+        run.s.group.peers = []
+        discover_and_forget_peers(run.s, 4)
+        elect_s(run, voters=[run.s])
+        assert majority_at_end(run) == minority(1, 3)
 
 
 NO_QUORUM = "quorum: s wants to replace a, but only s saw SDOWN (quorum: 2)"
 
 
-@table(
-    ({}, PASSED),
-    ({"marked": member("b")}, NO_QUORUM),
-    ({"marked": member("b"), "mode": Mode.FORCED}, SKIPPED),
-    ({"t.group.name": "other"}, NO_QUORUM),
-    ({"cleared_us": NOW - 6 * S}, PASSED),
-    ({"cleared_us": NOW - 6 * S - 1}, NO_QUORUM),
-    ({"cleared_us": S, "cleared": member("b")}, PASSED),
-)
-def test_a_quorum_has_seen_sdown(changes: Changes, expected: str) -> None:
-    run = Deployment()
-    run.a.replies["PING"], run.t.sentinel.groups["other"] = None, run.t.group
-    case = run.apply(changes, marked=PRIMARY, cleared=PRIMARY, cleared_us=0, mode=Mode.AUTOMATIC)
-    run.decide(run.s, MarkedSdown, member=PRIMARY)
-    run.decide(run.t, MarkedSdown, member=case.marked, group=run.t.group.name)
-    if case.cleared_us:
-        run.world.now_us = case.cleared_us
-        run.decide(run.t, ClearedSdown, member=case.cleared)
-    run.world.now_us = NOW
-    start_election(run, mode=case.mode)
-    assert run.result("quorum") == expected
+class TestQuorumHasSeenSdown:
+    """The quorum is 2, and s sees the primary as SDOWN."""
+
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: SentinelRun) -> None:
+        run.a.replies["PING"] = None
+        run.t.sentinel.groups["other"] = run.t.group
+        run.decide(run.s, MarkedSdown, member=PRIMARY)
+
+    def test_a_second_sentinel_agrees(self, run: SentinelRun) -> None:
+        run.decide(run.t, MarkedSdown, member=PRIMARY, group=run.t.group.name)
+        start_election(run)
+        assert run.result("quorum") == PASSED
+
+    def test_the_sdown_of_a_replica_does_not_count(self, run: SentinelRun) -> None:
+        run.decide(run.t, MarkedSdown, member=member("b"), group=run.t.group.name)
+        start_election(run)
+        assert run.result("quorum") == NO_QUORUM
+
+    def test_a_forced_failover_needs_no_quorum(self, run: SentinelRun) -> None:
+        run.decide(run.t, MarkedSdown, member=member("b"), group=run.t.group.name)
+        start_election(run, mode=Mode.FORCED)
+        assert run.result("quorum") == SKIPPED
+
+    def test_the_sdown_of_another_group_does_not_count(self, run: SentinelRun) -> None:
+        run.t.group.name = "other"
+        run.decide(run.t, MarkedSdown, member=PRIMARY, group=run.t.group.name)
+        start_election(run)
+        assert run.result("quorum") == NO_QUORUM
+
+    def test_an_sdown_counts_for_6_s_after_its_end(self, run: SentinelRun) -> None:
+        run.decide(run.t, MarkedSdown, member=PRIMARY, group=run.t.group.name)
+        run.world.now_us = NOW - 6 * S
+        run.decide(run.t, ClearedSdown, member=PRIMARY)
+        run.world.now_us = NOW
+        start_election(run)
+        assert run.result("quorum") == PASSED
+
+    def test_an_older_sdown_does_not_count(self, run: SentinelRun) -> None:
+        run.decide(run.t, MarkedSdown, member=PRIMARY, group=run.t.group.name)
+        run.world.now_us = NOW - 6 * S - 1
+        run.decide(run.t, ClearedSdown, member=PRIMARY)
+        run.world.now_us = NOW
+        start_election(run)
+        assert run.result("quorum") == NO_QUORUM
+
+    def test_the_recovery_of_a_replica_ends_nothing(self, run: SentinelRun) -> None:
+        run.decide(run.t, MarkedSdown, member=PRIMARY, group=run.t.group.name)
+        run.world.now_us = S
+        run.decide(run.t, ClearedSdown, member=member("b"))
+        run.world.now_us = NOW
+        start_election(run)
+        assert run.result("quorum") == PASSED
 
 
 ALARM = "false-alarm: s wants to replace a, which is healthy"
-QUIET = NOW - 5500_000  # twice down-after, and 1.5 s
-NO_LOOKUP = {"t.group.primary.host": "a", "t.host.resolver.fails": True}
+QUIET_US = NOW - 5_500_000  # twice down-after, and 1.5 s
 
 
-@table(
-    ({}, ALARM),
-    (LOSSY, SKIPPED),
-    ({"primary": member("nowhere")}, SKIPPED),
-    ({"a.replies": {"PING": None}}, PASSED),
-    ({"a.engine.role": "slave"}, PASSED),
-    ({"a.engine.pause.reasons": ["CLIENT PAUSE"]}, PASSED),
-    ({"a.fault_free_us": QUIET, "c.last_command_us": QUIET}, ALARM),
-    ({"a.fault_free_us": QUIET + 1}, PASSED),
-    ({"u>a.fault_free_us": QUIET + 1}, PASSED),
-    ({"c.last_command_us": QUIET + 1}, PASSED),
+class TestHealthyPrimaryIsNotReplaced:
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: SentinelRun) -> None:
+        reach_quorum(run)
+
+    def test_it_is_healthy(self, run: SentinelRun) -> None:
+        start_election(run)
+        assert run.result("false-alarm") == ALARM
+
+    def test_the_network_is_lossy(self, run: SentinelRun) -> None:
+        run.network.settings.loss_ppm = 1
+        start_election(run)
+        assert run.result("false-alarm") == SKIPPED
+
+    def test_its_address_is_unknown(self, run: SentinelRun) -> None:
+        run.decide(run.s, ElectionStarted, epoch=1, mode=Mode.AUTOMATIC, primary=member("nowhere"))
+        assert run.result("false-alarm") == SKIPPED
+
+    def test_it_does_not_answer(self, run: SentinelRun) -> None:
+        run.a.replies = {"PING": None}
+        start_election(run)
+        assert run.result("false-alarm") == PASSED
+
+    def test_it_is_a_replica(self, run: SentinelRun) -> None:
+        run.a.engine.role = "slave"
+        start_election(run)
+        assert run.result("false-alarm") == PASSED
+
+    def test_it_pauses_clients(self, run: SentinelRun) -> None:
+        run.a.engine.pause.reasons = ["CLIENT PAUSE"]
+        start_election(run)
+        assert run.result("false-alarm") == PASSED
+
+    def test_an_old_fault_and_an_old_command(self, run: SentinelRun) -> None:
+        run.a.fault_free_us = QUIET_US
+        run.c.last_command_us = QUIET_US
+        start_election(run)
+        assert run.result("false-alarm") == ALARM
+
+    def test_a_recent_fault(self, run: SentinelRun) -> None:
+        run.a.fault_free_us = QUIET_US + 1
+        start_election(run)
+        assert run.result("false-alarm") == PASSED
+
+    def test_a_recent_fault_of_a_route(self, run: SentinelRun) -> None:
+        run.route(run.u, run.a).fault_free_us = QUIET_US + 1
+        start_election(run)
+        assert run.result("false-alarm") == PASSED
+
+    def test_a_recent_command_to_any_server(self, run: SentinelRun) -> None:
+        run.c.last_command_us = QUIET_US + 1
+        start_election(run)
+        assert run.result("false-alarm") == PASSED
+
     # A resolver matters only if the Sentinel needs it, and may have no cached address.
-    (NO_LOOKUP, ALARM),
-    (NO_LOOKUP | {"t.incarnation": 2}, PASSED),
-    (NO_LOOKUP | {"a.fault_free_us": 1}, PASSED),
-    (NO_LOOKUP | {"t.incarnation": 2, "t.sentinel.groups": {}}, ALARM),
-    ({"t.host.resolver.fails": True, "t.incarnation": 2}, ALARM),
-    ({"u.incarnation": 0, "u.sentinel": None}, ALARM),
-)
-def test_a_healthy_primary_is_not_replaced(changes: Changes, expected: str) -> None:
-    run = with_sdown()
-    case = run.apply(changes, primary=PRIMARY)
-    run.decide(run.s, ElectionStarted, epoch=1, mode=Mode.AUTOMATIC, primary=case.primary)
-    assert run.result("false-alarm") == expected
+
+    def test_its_name_is_cached(self, run: SentinelRun) -> None:
+        run.t.group.primary.host = "a"
+        run.t.host.resolver.fails = True
+        start_election(run)
+        assert run.result("false-alarm") == ALARM
+
+    def test_a_restart_has_emptied_the_cache(self, run: SentinelRun) -> None:
+        run.t.group.primary.host = "a"
+        run.t.host.resolver.fails = True
+        run.t.incarnation = 2
+        start_election(run)
+        assert run.result("false-alarm") == PASSED
+
+    def test_its_address_may_have_changed(self, run: SentinelRun) -> None:
+        run.t.group.primary.host = "a"
+        run.t.host.resolver.fails = True
+        run.a.fault_free_us = 1
+        start_election(run)
+        assert run.result("false-alarm") == PASSED
+
+    def test_the_sentinel_does_not_monitor_it(self, run: SentinelRun) -> None:
+        run.t.group.primary.host = "a"
+        run.t.host.resolver.fails = True
+        run.t.incarnation = 2
+        run.t.sentinel.groups = {}
+        start_election(run)
+        assert run.result("false-alarm") == ALARM
+
+    def test_it_is_monitored_by_address(self, run: SentinelRun) -> None:
+        run.t.host.resolver.fails = True
+        run.t.incarnation = 2
+        start_election(run)
+        assert run.result("false-alarm") == ALARM
+
+    def test_a_sentinel_never_started(self, run: SentinelRun) -> None:
+        run.u.incarnation = 0
+        run.u.sentinel = None
+        start_election(run)
+        assert run.result("false-alarm") == ALARM
 
 
 SPLIT = "split-vote: s asks for votes in epoch 4, although no candidate has won [1, 2, 3]"
 
 
-@table(
-    ({}, SPLIT),
-    ({"first_us": NOW - S}, "checks made: 4"),
-    ({"epochs": (2, 3, 3)}, "checks made: 4"),
-    ({"is_won": True}, "checks made: 4"),
-    (LOSSY, SKIPPED),
-    ({"s>t.fault_free_us": NOW - 2 * S}, SPLIT),
-    ({"s>t.fault_free_us": NOW - 2 * S + 1}, SKIPPED),
-    ({"u.state": DOWN}, SKIPPED),
-)
-def test_split_votes(changes: Changes, expected: str) -> None:
-    run = with_sdown()
-    run.a.replies["PING"] = None
-    case = run.apply(changes, first_us=NOW - S + 1, epochs=(2, 3, 4), is_won=False)
-    run.world.now_us = case.first_us
+class TestSplitVotes:
+    """Three elections without a winner are tolerated within a second."""
+
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: SentinelRun) -> None:
+        reach_quorum(run)
+        run.a.replies["PING"] = None
+
+    def test_four_within_a_second(self, run: SentinelRun) -> None:
+        assert hold_four_elections(run) == SPLIT
+
+    def test_the_first_is_a_second_old(self, run: SentinelRun) -> None:
+        assert hold_four_elections(run, first_us=NOW - S) == "checks made: 4"
+
+    def test_an_epoch_counts_once(self, run: SentinelRun) -> None:
+        assert hold_four_elections(run, epochs=(2, 3, 3)) == "checks made: 4"
+
+    def test_a_winner_resets_the_count(self, run: SentinelRun) -> None:
+        assert hold_four_elections(run, is_won=True) == "checks made: 4"
+
+    def test_a_lossy_network(self, run: SentinelRun) -> None:
+        run.network.settings.loss_ppm = 1
+        assert hold_four_elections(run) == SKIPPED
+
+    def test_an_old_fault(self, run: SentinelRun) -> None:
+        run.route(run.s, run.t).fault_free_us = NOW - 2 * S
+        assert hold_four_elections(run) == SPLIT
+
+    def test_a_recent_fault(self, run: SentinelRun) -> None:
+        run.route(run.s, run.t).fault_free_us = NOW - 2 * S + 1
+        assert hold_four_elections(run) == SKIPPED
+
+    def test_a_sentinel_is_down(self, run: SentinelRun) -> None:
+        run.u.state = DOWN
+        assert hold_four_elections(run) == SKIPPED
+
+
+def hold_four_elections(
+    run: SentinelRun,
+    *,
+    first_us: int = NOW - S + 1,
+    is_won: bool = False,
+    epochs: Sequence[int] = (2, 3, 4),
+) -> str:
+    """Hold an election in epoch 1, which may be won, and now three more. Return the result."""
+    run.world.now_us = first_us
     start_election(run, 1)
-    if case.is_won:
+    if is_won:
         run.decide(run.s, Elected, epoch=1)
     run.world.now_us = NOW
-    for epoch in case.epochs:
+    for epoch in epochs:
         start_election(run, epoch)
-    assert run.result("split-vote") == expected
+    return run.result("split-vote")
 
 
-NEVER = "choice: s promotes b, whose priority is 0"
+PRIORITY_0 = "choice: s promotes b, whose priority is 0"
 
 
-@table(
-    ({}, NEVER),
-    ({"b.config.replica_priority": 1}, PASSED),
-    ({"name": "nowhere"}, SKIPPED),
-    ({"b.incarnation": 0}, SKIPPED),
-    ({"s.incarnation": 2, "s.last_command_us": 0}, NEVER),
-    ({"is_primary": True}, NEVER),
-    ({"is_primary": True, "s.incarnation": 2}, SKIPPED),
-    ({"is_primary": True, "s.last_command_us": 0}, SKIPPED),
-)
-def test_priority_0_is_never_promoted(changes: Changes, expected: str) -> None:
-    run = Deployment()
-    run.b.config.replica_priority = 0
-    case = run.apply(changes, name="b", is_primary=False)
-    ranking = [(member(case.name), Stub(reports_primary_role=case.is_primary))]
-    run.decide(run.s, ReplicaSelected, replica=member(case.name), ranking=ranking)
-    assert run.result("choice") == expected
+def select(run: SentinelRun, name: str, *, is_primary: bool = False) -> None:
+    ranking = [(member(name), Stub(reports_primary_role=is_primary))]
+    run.decide(run.s, ReplicaSelected, replica=member(name), ranking=ranking)
+
+
+class TestPriority0IsNeverPromoted:
+    """A server in the primary role does not show its priority, so a Sentinel must remember it."""
+
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: SentinelRun) -> None:
+        run.b.config.replica_priority = 0
+
+    def test_priority_0(self, run: SentinelRun) -> None:
+        select(run, "b")
+        assert run.result("choice") == PRIORITY_0
+
+    def test_priority_1(self, run: SentinelRun) -> None:
+        run.b.config.replica_priority = 1
+        select(run, "b")
+        assert run.result("choice") == PASSED
+
+    def test_an_unknown_address(self, run: SentinelRun) -> None:
+        select(run, "nowhere")
+        assert run.result("choice") == SKIPPED
+
+    def test_a_server_that_never_started(self, run: SentinelRun) -> None:
+        run.b.incarnation = 0
+        select(run, "b")
+        assert run.result("choice") == SKIPPED
+
+    def test_the_priority_of_a_replica_is_always_known(self, run: SentinelRun) -> None:
+        run.s.incarnation = 2
+        run.s.last_command_us = 0
+        select(run, "b")
+        assert run.result("choice") == PRIORITY_0
+
+    def test_the_priority_of_a_primary_is_remembered(self, run: SentinelRun) -> None:
+        select(run, "b", is_primary=True)
+        assert run.result("choice") == PRIORITY_0
+
+    def test_a_restart_forgets_it(self, run: SentinelRun) -> None:
+        run.s.incarnation = 2
+        select(run, "b", is_primary=True)
+        assert run.result("choice") == SKIPPED
+
+    def test_a_command_may_erase_it(self, run: SentinelRun) -> None:
+        run.s.last_command_us = 0
+        select(run, "b", is_primary=True)
+        assert run.result("choice") == SKIPPED
