@@ -117,6 +117,9 @@ jobs:
     container:
       image: python:3.11-bookworm
       options: --privileged --init # the checks of deploy/ create namespaces
+      volumes: [/var/lib/docker]
+    env:
+      DOCKER_HOST: unix:///run/own-docker.sock # the runner's engine cannot see this container's files
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$PWD"
@@ -124,5 +127,10 @@ jobs:
         with:
           init-shell: none
       - run: bash .ci/install long
+      - run: |
+          apt-get install -y docker.io
+          micromamba create -y -p /opt/compose -c conda-forge docker-compose=2
+          install -D /opt/compose/bin/docker-compose ~/.docker/cli-plugins/docker-compose
+          setsid -f dockerd --host "$DOCKER_HOST" >/tmp/dockerd.log 2>&1
       - run: make test-long
       - run: .venv/bin/python -m tests.soak mutation --jobs 2 --seed ${{ github.run_number }}

@@ -10,6 +10,9 @@ The command of --inspect runs in each deployment once it is stable, and must suc
 it is `pyredis doctor`, which must have no findings. It gets NODE_HOST, NODE (host:port), SENTINEL
 (empty in a cluster), CLIENT_OPTIONS and REDISCLI_AUTH.
 
+The parts compose-* need a Docker engine on this host, Compose 2.30 or newer, and the ports that the
+files publish. They build the image pyredis, and remove their containers and volumes.
+
 Debian packages: dnsmasq-base haproxy iproute2 nutcracker openssl. The other programs are installed
 into the cache folder, with micromamba and pip.
 """
@@ -17,50 +20,46 @@ into the cache folder, with micromamba and pip.
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
+import shlex
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
-from compat.deploy import compose, control_plane, image, kubernetes, sandbox
+from compat.deploy import compose, control_plane, docker, image, kubernetes, sandbox
+from compat.deploy.checks import LOG_LINES, Failed, passed, program
 from compat.deploy.defects import DEFECTS
-from compat.deploy.deployment import Deployment, Inspection
+from compat.deploy.deployment import Deployment
 from compat.environments import ROOT
 from pyredis.tools.console import exit_on_signals
 
-PART_S: Final = 400
+PART_S: Final = 900
 _DOCTOR: Final = (
     'report=$(pyredis doctor ${SENTINEL:-$NODE} $CLIENT_OPTIONS); echo "$report"; '
     'echo "$report" | grep -q ": no findings"'
 )
-_LOG_LINES: Final = 12
 _FULL_STOPS: Final = "full-stops-from-"
 _ROUNDS: Final = 5  # of full stops in one group
 
-
-class Part(NamedTuple):
-    """A check that runs in namespaces of its own, and the programs to install for it."""
-
-    check: Callable[[image.Image, Inspection], None]
-    programs: tuple[str, ...]
-
-
-PARTS: Final = {
-    "compose-group": Part(compose.check_group, ("docker-compose",)),
-    "kubernetes-group": Part(kubernetes.check_group, ("kubectl",)),
-    "compose-cluster": Part(compose.check_cluster, ("docker-compose", "envoy")),
-    "kubernetes-cluster": Part(kubernetes.check_cluster, ("kubectl",)),
-    "control-plane": Part(lambda image, inspect: control_plane.check(), ("kubectl",)),
-    "compose-host": Part(compose.check_host, ("docker-compose",)),
-    "compose-tls": Part(compose.check_tls, ("docker-compose", "envoy")),
+COMPOSE_PARTS: Final = {
+    "compose-group": compose.check_group,
+    "compose-cluster": compose.check_cluster,
+    "compose-host": compose.check_host,
+    "compose-tls": compose.check_tls,
 }
+KUBERNETES_PARTS: Final = {
+    "kubernetes-group": kubernetes.check_group,
+    "kubernetes-cluster": kubernetes.check_cluster,
+    "control-plane": lambda image, inspect: control_plane.check(),
+}
+PARTS: Final = (*COMPOSE_PARTS, *KUBERNETES_PARTS)
 _SYSTEM_PROGRAMS: Final = "dnsmasq haproxy ip nutcracker openssl micromamba".split()
 
 
@@ -68,8 +67,8 @@ def _inspect(command: str, deployment: Deployment) -> None:
     """Run a shell command against a deployment, from inside its first node. Raises Failed."""
     if not command:
         return
-    node, env = deployment.nodes[0], deployment.nodes[0].context.env
-    tls = env.get("PYREDIS_TLS_DIR")
+    node = deployment.nodes[0]
+    tls = node.env.get("PYREDIS_TLS_DIR")
     variables = {
         "NODE_HOST": node.host,
         "NODE": node.target.name,
@@ -77,17 +76,31 @@ def _inspect(command: str, deployment: Deployment) -> None:
         "CLIENT_OPTIONS": f"--tls --cacert {tls}/ca.crt" if tls else "",
     }
     assignments = [f"{name}={value}" for name, value in variables.items()]
-    print(node.context.run("env", *assignments, "sh", "-c", command), end="")
-    sandbox.passed(command)
+    print(node.run("env", *assignments, "sh", "-c", command), end="")
+    passed(command)
 
 
-def _inside(name: str, options: argparse.Namespace) -> int:
-    """Build the image, or run a part or a defect. This process has its own namespaces."""
-    sandbox.prepare()
+def _part_of(name: str) -> str:
+    return DEFECTS[name].part if name in DEFECTS else name
+
+
+def _plant_defect(name: str) -> None:
+    """Change the copy of ``deploy/``, if ``name`` is that of a defect."""
     if defect := DEFECTS.get(name):
-        path = sandbox.FILES / defect.file
+        path = Path("deploy", defect.file)
         path.write_text(path.read_text().replace(defect.old, defect.new))
-        name = defect.part
+
+
+def _check_under_docker(name: str, options: argparse.Namespace) -> None:
+    with tempfile.TemporaryDirectory(prefix="pyredis-compose-") as folder, contextlib.chdir(folder):
+        docker.prepare()
+        _plant_defect(name)
+        COMPOSE_PARTS[_part_of(name)](partial(_inspect, options.inspect))
+
+
+def _check_in_sandbox(name: str, options: argparse.Namespace) -> None:
+    sandbox.prepare()
+    _plant_defect(name)
     try:
         if name == "image":
             image.build(options.image)
@@ -96,14 +109,21 @@ def _inside(name: str, options: argparse.Namespace) -> int:
             seeds = range(first, min(first + _ROUNDS, options.full_stops))
             kubernetes.check_full_stops(image.load(options.image), seeds)
         else:
-            PARTS[name].check(image.load(options.image), partial(_inspect, options.inspect))
-    except Exception as error:
-        if not defect:
-            for log in sorted(sandbox.LOGS.iterdir()):
-                lines = log.read_text(errors="replace").splitlines()[-_LOG_LINES:]
-                print(f"--- {log.name}", *(line[:240] for line in lines), sep="\n")
-        if not isinstance(error, sandbox.Failed):
-            raise
+            check = KUBERNETES_PARTS[_part_of(name)]
+            check(image.load(options.image), partial(_inspect, options.inspect))
+    except Exception:
+        for log in sorted(sandbox.LOGS.iterdir()):
+            lines = log.read_text(errors="replace").splitlines()[-LOG_LINES:]
+            print(f"--- {log.name}", *(line[:240] for line in lines), sep="\n")
+        raise
+
+
+def _inside(name: str, options: argparse.Namespace) -> int:
+    """Build the image, or run a part or a defect. This process has its own namespaces."""
+    check = _check_under_docker if _part_of(name) in COMPOSE_PARTS else _check_in_sandbox
+    try:
+        check(name, options)
+    except Failed as error:
         print(f"  FAILED  {error}")
         return 1
     return 0
@@ -112,9 +132,14 @@ def _inside(name: str, options: argparse.Namespace) -> int:
 def _isolated(name: str, options: argparse.Namespace) -> bool:
     """Run ``_inside`` in new namespaces, print its output, and return whether it is as expected."""
     started_s = time.monotonic()
+    if _part_of(name) in COMPOSE_PARTS:
+        # Not SIGKILL: containers outlive the check unless it removes them.
+        prefix = f"{options.engine} timeout --foreground {PART_S} unshare --mount"
+    else:
+        namespaces = "--mount --net --pid --kill-child --mount-proc"
+        prefix = f"timeout --signal=KILL {PART_S} unshare {namespaces}"
     command = [
-        "timeout", "--signal=KILL", str(PART_S * (2 if options.full_stops else 1)),
-        "unshare", "--mount", "--net", "--pid", "--kill-child", "--mount-proc",
+        *shlex.split(prefix),
         sys.executable, "-m", "compat.deploy", "--inside", "--image", str(options.image),
         "--inspect", options.inspect, "--full-stops", str(options.full_stops), name,
     ]  # fmt: skip
@@ -132,6 +157,34 @@ def _isolated(name: str, options: argparse.Namespace) -> bool:
     return is_expected
 
 
+def _run_compose_parts(names: list[str], options: argparse.Namespace) -> bool:
+    """Run parts one at a time, since they publish the same ports. Return whether all pass."""
+    if not names:
+        return True
+    probe = [*shlex.split(options.engine), "sh", "-c", "docker info && docker compose version"]
+    if subprocess.run(probe, cwd=ROOT, stdout=subprocess.DEVNULL).returncode:
+        print(f"{', '.join(names)}: FAILED, since there is no Docker engine with Compose")
+        return False
+    program("envoy")
+    results = [_isolated(name, options) for name in names]
+    return all(results)
+
+
+def _run_kubernetes_parts(names: list[str], options: argparse.Namespace) -> bool:
+    """Build the pods' image, and run parts side by side. Return whether all pass."""
+    if not names:
+        return True
+    image.download_wheels()
+    program("kubectl")
+    with tempfile.TemporaryDirectory(prefix="pyredis-image-") as folder:
+        options.image = (options.image or Path(folder)).absolute()
+        if not (options.image / "image.json").exists() and not _isolated("image", options):
+            return False
+        with ThreadPoolExecutor(options.jobs) as pool:
+            results = list(pool.map(partial(_isolated, options=options), names))
+    return all(results)
+
+
 def main() -> int:
     """Run the command line. Return 1 if a check has failed."""
     parser = argparse.ArgumentParser("python -m compat.deploy", description=__doc__)
@@ -140,33 +193,34 @@ def main() -> int:
     parser.add_argument("--defects", action="store_true", help=", ".join(DEFECTS))
     parser.add_argument("--full-stops", type=int, default=0, metavar="N", help="instead of parts")
     parser.add_argument("--inspect", default=_DOCTOR, metavar="COMMAND")
-    parser.add_argument("--jobs", type=int, default=3, help="parts at a time (default: 3)")
-    parser.add_argument("--image", type=Path, help="keep the image in this folder, and reuse it")
+    parser.add_argument("--jobs", type=int, default=3, help="Kubernetes parts at a time")
+    parser.add_argument(
+        "--engine",
+        default="",
+        metavar="COMMAND",
+        help="a wrapper that runs its arguments beside a Docker engine, for a host that has none",
+    )
+    parser.add_argument("--image", type=Path, help="keep and reuse the pods' image here")
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.inside:
         return _inside(options.names[0], options)
 
     known = DEFECTS if options.defects else PARTS
-    names = ["kubernetes-group"] if options.full_stops else options.names or list(known)
+    names = options.names or list(known)
     if unknown := set(names) - set(known):
         parser.error(f"unknown: {', '.join(sorted(unknown))}")
     if sys.platform != "linux" or os.geteuid():
         parser.error("this needs root on Linux, to create namespaces")
     if missing := [name for name in _SYSTEM_PROGRAMS if not shutil.which(name)]:
         parser.error(f"not installed: {', '.join(missing)}")
-    image.download_wheels()
-    for name in names:
-        for each in PARTS[DEFECTS[name].part if options.defects else name].programs:
-            sandbox.program(each)
     if options.full_stops:
         names = [f"{_FULL_STOPS}{first}" for first in range(0, options.full_stops, _ROUNDS)]
-    with tempfile.TemporaryDirectory(prefix="pyredis-image-") as folder:
-        options.image = (options.image or Path(folder)).absolute()
-        if not (options.image / "image.json").exists() and not _isolated("image", options):
-            return 1
-        with ThreadPoolExecutor(options.jobs) as pool:
-            return int(not all(list(pool.map(partial(_isolated, options=options), names))))
+    under_docker = [name for name in names if _part_of(name) in COMPOSE_PARTS]
+    in_sandbox = [name for name in names if name not in under_docker]
+    compose_passed = _run_compose_parts(under_docker, options)
+    kubernetes_passed = _run_kubernetes_parts(in_sandbox, options)
+    return 0 if compose_passed and kubernetes_passed else 1
 
 
 if __name__ == "__main__":

@@ -1,77 +1,114 @@
-"""The Compose files: docker-compose validates and resolves them, and their services are run."""
+"""The checks of the Compose files and of the proxies, under ``docker compose``."""
 
 from __future__ import annotations
 
-import json
 import os
-import shlex
-from collections.abc import Callable
-from pathlib import Path
-from typing import Any
 
 import redis
 
 from compat.deploy import scenarios
+from compat.deploy.checks import documented, passed, require, run_documented
 from compat.deploy.deployment import Deployment, Inspection, Service, eventually
-from compat.deploy.image import Image
-from compat.deploy.sandbox import (
-    FILES,
-    SCRATCH,
-    Failed,
-    Network,
-    bind,
-    documented,
-    passed,
-    program,
-    require,
-    run,
-    run_documented,
-    spawn,
-)
+from compat.deploy.docker import Container, Project
 from pyredis.protocol.client.blocking import Client
 
-_PROXIES = ("haproxy", "twemproxy", "envoy")
+
+def check_group(inspect: Inspection) -> None:
+    """Run sentinel.yaml, and then add HAProxy and twemproxy."""
+    project = Project("compose group", run_documented("password", env=os.environ))
+    with project.running() as group:
+        _kill_first_primary(group, _sentinel_client(group, "sentinel-1"))
+        scenarios.stable_primary(group)
+        scenarios.check_servers(group)
+        inspect(group)
+        proxies = project.start_proxies("haproxy", "twemproxy")
+        for proxy in proxies:
+            _check_proxy(group, proxy, read_port=6380)
+        scenarios.lose_primary_and_volume(group)
+        scenarios.stop_primary(group)
+        scenarios.restore_group(group)
+        _isolate_primary(group)
+        primary = scenarios.stable_primary(group)
+        for proxy in proxies:
+            _check_proxy(group, proxy, read_port=6380)
+
+        primary.call("SET", "last", "write")
+        project.compose("--profile", "proxies", "down")
+        primary = scenarios.stable_primary(project.up())
+        require(primary.call("GET", "last") == b"write", "the data outlasts the containers")
+        passed("the group keeps its data through down and up")
 
 
-def _services(title: str, image: Image, env: dict[str, str]) -> dict[str, Service]:
-    """Return the services that the ``docker compose ... up -d`` with this title would start."""
-    options = shlex.split(documented(title))[2:-2]
-    resolved = run(program("docker-compose"), *options, "config", "--format", "json", env=env)
-    passed(f"docker-compose accepts {options[1]}")
-    network = Network()
-    # The output escapes dollar signs, so that it is a Compose file itself.
-    services = json.loads(resolved.replace("$$", "$"))["services"]
-    made = {name: _service(name, each, image, network) for name, each in services.items()}
-    for name, each in services.items():
-        if owner := each.get("network_mode", "").removeprefix("service:"):
-            made[name].context.namespace, made[name].network = made[owner].context.namespace, None
-        made[name].published = {int(p["published"]): p["target"] for p in each.get("ports", ())}
-    return made
+def check_host(inspect: Inspection) -> None:
+    """Run sentinel.yaml with host.yaml, and use it only through the published ports."""
+    project = Project("compose host", run_documented("password", env=os.environ))
+    with project.running() as group:
+        sentinel = _sentinel_client(group, "localhost")
+        _kill_first_primary(group, sentinel)
+        eventually(lambda: len(sentinel.discover_slaves("mymaster")) == 2, "the replicas are up")
+        _, port = sentinel.discover_master("mymaster")
+        group.nodes[port - 6379].stop()
+        require(sentinel.discover_master("mymaster")[1] != port, "the Sentinels have switched")
+        client = sentinel.master_for("mymaster")
+        eventually(lambda: client.get("first") == b"kept", "redis-py finds the new primary")
+        passed("redis-py on the host asks localhost:26379, and follows a handover")
 
 
-def _service(name: str, spec: dict[str, Any], image: Image, network: Network) -> Service:
-    if name in _PROXIES:
-        image = Image(user="65534:65534")
-    context = image.container(name, ["envoy"] if name == "envoy" else [])
-    context.namespace = network.add_namespace()
-    context.user = spec.get("user", context.user)
-    context.env |= spec["environment"]
-    volumes = spec["volumes"]
-    for each in volumes:
-        target = context.path(each["target"])
-        is_bind = each["type"] == "bind"
-        bind(Path(each["source"]) if is_bind else target, target, writable=not is_bind)
-    if spec.get("read_only"):
-        bind(context.root, context.root)
-    probes = [image.healthcheck] if image.healthcheck and "healthcheck" not in spec else []
-    hooks = [each["command"] for each in spec.get("pre_stop", ())]
-    return Service(name, context, spec["command"] or image.command, probes, hooks, network)
+def check_cluster(inspect: Inspection) -> None:
+    """Run cluster.yaml, and then add Envoy and run the documented ``pyredis cluster`` commands."""
+    project = Project("compose cluster", run_documented("password", env=os.environ))
+    with project.running() as cluster:
+        scenarios.lose_and_stop_primaries(cluster)  # at once, since --wait has returned
+        scenarios.check_servers(cluster)
+        inspect(cluster)
+        (envoy,) = project.start_proxies("envoy")
+        _check_proxy(cluster, envoy, read_port=6379)
+        cluster.nodes[-1].run("sh", "-ec", documented("cluster commands"))
+        passed("create changes nothing the second time; reshard and check succeed")
+        cluster.nodes[-1].run("sh", "-ec", documented("backup"))
+        passed("the cluster is backed up")
+        scenarios.lose_and_stop_primaries(cluster, envoy)
+        _check_proxy(cluster, envoy, read_port=6379)
 
 
-def _start(services: dict[str, Service]) -> Deployment:
-    return Deployment.start(
-        [s for name, s in services.items() if name not in (*_PROXIES, "create")]
-    )
+def check_tls(inspect: Inspection) -> None:
+    """Run cluster.yaml and sentinel.yaml with TLS."""
+    env = run_documented("password", "compose TLS", env=os.environ)
+    with Project("compose cluster", env).running() as cluster:
+        require(all(node.target.tls for node in cluster.nodes), "TLS=yes turns TLS on")
+        scenarios.lose_and_stop_primaries(cluster)
+        inspect(cluster)
+    with Project("compose group", env).running() as group:
+        scenarios.lose_primary_and_volume(group)
+
+
+def _sentinel_client(group: Deployment, host: str) -> redis.Sentinel:
+    options = {"password": group.nodes[0].target.password, "socket_timeout": 3}
+    return redis.Sentinel([(host, 26379)], sentinel_kwargs=options, **options)
+
+
+def _kill_first_primary(group: Deployment, sentinel: redis.Sentinel) -> None:
+    """As soon as ``up --wait`` has returned, a group must accept a write and survive a kill."""
+    client = sentinel.master_for("mymaster")
+    client.set("first", "kept")
+    require(client.wait(2, 2000) == 2, "both replicas get the first write")
+    group.nodes[0].kill()
+    eventually(lambda: sentinel.master_for("mymaster").set("second", 1), "a replica takes writes")
+    require(sentinel.master_for("mymaster").get("first") == b"kept", "the first write is kept")
+    group.nodes[0].start()
+    passed("redis-py can write at once, and again after the kill of the primary")
+
+
+def _isolate_primary(group: Deployment) -> None:
+    """Cut the primary off; it must refuse the writes of a client on its own side."""
+    old = scenarios.stable_primary(group)
+    assert isinstance(old, Container)
+    write = "pyredis", "cli", "SET", "split", "brain"
+    with old.cut_off():
+        eventually(lambda: scenarios.reported_primary(group) not in (old, None), "it is replaced")
+        # Well before repl-timeout, which drops the replicas whatever min-replicas-max-lag is.
+        eventually(lambda: "NOREPLICAS" in old.run(*write), "it refuses writes", timeout_s=15)
+    passed("a primary that is cut off refuses writes")
 
 
 def _reads_on_replicas(deployment: Deployment, proxy: Service, port: int) -> bool:
@@ -92,85 +129,3 @@ def _check_proxy(deployment: Deployment, proxy: Service, read_port: int) -> None
     with Client(proxy.target._replace(password="")) as client:
         require("NOAUTH" in str(client.request("GET", "a")), f"{proxy.host} requires the password")
     passed(what)
-
-
-def check_group(image: Image, inspect: Inspection) -> None:
-    """Run sentinel.yaml with HAProxy and twemproxy."""
-    services = _services("compose group", image, run_documented("password", env=os.environ))
-    group = _start(services)
-    proxies = [services["haproxy"], services["twemproxy"]]
-    scenarios.stable_primary(group)
-    scenarios.check_servers(group)
-    inspect(group)
-    for proxy in proxies:
-        proxy.start()
-        _check_proxy(group, proxy, 6380)
-    scenarios.lose_primary_and_volume(group)
-    scenarios.stop_primary(group)
-    scenarios.restore_group(group)
-    scenarios.isolate_primary(group)
-    scenarios.stable_primary(group)
-    for proxy in proxies:
-        _check_proxy(group, proxy, 6380)
-
-
-def check_host(image: Image, inspect: Inspection) -> None:
-    """Run sentinel.yaml with host.yaml, and use it from outside, through the published ports."""
-    env = run_documented("password", env=os.environ)
-    services = _services("compose host", image, env)
-    group = _start(services)
-    # HAProxy does what Docker does for a published port.
-    forwards = [
-        f"listen p{port}\n bind 127.0.0.1:{port}\n server it network:{target}\n"
-        for port, target in services["network"].published.items()
-    ]
-    (SCRATCH / "ports.cfg").write_text("global\n maxconn 100\n" + "".join(forwards))
-    spawn("ports", "haproxy", "-db", "-f", SCRATCH / "ports.cfg")
-    login = {"password": env["REDISCLI_AUTH"]}
-    sentinel = redis.Sentinel([("localhost", 26379)], sentinel_kwargs=login, **login)
-
-    def call(method: Callable[..., Any], *arguments: object) -> Any:
-        try:
-            return method(*arguments)
-        except redis.RedisError as error:
-            raise Failed(str(error)) from error
-
-    client = sentinel.master_for("mymaster")
-    eventually(lambda: call(client.set, "key", "kept"), "redis-py writes to the primary")
-    eventually(lambda: len(sentinel.discover_slaves("mymaster")) == 2, "the replicas are known")
-    services["redis-1"].stop()
-    require(sentinel.discover_master("mymaster")[1] != 6379, "the Sentinels have switched")
-    eventually(lambda: call(client.get, "key") == b"kept", "redis-py finds the new primary")
-    for each in (group.nodes[-1], group.sentinels[-1]):
-        each.context.run(*each.probes[0])
-    passed("redis-py on the host asks localhost:26379, and follows a handover")
-
-
-def check_cluster(image: Image, inspect: Inspection) -> None:
-    """Run cluster.yaml with Envoy, and the documented ``pyredis cluster`` commands."""
-    services = _services("compose cluster", image, run_documented("password", env=os.environ))
-    cluster = _start(services)
-    services["create"].run_to_end()
-    scenarios.check_servers(cluster)
-    inspect(cluster)
-    services["envoy"].start()
-    _check_proxy(cluster, services["envoy"], 6379)
-    services["create"].context.run("sh", "-ec", documented("cluster commands"))
-    passed("create changes nothing the second time; reshard and check succeed")
-    cluster.nodes[-1].context.run("sh", "-ec", documented("backup"))  # it can write
-    passed("the cluster is backed up")
-    scenarios.lose_and_stop_primaries(cluster, services["envoy"])
-    _check_proxy(cluster, services["envoy"], 6379)
-
-
-def check_tls(image: Image, inspect: Inspection) -> None:
-    """Start cluster.yaml with TLS. The other parts run failovers with TLS."""
-    env = run_documented("password", "compose TLS", env=os.environ)
-    require((FILES / "compose/tls/tls.crt").exists(), "the certificates are created")
-    services = _services("compose cluster", image, env)
-    cluster = _start(services)
-    require(all(node.target.tls for node in cluster.nodes), "TLS=yes turns TLS on")
-    services["create"].run_to_end()
-    scenarios.wait_for_cluster(cluster)
-    inspect(cluster)
-    passed("the cluster is created over TLS")

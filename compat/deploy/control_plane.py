@@ -11,20 +11,10 @@ import json
 import os
 from typing import Any, Final
 
+from compat.deploy.checks import Failed, passed, program, require, run, run_documented
 from compat.deploy.deployment import eventually
 from compat.deploy.kubernetes import NAMESPACE
-from compat.deploy.sandbox import (
-    GATEWAY,
-    SCRATCH,
-    Failed,
-    Network,
-    passed,
-    program,
-    require,
-    run,
-    run_documented,
-    spawn,
-)
+from compat.deploy.sandbox import GATEWAY, SCRATCH, Network, spawn
 
 _CONFIG: Final = SCRATCH / "kubeconfig"
 _CONTROLLERS: Final = "statefulset,job,disruption,horizontalpodautoscaling,serviceaccount"

@@ -21,13 +21,22 @@ _STATIC_ROLE: Final = (
     "command: [sh, -c, 'test $POD = redis-0 && export PYREDIS_SENTINELS=; "
     "exec pyredis service start --replica-announce-ip $PYREDIS_NAME']"
 )
+# Without capabilities, even root could not write to the volume.
+_AS_ROOT: Final = 'user: "0:0"\n    cap_add: [DAC_OVERRIDE]'
 
 DEFECTS: Final = {
     "compose-key": Defect(
         "compose-group", "compose/sentinel.yaml", "pre_stop:", "prestop:", "prestop"
     ),
+    "no-health-check": Defect(
+        "compose-host",
+        "compose/common.yaml",
+        '{test: [CMD, "true"], interval: 2s}',
+        "{disable: true}",
+        "no healthcheck",
+    ),
     "root": Defect(
-        "compose-group", "compose/common.yaml", "read_only: true", 'user: "0:0"', "not run by root"
+        "compose-group", "compose/common.yaml", "read_only: true", _AS_ROOT, "not run by root"
     ),
     "reads-on-primary": Defect(
         "compose-group",

@@ -13,11 +13,12 @@ import re
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from operator import methodcaller
 from threading import Event
 from typing import Final, NamedTuple
 
+from compat.deploy.checks import passed, require
 from compat.deploy.deployment import WAIT_S, Deployment, Service, eventually
-from compat.deploy.sandbox import passed, require
 from compat.deploy.scenarios import stable_primary
 from pyredis.protocol.client.blocking import Client, ClientError
 
@@ -42,7 +43,9 @@ CASES: Final = (
     Case("killed, two nodes 25 s late", is_outdated=True, late_s=25),
     Case("nodes stopped, the primary 20 s late", is_planned=True, stops_sentinels=False, late_s=20),
     Case("killed, the end of the primary's AOF lost", damage="tail"),
-    Case("nodes killed for a minute", True, stops_sentinels=False, idle_s=60, late_s=10),
+    Case(
+        "nodes killed for a minute", is_outdated=True, stops_sentinels=False, idle_s=60, late_s=10
+    ),
     Case("stopped, the primary 20 s late", is_planned=True, late_s=20),
     Case("nodes stopped", is_planned=True, stops_sentinels=False),
     Case("killed, the end of the primary's AOF lost", is_outdated=True, damage="tail"),
@@ -84,9 +87,9 @@ def _stop(group: Deployment, case: Case, old: Service, prefix: str) -> list[byte
             count = len(acknowledged)
             eventually(lambda: len(acknowledged) > count + 2 * _WRITES, "the writer goes on")
         members = [*group.nodes, *(group.sentinels if case.stops_sentinels else ())]
-        running = [each for each in members if each.process.poll() is None]
+        running = [each for each in members if not (case.is_outdated and each is old)]
         with ThreadPoolExecutor(len(running)) as pool:
-            list(pool.map(Service.stop if case.is_planned else Service.kill, running))
+            list(pool.map(methodcaller("stop" if case.is_planned else "kill"), running))
     return acknowledged
 
 

@@ -1,7 +1,7 @@
-"""Executes the Containerfile without a container engine, and creates containers from the result.
+"""Executes the Containerfile without a container engine, for the pods of ``kubernetes.py``.
 
-Every instruction is executed or recorded; an unknown one is an error. The exception is the base
-image, for which this host's /usr and Python stand in. The build is offline, from cached wheels.
+Every instruction that affects those pods is executed or recorded; an unknown one is an error. This
+host's /usr and Python stand in for the base image. The build is offline, from cached wheels.
 """
 
 from __future__ import annotations
@@ -13,13 +13,14 @@ import shutil
 import string
 import sys
 import tomllib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
 from compat import environments
-from compat.deploy.sandbox import FILES, SCRATCH, Context, Failed, add_base, bind, require, run
+from compat.deploy.checks import Failed, run
+from compat.deploy.sandbox import FILES, SCRATCH, Context, add_base, bind
 from compat.environments import ROOT
 
 _LAYERS: Final = ("opt/pyredis", "etc/pyredis", "data")  # all that the image adds to its base
@@ -33,14 +34,12 @@ class Image:
     user: str = "0:0"
     workdir: str = "/"
     env: dict[str, str] = field(default_factory=lambda: Context(Path()).env)
-    command: list[str] = field(default_factory=list)
-    healthcheck: list[str] = field(default_factory=list)
 
-    def container(self, name: str, programs: Sequence[str] = ()) -> Context:
-        """Create a root directory with this image and with ``programs``."""
+    def container(self, name: str) -> Context:
+        """Create a root directory with this image."""
         root = SCRATCH / "roots" / name
         root.mkdir(parents=True)
-        add_base(root, programs)
+        add_base(root)
         if self.folder is not None:
             bind(self.folder / "opt/pyredis", root / "opt/pyredis")
             run("cp", "-a", self.folder / "etc/pyredis", root / "etc")
@@ -90,13 +89,8 @@ def build(folder: Path) -> None:
             image.env[name] = string.Template(value).substitute(image.env)
         elif keyword == "USER":
             image.user = rest
-        elif keyword == "CMD":
-            image.command = json.loads(rest)
-        elif keyword == "HEALTHCHECK":
-            image.healthcheck = json.loads(rest.partition(" CMD ")[2])
-        elif keyword not in ("EXPOSE", "VOLUME"):
+        elif keyword not in ("EXPOSE", "VOLUME", "CMD", "HEALTHCHECK"):
             raise Failed(f"The instruction {keyword} is not supported here")
-    require(image.healthcheck, "the image has a health check")
     for name in _LAYERS:
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         run("cp", "-a", stage.path(f"/{name}"), folder / name)

@@ -10,22 +10,17 @@ import json
 import os
 import re
 import shutil
-from collections.abc import Iterable
+import signal
+import subprocess
+from collections.abc import Iterable, Mapping
+from pathlib import Path
 from typing import Any, Final
 
 from compat.deploy import full_stops, scenarios
-from compat.deploy.deployment import Deployment, Inspection, Service
+from compat.deploy.checks import Failed, program, require, run, run_documented
+from compat.deploy.deployment import WAIT_S, Deployment, Inspection, Service
 from compat.deploy.image import Image
-from compat.deploy.sandbox import (
-    FILES,
-    Failed,
-    Network,
-    bind,
-    program,
-    require,
-    run,
-    run_documented,
-)
+from compat.deploy.sandbox import FILES, Context, Network, bind
 
 NAMESPACE: Final = "cache"
 Manifest = dict[str, Any]
@@ -40,8 +35,66 @@ def manifests(folder: str) -> list[Manifest]:
     return json.loads("[" + text.replace("\n}\n{", "\n},\n{") + "]")  # type: ignore[no-any-return]
 
 
+class Pod(Service):
+    """A pod in the sandbox. It has an address and a DNS record only while it runs."""
+
+    process: subprocess.Popen[bytes]  # set by ``start``
+
+    def __init__(self, host: str, context: Context, container: Manifest, network: Network) -> None:
+        self.host = host
+        self.env = context.env
+        self.probes = [
+            probe["exec"]["command"] for key, probe in container.items() if key.endswith("Probe")
+        ]
+        self._context = context
+        self._container = container
+        self._network = network
+        self._dns_name = f"{host}.cluster.local"
+
+    @property
+    def pid(self) -> int:
+        return self.process.pid
+
+    def mounted(self, folder: str) -> Path:
+        return self._context.path(folder)
+
+    def run(self, *command: str) -> str:
+        return self._context.run(*command)
+
+    def start(self) -> None:
+        words = self._container["command"] + self._container.get("args", [])
+        command = [_expand(word, self.env) for word in words]
+        self._network.attach(self._context.namespace, self._dns_name)
+        self.process = self._context.spawn(f"{self.host}.{self.role}", *command)
+
+    def run_to_end(self) -> None:
+        """Start a job, and wait for its success."""
+        self.start()
+        require(self.process.wait(2 * WAIT_S) == 0, f"{self.host} succeeds")
+
+    def kill(self) -> None:
+        os.killpg(self.pid, signal.SIGKILL)
+        self._reap()
+
+    def stop(self) -> None:
+        if hook := self._container.get("lifecycle", {}).get("preStop"):
+            self.run(*hook["exec"]["command"])
+        self.process.terminate()
+        require(self._reap() == 0, f"{self.host} exits with status 0 on SIGTERM")
+
+    def _reap(self) -> int:
+        status = self.process.wait(WAIT_S)
+        self._network.detach(self._context.namespace, self._dns_name)
+        return status
+
+
+def _expand(text: str, env: Mapping[str, str]) -> str:
+    """Replace each $(NAME) by its variable. As in Kubernetes, an unknown name stays."""
+    return re.sub(r"\$\((\w+)\)", lambda found: env.get(found[1], found[0]), text)
+
+
 class _Kubelet:
-    """Creates services from pod templates."""
+    """Creates pods from pod templates."""
 
     def __init__(self, image: Image) -> None:
         self._image = image
@@ -52,8 +105,8 @@ class _Kubelet:
         names = [f"*.{name}.{NAMESPACE}.svc" for name in ("redis", "sentinel", "cluster")]
         run("sh", "deploy/certificates.sh", "pyredis-tls", *names)
 
-    def stateful_pods(self, objects: list[Manifest]) -> list[Service]:
-        """Return the pods of all StatefulSets."""
+    def start(self, objects: list[Manifest]) -> Deployment:
+        """Start the pods of all StatefulSets."""
         by_name = {
             (each["kind"], each["metadata"]["name"]): each.get("spec") or each["data"]
             for each in objects
@@ -74,9 +127,11 @@ class _Kubelet:
                     count or by_name["HorizontalPodAutoscaler", name]["minReplicas"]
                 ):
                     pods.append(self.pod(f"{name}-{index}", spec["serviceName"], spec["template"]))
-        return pods
+        for pod in pods:
+            pod.start()
+        return Deployment.of(pods)
 
-    def pod(self, name: str, subdomain: str, template: Manifest) -> Service:
+    def pod(self, name: str, subdomain: str, template: Manifest) -> Pod:
         """Return the pod of a template."""
         spec = template["spec"]
         (container,) = spec["containers"]
@@ -84,14 +139,11 @@ class _Kubelet:
         context.namespace = self._network.add_namespace()
         context.user = "{runAsUser}:{runAsGroup}".format_map(spec["securityContext"])
 
-        def expand(text: str) -> str:
-            return re.sub(r"\$\((\w+)\)", lambda found: context.env.get(found[1], found[0]), text)
-
         fields = {"metadata.name": name, "metadata.namespace": NAMESPACE}
         for variable in container["env"]:
             match variable:
                 case {"value": value}:
-                    value = expand(value)
+                    value = _expand(value, context.env)
                 case {"valueFrom": {"fieldRef": {"fieldPath": path}}}:
                     value = fields[path]
                 case _:
@@ -117,19 +169,14 @@ class _Kubelet:
         if container["securityContext"]["readOnlyRootFilesystem"]:
             bind(context.root, context.root)
 
-        command = [expand(word) for word in (*container["command"], *container.get("args", ()))]
-        probes = {tuple(v["exec"]["command"]) for k, v in container.items() if k.endswith("Probe")}
-        hook = container.get("lifecycle", {}).get("preStop")
-        hooks = [hook["exec"]["command"]] if hook else []
-        host = f"{name}.{subdomain}.{NAMESPACE}.svc"
-        return Service(host, context, command, [*probes], hooks, self._network, ".cluster.local")
+        return Pod(f"{name}.{subdomain}.{NAMESPACE}.svc", context, container, self._network)
 
 
 def check_group(image: Image, inspect: Inspection) -> None:
     """Run the pods of ``kubernetes/sentinel``."""
     with (FILES / "conf/node.conf").open("a") as file:
         file.write("maxmemory 300mb\n")  # the image has the old value
-    group = Deployment.start(_Kubelet(image).stateful_pods(manifests("sentinel")))
+    group = _Kubelet(image).start(manifests("sentinel"))
     _, limit = scenarios.stable_primary(group).call("CONFIG", "GET", "maxmemory")
     require(int(limit) == 300 << 20, "the nodes read the ConfigMap")
     scenarios.check_servers(group)
@@ -142,7 +189,7 @@ def check_group(image: Image, inspect: Inspection) -> None:
 
 def check_full_stops(image: Image, seeds: Iterable[int]) -> None:
     """Stop and start the pods of ``kubernetes/sentinel``, once for each seed."""
-    group = Deployment.start(_Kubelet(image).stateful_pods(manifests("sentinel")))
+    group = _Kubelet(image).start(manifests("sentinel"))
     failures = 0
     for seed in seeds:
         try:
@@ -156,7 +203,7 @@ def check_full_stops(image: Image, seeds: Iterable[int]) -> None:
 def check_cluster(image: Image, inspect: Inspection) -> None:
     """Run the pods and the job of ``kubernetes/cluster``."""
     kubelet, objects = _Kubelet(image), manifests("cluster")
-    cluster = Deployment.start(kubelet.stateful_pods(objects))
+    cluster = kubelet.start(objects)
     (job,) = (each for each in objects if each["kind"] == "Job")
     kubelet.pod("create", "job", job["spec"]["template"]).run_to_end()
     scenarios.check_servers(cluster)

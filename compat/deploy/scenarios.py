@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final
 from urllib.request import ProxyHandler, build_opener
 
+from compat.deploy.checks import Failed, documented, passed, require
 from compat.deploy.deployment import WAIT_S, Deployment, Service, eventually
-from compat.deploy.sandbox import Failed, documented, passed, require, run
 from pyredis.cluster.model.slots import tag_of
 from pyredis.local.cluster import is_converged
 from pyredis.protocol.client.blocking import Client, ClientError, ResponseError
@@ -26,8 +26,8 @@ def check_servers(deployment: Deployment) -> None:
     """Check the probes, the user, the password and the metrics of every server."""
     for each in (*deployment.nodes, *deployment.sentinels):
         for probe in each.probes:
-            each.context.run(*probe)
-        require(Path(f"/proc/{each.process.pid}").stat().st_uid, f"{each.host} is not run by root")
+            each.run(*probe)
+        require(Path(f"/proc/{each.pid}").stat().st_uid, f"{each.host} is not run by root")
         with Client(each.target._replace(password="")) as client:
             require("NOAUTH" in str(client.request("PING")), f"{each.host} requires a password")
         url = f"http://{each.host}:{METRICS_PORT}/metrics"
@@ -83,7 +83,7 @@ def lose_primary_and_volume(group: Deployment) -> None:
     old.erase()
     with contextlib.suppress(Failed):
         for probe in old.probes:
-            old.context.run(*probe)
+            old.run(*probe)
             raise AssertionError(f"{' '.join(probe)} succeeds without a server")
     old.start()
     roles: list[bytes] = []
@@ -127,7 +127,7 @@ def restore_group(group: Deployment) -> None:
     """Back the group up, erase its data, and restore it as docs/deploy.md says."""
     primary, first = stable_primary(group), group.nodes[0]
     primary.call("SET", "state", "saved")
-    first.context.run("sh", "-ec", documented("backup"))
+    first.run("sh", "-ec", documented("backup"))
     snapshot = next(first.data.glob("backups/*/dump.rdb")).read_bytes()
     primary.call("FLUSHALL")
     for node in group.nodes:
@@ -136,7 +136,8 @@ def restore_group(group: Deployment) -> None:
         for path in (node.data / "dump.rdb", node.data / "appendonly.aof"):
             path.write_bytes(snapshot)
             os.chown(path, USER, USER)
-    Deployment.start(group.nodes)
+    for node in group.nodes:
+        node.start()
     stable_primary(group)
     for node in group.nodes:
         require(node.call("GET", "state") == b"saved", f"{node.host} has the restored data")
@@ -149,22 +150,11 @@ def restart_sentinels(group: Deployment) -> None:
     ids = [each.call("SENTINEL", "MYID") for each in group.sentinels]
     for each in group.sentinels:
         each.kill()
-    Deployment.start(group.sentinels)
+    for each in group.sentinels:
+        each.start()
     require(stable_primary(group) is primary, "the Sentinels remember the primary")
     require([e.call("SENTINEL", "MYID") for e in group.sentinels] == ids, "they keep their IDs")
     passed("the Sentinels restart with their IDs and the current primary")
-
-
-def isolate_primary(group: Deployment) -> None:
-    """Cut the primary off; it must refuse the writes of a client on its own side."""
-    old = stable_primary(group)
-    run("ip", "link", "set", old.context.namespace, "nomaster")
-    eventually(lambda: reported_primary(group) not in (old, None), "a replica is promoted")
-    write = "pyredis", "cli", "SET", "split", "brain"
-    # Well before repl-timeout, which drops the replicas whatever min-replicas-max-lag is.
-    eventually(lambda: "NOREPLICAS" in old.context.run(*write), "it refuses writes", timeout_s=15)
-    run("ip", "link", "set", old.context.namespace, "master", "bridge0")
-    passed("a primary that is cut off refuses writes")
 
 
 # A cluster
@@ -202,7 +192,7 @@ def lose_and_stop_primaries(cluster: Deployment, proxy: Service | None = None) -
     eventually(lambda: entry.call("SET", key, "kept"), f"{entry.host} accepts writes")
     first.start()
     wait_for_cluster(cluster)
-    passed(f"{first.host} is killed and replaced, and returns with a new address")
+    passed(f"{first.host} is killed and replaced, and returns")
     # After a full synchronization the replica rewrites its AOF, and cannot take over until then.
     with Client(second.target) as client:
         replies = client.pipeline([("SET", key, "kept"), ("WAITAOF", 0, 1, 20_000)])
@@ -225,5 +215,5 @@ def lose_cluster_volume(cluster: Deployment) -> None:
     wait_for_cluster(cluster)
     require(not _is_primary(node) and node.call("DBSIZE"), f"{node.host} copies its old shard")
     for probe in node.probes:
-        node.context.run(*probe)
+        node.run(*probe)
     passed(f"{node.host}, killed and restarted without its files, rejoins as a replica")

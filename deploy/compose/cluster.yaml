@@ -1,6 +1,6 @@
 # A cluster of three primaries and three replicas; with `--profile proxies`, Envoy.
 #
-#     REDISCLI_AUTH=... docker compose -f deploy/compose/cluster.yaml up -d
+#     REDISCLI_AUTH=... docker compose -f deploy/compose/cluster.yaml up -d --wait
 #
 # All containers share one machine, so this survives the failure of a process, but not of the host.
 name: pyredis-cluster
@@ -50,6 +50,12 @@ services:
       redis-1:6379 redis-2:6379 redis-3:6379 redis-4:6379 redis-5:6379 redis-6:6379
       --replicas 1 --yes ${TLS:+--tls --cacert /tls/ca.crt}
     depends_on: [redis-1, redis-2, redis-3, redis-4, redis-5, redis-6]
+
+  # `up --wait` takes the exit of a container for a failure, unless a service waits for that exit.
+  created:
+    extends: {file: common.yaml, service: idle}
+    depends_on:
+      create: {condition: service_completed_successfully}
 
   envoy:
     profiles: [proxies]

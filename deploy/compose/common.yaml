@@ -19,5 +19,12 @@ services:
     mem_limit: 1g
     memswap_limit: 1g # memory and swap together, so no swap
     ulimits:
-      nofile: 65536
+      nofile: 10032 # maxclients, and 32 for the server's own files
     stop_grace_period: 60s
+
+  # A container that does nothing, and is healthy as soon as it runs.
+  idle:
+    extends: server
+    command: [sleep, infinity]
+    init: true
+    healthcheck: {test: [CMD, "true"], interval: 2s}

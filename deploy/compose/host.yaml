@@ -1,6 +1,6 @@
 # Added to sentinel.yaml, for applications that run on the host and ask localhost:26379.
 #
-#     docker compose -f deploy/compose/sentinel.yaml -f deploy/compose/host.yaml up -d
+#     docker compose -f deploy/compose/sentinel.yaml -f deploy/compose/host.yaml up -d --wait
 #
 # Sentinels send a client to the address that they use themselves, so it must be valid on both
 # sides. Here all servers share one network, call each other localhost, and differ by port.
@@ -13,10 +13,7 @@ x-group: &group
 services:
   # It only owns the network, which so outlives the restart of any server.
   network:
-    extends: {file: common.yaml, service: server}
-    command: [sleep, infinity]
-    init: true
-    healthcheck: {disable: true}
+    extends: {file: common.yaml, service: idle}
     ports: ["127.0.0.1:6379-6381:6379-6381", "127.0.0.1:26379-26381:26379-26381"]
 
   redis-1:

@@ -1,6 +1,6 @@
 # A primary, two replicas and three Sentinels; with `--profile proxies`, HAProxy and twemproxy.
 #
-#     REDISCLI_AUTH=... docker compose -f deploy/compose/sentinel.yaml up -d
+#     REDISCLI_AUTH=... docker compose -f deploy/compose/sentinel.yaml up -d --wait
 #
 # For applications on the host, add host.yaml.
 # All containers share one machine, so this survives the failure of a process, but not of the host.
