@@ -98,21 +98,20 @@ def test_readme_in_a_fresh_copy(tmp_path: Path) -> None:
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, tmp_path / name, follow_symlinks=False)
     text = (ROOT / "README.md").read_text()
-    make, picture, group = (block for kind, block in code_blocks(text) if kind == "sh")
+    blocks = [block for _, block in code_blocks(text)]
+    start, client, activate, group, test, run_test, failure, lab = blocks
     port = free_port()
+    (tmp_path / "client.py").write_text(client.replace("Redis()", f"Redis(port={port})"))
+    (tmp_path / "test_orders.py").write_text(test)
     # The variables of the make that runs this test must not reach the one that it starts.
     with Shell(tmp_path, PYTHONPATH="", MAKEFLAGS="", ARGS="", TMPDIR=str(tmp_path)) as shell:
-        shell.run(f"set -e\n{picture}")
-        assert (tmp_path / "failover.html").stat().st_size > 100_000
+        shell.run("make .venv/.run")  # so that the installation does not count as a slow start
+        shell.run(f"{start.strip()} PORT={port} &")
+        shell.run(".venv/bin/python client.py", "b'hello'\n")
         try:
-            assert "Group mymaster" in shell.run(f"set -e\n{group}")
+            assert "Group mymaster" in shell.run(f"set -e\n{activate}{group}")
         finally:
             shell.run(".venv/bin/pyredis up stop || true")
-        # The second command, make test, is the first step of CI.
-        assert [line.split("#")[0].strip() for line in make.splitlines()] == [
-            "make run",
-            "make test",
-        ]
-        shell.run("make .venv/.run")  # so that the installation does not count as a slow start
-        shell.run(f"make run PORT={port} &")
-        shell.run(f".venv/bin/pyredis cli -p {port} PING", "PONG\n")
+        shell.run(f"set -e\n{activate}{run_test}", f"...\n{failure}...\n")
+        shell.run(f"set -e\n{activate}{lab}")
+        assert (tmp_path / "failover.html").stat().st_size > 100_000

@@ -22,7 +22,7 @@ from mkdocs.exceptions import PluginError
 from mkdocs.structure.files import File
 
 ROOT = Path(__file__).resolve().parents[2]
-_LINK = re.compile(r"(?<=\]\()(?!\w+:)([^()#\s]+)(?=(#[^()\s]*)?\))")
+_LINK = re.compile(r'(?:(?<=\]\()|(?<=<img src="))(?!\w+:)([^()#"\s]+)(?=(#[^()\s]*)?[)"])')
 _PICTURE = re.compile(r"<!-- lab: (\S+) -->")
 _API = re.compile(r"<!-- api: (\S+) -->")
 _DEFINITION = re.compile(r'<a href="([^"#]+\.py)\.html"><code>([\w.]+)</code>')

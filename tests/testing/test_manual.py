@@ -39,7 +39,8 @@ def test_examples_without_a_framework(run_pytest: RunPytest) -> None:
 @pytest.mark.parametrize("page", ["README.md", "docs/fault-search.md"])
 def test_the_search_finds_what_a_page_shows(run_pytest: RunPytest, page: str) -> None:
     text = (ROOT / page).read_text()
-    source = "\n\n".join(re.findall(r"(?ms)^```python\n(.*?)^```", text))
+    blocks = re.findall(r"(?ms)^```python\n(.*?)^```", text)
+    source = "\n\n".join(block for block in blocks if "def " in block)
     output = run_pytest(source).stdout.replace("test_program.py", "test_orders.py")
     shown = re.findall(r"(?m)^(?:The test fails if|Repeat this run) .*", text)
     assert shown
