@@ -1,9 +1,9 @@
 """The base class of components that communicate with other nodes.
 
-Replication, Sentinel and the cluster each contain a state machine (``base/interfaces/machine.py``).
-This module has what they share: ``perform``, the one loop over a state machine's actions; the
-buffer in which link actions wait for the end of the batch; and the ``Tick`` at the state machine's
-deadline.
+Replication, Sentinel, the cluster and Raft each contain a state machine
+(``base/interfaces/machine.py``). This module has what they share: ``perform``, the one loop over a
+state machine's actions; the buffer in which link actions wait for the end of the batch; and the
+``Tick`` at the state machine's deadline.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _LINK_ACTIONS: Final = frozenset(get_args(Action))
 
 
 class StateMachineComponent:
-    """The adapter between an engine and a replication, Sentinel or cluster state machine.
+    """The adapter between an engine and a state machine.
 
     Subclasses implement ``deliver`` and ``deadline``.
     """
@@ -50,7 +50,7 @@ class StateMachineComponent:
         raise NotImplementedError
 
     def on_save_error(self, action: Persist[Any]) -> None:
-        """Log ``save_error``, withhold the votes that depend on the write, and plan a retry."""
+        """Log ``save_error``, and plan a retry or exit. ``action.then`` has not been sent."""
         raise NotImplementedError
 
     def perform(self, actions: Iterable[object]) -> None:
@@ -79,9 +79,7 @@ class StateMachineComponent:
             self.link_actions += action.then
 
     def schedule(self, wanted: bool = True) -> None:
-        """Register or remove the hooks that call ``catch_up`` after each batch and at each
-        deadline.
-        """
+        """Add or remove the hooks that call ``catch_up`` after each batch and at each deadline."""
         self._due_ms = self.deadline() if wanted else None
         self.engine.on_timers.set(TimerOrder.LINKS, self.catch_up, wanted)
         self.engine.deadlines.set(0, self._next_deadline, wanted)

@@ -9,8 +9,8 @@ After a failed save, the next automatic attempt waits five seconds. If save poin
 writes are refused until a save succeeds (stop-writes-on-bgsave-error), so that clients do not
 assume that their data is being persisted.
 
-Files and child processes are accessed through ports. A server without a disk (in a test, for
-example) saves nothing and replies to SAVE and BGSAVE with an error.
+Files and child processes are accessed through ``Disk`` and ``Children``. A server without a disk
+(in a test, for example) saves nothing and replies to SAVE and BGSAVE with an error.
 
 Modeled on Redis' ``serverCron`` and ``rdb.c``. The log messages match Redis'.
 """

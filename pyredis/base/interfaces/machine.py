@@ -5,20 +5,21 @@ A state machine uses no sockets and reads no clock. It receives an event and ret
     for action in machine.step(now_ms, event):
         perform(action)
 
-Replication, Sentinel and the cluster all follow this contract. The component around a state machine
+Replication, Sentinel and the cluster follow this contract. Raft's component uses the same links,
+but its state machine has a method for each input. The component around a state machine
 (``engine/state_machine_component.py``) performs its actions in order. It queues the link actions
 for its driver (``server/net/driver.py`` for real sockets, ``lab/nodes/links.py`` in simulation),
 which performs them at the end of the batch (one event loop iteration).
 
-A ``Persist`` is complete before the next action is performed. Since link actions and replies are
-sent only at the end of the batch, no other node can learn of a vote that a restart could lose.
+A ``Persist`` is complete before the link actions and replies of its batch are sent. So a vote is on
+disk before another node learns of it, unless the write fails: see ``Persist``.
 
 A *link* is an outbound connection, identified by a number that the state machine chooses. Each
 component has its own driver, so different state machines may use the same numbers. A closed or lost
 link produces no more events, and its number is not reused. ``deadline`` returns the latest time for
 the next ``Tick``, and must be called again after every step.
 
-``now_ms`` is monotonic time (``ports.Clock``), so a state machine is unaffected by changes of the
+``now_ms`` is monotonic time (``system.Clock``), so a state machine is unaffected by changes of the
 wall clock. One that must detect such changes (Sentinel's TILT mode) is given the ``Clock`` along
 with its settings, and compares the two clocks.
 
@@ -144,10 +145,14 @@ class Persist(NamedTuple, Generic[Content]):
     With ``is_synced`` the write must survive a power failure; without, only a crash of the process.
     ``then`` is sent only if the write succeeds.
 
-    If the write fails, Sentinel and the cluster make the same choice. The node logs the error and
-    keeps running, since its clients still need it. It reveals no vote that is not on disk, since it
-    could vote again in that epoch after a restart. And it retries the write later. Differs from
-    Redis: there a Sentinel sends the vote anyway, and a cluster node exits.
+    A node that reveals an unsaved vote may vote again in the same epoch after a restart. So it
+    matters what happens if the write fails:
+
+    * A Sentinel logs the error and retries later. Meanwhile it still votes, as in Redis, and so
+      accepts that risk.
+    * A cluster node puts its votes into ``then``, and so reveals none that is not on disk. With the
+      extension ``full-disk`` it keeps running and retries. Without that, or with
+      ``cluster-config-save-behavior sync``, it exits, as in Redis.
     """
 
     content: Content
@@ -178,7 +183,7 @@ class Decision:
     """Action: report what a protocol rule has decided, such as a vote granted or refused.
 
     Each protocol derives its typed events from this class, with the rule's inputs and a reason code
-    as fields. The driver passes them to the component's ``observers``, so that checks and
+    as fields. The component passes them to its ``observers``, so that checks and
     explanations need not parse log text. Reporting a decision has no other effect.
     """
 

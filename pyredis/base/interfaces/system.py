@@ -111,7 +111,8 @@ class Output(Protocol):
     def sync_in_background(self) -> None:
         """Start a background fsync of the data written so far.
 
-        Must not be called while one is in progress. Never raises: see ``sync_error``.
+        Must not be called while one is in progress. Raises OSError if it cannot be started; a
+        failure of the fsync itself is reported by ``sync_error``.
         """
         ...
 
@@ -262,9 +263,7 @@ class Children(Protocol):
         ...
 
     def watch_stream(self, on_readable: Callable[[], None] | None) -> None:
-        """Set the callback that runs, in its own batch, when the stream is readable; None clears
-        it.
-        """
+        """Set or, with None, clear the callback for a readable stream. It gets its own batch."""
         ...
 
     def close_stream(self) -> None:
@@ -272,9 +271,7 @@ class Children(Protocol):
         ...
 
     def poll(self) -> ChildEnd | None:
-        """Return the child's exit result once, when it has terminated; otherwise None. Never
-        blocks.
-        """
+        """Return how the child has terminated, but only once; otherwise None. Never blocks."""
         ...
 
     @property

@@ -2,7 +2,7 @@
 
 `pyredis.engine.acl.rules` decides whether a request is allowed. This module applies that decision:
 
-* Before a command runs or is queued (`Guard.permitted`). The check is a *gate*, a function
+* Before a command runs or is queued (`AclEnforcer.permitted`). The check is a *gate*, a function
   that the dispatcher calls before the handler. `Session.restricted` holds it, or None if the
   user may do everything, and is recomputed whenever the user changes.
 * When EXEC runs the queued commands, because permissions may have changed since.
