@@ -1,4 +1,4 @@
-"""Text in and out of the process: encodings, standard output, line editing and syslog.
+"""Text in and out of the process: encodings, standard output and syslog.
 
 Every program imports this module first, so it imports almost nothing.
 """
@@ -9,7 +9,6 @@ import io
 import os
 import sys
 from collections.abc import Callable
-from types import ModuleType
 
 
 def ignore_locale() -> None:
@@ -41,15 +40,6 @@ def write_output(data: bytes) -> None:
         sys.stdout.buffer.flush()
     else:
         os.write(1, data)
-
-
-def line_editor() -> ModuleType | None:
-    """Return the ``readline`` module, or None on Windows, whose console edits lines by itself."""
-    try:
-        import readline
-    except ImportError:
-        return None
-    return readline
 
 
 if sys.platform == "win32":
