@@ -120,9 +120,9 @@ class DataNode(Node):
     def __init__(self, engine: Engine) -> None:
         """Build the components. Their cron jobs run in the order of construction."""
         super().__init__(engine)
-        self.account = MemoryAccounting(engine.ks, engine.clock)
-        self.memory = MemoryMeter(engine, self.account)
-        self.evictor = Evictor(engine, self.account, self.memory)
+        self.accounting = MemoryAccounting(engine.ks, engine.clock)
+        self.memory = MemoryMeter(engine, self.accounting)
+        self.evictor = Evictor(engine, self.accounting, self.memory)
         self.child = ChildManager(engine)
         self.saver = self.saver_class(
             engine, self.child, lambda: self.scripting.libraries, self.memory.used_bytes

@@ -80,11 +80,11 @@ def test_records_count_as_memory() -> None:
     client = new_client(maxmemory="1gb")
     client.tick(100)
     do(client, "XADD s * a 1")
-    before = client.node.account.current_bytes()
+    before = client.node.accounting.current_bytes()
     client("XADD", "s", "IDMP", "p", "i" * 10_000, "*", "a", 1)
-    assert client.node.account.current_bytes() > before + 10_000
+    assert client.node.accounting.current_bytes() > before + 10_000
     do(client, "XCFGSET s IDMP-MAXSIZE 1")
-    assert client.node.account.current_bytes() < before + 1000
+    assert client.node.accounting.current_bytes() < before + 1000
 
 
 def fill(client: EngineClient) -> None:

@@ -156,7 +156,7 @@ def test_maxmemory_is_exceeded_by_at_most_one_command(kind: str, policy: str) ->
     refused = sum(each.take().startswith(b"-OOM") for each in writers)
     assert refused or client.node.evictor.evicted_keys
     assert not (refused and policy.startswith("allkeys"))
-    client.node.account._check()
+    client.node.accounting._check()
     client.engine.ks._check()
 
 

@@ -56,14 +56,24 @@ class AccessTable:
             return _shared_frequency(LFU_INIT, self._ks.lfu_clock)
         return self._ks.lru_clock
 
-    def touch(self, key: bytes, is_write: bool = False) -> None:
-        """Record an access to a key."""
+    def touch(self, key: bytes) -> None:
+        """Record a lookup for reading, which LRM ignores."""
+        ks = self._ks
+        if ks.no_touch:
+            return
+        if ks.access_policy == "lru":
+            self.records[key] = ks.lru_clock
+        elif ks.access_policy == "lfu":
+            self._count_access(key)
+
+    def touch_for_write(self, key: bytes) -> None:
+        """Record a lookup for writing."""
         ks = self._ks
         if ks.no_touch:
             return
         if ks.access_policy == "lfu":
             self._count_access(key)
-        elif ks.access_policy == "lru" or is_write:
+        else:
             self.records[key] = ks.lru_clock
 
     def _count_access(self, key: bytes) -> None:

@@ -59,6 +59,28 @@ class ValueIndex(Protocol):
         """Forget a key."""
 
 
+class Account(Protocol):
+    """The running total of a database's memory, which ``engine/memory/accounting.py`` keeps."""
+
+    def begin(self, data: dict[bytes, Value]) -> None:
+        """Start again, because ``data`` has replaced the whole contents."""
+
+    def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
+        """Record that a key was set to ``new``. ``old`` is its previous value, or None."""
+
+    def changed(self, key: bytes) -> None:
+        """Record that the value of a key may have been modified in place."""
+
+    def expiry_added(self) -> None:
+        """Record that a key has been given a TTL."""
+
+    def removed(self, key: bytes, old: Value) -> None:
+        """Record that a key, whose value was ``old``, has been deleted."""
+
+    def measure_changed(self) -> None:
+        """Measure the values that were modified in place, and update the total."""
+
+
 class Database:
     """One numbered database. All methods are O(1) unless stated otherwise.
 
@@ -90,7 +112,7 @@ class Database:
         self.index = index
         self.watched: dict[bytes, set[Any]] = {}  # the sessions that WATCH each key
         self.waiting: dict[bytes, dict[Any, None]] = {}  # the sessions blocked on each key
-        self.account: Any = None  # counts memory under maxmemory (``engine/memory/accounting.py``)
+        self.account: Account | None = None  # set only under maxmemory
         self._reset_contents()
 
     def _reset_contents(self) -> None:
@@ -152,7 +174,7 @@ class Database:
             if is_writable_replica and key in self.data:
                 self.delete_expired(key)  # on a replica, ``peek`` has only hidden the expired key
             return None
-        self.access.touch(key, is_write=True)
+        self.access.touch_for_write(key)
         if type(value) in PACKED_CLASSES:
             return self.packer.unpack(self, key, value)
         return value
@@ -204,7 +226,7 @@ class Database:
         """
         old = self.peek(key)
         if old is not None:
-            self.access.touch(key, is_write=True)
+            self.access.touch_for_write(key)
             self.overwritten(key, old, value)
             self._forget_value(key, old)
             if not keeps_ttl:
@@ -352,7 +374,7 @@ class Database:
 
     def note_hidden(self, key: bytes) -> None:
         """Record that a key, or a field of it, was treated as expired but was not deleted."""
-        if self.ks.hidden is not None:
+        if self.ks.is_raft_leader:
             self.ks.hidden[self, key] = None
 
     def _expire_if_needed(self, key: bytes) -> bool:
@@ -364,7 +386,7 @@ class Database:
         if self.expires[key] >= ks.now_ms or ks.ignore_expiry or ks.shows_expired:
             return False
         # A Raft leader deletes it even in a pause, or followers would run the command with the key.
-        if ks.may_expire or ks.hidden is not None:
+        if ks.may_expire or ks.is_raft_leader:
             self.delete_expired(key)
         return True
 

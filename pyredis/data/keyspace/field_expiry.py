@@ -50,7 +50,7 @@ def remove_expired(
             past[field] = None
     if not past:
         return NO_FIELDS
-    if ks.may_expire or ks.hidden is not None:
+    if ks.may_expire or ks.is_raft_leader:
         delete_expired(db, key, value, list(past))
     return frozenset(past)
 

@@ -7,9 +7,9 @@ fields directly, so setting one affects all of them.
 from __future__ import annotations
 
 from collections.abc import Callable, Container
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from pyredis.data.keyspace.database import Database, Value
+from pyredis.data.keyspace.database import Account, Database, Value
 from pyredis.data.keyspace.unit import Argv, Unit
 
 if TYPE_CHECKING:
@@ -38,6 +38,7 @@ class Keyspace:
         "ignore_expiry",
         "ignored",
         "is_packing_due",
+        "is_raft_leader",
         "lazy_expire_unlink",
         "lfu_clock",
         "lfu_decay_time",
@@ -82,14 +83,18 @@ class Keyspace:
         self.ignore_expiry = False  # True while the primary's stream or the AOF is run
         self.shows_expired = False  # DEBUG SET-ALLOW-ACCESS-EXPIRED
         self.lazy_expire_unlink = False  # the directive lazyfree-lazy-expire
-        # If this is a dict, it collects the keys of which a command has hidden something expired
-        # without deleting it. A Raft leader deletes that, or a slower clock could bring it back.
-        self.hidden: dict[tuple[Database, bytes], None] | None = None
-        # A member of a Raft group must reach the same data by the effects of a command, also where
-        # a replica of Redis may differ.
-        self.replays_exactly = False
         # Set only on a writable replica, and called for each TTL that one of its clients sets.
         self.on_expiry: Callable[[Database, bytes, int], None] | None = None
+
+        # Raft
+        # A leader must delete whatever it has treated as expired. Otherwise a successor with a
+        # slower clock would bring it back.
+        self.is_raft_leader = False
+        # The keys in which the leader has hidden something as expired, and has yet to delete it.
+        self.hidden: dict[tuple[Database, bytes], None] = {}
+        # Every member must reach the same data by the effects of a command, also where a replica of
+        # Redis may differ.
+        self.replays_exactly = False
 
         # Counters
         self.hits = self.misses = self.expired = self.expired_fields = 0
@@ -107,7 +112,7 @@ class Keyspace:
         self.unit = Unit()  # the events to deliver and the commands to propagate
         self.ready: dict[tuple[Database, bytes], None] = {}  # keys whose blocked clients may run
         self.is_packing_due = False  # ``pack_queues`` must be called
-        self.unmeasured: set[Any] = set()  # the accounts with values that have changed in place
+        self.unmeasured: set[Account] = set()  # the accounts with values that have changed in place
         self.headroom_bytes = NO_LIMIT  # the distance to maxmemory; if negative, check the limit
 
         self.free: Callable[[Value], None] = _drop  # frees a deleted value (``lazyfree.py``)

@@ -169,12 +169,13 @@ class MemoryAccount:
 class MemoryAccounting:
     """The memory accounting of all databases of a server, with one ``MemoryAccount`` for each."""
 
-    __slots__ = ("_clock", "_ks", "is_enabled")
+    __slots__ = ("_accounts", "_clock", "_ks", "is_enabled")
 
     def __init__(self, ks: Keyspace, clock: Clock) -> None:
         """Start with memory accounting disabled."""
         self._ks = ks
         self._clock = clock
+        self._accounts: list[MemoryAccount] = []
         self.is_enabled = False
 
     def enable(self) -> None:
@@ -182,25 +183,28 @@ class MemoryAccounting:
         if not self.is_enabled:
             self.is_enabled = True
             for db in self._ks.dbs:
-                db.account = MemoryAccount(self._ks, db.data)
+                account = MemoryAccount(self._ks, db.data)
+                db.account = account
+                self._accounts.append(account)
 
     def disable(self) -> None:
         """Disable accounting and discard the accounts."""
         self.is_enabled = False
+        self._accounts = []
         for db in self._ks.dbs:
             db.account = None
 
     @property
     def complete(self) -> bool:
         """Whether accounting is enabled and the initial measurement of all keys has finished."""
-        return self.is_enabled and not any(db.account.pending for db in self._ks.dbs)
+        return self.is_enabled and not any(account.pending for account in self._accounts)
 
     def run_initial_scan(self, budget_ns: int) -> bool:
         """Continue the initial measurement for about ``budget_ns``. Return True once complete."""
         end_ns = self._clock.monotonic_ns() + budget_ns
-        for db in self._ks.dbs:
-            while db.account.pending:
-                db.account.walk(_SCAN_KEYS)
+        for account in self._accounts:
+            while account.pending:
+                account.walk(_SCAN_KEYS)
                 if self._clock.monotonic_ns() > end_ns:
                     return self.complete
         return True
@@ -208,10 +212,10 @@ class MemoryAccounting:
     def current_bytes(self) -> int:
         """Return the size of all keys and values, without TTLs. O(databases + changed keys)."""
         total = 0
-        for db in self._ks.dbs:
-            if db.account.dirty:
-                db.account.measure_changed()
-            total += db.account.bytes
+        for account in self._accounts:
+            if account.dirty:
+                account.measure_changed()
+            total += account.bytes
         return total
 
     def _check(self) -> None:
@@ -222,7 +226,8 @@ class MemoryAccounting:
         """
         assert self.complete
         for db in self._ks.dbs:
-            account: MemoryAccount = db.account
+            account = db.account
+            assert isinstance(account, MemoryAccount)
             account.dirty.update(
                 key for key, value in db.data.items() if getattr(value, "index", None) is not None
             )

@@ -80,7 +80,7 @@ class Evictor:
     """The component that enforces ``maxmemory`` by evicting keys, and its statistics."""
 
     __slots__ = (
-        "_account",
+        "_accounting",
         "_engine",
         "_exceeded_since_ns",
         "_exceeded_total_ns",
@@ -94,10 +94,10 @@ class Evictor:
         "unfinished",
     )
 
-    def __init__(self, engine: Engine, account: MemoryAccounting, memory: MemoryMeter) -> None:
+    def __init__(self, engine: Engine, accounting: MemoryAccounting, memory: MemoryMeter) -> None:
         """Create the evictor. It is inactive until ``maxmemory`` is set."""
         self._engine = engine
-        self._account = account
+        self._accounting = accounting
         self._memory = memory
         self._sampler = Sampler(engine.ks, engine.config.maxmemory_policy)
         # Bytes over the limit that no write caused, as after maxmemory is lowered. Writes wait only
@@ -128,11 +128,11 @@ class Evictor:
         engine.before_reply.set(BeforeReplyOrder.MEMORY, self.end_batch, wanted=self.on)
         engine.deadlines.set(0, self._deadline, wanted=self.on)
         if self.on:
-            self._account.enable()
+            self._accounting.enable()
             self.unfinished = True
             engine.ks.request_memory_check()
-        elif self._account.is_enabled:
-            self._account.disable()
+        elif self._accounting.is_enabled:
+            self._accounting.disable()
             self._record(Outcome.FITS, headroom_bytes=NO_LIMIT)
             self._lift_gate()
 
@@ -185,7 +185,7 @@ class Evictor:
             self._tolerated_bytes = NO_LIMIT
             self._record(Outcome.FITS, headroom_bytes=NO_LIMIT)
             return
-        if not self._account.run_initial_scan(_INITIAL_SCAN_NS):
+        if not self._accounting.run_initial_scan(_INITIAL_SCAN_NS):
             # The size of the data is not known yet, so writes must wait.
             self._tolerated_bytes = NO_LIMIT
             self._record(Outcome.UNFINISHED, is_behind=True)
@@ -245,7 +245,7 @@ class Evictor:
         """Evict keys in groups until usage fits, the time is ``end_ns``, or no victim is left."""
         engine = self._engine
         keys = sum(len(db.data) for db in engine.ks.dbs)
-        mean_bytes = max(1, self._account.current_bytes() // max(1, keys))
+        mean_bytes = max(1, self._accounting.current_bytes() // max(1, keys))
         # A few more keys than necessary leave headroom, so that the next writes need no cycle.
         spare_keys = min(_SPARE_KEYS_MAX, keys // _KEYS_PER_SPARE)
         while True:

@@ -88,7 +88,7 @@ class MemoryMeter:
     """The component that measures the server's startup, current and peak memory usage."""
 
     __slots__ = (
-        "_account",
+        "_accounting",
         "_counted",
         "_counted_state",
         "_engine",
@@ -104,10 +104,10 @@ class MemoryMeter:
         "startup_bytes",
     )
 
-    def __init__(self, engine: Engine, account: MemoryAccounting) -> None:
+    def __init__(self, engine: Engine, accounting: MemoryAccounting) -> None:
         """Create the meter, taking the process' current memory as the baseline."""
         self._engine = engine
-        self._account = account
+        self._accounting = accounting
         self.startup_bytes = self.peak_bytes = 0
         self.peak_time_s = engine.now_ms // 1000
         # Other components append functions that return how many bytes they hold.
@@ -171,7 +171,9 @@ class MemoryMeter:
                 )
         tables_bytes = keys * KEY_BYTES + expires * EXPIRY_BYTES
         overhead = others + tables_bytes
-        data = self._account.current_bytes() if self._account.complete else self._measure(keys)
+        data = (
+            self._accounting.current_bytes() if self._accounting.complete else self._measure(keys)
+        )
         used = max(grown, overhead) if data is None else others + data + expires * EXPIRY_BYTES
         if used > self.peak_bytes:
             self.peak_bytes, self.peak_time_s = used, engine.now_ms // 1000
@@ -196,7 +198,7 @@ class MemoryMeter:
         """Return the usage that counts toward maxmemory, minus ``limit``; negative if below it.
 
         This takes O(changed keys): the figures of other components are refreshed only every 100 ms.
-        The account must be complete.
+        The accounting must be complete.
         """
         data = self.data_bytes()
         assert data is not None
@@ -210,8 +212,8 @@ class MemoryMeter:
     def data_bytes(self) -> int | None:
         """Return the size of all keys, values and TTLs, or None if too many to measure now."""
         engine = self._engine
-        if self._account.complete:
-            data: int | None = self._account.current_bytes()
+        if self._accounting.complete:
+            data: int | None = self._accounting.current_bytes()
         else:
             data = self._measure(sum([len(db.data) for db in engine.ks.dbs]))
         if data is None:

@@ -48,7 +48,8 @@ class Effects:
         """Begin or end the engine's role as a primary, which changes the data by itself."""
         engine = self._engine
         engine.feeds[:] = [self] if is_primary else []
-        engine.ks.hidden = {} if is_primary else None
+        engine.ks.is_raft_leader = is_primary
+        engine.ks.hidden.clear()
         engine.role = "master" if is_primary else "replica"
         engine.update_observers()
         engine.refresh_all()
@@ -65,7 +66,7 @@ class Effects:
         """Delete what a command has hidden as expired. The next leader's clock may be slower."""
         ks = self._engine.ks
         if not self._engine.expire.enabled:  # DEBUG SET-ACTIVE-EXPIRE 0
-            ks.hidden = {}
+            ks.hidden.clear()
         while ks.hidden:
             db, key = next(iter(ks.hidden))
             if db.is_expired(key):

@@ -145,8 +145,8 @@ def test_exactly_the_changed_keys_are_reported(family: Family, example: Example)
         assert {message[2].partition(b":")[2] for message in listener.replies()} == changed
         pushes: list[Push] = tracker.replies()
         assert {key for push in pushes for key in push[1]} == changed
-        client.node.account.current_bytes()
-        client.node.account._check()
+        client.node.accounting.current_bytes()
+        client.node.accounting._check()
         before = after
 
 
@@ -179,7 +179,7 @@ def test_eviction_and_the_memory_limit(server: EngineClient, example: Example) -
     assert not is_error(server(*example.read.split()))
     server("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
     server.tick(100)
-    assert (server("DBSIZE"), server.node.account.current_bytes()) == (0, 0)
+    assert (server("DBSIZE"), server.node.accounting.current_bytes()) == (0, 0)
 
 
 @pytest.mark.parametrize("resp", [2, 3])

@@ -165,7 +165,7 @@ def test_aof_rewrite_and_load(example: Example, preamble: str) -> None:
 
 
 def test_memory_accounting_follows_changes(server: EngineClient, example: Example) -> None:
-    account = server.node.account
+    account = server.node.accounting
     server("CONFIG", "SET", "maxmemory", "1gb")
     server.tick(100)
     assert account.current_bytes() == server("MEMORY", "USAGE", "k", "SAMPLES", 0) > 0

@@ -118,8 +118,8 @@ def observe(seed: int) -> tuple[list[Any], int]:
         seen.append([inspector(*words, key) for words in (["TYPE"], ["OBJECT", "ENCODING"])])
     seen += [data_digest(ks.dbs), ks.hits, ks.misses, ks.dirty]
     if "maxmemory" in settings:
-        first.node.account.run_initial_scan(10**9)
-        first.node.account._check()
+        first.node.accounting.run_initial_scan(10**9)
+        first.node.accounting._check()
     return seen, count
 
 
@@ -209,7 +209,7 @@ def test_reading_causes_no_eviction_and_no_refusal(policy: str) -> None:
         assert client("HGET", f"h{number}", "name") == b"value"
         assert client("SET", "s", "v") == b"OK"
     assert client("DBSIZE") == count + 1
-    client.node.account._check()
+    client.node.accounting._check()
 
 
 def test_a_packed_list_from_another_database_serves_a_blocked_client() -> None:

@@ -130,7 +130,7 @@ def test_account_equals_a_full_recount(before: Any, during: Any, after: Any) -> 
     for command in before:
         client(*command)
     account = MemoryAccounting(client.engine.ks, client.clock)
-    client.node.account = account
+    client.node.accounting = account
     account.enable()
     for command in during:  # between two slices of the initial scan
         client(*command)
@@ -158,8 +158,8 @@ def check_usage(client: EngineClient) -> None:
         for name in client("KEYS", "*"):
             total += client("MEMORY", "USAGE", name, "SAMPLES", 0)
     expires = sum(len(db.expires) for db in client.engine.ks.dbs)
-    client.node.account._check()
-    assert total == client.node.account.current_bytes() + expires * EXPIRY_BYTES
+    client.node.accounting._check()
+    assert total == client.node.accounting.current_bytes() + expires * EXPIRY_BYTES
 
 
 def test_lists_of_any_length_keep_their_payload() -> None:
@@ -173,9 +173,9 @@ def test_lists_of_any_length_keep_their_payload() -> None:
         ("RPOP", "k"),
     ):
         client(*command)
-        client.node.account._check()
+        client.node.accounting._check()
     client("LTRIM", "k", 0, 10)
-    client.node.account._check()
+    client.node.accounting._check()
 
 
 def test_zsets_that_outgrow_a_plain_list_are_accounted() -> None:
@@ -183,7 +183,7 @@ def test_zsets_that_outgrow_a_plain_list_are_accounted() -> None:
     client("ZADD", "k", *(part for at in range(5000) for part in (at, f"member {at}")))
     client("ZADD", "k", 3, "member 4999")
     client("ZPOPMIN", "k", 100)
-    client.node.account._check()
+    client.node.accounting._check()
 
 
 def test_weight_rounds_up_to_the_allocation_size() -> None:
@@ -201,7 +201,7 @@ def test_databases_have_an_account_only_under_a_limit(client: EngineClient) -> N
     client("CONFIG", "SET", "maxmemory", "1gb")
     assert all(db.account is not None for db in dbs)
     client("SET", "k", "another value")
-    client.node.account._check()
+    client.node.accounting._check()
     client("CONFIG", "SET", "maxmemory", 0)
     assert all(db.account is None for db in dbs)
     assert client("GET", "k") == b"another value"
@@ -224,7 +224,7 @@ def test_census_runs_in_slices() -> None:
     client = new_client()
     for at in range(3000):
         client("SET", f"key {at}", "x" * at)
-    account = client.node.account
+    account = client.node.accounting
     account.enable()
     db = client.engine.ks.dbs[0]
     db.account.walk(1000)
@@ -243,13 +243,13 @@ def test_loaded_data_are_accounted(client: EngineClient) -> None:
     rng = random.Random(3)
     data: dict[bytes, Any] = {b"key %d" % at: rng.randbytes(at % 90) for at in range(2000)}
     client.engine.ks.dbs[0].adopt(data, {})
-    assert not client.node.account.complete
+    assert not client.node.accounting.complete
     client("SET", "key 1", "v")
-    while not client.node.account.complete:
+    while not client.node.accounting.complete:
         client.tick(100)
         client.engine.cron()
         client.engine.end_batch()
-    client.node.account._check()
+    client.node.accounting._check()
 
 
 GROWTH = """

@@ -100,7 +100,7 @@ def test_volatile_policies_spare_keys_without_a_ttl(policy: str) -> None:
         client("SET", f"new{number}", "x" * 100)
     assert names(client) >= {b"k%d" % number for number in range(1, 100, 2)}
     assert client.node.evictor.evicted_keys >= 20
-    client.node.account._check()
+    client.node.accounting._check()
     for db in client.engine.ks.dbs:
         db._check()
 
@@ -120,7 +120,7 @@ def test_keys_are_evicted_from_all_databases(policy: str) -> None:
     assert used(client) <= client.engine.config.maxmemory
     for db in client.engine.ks.dbs:
         db._check()
-    client.node.account._check()
+    client.node.accounting._check()
 
 
 def test_large_values_count_with_their_full_size() -> None:
@@ -469,7 +469,7 @@ def test_no_eviction_inside_a_transaction() -> None:
 
 
 def test_no_accounting_without_a_limit(client: EngineClient) -> None:
-    assert not client.node.account.is_enabled
+    assert not client.node.accounting.is_enabled
     assert isinstance(client.node.evictor, Evictor)
     assert not client.node.evictor.on
 

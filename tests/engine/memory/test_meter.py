@@ -140,7 +140,7 @@ def test_used_memory_of_a_small_server_is_the_accounted_size(client: EngineClien
     counted = client.node.memory.used_bytes()
     client("CONFIG", "SET", "maxmemory", "1gb")
     client.tick()
-    assert client.node.account.complete
+    assert client.node.accounting.complete
     assert client.node.memory.used_bytes() == pytest.approx(counted, abs=200)
 
 
