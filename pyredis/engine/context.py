@@ -6,7 +6,9 @@ from collections.abc import Callable
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
+from pyredis.base.interfaces.machine import Address
 from pyredis.engine.sessions.description import client_line
+from pyredis.engine.sessions.session import Session
 from pyredis.protocol.resp import Reply, Wire, encode
 
 if TYPE_CHECKING:
@@ -15,12 +17,10 @@ if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database
     from pyredis.data.keyspace.keyspace import Keyspace
     from pyredis.engine.engine import Engine
-    from pyredis.engine.sessions.session import Session
 
 
 class Context:
-    """The first argument of every handler. Each server has one, which the engine points at the
-    current session.
+    """The first argument of every handler. The engine points it at the current session.
 
     ``db`` is the session's selected database. ``config`` holds the settings as attributes
     (``ctx.config.hash_max_listpack_entries``). ``argv`` is the whole request. In a command that an
@@ -35,7 +35,7 @@ class Context:
         self.ks = ks
         self.rng = rng
         self.db: Database = ks.dbs[0]
-        self.session: Session
+        self.session = Session(0, self.db, Address("", ""), 0)  # until the first request
         self.argv: list[bytes] = []
 
     @property
@@ -93,6 +93,33 @@ class Context:
         if self.ks.has_feeds:
             self.ks.unit.explicit = True
             self.ks.work_pending = True  # so that ``explicit`` is reset after the command
+
+
+class PreservedContext:
+    """A ``with`` block that may run commands of other sessions in the middle of a request.
+
+    A server has only one ``Context``. At the end of the block, the interrupted request is the
+    current one again.
+    """
+
+    __slots__ = ("_argv", "_db", "_engine", "_running", "_session")
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+
+    def __enter__(self) -> None:
+        ctx = self._engine.ctx
+        self._running = self._engine.running
+        self._session = ctx.session
+        self._db = ctx.db
+        self._argv = ctx.argv
+
+    def __exit__(self, *exception: object) -> None:
+        ctx = self._engine.ctx
+        self._engine.running = self._running
+        ctx.session = self._session
+        ctx.db = self._db
+        ctx.argv = self._argv
 
 
 @cache

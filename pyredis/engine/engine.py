@@ -464,9 +464,9 @@ class Engine(Hooks):
         self.latency.add(event, spent_ns, self.now_ms)
         limit = self.config.slowlog_max_len
         if spent_ns >= self.slowlog_ns and limit > 0 and "skip_slowlog" not in entry.spec.flags:
-            spent_us, (count, sum_us, max_us) = spent_ns // 1000, entry.slow
+            spent_us = spent_ns // 1000
             self.logs.slow.add(session, argv, spent_us, limit)
-            entry.slow = count + 1, sum_us + spent_us, max(max_us, spent_us)
+            entry.slow = entry.slow.including(spent_us)
 
     def observe_calls(self, callback: Callable[[Call], None], wanted: bool) -> None:
         """Add or remove a callback for every completed call; see ``calls.py`` for the cost."""

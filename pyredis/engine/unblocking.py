@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.data.datatypes.packed import unpacked
 from pyredis.engine import general
+from pyredis.engine.context import PreservedContext
 from pyredis.engine.gates import POSTPONED
 from pyredis.engine.sessions.session import Block, Session
 from pyredis.protocol.resp import Error
@@ -29,8 +30,8 @@ class Unblocker:
         self.busy = False  # clients that wait for keys are being served
         self.resumed: list[Session] = []  # unblocked clients that may have buffered input
         self.preempted: list[Session] = []  # clients that used up their time slice
-        self._has_yielded = False
-        self.pause_lifted = False
+        self._has_yielded = False  # the last iteration ran no time slices
+        self.pause_lifted = False  # the postponed commands must be retried
         self.ack_received = False  # a replica has acknowledged an offset, or none ever will
 
     # Time slices. A pipeline of fast commands can take seconds in total. After a few milliseconds
@@ -134,27 +135,25 @@ class Unblocker:
         engine = self._engine
         ks = engine.ks
         engine.read_clocks()
-        # Save the context: eviction in a gate gets here before the current command has run.
-        ctx, running = engine.ctx, engine.running
-        outer = ctx.session, ctx.db, ctx.argv
         engine.flush_deferred()  # the current client's pending messages come first
         failed: dict[tuple[Database, bytes], None] = {}
         self.busy = True
         try:
-            engine.check_memory()  # each of the commands that follow may need memory, too
-            while ks.ready:
-                ready = list(ks.ready)
-                ks.ready.clear()
-                for db, key in ready:
-                    if not engine.run(self._serve_key, db, key):
-                        failed[db, key] = None
+            # Eviction in a gate gets here before the current command has run.
+            with PreservedContext(engine):
+                engine.check_memory()  # each of the commands that follow may need memory, too
+                while ks.ready:
+                    ready = list(ks.ready)
+                    ks.ready.clear()
+                    for db, key in ready:
+                        if not engine.run(self._serve_key, db, key):
+                            failed[db, key] = None
         finally:
             self.busy = False
             ks.ready.update(failed)  # retried when the next unit closes
-            engine.running = running
-            ctx.session, ctx.db, ctx.argv = outer
 
     def _serve_key(self, db: Database, key: bytes) -> None:
+        """Retry the clients blocked on a key, for as long as its value can serve any."""
         engine, waiters = self._engine, self._engine.waiters
         for session in waiters.queue(db, key):
             # A key that was created already expired counts as missing but is not deleted here.
@@ -176,7 +175,9 @@ class Unblocker:
         ctx = engine.ctx
         ctx.session = engine.running = session
         ctx.db = session.db
-        reply = general.admit(engine, session, state.argv)[1] if session.gates else None
+        reply = None
+        if session.gates:
+            _, reply = general.admit(engine, session, state.argv)
         if reply is None:
             dirty = engine.ks.dirty
             reply = general.call(engine, session, state.entry, state.argv, is_retry=True)
@@ -214,7 +215,7 @@ class Unblocker:
         engine.waiters.release(session)
         session.calls += 1
         session.sees_data = True  # a timeout says that there was no data
-        state.entry.latency[0] += 1
+        state.entry.latency[0] += 1  # counts a call that took no time
         if error:
             problem = Error(error)
             state.entry.failed += 1
@@ -261,11 +262,14 @@ class Unblocker:
     def retry_after_ack(self) -> None:
         """Retry the clients blocked in WAIT or WAITAOF after an acknowledgment has arrived."""
         self.ack_received = False
-        self.retry_waiting()
+        waiters = self._engine.waiters
+        self._retry_all([*waiters.for_disk, *waiters.for_replicas])
 
-    def retry_waiting(self, for_disk_only: bool = False) -> None:
-        """Retry the clients that wait for an fsync and, unless ``for_disk_only``, for replicas."""
-        engine, waiters = self._engine, self._engine.waiters
-        for session in [*waiters.for_disk, *(() if for_disk_only else waiters.for_replicas)]:
-            if session.blocked is not None:
-                engine.run_for_client(session, self._retry, session)
+    def retry_after_fsync(self) -> None:
+        """Retry the clients blocked in WAITAOF after the AOF has been synced."""
+        self._retry_all(list(self._engine.waiters.for_disk))
+
+    def _retry_all(self, sessions: list[Session]) -> None:
+        for session in sessions:
+            if session.blocked is not None:  # an earlier retry may have released it
+                self._engine.run_for_client(session, self._retry, session)

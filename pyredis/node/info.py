@@ -321,13 +321,14 @@ def _stats(node: Node) -> Text:
     stats, pubsub = engine.stats, engine.pubsub
     counters = defaultdict(int, node.info_counters())  # 0 if the node lacks the component
     calls = commands_ns = 0
-    slow = [(0, 0, 0)]
+    slow_calls = slow_sum_us = slow_max_us = 0
     for entry in engine.table.counted():
         calls += sum(entry.latency)
         commands_ns += entry.duration_ns
-        if entry.slow[0]:
-            slow.append(entry.slow)
-    slow_counts, slow_sums_us, slow_maxima_us = zip(*slow, strict=True)
+        if entry.slow.calls:
+            slow_calls += entry.slow.calls
+            slow_sum_us += entry.slow.sum_us
+            slow_max_us = max(slow_max_us, entry.slow.max_us)
     yield from (
         _traffic(node, counters, calls),
         f"sync_full:{counters['sync_full']}\r\n"
@@ -366,9 +367,9 @@ def _stats(node: Node) -> Text:
         "reply_buffer_shrinks:0\r\n"
         "reply_buffer_expands:0\r\n",
         _event_loop(node, commands_ns),
-        f"slowlog_commands_count:{sum(slow_counts)}\r\n"
-        f"slowlog_commands_time_ms_max:{_decimal(max(slow_maxima_us), 1000)}\r\n"
-        f"slowlog_commands_time_ms_sum:{_decimal(sum(slow_sums_us), 1000)}\r\n"
+        f"slowlog_commands_count:{slow_calls}\r\n"
+        f"slowlog_commands_time_ms_max:{_decimal(slow_max_us, 1000)}\r\n"
+        f"slowlog_commands_time_ms_sum:{_decimal(slow_sum_us, 1000)}\r\n"
         f"acl_access_denied_auth:{stats.denied['auth']}\r\n"
         f"acl_access_denied_cmd:{stats.denied['command']}\r\n"
         f"acl_access_denied_key:{stats.denied['key']}\r\n"

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from pyredis.data.codec.codes import VERSION_DEFAULT
 from pyredis.data.codec.crc import crc64
@@ -36,6 +36,8 @@ _INVALID_PAYLOAD: Final = "ERR DUMP payload version or checksum are wrong"
 @dataclass(frozen=True, slots=True)
 class Function(Script):
     """A function registered by a library."""
+
+    is_function: ClassVar[bool] = True
 
     flags: frozenset[str]
     description: bytes | None
@@ -65,7 +67,7 @@ class Library:
         known = parse_flags(flags)
         if known is None:
             return "unknown flag given"
-        self.functions[name] = Function(name, True, sandbox, callback, known, description)
+        self.functions[name] = Function(name, sandbox, callback, known, description)
         return None
 
 

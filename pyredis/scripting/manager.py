@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyredis.base.defects import traceback_lines
 from pyredis.base.interfaces.machine import Address
 from pyredis.base.starting import importing, load
+from pyredis.engine.context import PreservedContext
 from pyredis.engine.gates import MASTERDOWN, MISCONF, NOREPLICAS, READONLY, GateOrder, link_down
 from pyredis.engine.memory.eviction import OOM
 from pyredis.engine.sessions.session import Gate, Session
@@ -29,6 +30,7 @@ from pyredis.scripting.run import (
     HOOK_INTERVAL,
     NO_MEMORY,
     REPLICATE_AOF,
+    REPLICATE_REPLICAS,
     REPLIED,
     WIRE,
     Script,
@@ -67,9 +69,14 @@ _LOAD_TIMEOUT: Final = b"ERR FUNCTION LOAD timeout"
 _POLL_INTERVAL_NS: Final = 1_000_000
 _TIME_FROZEN_MS: Final = 5000  # how long TIME stays frozen if busy-reply-threshold is off
 _NEVER: Final = 1 << 62
-_SLOW_NS, _FAST_NS = 50_000_000, 10_000  # bounds on the time between two calls of `tick`
+# The hook interval is changed if the time between two calls of `tick` is outside these bounds.
+_FAST_NS: Final = 10_000
+_SLOW_NS: Final = 50_000_000
 _SHORT_HOOK_INTERVAL: Final = 100  # the hook interval when instructions are slow
 _CACHED_MAX: Final = 500  # scripts cached by EVAL
+_SCRIPT_BYTES: Final = 300  # the overhead of a script or function, without its source
+_LIBRARY_BYTES: Final = 200
+_FEED_KINDS: Final = {0: "none", REPLICATE_AOF: "aof", REPLICATE_REPLICAS: "replicas"}
 _LEVELS: Final = ("debug", "verbose", "notice", "warning")
 
 
@@ -177,7 +184,7 @@ class Scripting:
             if chunk is None:
                 raise Error(b"ERR Error compiling script (new function): " + problem)
             sha = load("pyredis.scripting.api").sha1(text).hexdigest().encode()
-            script = CachedScript(sha, False, sandbox, chunk, flags, text)
+            script = CachedScript(sha, sandbox, chunk, flags, text)
             self.scripts[sha] = self._by_text[text] = script
             if not keep:
                 self._evict_scripts()
@@ -187,6 +194,7 @@ class Scripting:
         return script
 
     def _evict_scripts(self, for_scripts: int = 1) -> None:
+        """Make room for so many scripts, by evicting the least recently used ones."""
         while len(self._evictable) > _CACHED_MAX - for_scripts:
             oldest = next(iter(self._evictable))
             del self._evictable[oldest]
@@ -210,46 +218,65 @@ class Scripting:
         An error that a failed command has already counted in the statistics is returned; any other
         Error is raised.
         """
-        engine, session = self.engine, self.session
-        caller, argv, ks = ctx.session, ctx.argv, ctx.ks
+        caller = ctx.session
         if script.name in self._evictable and not script.is_function:
-            self._evictable[script.name] = self._evictable.pop(script.name)
+            self._evictable[script.name] = self._evictable.pop(script.name)  # moves it to the end
         if script.flags is not None:
             self._check_flags(caller, script.flags, read_only)
             read_only = read_only or "no-writes" in script.flags
         elif link_down in caller.gates:
             raise Error(MASTERDOWN)
+        first_key = args[0] if keys else None
+        run = ScriptRun(script, caller, ctx.argv, first_key, read_only, self.engine.clock_ns())
+        self._begin(run)
+        try:
+            outcome: Reply = script.sandbox.run(script, caller.resp3, keys, args)
+        finally:
+            self._end(run)
+        return self._reply(run, outcome) if type(outcome) is tuple else outcome
 
+    def _begin(self, run: ScriptRun) -> None:
+        """Hand the engine to the script's session, which acts with the rights of the caller."""
+        engine = self.engine
+        caller = run.caller
+        session = engine.ctx.session = self.session
         session.db = caller.db
         session.user = caller.user
         session.restricted = caller.restricted
         session.resp3 = False
         session.gates = self._gates() if engine.gates.callbacks and not caller.trusted else ()
         self.fast_calls = not (caller.is_special or engine.monitors)
-        self._last_tick_ns = now_ns = engine.clock_ns()
-        limit_ms = engine.config.busy_reply_threshold
-        self.deadline_ns = now_ns + (limit_ms if limit_ms > 0 else _TIME_FROZEN_MS) * 1_000_000
+
+        self.run = run
         self.kill_error = b""
-        first_key = args[0] if keys else None
-        self.run = run = ScriptRun(script, caller, argv, first_key, read_only, now_ns)
-        ctx.session = session
-        unit = ks.unit
+        self._last_tick_ns = run.started_ns
+        limit_ms = engine.config.busy_reply_threshold or _TIME_FROZEN_MS
+        self.deadline_ns = run.started_ns + limit_ms * 1_000_000
+
+        unit = engine.ks.unit
         if not unit.depth:
             unit.time_us = 0
-        unit.depth += 1
-        try:
-            outcome: Reply = script.sandbox.run(script, caller.resp3, keys, args)
-        finally:
-            unit.depth -= 1
-            self.run = None
-            caller.calls, session.calls = caller.calls + session.calls, 0
-            self.deadline_ns = _NEVER
-            ctx.session, ctx.db, ctx.argv = caller, caller.db, argv
-            # The script itself is not propagated, its effects are.
-            unit.begin_command(ks.dirty)
-            if engine.busy:
-                self._end_busy_state()
-        return self._reply(run, outcome) if type(outcome) is tuple else outcome
+        unit.depth += 1  # all commands of the script form one execution unit
+
+    def _end(self, run: ScriptRun) -> None:
+        """Hand the engine back to the caller of a script."""
+        engine = self.engine
+        caller = run.caller
+        ctx = engine.ctx
+        ctx.session = caller
+        ctx.db = caller.db
+        ctx.argv = run.argv
+        caller.calls += self.session.calls
+        self.session.calls = 0
+
+        self.run = None
+        self.deadline_ns = _NEVER
+
+        unit = engine.ks.unit
+        unit.depth -= 1
+        unit.begin_command(engine.ks.dirty)  # the script itself is not propagated, its effects are
+        if engine.busy:
+            self._end_busy_state()
 
     def flags_of(self, entry: Entry, argv: list[bytes]) -> frozenset[str]:
         """Return a command's flags, adjusted by those that its script or function declares."""
@@ -270,9 +297,10 @@ class Scripting:
         """Return the flags declared by the script or function that a command runs, or None."""
         if name == "EVAL":
             try:
-                return read_script(argv[1])[0]
+                flags, _ = read_script(argv[1])
             except Error:
                 return None
+            return flags
         if name == "EVALSHA":
             script = self.scripts.get(argv[1].lower())
             return None if script is None else script.flags
@@ -310,16 +338,19 @@ class Scripting:
 
     def _reply(self, run: ScriptRun, outcome: Any) -> Reply:
         """Return the reply of a script whose result is not a plain value, or raise its Error."""
-        mark = outcome[0]
-        if mark == WIRE:
+        tag = outcome[0]
+        if tag == WIRE:
+            _, wire = outcome
             if run.errors:
-                self._count_failures(run, sum(run.errors) + (False in run.errors))
-            return Wire((outcome[1],))
-        if mark == REPLIED:
-            error = Error(outcome[1])
-            counted = outcome[2]
+                # Each error of a command is a failure. Those of the script itself count as one.
+                own_failures = 0 if all(run.errors) else 1
+                self._count_failures(run, sum(run.errors) + own_failures)
+            return Wire((wire,))
+        if tag == REPLIED:
+            _, text, counted = outcome
+            error = Error(text)
         else:
-            text, counted, source, line = outcome[1:]
+            _, text, counted, source, line = outcome
             text = self.kill_error or text
             where = b", on %b:%d." % (source, line) if source else b""
             error = Error(b"%b script: %b%b" % (text, run.script.name, where))
@@ -343,7 +374,7 @@ class Scripting:
 
     def _out_of_memory(
         self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
-    ) -> Any:
+    ) -> Error | None:
         """Apply the OOM check, using the state at script start. A script that wrote is exempt."""
         run = self.run
         if not self._evictor.full or run is None or run.wrote or allows_oom(run.script.flags):
@@ -376,21 +407,13 @@ class Scripting:
                     f"Script name is: {run.script.name.decode('latin-1')}.",
                 )
                 engine.refresh_all()
-            self._serve_others()
+            with PreservedContext(engine):
+                engine.poll_clients()
             if engine.exit_status is not None:
                 self.kill_error = _STOPPED
         engine.ks.unit.time_us = 0  # let TIME advance: the script may be polling it
         self.deadline_ns = engine.clock_ns() + _POLL_INTERVAL_NS
         return bool(self.kill_error)
-
-    def _serve_others(self) -> None:
-        """Serve other clients, preserving the script's execution context."""
-        engine, ctx = self.engine, self.engine.ctx
-        saved = ctx.session, ctx.db, ctx.argv, engine.running
-        try:
-            engine.poll_clients()
-        finally:
-            ctx.session, ctx.db, ctx.argv, engine.running = saved
 
     def _end_busy_state(self) -> None:
         self.engine.busy, self.engine.was_busy = "", True
@@ -440,8 +463,7 @@ class Scripting:
 
     def limit_propagation(self, since: int, targets: int) -> None:
         """Restrict the propagation of the effects from index ``since`` on (redis.set_repl)."""
-        kind = "aof" if targets == REPLICATE_AOF else "replicas" if targets else "none"
-        self.engine.ks.unit.limit(since, kind)
+        self.engine.ks.unit.limit(since, _FEED_KINDS[targets])
 
     def log(self, level: int, text: bytes) -> None:
         """Write a script's message to the server log (redis.log)."""
@@ -529,7 +551,7 @@ class Scripting:
     @property
     def scripts_bytes(self) -> int:
         """The approximate memory used by the script cache outside Lua, in bytes."""
-        return sum(len(script.text) + 300 for script in self.scripts.values())
+        return sum(len(script.text) + _SCRIPT_BYTES for script in self.scripts.values())
 
     @property
     def functions_bytes(self) -> int:
@@ -537,7 +559,7 @@ class Scripting:
         if self._libraries is None:
             return 0
         return sum(
-            len(library.text) + 200 + 300 * len(library.functions)
+            len(library.text) + _LIBRARY_BYTES + _SCRIPT_BYTES * len(library.functions)
             for library in self._libraries.libraries.values()
         )
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar
 
 if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Session
@@ -40,8 +40,9 @@ class Script:
     ``sandbox``. ``flags`` is None for a script without a shebang.
     """
 
+    is_function: ClassVar[bool] = False
+
     name: bytes
-    is_function: bool
     sandbox: Sandbox
     chunk: Any
     flags: frozenset[str] | None

@@ -28,6 +28,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces.machine import Address
 from pyredis.engine import general, hotpath
+from pyredis.engine.context import PreservedContext
 from pyredis.engine.sessions.session import Session
 from pyredis.persistence.aof import position
 from pyredis.persistence.aof.manifest import BASE, Manifest
@@ -47,7 +48,6 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk, Input
     from pyredis.engine.engine import Engine
     from pyredis.persistence.saver import Saver
-    from pyredis.protocol.specs.registry import Entry
 
 _CHUNK_BYTES: Final = 1 << 18
 _HOT_BYTES: Final = 1 << 15
@@ -56,8 +56,6 @@ _COLD_MAX: Final = 63  # commands run one by one before the hot path is tried ag
 _NEVER_NS: Final = 1 << 62
 
 _MULTI: Final = b"*1\r\n$5\r\nMULTI\r\n"  # the only form of MULTI that the hot path accepts
-
-_Counters = list[tuple["Entry", list[int], int, int, int, tuple[int, int, int]]]
 
 
 class AofError(LoadError):
@@ -120,7 +118,8 @@ class AofLoading:
         """
         engine = self._engine
         self._until_ns = engine.clock_ns() + SLICE_NS
-        with _replay_mode(engine):
+        # With DEBUG LOADAOF, the replay runs in the middle of a request.
+        with PreservedContext(engine), _preserved_statistics(engine), _replay_mode(engine):
             pause_s = next(self._work, None)
         now_ns = engine.clock_ns()
         if now_ns >= self._report_ns:
@@ -429,34 +428,43 @@ def _failures(engine: Engine) -> dict[str, int]:
 
 @contextlib.contextmanager
 def _replay_mode(engine: Engine) -> Iterator[None]:
-    """Suspend expiration, propagation, the slow log and command statistics during a replay."""
-    ks, stats = engine.ks, engine.stats
+    """Suspend expiration, propagation and the slow log during a replay."""
+    ks = engine.ks
     feeds, engine.feeds = engine.feeds, []
     slow_ns, engine.slow_ns = engine.slow_ns, _NEVER_NS
-    counts: _Counters = [
-        (entry, entry.latency[:], entry.duration_ns, entry.failed, entry.rejected, entry.slow)
-        for entry in engine.table.created()
-    ]
-    errors, total = stats.errors.copy(), stats.total_errors
-    inputs = stats.inputs, stats.requests, stats.cycles_with_input
-    ctx, running = engine.ctx, engine.running
-    outer = None if running is None else (ctx.session, ctx.db, ctx.argv)  # DEBUG LOADAOF
-    may_expire = ks.may_expire
-    ks.ignore_expiry, ks.may_expire = True, False
+    may_expire, ks.may_expire = ks.may_expire, False
+    ks.ignore_expiry = True
     engine.update_observers()
     try:
         yield
     finally:
-        ks.ignore_expiry, ks.may_expire = False, may_expire
-        engine.feeds, engine.slow_ns = feeds, slow_ns
+        ks.ignore_expiry = False
+        ks.may_expire = may_expire
+        engine.slow_ns = slow_ns
+        engine.feeds = feeds
         engine.update_observers()
-        engine.running = running
-        if outer is not None:
-            ctx.session, ctx.db, ctx.argv = outer
-        stats.errors, stats.total_errors = errors, total
-        stats.inputs, stats.requests, stats.cycles_with_input = inputs
-        for entry in engine.table.created():  # including those that the replay has created
-            entry.reset()
-        for entry, latency, duration_ns, failed, rejected, slow in counts:
-            entry.latency[:], entry.slow = latency, slow
-            entry.duration_ns, entry.failed, entry.rejected = duration_ns, failed, rejected
+
+
+@contextlib.contextmanager
+def _preserved_statistics(engine: Engine) -> Iterator[None]:
+    """Keep the commands of a replay out of INFO. They were counted when they first ran."""
+    stats = engine.stats
+    errors = stats.errors.copy()
+    total_errors = stats.total_errors
+    inputs = stats.inputs
+    requests = stats.requests
+    cycles_with_input = stats.cycles_with_input
+    by_command = {entry: entry.statistics() for entry in engine.table.created()}
+    try:
+        yield
+    finally:
+        stats.errors = errors
+        stats.total_errors = total_errors
+        stats.inputs = inputs
+        stats.requests = requests
+        stats.cycles_with_input = cycles_with_input
+        for entry in engine.table.created():
+            if entry in by_command:
+                entry.restore(by_command[entry])
+            else:
+                entry.reset()

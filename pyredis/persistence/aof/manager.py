@@ -356,7 +356,7 @@ class AofManager:
         if self.feed.synced_offset != self._checked_offset:
             self._checked_offset = self.feed.synced_offset
             if self.engine.waiters.for_disk:
-                self.engine.unblocker.retry_waiting(for_disk_only=True)
+                self.engine.unblocker.retry_after_fsync()
 
     def flush(self) -> None:
         """Flush the AOF buffer. Under appendfsync always, an exception also stops the server."""

@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from types import ModuleType
-from typing import Any, Final, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from pyredis.base.starting import load
 from pyredis.protocol.specs.families import Family, wire_name
@@ -193,6 +193,31 @@ class CommandGroup:
         return attach
 
 
+class SlowCalls(NamedTuple):
+    """The calls of one command that have entered the slow log."""
+
+    calls: int = 0
+    sum_us: int = 0
+    max_us: int = 0
+
+    def including(self, spent_us: int) -> SlowCalls:
+        """Return the figures with one more call."""
+        return SlowCalls(self.calls + 1, self.sum_us + spent_us, max(self.max_us, spent_us))
+
+
+_NO_SLOW_CALLS: Final = SlowCalls()
+
+
+class Statistics(NamedTuple):
+    """A copy of the counters of an ``Entry``."""
+
+    latency: tuple[int, ...]
+    duration_ns: int
+    rejected: int
+    failed: int
+    slow: SlowCalls
+
+
 class Entry:
     """One command in one server's table: its spec, its handler and its statistics.
 
@@ -237,7 +262,7 @@ class Entry:
         self.is_plain = False  # a subcommand in use that the hot path may run
         self.latency = [0] * LATENCY_BUCKETS
         self.duration_ns = self.rejected = self.failed = 0
-        self.slow = (0, 0, 0)  # its calls in the slow log: how many, their sum and maximum in µs
+        self.slow = _NO_SLOW_CALLS
         self.subcommands = subcommands  # by upper-case word; empty unless this is a container
         self.created_children: dict[bytes, Entry] = {}
 
@@ -267,11 +292,25 @@ class Entry:
         """Return the keys, or the shard channels, of a request with a valid number of arguments."""
         return keys_at(self.key_position, self.spec, argv)
 
+    def statistics(self) -> Statistics:
+        """Return a copy of the statistics."""
+        return Statistics(
+            tuple(self.latency), self.duration_ns, self.rejected, self.failed, self.slow
+        )
+
+    def restore(self, statistics: Statistics) -> None:
+        """Set the statistics back to an earlier copy."""
+        self.latency[:] = statistics.latency
+        self.duration_ns = statistics.duration_ns
+        self.rejected = statistics.rejected
+        self.failed = statistics.failed
+        self.slow = statistics.slow
+
     def reset(self) -> None:
         """Reset the statistics (CONFIG RESETSTAT)."""
         self.latency[:] = _NO_CALLS
         self.duration_ns = self.rejected = self.failed = 0
-        self.slow = (0, 0, 0)
+        self.slow = _NO_SLOW_CALLS
 
 
 NOT_QUEUED: Final = frozenset("EXEC DISCARD MULTI WATCH QUIT RESET".split())
