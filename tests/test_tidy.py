@@ -28,7 +28,6 @@ MAX_FUNCTION_LINES = 80
 LONG_FUNCTIONS = {
     "pyredis/engine/hotpath.py": {"serve"},  # each further call would slow every request down
     "pyredis/persistence/rdb/reader.py": {"_fill_run"},  # the same, for every key of a file
-    "pyredis/scripting/calls.py": {"make_calls"},  # closures that share one script's state
 }
 
 # The shell (the I/O layer): modules that may access the operating system. The rest is the core.

@@ -36,74 +36,17 @@ def version_number(version: str) -> int:
 
 def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, Callable[..., Any]]:
     """Return the API functions, keyed by the names that the Lua side uses."""
-    engine = scripting.engine
-    started_ns = engine.clock_ns()
-
-    def sha1hex(text: bytes) -> bytes:
-        return sha1(text).hexdigest().encode()
-
-    def setresp(resp3: bool) -> None:
-        scripting.session.resp3 = resp3
-
-    def set_repl(targets: int) -> bytes | None:
-        """Choose where the script's writes are propagated. Return an error text, or None."""
-        if engine.config.raft_nodes:
-            return b"ERR redis.set_repl() is not allowed in a Raft group: it logs every write"
-        if scripting.run is not None:
-            scripting.run.replicate = targets
-            scripting.fast_calls = False
-        return None
-
-    def count_error(text: bytes, counted: bool) -> None:
-        """Count an error nested in a script's reply, unless its command has ``counted``
-        it already.
-        """
-        if not counted:
-            engine.stats.count_error(Error(text))
-        if scripting.run is not None:
-            scripting.run.errors.append(counted)
-
-    def acl_check(args: Any, count: int) -> Any:
-        argv = arguments(tuple(args.values()))
-        if not argv or len(argv) != count:
-            return None, BAD_ARGUMENTS if count else NO_ARGUMENTS
-        entry = engine.table.find_shown(argv)
-        if entry is None or (entry.subcommands and len(argv) > 1):
-            return None, _UNKNOWN
-        if not entry.arity_min <= len(argv) <= entry.arity_max:
-            return None, b"ERR Wrong number of args for redis.acl_check_cmd()"
-        run = scripting.run
-        return run is None or scripting.guard.would_allow(run.caller, entry, argv)
-
-    def register(name: bytes, callback: Any, description: Any, flags: bytes) -> bytes | None:
-        names = flags.split(b"\n")[:-1]
-        problem = scripting.register(name, callback, description or None, names)
-        return None if problem is None else b"ERR " + problem.encode()
-
-    def clock() -> float:
-        return (engine.clock_ns() - started_ns) / 1e9
-
-    def double_text(number: int | float) -> bytes:
-        return format_double(float(number))
-
-    def version() -> tuple[bytes | int, ...]:
-        """Return the version of Redis as text and as a number; then that of Valkey, if any."""
-        release = engine.release
-        found = release.redis_version.encode(), version_number(release.redis_version)
-        if release.product == "valkey":
-            return *found, release.version.encode(), version_number(release.version)
-        return found
-
+    server = _ServerApi(scripting)
     api: dict[str, Callable[..., Any]] = {
-        "sha1hex": sha1hex,
-        "setresp": setresp,
-        "set_repl": set_repl,
-        "count_error": count_error,
-        "acl_check": acl_check,
-        "register": register,
-        "clock": clock,
-        "double_text": double_text,
-        "version": version,
+        "sha1hex": _sha1hex,
+        "setresp": server.setresp,
+        "set_repl": server.set_repl,
+        "count_error": server.count_error,
+        "acl_check": server.acl_check,
+        "register": server.register,
+        "clock": server.clock,
+        "double_text": _double_text,
+        "version": server.version,
         "log": scripting.log,
         "tick": scripting.tick,
         "random31": random_numbers.random31,
@@ -113,3 +56,71 @@ def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, C
         "unpack_double": unpack_double,
     }
     return api | {f"bit_{name}": work for name, work in BIT_OPERATIONS.items()}
+
+
+def _sha1hex(text: bytes) -> bytes:
+    return sha1(text).hexdigest().encode()
+
+
+def _double_text(number: int | float) -> bytes:
+    return format_double(float(number))
+
+
+class _ServerApi:
+    """The functions that need the server or the running script."""
+
+    def __init__(self, scripting: Scripting) -> None:
+        self._scripting = scripting
+        self._engine = scripting.engine
+        self._started_ns = self._engine.clock_ns()
+
+    def setresp(self, resp3: bool) -> None:
+        """Choose the protocol in which the script receives replies."""
+        self._scripting.session.resp3 = resp3
+
+    def set_repl(self, targets: int) -> bytes | None:
+        """Choose where the script's writes are propagated. Return an error text, or None."""
+        if self._engine.config.raft_nodes:
+            return b"ERR redis.set_repl() is not allowed in a Raft group: it logs every write"
+        if self._scripting.run is not None:
+            self._scripting.run.replicate = targets
+            self._scripting.fast_calls = False
+        return None
+
+    def count_error(self, text: bytes, counted: bool) -> None:
+        """Count an error in a script's reply, unless its command has ``counted`` it already."""
+        if not counted:
+            self._engine.stats.count_error(Error(text))
+        if self._scripting.run is not None:
+            self._scripting.run.errors.append(counted)
+
+    def acl_check(self, args: Any, count: int) -> bool | tuple[None, bytes]:
+        """Return whether the caller may run a request, or (None, error text) if it is invalid."""
+        argv = arguments(tuple(args.values()))
+        if not argv or len(argv) != count:
+            return None, BAD_ARGUMENTS if count else NO_ARGUMENTS
+        entry = self._engine.table.find_shown(argv)
+        if entry is None or (entry.subcommands and len(argv) > 1):
+            return None, _UNKNOWN
+        if not entry.arity_min <= len(argv) <= entry.arity_max:
+            return None, b"ERR Wrong number of args for redis.acl_check_cmd()"
+        run = self._scripting.run
+        return run is None or self._scripting.guard.would_allow(run.caller, entry, argv)
+
+    def register(self, name: bytes, callback: Any, description: Any, flags: bytes) -> bytes | None:
+        """Register a function. Each flag ends with a newline. Return an error text, or None."""
+        names = flags.split(b"\n")[:-1]
+        problem = self._scripting.register(name, callback, description or None, names)
+        return None if problem is None else b"ERR " + problem.encode()
+
+    def clock(self) -> float:
+        """Return the age of the Lua state in seconds."""
+        return (self._engine.clock_ns() - self._started_ns) / 1e9
+
+    def version(self) -> tuple[bytes | int, ...]:
+        """Return the version of Redis as text and as a number; then that of Valkey, if any."""
+        release = self._engine.release
+        found = release.redis_version.encode(), version_number(release.redis_version)
+        if release.product == "valkey":
+            return *found, release.version.encode(), version_number(release.version)
+        return found

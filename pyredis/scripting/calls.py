@@ -21,7 +21,7 @@ from pyredis.engine import general
 from pyredis.engine.gates import link_down
 from pyredis.engine.sessions.session import Block
 from pyredis.protocol.resp import NULL_ARRAY, Error, Scored, Simple
-from pyredis.scripting.convert import arguments, nested
+from pyredis.scripting.convert import arguments, for_resp2, for_resp3
 from pyredis.scripting.convert import size_bytes as size_bytes_of
 from pyredis.scripting.run import END, ERROR, LIST, NO_MEMORY, REPLICATE_ALL, STATUS
 
@@ -45,28 +45,36 @@ _STRINGS: Final = {bytes}
 _LIGHT: Final = 4096  # strings up to this length skip the check of Lua's memory limit
 
 
-def make_calls(scripting: Scripting, sandbox: Sandbox) -> dict[str, Callable[..., Any]]:
-    """Return the functions with which a Lua state runs commands, by the names that it uses.
+class Calls:
+    """Runs the commands of one Lua state. Lua calls ``command`` and ``call_table``."""
 
-    The helpers are nested functions because closure variables are the fastest to look up.
-    """
-    engine = scripting.engine
-    ctx, ks, stats = engine.ctx, engine.ks, engine.stats
-    unit = ks.unit
-    session = scripting.session
-    clock_ns = engine.clock_ns
+    def __init__(self, scripting: Scripting, sandbox: Sandbox) -> None:
+        self._scripting = scripting
+        self._engine = scripting.engine
+        self._session = scripting.session
+        self._results = _Results(scripting, sandbox)
 
-    def command(name: bytes) -> Callable[..., Any] | None:
+    def command(self, name: bytes) -> Callable[..., Any] | None:
         """Return a function that runs this command with its arguments, or None if it is unknown."""
-        entry = engine.table.find_shown((name,))
+        entry = self._engine.table.find_shown((name,))
         if entry is None:
             return None
         if entry.subcommands or "noscript" in entry.spec.flags:
-            return lambda *args: checked_call((name, *args))
-        return inline_call(name, entry)
+            return lambda *args: self._checked_call((name, *args))
+        return self.inline_call(name, entry)
 
-    def inline_call(name: bytes, entry: Entry) -> Callable[..., Any]:
-        """Return the function of an ordinary command, which is propagated as ``name``."""
+    def inline_call(self, name: bytes, entry: Entry) -> Callable[..., Any]:
+        """Return the function of an ordinary command, which is propagated as ``name``.
+
+        It is a closure, because those variables are the fastest to look up.
+        """
+        scripting = self._scripting
+        session = self._session
+        engine = self._engine
+        ctx = engine.ctx
+        ks = engine.ks
+        unit = ks.unit
+        clock_ns = engine.clock_ns
         handler = MethodType(entry.handler, ctx)  # cheaper to call than handler(ctx, *args)
         args_min, args_max = entry.arity_min - 1, entry.arity_max - 1
         may_write = bool(_WRITING & entry.spec.flags)
@@ -74,7 +82,7 @@ def make_calls(scripting: Scripting, sandbox: Sandbox) -> dict[str, Callable[...
         def call(*args: Any) -> Any:
             try:
                 if not (scripting.fast_calls and args_min <= len(args) <= args_max):
-                    return checked_call((name, *args))
+                    return self._checked_call((name, *args))
                 for arg in args:
                     if type(arg) is not bytes:
                         texts = arguments(args)
@@ -85,9 +93,9 @@ def make_calls(scripting: Scripting, sandbox: Sandbox) -> dict[str, Callable[...
                 run: Any = scripting.run
                 if session.gates or session.restricted or (may_write and run.read_only):
                     argv = [name, *args]
-                    refusal = refuse(entry, argv)
+                    refusal = self._refuse(entry, argv)
                     if refusal is not None:
-                        return converted(rejected(entry, refusal))
+                        return self._results.convert(self._rejected(entry, refusal))
                     ctx.argv = argv
                 if entry.write:
                     run.wrote = True
@@ -96,7 +104,7 @@ def make_calls(scripting: Scripting, sandbox: Sandbox) -> dict[str, Callable[...
                     reply = handler(*args)
                 except Error as error:
                     entry.failed += 1
-                    stats.count_error(error)
+                    engine.stats.count_error(error)
                     reply = error.caught()
                 end_ns = clock_ns()
                 spent_ns = end_ns - start_ns
@@ -125,117 +133,129 @@ def make_calls(scripting: Scripting, sandbox: Sandbox) -> dict[str, Callable[...
                     return STATUS, reply.text
                 if reply is None and not scripting.kill_error:
                     return None if session.resp3 else False
-                return converted(reply)
+                return self._results.convert(reply)
             except Exception:
                 return ERROR, scripting.on_internal_error("redis.call").text
 
         return call
 
-    def call_table(table: Any, count: int) -> Any:
+    def call_table(self, table: Any, count: int) -> Any:
         """Run any command, whose `count` words are in a Lua table. That is faster for many."""
         words = tuple(table.values())
         if len(words) != count:  # nil was among them
             return ERROR, BAD_ARGUMENTS
-        call = command(words[0]) if words and type(words[0]) is bytes else None
-        return checked_call(words) if call is None else call(*words[1:])
+        call = self.command(words[0]) if words and type(words[0]) is bytes else None
+        return self._checked_call(words) if call is None else call(*words[1:])
 
-    def checked_call(words: tuple[Any, ...]) -> Any:
+    def _checked_call(self, words: tuple[Any, ...]) -> Any:
         """Run a command on the general path, and return its result for Lua."""
         try:
-            return converted(checked_reply(words))
+            return self._results.convert(self._checked_reply(words))
         except Exception:
-            return ERROR, scripting.on_internal_error("redis.call").text
+            return ERROR, self._scripting.on_internal_error("redis.call").text
 
-    def checked_reply(words: tuple[Any, ...]) -> Any:
+    def _checked_reply(self, words: tuple[Any, ...]) -> Any:
         """Run a command after all checks; a refusal is returned as an error."""
-        run = scripting.run
+        run = self._scripting.run
         assert run is not None
         texts = arguments(words)
         if not texts:
             return Error(BAD_ARGUMENTS if words else NO_ARGUMENTS)
         argv = list(texts)
-        entry = engine.table.find_shown(argv)
+        entry = self._engine.table.find_shown(argv)
         if entry is None or (entry.subcommands and len(argv) > 1):
-            return rejected(None, Error(_UNKNOWN))
+            return self._rejected(None, Error(_UNKNOWN))
         if not entry.arity_min <= len(argv) <= entry.arity_max:
-            return rejected(entry, Error(_ARITY))
-        if "noscript" in entry.spec.flags and not engine.switches.scripts_may_call_all:
-            return rejected(entry, Error(_NOSCRIPT))
-        refusal = refuse(entry, argv)
+            return self._rejected(entry, Error(_ARITY))
+        if "noscript" in entry.spec.flags and not self._engine.switches.scripts_may_call_all:
+            return self._rejected(entry, Error(_NOSCRIPT))
+        refusal = self._refuse(entry, argv)
         if refusal is not None:
-            return rejected(entry, refusal)
+            return self._rejected(entry, refusal)
         if entry.write:
             run.wrote = True
-        before = len(unit.commands)
-        reply = general.call(engine, session, entry, argv)
-        ctx.db = session.db
+        before = len(self._engine.ks.unit.commands)
+        reply = general.call(self._engine, self._session, entry, argv)
+        self._engine.ctx.db = self._session.db
         if run.replicate != REPLICATE_ALL:
-            scripting.limit_propagation(before, run.replicate)
-        now_ns = clock_ns()
-        if now_ns > scripting.deadline_ns:
-            scripting.on_deadline(now_ns)
+            self._scripting.limit_propagation(before, run.replicate)
+        now_ns = self._engine.clock_ns()
+        if now_ns > self._scripting.deadline_ns:
+            self._scripting.on_deadline(now_ns)
         return reply
 
-    def refuse(entry: Entry, argv: list[bytes]) -> Any:
+    def _refuse(self, entry: Entry, argv: list[bytes]) -> Any:
         """Return the error for a valid command that this script may not run now, or None."""
-        run = scripting.run
+        run = self._scripting.run
         assert run is not None
-        if session.restricted:
-            refusal = scripting.guard.refusal_in_script(run.caller, entry, argv)
+        if self._session.restricted:
+            refusal = self._scripting.guard.refusal_in_script(run.caller, entry, argv)
             if refusal is not None:
                 return refusal
         if run.read_only and _WRITING & entry.spec.flags:
             return Error(_READ_ONLY)
-        for gate in session.gates:
-            reply = gate(engine, session, entry, argv)
+        for gate in self._session.gates:
+            reply = gate(self._engine, self._session, entry, argv)
             if reply is not None:
                 return Error(_STALE) if gate is link_down else reply
         return None
 
-    def rejected(entry: Entry | None, refusal: Error) -> Error:
+    def _rejected(self, entry: Entry | None, refusal: Error) -> Error:
         if entry is not None:
             entry.rejected += 1
-        stats.count_error(refusal)
+        self._engine.stats.count_error(refusal)
         return refusal
 
-    def converted(reply: Any) -> Any:
+
+class _Results:
+    """Hands the replies of commands to Lua, in the cheapest form that fits its memory."""
+
+    def __init__(self, scripting: Scripting, sandbox: Sandbox) -> None:
+        self._scripting = scripting
+        self._session = scripting.session
+        self._sandbox = sandbox
+
+    def convert(self, reply: Any) -> Any:
         """Convert a command's reply to what Lua receives: one value, or a type tag and values."""
-        if scripting.kill_error:
+        if self._scripting.kill_error:
             return END, 0
-        kind, resp3 = type(reply), session.resp3
+        kind, resp3 = type(reply), self._session.resp3
         if kind is dict and not resp3:
             reply, kind = list(chain.from_iterable(reply.items())), list
         if kind is list:
             if len(reply) > _FEW and set(map(type, reply)) == _STRINGS:
-                return strings(reply)
-            if values := short_list(reply):
+                return self._strings(reply)
+            if values := self._short_list(reply):
                 return values
         if kind is Block:
-            return converted(reply.timeout_reply())  # a script cannot block
+            return self.convert(reply.timeout_reply())  # a script cannot block
         if kind is int:
             return reply
         if kind is Simple or isinstance(reply, Error):
-            if len(reply.text) > _LIGHT and not sandbox.fits(len(reply.text)):
+            if len(reply.text) > _LIGHT and not self._sandbox.fits(len(reply.text)):
                 return ERROR, b"ERR " + NO_MEMORY
-            return STATUS if kind is Simple else ERROR, reply.text
+            return (STATUS if kind is Simple else ERROR), reply.text
         if kind is Scored and reply.entries and not resp3:
-            return converted(reply.flattened())
+            return self.convert(reply.flattened())
         if reply is None or reply is NULL_ARRAY:
             return None if resp3 else False
-        value = nested(reply, resp3)
+        return self._within_memory(for_resp3(reply) if resp3 else for_resp2(reply))
+
+    def _within_memory(self, value: Any) -> Any:
+        """Return a converted reply, or have Lua fetch it after it has freed enough memory."""
         kind = type(value)
         if kind is bytes:
-            fits = len(value) < _LIGHT or sandbox.fits(len(value))
-            return value if fits else sandbox.wait(value, len(value))
+            fits = len(value) < _LIGHT or self._sandbox.fits(len(value))
+            return value if fits else self._sandbox.wait(value, len(value))
         if kind is not list and kind is not dict:
             return value
         size_bytes = size_bytes_of(value)
-        if not sandbox.fits(2 * size_bytes):
-            return sandbox.wait(value, 2 * size_bytes)
-        values = short_list(value) if kind is list else None
-        return values or sandbox.table_from(value, recursive=True)
+        if not self._sandbox.fits(2 * size_bytes):
+            return self._sandbox.wait(value, 2 * size_bytes)
+        values = self._short_list(value) if kind is list else None
+        return values or self._sandbox.table_from(value, recursive=True)
 
-    def short_list(items: list[Any]) -> tuple[Any, ...] | None:
+    def _short_list(self, items: list[Any]) -> tuple[Any, ...] | None:
         """Return plain values as multiple values, which is much faster than building a table here.
 
         Return None if there are too many, if one needs a conversion, or if memory is short.
@@ -247,18 +267,16 @@ def make_calls(scripting: Scripting, sandbox: Sandbox) -> dict[str, Callable[...
         for item in items:
             if type(item) is bytes:
                 text_bytes += len(item)
-            elif item is None and not session.resp3:
+            elif item is None and not self._session.resp3:
                 item = False
             elif type(item) is not int:
                 return None
             values.append(item)
-        return tuple(values) if text_bytes < _LIGHT or sandbox.fits(text_bytes) else None
+        return tuple(values) if text_bytes < _LIGHT or self._sandbox.fits(text_bytes) else None
 
-    def strings(reply: list[bytes]) -> Any:
+    def _strings(self, reply: list[bytes]) -> Any:
         """Return a list of strings as multiple values or as a table, or have Lua fetch it."""
         size_bytes = sum(map(len, reply)) + 40 * len(reply)
-        if len(reply) > _LONG or (size_bytes > _LIGHT and not sandbox.fits(size_bytes)):
-            return sandbox.wait(reply, size_bytes, len(reply))
-        return (LIST, 0, *reply) if len(reply) <= _SHORT else sandbox.table_from(reply)
-
-    return {"command": command, "call_table": call_table}
+        if len(reply) > _LONG or (size_bytes > _LIGHT and not self._sandbox.fits(size_bytes)):
+            return self._sandbox.wait(reply, size_bytes, len(reply))
+        return (LIST, 0, *reply) if len(reply) <= _SHORT else self._sandbox.table_from(reply)

@@ -15,23 +15,26 @@ protocol:
     big number        string                  {big_number=...}
     verbatim          string                  {verbatim_string={format=..., string=...}}
 
-lupa's table_from accepts bytes, numbers, booleans, None, lists and dicts. `nested` converts every
-reply to these types.
+lupa's table_from accepts bytes, numbers, booleans, None, lists and dicts. ``for_resp2`` and
+``for_resp3`` convert every reply to these types, in O(size). They raise TypeError for a reply that
+is already encoded (``Wire``).
 """
 
 from __future__ import annotations
 
 from itertools import chain
-from math import copysign
+from math import copysign, isnan
 from typing import Any, Final
 
 from pyredis.protocol.doubles import format_double
 from pyredis.protocol.resp import (
+    NO_REPLY,
     NULL_ARRAY,
     Attributed,
     BigNumber,
     Double,
     Error,
+    Pushes,
     PushReply,
     Records,
     Replies,
@@ -40,7 +43,6 @@ from pyredis.protocol.resp import (
     SetReply,
     Simple,
     Verbatim,
-    Wire,
 )
 
 _WHOLE_MAX: Final = 1 << 62
@@ -57,70 +59,85 @@ def arguments(values: tuple[Any, ...]) -> tuple[bytes, ...] | None:
             texts.append(b"%d" % value)
         elif type(value) is not int and type(value) is not float:
             return None
-        elif value != value:
+        elif isnan(value):
             texts.append(b"-nan" if copysign(1, value) < 0 else b"nan")  # C shows a NaN's sign
         else:
             texts.append(format_double(float(value)))
     return tuple(texts)
 
 
-def _map_key(key: Reply) -> Any:
-    """Convert a key. A simple string, as in BF.INFO, would otherwise become an unusable table."""
-    return key.text if type(key) is Simple else nested(key, True)
-
-
-def nested(reply: Any, resp3: bool) -> Any:
-    """Convert a reply to nested Python values that lupa can pass to Lua. O(size).
-
-    Raises TypeError for a reply that is already encoded (``Wire``).
-    """
+def for_resp2(reply: Any) -> Any:
+    """Convert a reply for a script that uses RESP2."""
     kind = type(reply)
     if kind is bytes or kind is int:
         return reply
-    if kind is bytearray:
-        return bytes(reply)
-    if reply is None or reply is NULL_ARRAY:
-        return None if resp3 else False
-    if kind in _LISTS:
-        return [nested(item, resp3) for item in reply]
+    if kind in _LISTS or kind is SetReply:
+        return [for_resp2(item) for item in reply]
+    if reply is None or reply is NULL_ARRAY or reply is NO_REPLY or kind is Pushes:
+        return False
+    if kind is dict:
+        return [for_resp2(item) for item in chain.from_iterable(reply.items())]
     if kind is Scored:
-        if not resp3:
-            return reply.flattened()
+        return reply.flattened()
+    if kind is float:
+        return format_double(reply)
+    if kind is Double or kind is Verbatim:
+        return reply.text
+    if kind is bool:
+        return int(reply)
+    if kind is BigNumber:
+        return b"%d" % reply.value
+    if kind is Attributed:
+        return for_resp2(reply.reply)
+    return _for_either(reply)
+
+
+def for_resp3(reply: Any) -> Any:
+    """Convert a reply for a script that uses RESP3."""
+    kind = type(reply)
+    if kind is bytes or kind is int or kind is bool:
+        return reply
+    if kind in _LISTS:
+        return [for_resp3(item) for item in reply]
+    if reply is None or reply is NULL_ARRAY or reply is NO_REPLY or kind is Pushes:
+        return None
+    if kind is dict:
+        return {b"map": {_map_key(key): for_resp3(value) for key, value in reply.items()}}
+    if kind is SetReply:
+        return {b"set": {for_resp3(item): True for item in reply}}
+    if kind is Scored:
         return [[member, {b"double": score}] for score, member in reply.entries]
-    if kind is Simple:
+    if kind is float:
+        return {b"double": reply}
+    if kind is Double:
+        return {b"double": float(reply.text)}
+    if kind is Verbatim:
+        return {b"verbatim_string": {b"format": reply.format, b"string": reply.text}}
+    if kind is BigNumber:
+        return {b"big_number": b"%d" % reply.value}
+    if kind is Attributed:
+        return for_resp3(reply.reply)
+    return _for_either(reply)
+
+
+def _for_either(reply: object) -> bytes | dict[bytes, bytes]:
+    """Convert one of the remaining replies, which are the same in both protocols."""
+    if isinstance(reply, bytearray):
+        return bytes(reply)
+    if isinstance(reply, Simple):
         return {b"ok": reply.text}
     if isinstance(reply, Error):
         return {b"err": reply.text}
-    if kind is dict:
-        if not resp3:
-            return [nested(item, False) for item in chain.from_iterable(reply.items())]
-        return {b"map": {_map_key(key): nested(value, True) for key, value in reply.items()}}
-    if kind is SetReply:
-        if not resp3:
-            return [nested(item, False) for item in reply]
-        return {b"set": {nested(item, True): True for item in reply}}
-    if kind is float:
-        return {b"double": reply} if resp3 else format_double(reply)
-    if kind is Double:
-        return {b"double": float(reply.text)} if resp3 else reply.text
-    if kind is bool:
-        return reply if resp3 else int(reply)
-    if kind is Verbatim:
-        if not resp3:
-            return reply.text
-        return {b"verbatim_string": {b"format": reply.format, b"string": reply.text}}
-    if kind is BigNumber:
-        text = b"%d" % reply.value
-        return {b"big_number": text} if resp3 else text
-    if kind is Attributed:
-        return nested(reply.reply, resp3)
-    if kind is Wire:
-        raise TypeError("an encoded reply cannot be converted to a Lua value")
-    return None if resp3 else False  # no reply at all
+    raise TypeError("an encoded reply cannot be converted to a Lua value")
+
+
+def _map_key(key: Reply) -> Any:
+    """Convert a key. A simple string, as in BF.INFO, would otherwise become an unusable table."""
+    return key.text if type(key) is Simple else for_resp3(key)
 
 
 def size_bytes(value: Any) -> int:
-    """Estimate the Lua memory, in bytes, for a reply that ``nested`` has converted. O(size)."""
+    """Estimate the Lua memory, in bytes, for a converted reply. O(size)."""
     kind = type(value)
     if kind is bytes:
         return 40 + len(value)

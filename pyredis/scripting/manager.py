@@ -150,7 +150,7 @@ class Scripting:
         with importing():
             from pyredis.scripting.api import make_api
             from pyredis.scripting.arithmetic import RandomNumbers
-            from pyredis.scripting.calls import make_calls
+            from pyredis.scripting.calls import Calls
             from pyredis.scripting.sandbox import Sandbox
 
         if self._random_numbers is None:
@@ -158,7 +158,9 @@ class Scripting:
         random_numbers = self._random_numbers
 
         def offer(sandbox: Sandbox) -> dict[str, Callable[..., Any]]:
-            return make_api(self, random_numbers) | make_calls(self, sandbox)
+            calls = Calls(self, sandbox)
+            api = make_api(self, random_numbers)
+            return api | {"command": calls.command, "call_table": calls.call_table}
 
         return Sandbox(offer, for_functions, self.engine.config.lua_enable_deprecated_api)
 

@@ -40,15 +40,13 @@ def _no_attributes(target: object, name: object, setting: bool) -> NoReturn:
 @cache
 def _compiled_chunks() -> dict[bytes, bytes]:
     """Return the bytecode of the files in ``lua/`` by name, compiled once for the process."""
-    compile_ = (
-        load("lupa.lua51")
-        .LuaRuntime(encoding=None)
-        .execute(
-            b'return function(text) return string.dump(assert(loadstring(text, "=(redis)"))) end'
-        )
+    lua = load("lupa.lua51").LuaRuntime(encoding=None)
+    compile_ = lua.execute(
+        b'return function(text) return string.dump(assert(loadstring(text, "=(redis)"))) end'
     )
     # The module's loader reads as an import does, so a test's fake file system has no effect.
-    read, folder = __spec__.loader.get_data, __file__.removesuffix("sandbox.py")  # type: ignore[union-attr]
+    read = __spec__.loader.get_data  # type: ignore[union-attr]
+    folder = __file__.removesuffix("sandbox.py")
     return {name.encode(): compile_(read(f"{folder}lua/{name}.lua")) for name in CHUNKS}
 
 
@@ -56,6 +54,12 @@ def _compiled_chunks() -> dict[bytes, bytes]:
 def _adapted_small(dump: bytes) -> bytes:
     """Return the rewritten bytecode of a small script, cached for all servers in the process."""
     return adapted(dump)
+
+
+def _failure(text: bytes) -> tuple[int, bytes, bool, bytes, int]:
+    """Return the result of a script that has failed outside its code, so at no source line."""
+    is_counted = False
+    return FAILED, b"ERR " + text, is_counted, b"", -1
 
 
 class Sandbox:
@@ -178,15 +182,16 @@ class Sandbox:
         for arg in args:
             bytes_wanted += len(arg)
         if not (self.fits(bytes_wanted) or self._has_room(bytes_wanted)):
-            return FAILED, b"ERR " + NO_MEMORY, False, b"", -1
+            return _failure(NO_MEMORY)
+        in_slices = len(args) > _FEW  # Lua then fetches the arguments, and gets only their number
         try:
-            if len(args) <= _FEW:
-                return work(script.chunk, resp3, False, keys_count, *args)
+            if not in_slices:
+                return work(script.chunk, resp3, in_slices, keys_count, *args)
             self._waiting = iter(args)
-            return work(script.chunk, resp3, True, keys_count, len(args) - keys_count)
+            return work(script.chunk, resp3, in_slices, keys_count, len(args) - keys_count)
         except self.errors as error:
             text = str(error).encode("latin-1", "replace") or NO_MEMORY
-            return FAILED, b"ERR " + text, False, b"", -1
+            return _failure(text)
         finally:
             self._waiting = None
             if self._interrupt is not None:
