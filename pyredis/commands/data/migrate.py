@@ -20,6 +20,7 @@ from pyredis.engine.context import Context
 from pyredis.persistence.rdb import payload as payloads
 from pyredis.protocol.integers import leading_integer
 from pyredis.protocol.resp import OK, Error, Reply, Simple, encode_command
+from pyredis.protocol.specs.keys import AfterKeyword, KeyRange
 from pyredis.protocol.specs.registry import CommandGroup, KeySpec, first
 from pyredis.protocol.specs.secrets import after_words
 
@@ -27,7 +28,7 @@ command = CommandGroup("generic", acl="keyspace dangerous")
 
 _TIMEOUT_DEFAULT_MS: Final = 1000
 _KEYS: Final = KeySpec(
-    ("RW", "access", "delete", "incomplete"), ("keyword", "KEYS", -2), ("range", -1, 1, 0)
+    ("RW", "access", "delete", "incomplete"), AfterKeyword("KEYS", -2), KeyRange(last=-1)
 )
 _ONE_KEY_ONLY: Final = (
     "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string"

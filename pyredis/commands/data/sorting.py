@@ -48,17 +48,17 @@ _USAGE = (
 _PATTERN_KEYS = (
     KeySpec(
         ("RO", "access"),
-        ("unknown",),
-        ("unknown",),
-        "The key names for BY and GET are derived from the sorted elements.",
+        begin=None,
+        find=None,
+        notes="The key names for BY and GET are derived from the sorted elements.",
     ),
 )
 _STORE_KEY = (
     KeySpec(
         ("OW", "update"),
-        ("unknown",),
-        ("unknown",),
-        "The STORE key can appear anywhere among the options.",
+        begin=None,
+        find=None,
+        notes="The STORE key can appear anywhere among the options.",
     ),
 )
 _NO_DOUBLE: Final = "ERR One or more scores can't be converted into double"

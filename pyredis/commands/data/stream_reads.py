@@ -44,6 +44,7 @@ from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
 from pyredis.engine.sessions.session import Block
 from pyredis.protocol.resp import NULL_ARRAY, Error, Reply, Wire, encode_into
+from pyredis.protocol.specs.keys import AfterKeyword, KeyRange
 from pyredis.protocol.specs.registry import CommandGroup, KeySpec
 
 command = CommandGroup("stream", acl="stream")
@@ -65,7 +66,7 @@ _GREATER: Final = (
 
 def _keys(start: int) -> tuple[KeySpec, ...]:
     """Return the key spec of XREAD or XREADGROUP: the first half of the arguments after STREAMS."""
-    return (KeySpec(("RO", "access"), ("keyword", "STREAMS", start), ("range", -1, 1, 2)),)
+    return (KeySpec(("RO", "access"), AfterKeyword("STREAMS", start), KeyRange(last=-1, limit=2)),)
 
 
 @command(

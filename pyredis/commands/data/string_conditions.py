@@ -27,6 +27,7 @@ from pyredis.commands.data.strings import (
 from pyredis.data.structures.strings import STRING_TYPES
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Reply
+from pyredis.protocol.specs.keys import AtIndex, KeyCount
 from pyredis.protocol.specs.registry import CommandGroup, KeySpec, first
 
 command = CommandGroup("string", acl="string")
@@ -104,7 +105,7 @@ def _delete(ctx: Context, key: bytes) -> int:
     "MSETEX",
     arity=-4,
     flags="write denyoom movablekeys",
-    keys=(KeySpec(("OW", "update"), ("index", 1), ("keynum", 0, 1, 2)),),
+    keys=(KeySpec(("OW", "update"), AtIndex(1), KeyCount(step=2)),),
     tips="request_policy:multi_shard response_policy:all_succeeded",
     since="8.4.0",
     complexity="O(N) for N keys in the request.",

@@ -13,6 +13,7 @@ from pyredis.node.context import DataContext
 from pyredis.persistence.functions import Policy
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import OK, Error, Reply, SetReply, Simple
+from pyredis.protocol.specs.keys import AtIndex, KeyCount
 from pyredis.protocol.specs.registry import CommandGroup, KeySpec
 from pyredis.scripting.manager import BUSY_SCRIPT
 from pyredis.scripting.shebang import FLAGS
@@ -29,7 +30,7 @@ _TO_ALL = "request_policy:all_shards response_policy:all_succeeded"
 
 
 def _keys(flags: str) -> tuple[KeySpec, ...]:
-    return (KeySpec(tuple(flags.split()), ("index", 2), ("keynum", 0, 1, 1), _UNKNOWN_USE),)
+    return (KeySpec(tuple(flags.split()), AtIndex(2), KeyCount(), _UNKNOWN_USE),)
 
 
 def _call(

@@ -23,7 +23,17 @@ from pyredis.engine.context import Context
 from pyredis.node.context import DataContext
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import Error, Reply, SetReply, Simple
-from pyredis.protocol.specs.keys import KeyArg, find_keys, has_keys, legacy_range, movable
+from pyredis.protocol.specs.keys import (
+    AfterKeyword,
+    AtIndex,
+    KeyArg,
+    KeyCount,
+    KeyRange,
+    find_keys,
+    has_keys,
+    legacy_range,
+    movable,
+)
 from pyredis.protocol.specs.registry import CommandGroup, Entry, KeySpec, Table
 from pyredis.protocol.specs.secrets import of_request
 
@@ -246,14 +256,6 @@ def _in_order(names: frozenset[str], order: tuple[str, ...], prefix: str = "") -
 
 _key_flags: Final = cache(_statuses)
 
-_FIELDS: Final = {
-    "index": ("index",),
-    "keyword": ("keyword", "startfrom"),
-    "range": ("lastkey", "keystep", "limit"),
-    "keynum": ("keynumidx", "firstkey", "keystep"),
-    "unknown": (),
-}
-
 
 @cache
 def _key_spec(key: KeySpec) -> Reply:
@@ -264,11 +266,25 @@ def _key_spec(key: KeySpec) -> Reply:
     return reply
 
 
-def _step(step: tuple[Any, ...]) -> Reply:
-    kind, *values = step
-    wire = (value.encode() if isinstance(value, str) else value for value in values)
-    fields = dict(zip((name.encode() for name in _FIELDS[kind]), wire, strict=True))
-    return {b"type": kind.encode(), b"spec": fields}
+def _step(step: AtIndex | AfterKeyword | KeyRange | KeyCount | None) -> Reply:
+    fields: dict[bytes, int | bytes]
+    match step:
+        case AtIndex(index):
+            kind = b"index"
+            fields = {b"index": index}
+        case AfterKeyword(keyword, start):
+            kind = b"keyword"
+            fields = {b"keyword": keyword.encode(), b"startfrom": start}
+        case KeyRange(last, key_step, limit):
+            kind = b"range"
+            fields = {b"lastkey": last, b"keystep": key_step, b"limit": limit}
+        case KeyCount(count_at, first_at, key_step):
+            kind = b"keynum"
+            fields = {b"keynumidx": count_at, b"firstkey": first_at, b"keystep": key_step}
+        case None:
+            kind = b"unknown"
+            fields = {}
+    return {b"type": kind, b"spec": fields}
 
 
 # COMMAND DOCS

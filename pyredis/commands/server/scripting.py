@@ -7,6 +7,7 @@ from pyredis.commands.help import help_reply
 from pyredis.engine.context import Context
 from pyredis.node.context import DataContext
 from pyredis.protocol.resp import OK, Error, Reply
+from pyredis.protocol.specs.keys import AtIndex, KeyCount
 from pyredis.protocol.specs.registry import CommandGroup, KeySpec
 from pyredis.scripting.manager import NO_SCRIPT
 
@@ -14,15 +15,13 @@ command = CommandGroup("scripting", acl="scripting")
 
 _FLAGS = "noscript stale skip_monitor no_mandatory_keys movablekeys"
 _COMPLEXITY = "That of the script's code, and of the commands that it calls."
-_KEYS = (("index", 2), ("keynum", 0, 1, 1))
 _UNKNOWN_USE = "A script may access its keys in any way, so all kinds of access are assumed."
 
 _SHA_BYTES = 40
 
 
 def _keys(flags: str, noted: bool) -> tuple[KeySpec, ...]:
-    begin, find = _KEYS
-    return (KeySpec(tuple(flags.split()), begin, find, _UNKNOWN_USE if noted else ""),)
+    return (KeySpec(tuple(flags.split()), AtIndex(2), KeyCount(), _UNKNOWN_USE if noted else ""),)
 
 
 def parse_numkeys(count: bytes, rest: tuple[bytes, ...], not_a_number: str) -> int:

@@ -5,7 +5,7 @@ command's *key specs* say where its keys begin (at an index, or after a keyword)
 rest (a range with a step, or a count in the request). The flags of a spec describe how its keys are
 accessed.
 
-Some specs are insufficient. They declare this with an ``unknown`` position (SORT's STORE can be
+Some specs are insufficient. They declare this with an unknown position (SORT's STORE can be
 anywhere), or the flags ``incomplete`` (MIGRATE KEYS) or ``variable_flags`` (SET reads only with
 GET). A keyword search can also match the wrong word: in XREADGROUP GROUP streams joe STREAMS s >,
 the first "streams" is a group name. Finding the wrong keys would let a client bypass ACL key rules.
@@ -38,6 +38,45 @@ if TYPE_CHECKING:
 
 _NUMBER: Final = re.compile(rb"[ \t-\r]*[+-]?\d{1,18}")
 NOT_KEY: Final = "not_key"
+
+
+@dataclass(frozen=True, slots=True)
+class AtIndex:
+    """The keys begin at a fixed index of the request."""
+
+    index: int
+
+
+@dataclass(frozen=True, slots=True)
+class AfterKeyword:
+    """The keys follow a keyword. The search begins at ``start``, backwards if that is negative."""
+
+    keyword: str
+    start: int
+
+
+@dataclass(frozen=True, slots=True)
+class KeyRange:
+    """The keys extend to ``last``, which counts from the first key, or from the end if negative.
+
+    With a ``limit`` of n, they take only the first n-th of the remaining arguments.
+    """
+
+    last: int
+    step: int = 1
+    limit: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class KeyCount:
+    """An argument gives the number of keys. Both offsets count from the beginning of the spec."""
+
+    count_at: int = 0
+    first_at: int = 1
+    step: int = 1
+
+
+_COUNT_THEN_KEYS: Final = KeyCount()
 
 
 @dataclass(slots=True)
@@ -90,15 +129,15 @@ def key_position(spec: Spec) -> KeyPosition:
     """Return the position of a command's keys, from which ``keys_at`` finds them quickly."""
     if not spec.keys:
         return NOWHERE
-    if len(spec.keys) == 1 and spec.keys[0].find == ("keynum", 0, 1, 1):
-        number_at: int = spec.keys[0].begin[1]
-        return number_at
+    key = spec.keys[0]
+    if len(spec.keys) == 1 and isinstance(key.begin, AtIndex) and key.find == _COUNT_THEN_KEYS:
+        return key.begin.index
     first, last, step = legacy_range(spec)
     if movable(spec) or not first:
         return None
     if (first, last) == (1, 1):
         return FIRST
-    return slice(first, last + 1 or None, step)
+    return slice(first, None if last == -1 else last + 1, step)
 
 
 def keys_at(position: KeyPosition, spec: Spec, argv: list[bytes]) -> list[bytes]:
@@ -115,25 +154,26 @@ def keys_at(position: KeyPosition, spec: Spec, argv: list[bytes]) -> list[bytes]
 
 def _places(key: KeySpec, argv: Sequence[bytes]) -> range:
     """Return the argument indexes of a key spec. Raises _Insufficient if they are out of range."""
-    begin = key.begin[1]
-    if key.find[0] == "range":
-        _, last, step, limit = key.find
-        if last >= 0:
-            end = begin + last
-        elif limit > 1:
-            end = begin + (len(argv) - begin) // limit + last
-        else:
-            end = len(argv) + last
-            if begin == len(argv):
-                return range(0)  # PFMERGE without sources still has its destination
+    # A command has a finder if any of its keys has no fixed beginning.
+    assert isinstance(key.begin, AtIndex)
+    assert key.find is not None
+    begin = key.begin.index
+    find = key.find
+    if isinstance(find, KeyCount):
+        count = _count(argv, begin + find.count_at)
+        begin += find.first_at
+        end = begin + (count - 1) * find.step
+    elif find.last >= 0:
+        end = begin + find.last
+    elif find.limit > 1:
+        end = begin + (len(argv) - begin) // find.limit + find.last
+    elif begin == len(argv):
+        return range(0)  # PFMERGE without sources still has its destination
     else:
-        _, numkeys_at, first_at, step = key.find
-        count = _count(argv, begin + numkeys_at)
-        begin += first_at
-        end = begin + (count - 1) * step
+        end = len(argv) + find.last
     if not 0 < begin <= end < len(argv):
         raise _Insufficient
-    return range(begin, end + 1, step)
+    return range(begin, end + 1, find.step)
 
 
 def _count(argv: Sequence[bytes], at: int) -> int:
@@ -249,14 +289,14 @@ FINDERS: Final[Mapping[str, Finder]] = {
 
 def legacy_range(spec: Spec) -> tuple[int, int, int]:
     """Return (first, last, step) for the keys at fixed positions, or zeros if there are none."""
-    return _legacy(spec)[0]
+    fixed, _ = _legacy(spec)
+    return fixed
 
 
 def movable(spec: Spec) -> bool:
-    """Return whether a command has keys whose positions are not fixed (the flag
-    ``movablekeys``).
-    """
-    return _legacy(spec)[1]
+    """Return whether a command has keys outside its legacy range (the flag ``movablekeys``)."""
+    _, is_movable = _legacy(spec)
+    return is_movable
 
 
 def _legacy(spec: Spec) -> tuple[tuple[int, int, int], bool]:
@@ -264,20 +304,22 @@ def _legacy(spec: Spec) -> tuple[tuple[int, int, int], bool]:
 
     Adjacent key ranges are merged; any others count as movable.
     """
-    fixed = [key for key in spec.keys if key.begin[0] == "index" and key.find[0] == "range"]
-    moved = any("incomplete" in key.flags for key in fixed) or len(fixed) < len(spec.keys)
-    if len(spec.keys) == 1 and fixed:
-        begin, (_, last, step, _limit) = fixed[0].begin[1], fixed[0].find
-        return (begin, last if last < 0 else begin + last, step), moved
-    first = end = 0
-    for key in fixed:
-        begin, (_, last, step, _limit) = key.begin[1], key.find
-        if step != 1 or (first and begin != end + 1):
-            moved = True
+    first = last = step = 0
+    is_movable = any("incomplete" in key.flags for key in spec.keys)
+    for key in spec.keys:
+        if not (isinstance(key.begin, AtIndex) and isinstance(key.find, KeyRange)):
+            is_movable = True
             continue
-        first = first or begin
-        end = last if last < 0 else begin + last
-    return ((first, end, 1) if first else (0, 0, 0)), moved
+        begin = key.begin.index
+        can_merge = key.find.step == 1 and (not first or begin == last + 1)
+        if len(spec.keys) > 1 and not can_merge:
+            is_movable = True
+            continue
+        if not first:
+            first = begin
+        last = key.find.last if key.find.last < 0 else begin + key.find.last
+        step = key.find.step
+    return (first, last, step), is_movable
 
 
 def named_databases(name: str, argv: Sequence[bytes]) -> list[tuple[int, int]]:

@@ -25,7 +25,15 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from pyredis.base.starting import load
 from pyredis.protocol.specs.families import Family, wire_name
-from pyredis.protocol.specs.keys import KeyPosition, key_position, keys_at
+from pyredis.protocol.specs.keys import (
+    AfterKeyword,
+    AtIndex,
+    KeyCount,
+    KeyPosition,
+    KeyRange,
+    key_position,
+    keys_at,
+)
 from pyredis.protocol.specs.releases import NEWEST
 from pyredis.protocol.specs.secrets import Secrets
 
@@ -42,37 +50,35 @@ _ALSO_PROPAGATED: Final = ("SELECT", "MULTI", "EXEC", "PING", "REPLCONF", "PUBLI
 class KeySpec:
     """A Redis key specification: where the keys of a request begin, and how to find the rest.
 
-    ``begin``: ("index", position) | ("keyword", word, start) | ("unknown",). ``find``: ("range",
-    last, step, limit) | ("keynum", numkeys_at, first_at, step) | ("unknown",). ``last`` is relative
-    to the first key, or to the end of the request if negative.
+    None stands for a position that a spec cannot express.
     """
 
     flags: tuple[str, ...]
-    begin: tuple[Any, ...]
-    find: tuple[Any, ...]
+    begin: AtIndex | AfterKeyword | None
+    find: KeyRange | KeyCount | None
     notes: str = ""
 
 
 def first(flags: str, at: int = 1) -> tuple[KeySpec, ...]:
     """Return the key spec of a single key at index ``at``, by default the first argument."""
-    return (KeySpec(tuple(flags.split()), ("index", at), ("range", 0, 1, 0)),)
+    return (KeySpec(tuple(flags.split()), AtIndex(at), KeyRange(last=0)),)
 
 
 def span(
     flags: str, at: int = 1, last: int = -1, step: int = 1, limit: int = 0
 ) -> tuple[KeySpec, ...]:
-    """Return the key spec of the keys from index ``at`` to ``last`` (see ``KeySpec``)."""
-    return (KeySpec(tuple(flags.split()), ("index", at), ("range", last, step, limit)),)
+    """Return the key spec of the keys from index ``at`` to ``last`` (see ``KeyRange``)."""
+    return (KeySpec(tuple(flags.split()), AtIndex(at), KeyRange(last, step, limit)),)
 
 
 def counted(flags: str, at: int) -> tuple[KeySpec, ...]:
     """Return the key spec of a key count at index ``at``, followed by that many keys."""
-    return (KeySpec(tuple(flags.split()), ("index", at), ("keynum", 0, 1, 1)),)
+    return (KeySpec(tuple(flags.split()), AtIndex(at), KeyCount()),)
 
 
 def after(flags: str, word: str, start: int) -> tuple[KeySpec, ...]:
     """Return the key spec of one key after the keyword ``word``, searched from index ``start``."""
-    return (KeySpec(tuple(flags.split()), ("keyword", word, start), ("range", 0, 1, 0)),)
+    return (KeySpec(tuple(flags.split()), AfterKeyword(word, start), KeyRange(last=0)),)
 
 
 @dataclass(slots=True, eq=False)  # not frozen, which would triple the cost of creating each

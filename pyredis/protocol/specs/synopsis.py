@@ -438,7 +438,7 @@ def _point_at_keys(tree: tuple[Argument, ...], keys: tuple[KeySpec, ...]) -> tup
             next_spec += 1
             return replace(argument, key_spec=index)
         if argument.type == "pattern" and next_spec < len(keys):
-            if keys[next_spec].begin[0] != "unknown":
+            if keys[next_spec].begin is not None:
                 return argument
             patterns_spec = next_spec
             return replace(argument, key_spec=patterns_spec)

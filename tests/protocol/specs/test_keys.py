@@ -9,7 +9,16 @@ from typing import Any
 import pytest
 
 from pyredis.commands.table import command_table
-from pyredis.protocol.specs.keys import find_keys, has_keys, legacy_range, movable
+from pyredis.protocol.specs.keys import (
+    AfterKeyword,
+    AtIndex,
+    KeyCount,
+    KeyRange,
+    find_keys,
+    has_keys,
+    legacy_range,
+    movable,
+)
 from pyredis.protocol.specs.registry import KeySpec, Spec, counted
 from tests.support import RedisProcess, ReplyError
 
@@ -39,9 +48,12 @@ def spec_of(info: list[Any]) -> Spec:
 
 
 def key_spec(fields: dict[bytes, Any]) -> KeySpec:
-    def step(reply: list[Any]) -> tuple[Any, ...]:
-        values = [item.decode() if isinstance(item, bytes) else item for item in reply[3][1::2]]
-        return (reply[1].decode(), *values)
+    kinds = {b"index": AtIndex, b"keyword": AfterKeyword, b"range": KeyRange, b"keynum": KeyCount}
+
+    def step(reply: list[Any]) -> Any:
+        _, kind, _, spec = reply
+        values = [item.decode() if isinstance(item, bytes) else item for item in spec[1::2]]
+        return None if kind == b"unknown" else kinds[kind](*values)
 
     flags = tuple(flag.decode() for flag in fields[b"flags"])
     return KeySpec(flags, step(fields[b"begin_search"]), step(fields[b"find_keys"]))

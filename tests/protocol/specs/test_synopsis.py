@@ -110,7 +110,7 @@ def test_keys_belong_to_key_specs() -> None:
 
     assert places("source destination", first("RW") + first("RW", at=2)) == [0, 1]
     assert places("key1 key2 [LEN]", span("RO", last=1)) == [0, 0, None]
-    unknown = KeySpec(("RO",), ("unknown",), ("unknown",))
+    unknown = KeySpec(("RO",), begin=None, find=None)
     assert places(
         "key [BY pattern] [GET pattern [GET pattern ...]] [STORE destination]",
         (*first("RO"), unknown, unknown),
