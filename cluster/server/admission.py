@@ -152,7 +152,7 @@ class Admission:
             engine.stats.count_error(error)
             session.asking = None
             engine.discard(session)
-            return Wire([encode(error, session.resp3)])
+            return Wire([encode(error, resp3=session.resp3)])
         return error
 
     def _use_asking(self, session: Session, name: str) -> bool:

@@ -118,9 +118,9 @@ class Service(StateMachineComponent):
         self._is_started = False
         engine = self.engine
         self._authenticator = Authenticator(engine) if engine.config.cluster_secret else None
-        engine.set_gate(GateOrder.REDIRECT, self.admission.check, True)
+        engine.set_gate(GateOrder.REDIRECT, self.admission.check, wanted=True)
         engine.on_batch_start.append(self.catch_up)
-        engine.before_reply.set(BeforeReplyOrder.CONFIG, self.persist, True)
+        engine.before_reply.set(BeforeReplyOrder.CONFIG, self.persist, wanted=True)
         engine.cron_jobs.append(self._limit_links)
         engine.on_exit.append(self._end)
         engine.config.subscribe(SETTINGS, self._settings_changed)
@@ -306,14 +306,14 @@ class Service(StateMachineComponent):
         self.admission.update()
         if self.engine.ks.unit.depth:
             # The transaction may undo the change: ``--cluster fix`` sends DELSLOTS and ADDSLOTS.
-            self.engine.on_timers.set(TimerOrder.LINKS, self._redirect_waiters, True)
+            self.engine.on_timers.set(TimerOrder.LINKS, self._redirect_waiters, wanted=True)
         else:
             self._redirect_waiters()
 
     def _redirect_waiters(self) -> None:
         """Unblock clients and end shard subscriptions whose slots have another owner."""
         engine = self.engine
-        engine.on_timers.set(TimerOrder.LINKS, self._redirect_waiters, False)
+        engine.on_timers.set(TimerOrder.LINKS, self._redirect_waiters, wanted=False)
         for session in list(engine.waiters.for_key):
             error = self.admission.check_blocked(session)
             if error is not None:
@@ -329,7 +329,7 @@ class Service(StateMachineComponent):
                 engine.pubsub.sunsubscribe(session, channel)
                 left = len(session.shard_channels)
                 message = PushReply([b"sunsubscribe", channel, left])
-                engine.push(session, encode(message, session.resp3))
+                engine.push(session, encode(message, resp3=session.resp3))
                 engine.refresh(session)
 
     # Queries of the state machine (``view.ServerQueries``)

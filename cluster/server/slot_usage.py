@@ -44,7 +44,7 @@ class SlotUsage:
         for totals in (self._spent_ns, self._bytes_in, self._bytes_out):
             totals.clear()
         enabled = self._engine.config.cluster_slot_stats_enabled
-        self._engine.observe_calls(self._record, bool(enabled))
+        self._engine.observe_calls(self._record, wanted=bool(enabled))
 
     def _record(self, call: Call) -> None:
         if keys := call.entry.keys(call.argv):

@@ -79,7 +79,7 @@ def slot_ranges(cluster: Cluster, *, is_tls: bool = False, resp3: bool | None = 
     by_first = {}
     for owner, members in found.items():
         head = b"*%d\r\n" % (2 + len(members))
-        tail = encode(Replies(members), resp3)
+        tail = encode(Replies(members), resp3=resp3)
         for first, bounds in owner.render_slots(_encoded_runs):
             by_first[first] = head + bounds + tail
     return Wire([b"*%d\r\n" % len(by_first), b"".join([by_first[at] for at in sorted(by_first)])])

@@ -392,8 +392,8 @@ def _restored(payload: bytes) -> Any:
         return digest.value, record.undigested_state(value)
     if isinstance(value, Stream):  # with the times of deliveries
         value.producers = None  # Redis omits the expired records
-        return len(dump(value, 10, False))
-    return dump(value, 10, False)
+        return len(dump(value, 10, compresses=False))
+    return dump(value, 10, compresses=False)
 
 
 def _hello(argv: list[bytes], expected: Any, got: Any) -> bool:

@@ -13,9 +13,18 @@ from __future__ import annotations
 import sys
 import traceback
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 _REPEAT_INTERVAL_NS: Final = 60_000_000_000
+
+
+@dataclass(slots=True)
+class _Repeats:
+    """When a failure was last logged, and how often it has occurred since."""
+
+    logged_ns: int
+    count: int = 0
 
 
 class Defects:
@@ -24,15 +33,13 @@ class Defects:
     def __init__(
         self, log: Callable[[str], None], hides: Callable[[], bool], clock_ns: Callable[[], int]
     ) -> None:
-        """Store the callbacks: ``log`` writes a warning; ``hides`` says whether to omit
-        user data.
-        """
+        """``log`` writes a warning, and ``hides`` says whether to omit user data."""
         self.observers: list[Callable[[str], None]] = []
         """Callbacks that get the first line of each report. The simulator fails the run."""
         self._log = log
         self._hides = hides
         self._clock_ns = clock_ns
-        self._reported: dict[tuple[str, type[BaseException], str], tuple[int, int]] = {}
+        self._reported: dict[tuple[str, type[BaseException], str], _Repeats] = {}
 
     def report(self, what: str, detail: str = "", error: BaseException | None = None) -> None:
         """Log that the job ``what`` failed with ``error`` (default: the exception being handled).
@@ -44,17 +51,18 @@ class Defects:
         assert error is not None
         key = what, type(error), _location(error)
         now_ns = self._clock_ns()
-        reported_ns, count = self._reported.get(key, (now_ns - _REPEAT_INTERVAL_NS, -1))
-        count += 1
-        if now_ns - reported_ns < _REPEAT_INTERVAL_NS:
-            self._reported[key] = reported_ns, count
-            return
-        self._reported[key] = now_ns, 0
-        if count:
-            self.log(f"=== BUG REPORT: {what} failed again, {count} times since the last report")
-        else:
+        repeats = self._reported.get(key)
+        if repeats is None:
+            self._reported[key] = _Repeats(now_ns)
             lines = traceback_lines(self._hides(), error)
             self.log(f"=== BUG REPORT: {what} failed{detail}: {lines[-1]}", *lines)
+            return
+        repeats.count += 1
+        if now_ns - repeats.logged_ns >= _REPEAT_INTERVAL_NS:
+            self._reported[key] = _Repeats(now_ns)
+            self.log(
+                f"=== BUG REPORT: {what} failed again, {repeats.count} times since the last report"
+            )
 
     def log(self, summary: str, *details: str) -> None:
         """Log a report of a bug or an inconsistency without a rate limit, and notify observers."""

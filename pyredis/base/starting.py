@@ -14,7 +14,7 @@ guards: Final[list[Callable[[], AbstractContextManager[None]]]] = []
 
 
 @contextmanager
-def importing(freeze: bool = False, is_guarded: bool = True) -> Iterator[None]:
+def importing(*, freeze: bool = False, is_guarded: bool = True) -> Iterator[None]:
     """Enter the ``guards`` and pause the garbage collector, in a ``with`` block that imports.
 
     Imports create many objects and hardly any garbage, so searching them again and again would be
@@ -22,8 +22,9 @@ def importing(freeze: bool = False, is_guarded: bool = True) -> Iterator[None]:
     a program to decide, never for a library. Without ``is_guarded``, only the collector is paused.
     """
     with ExitStack() as stack:
-        for guard in guards if is_guarded else ():
-            stack.enter_context(guard())
+        if is_guarded:
+            for guard in guards:
+                stack.enter_context(guard())
         if gc.isenabled():
             gc.disable()
             stack.callback(gc.enable)

@@ -141,14 +141,15 @@ class Config(Settings):
                 if name in BY_NAME and name not in found:
                     found[name] = pattern, self.show(name)
                 continue
-            search = search or compile_search(
-                [name.encode() for name, row in BY_NAME.items() if not row.hidden]
-            )
+            if search is None:
+                search = compile_search(
+                    [name.encode() for name, row in BY_NAME.items() if not row.hidden]
+                )
             for name in map(decode, search(encode(pattern))):
                 found.setdefault(name, (name, self.show(name)))
         return list(found.values())
 
-    def load(self, name: str, words: Sequence[str], first: bool = True) -> None:
+    def load(self, name: str, words: Sequence[str], *, first: bool = True) -> None:
         """Set a directive from the arguments of a configuration file line, even if immutable.
 
         `first` means that no earlier line set the same directive. Subscribers are not called.
@@ -169,7 +170,9 @@ class Config(Settings):
         """Raise ConfigError if a setting does not fit this kind of server."""
         if self.auto_failover_on_shutdown and not self.cluster_enabled:
             raise ConfigError("auto-failover-on-shutdown is only supported in cluster mode")
-        for name, reason in _NOT_WITH_RAFT.items() if self.raft_nodes else ():
+        if not self.raft_nodes:
+            return
+        for name, reason in _NOT_WITH_RAFT.items():
             row = BY_NAME[name]
             if getattr(self, row.attribute) != row.default:
                 raise ConfigError(f"{name} cannot be changed in a Raft group: {reason}")
@@ -185,14 +188,16 @@ class Config(Settings):
         `protected` permits changing protected directives, which depends on the client and on
         enable-protected-configs. `loading` means that the dataset is being loaded.
         """
-        rows = self._allowed_rows(pairs, protected, loading)
+        rows = self._allowed_rows(pairs, protected=protected, loading=loading)
         old: dict[str, Any] = {}
         touched: dict[str, Directive] = {}
         for given, text in pairs:
             name = given.lower()
             row = rows[name]
             before = old.setdefault(row.attribute, self.__dict__[row.attribute])
-            words = [text] if not row.kind.several_words else text.split(" ") if text else []
+            words = [text]
+            if row.kind.several_words:
+                words = text.split(" ") if text else []
             try:
                 value = row.kind.parse(words, self.__dict__[row.attribute])
                 self.__dict__[row.attribute] = value = self._settled(row, value)
@@ -206,7 +211,7 @@ class Config(Settings):
             self._apply(touched, old)
 
     def _allowed_rows(
-        self, pairs: Sequence[tuple[str, str]], protected: bool, loading: bool
+        self, pairs: Sequence[tuple[str, str]], *, protected: bool, loading: bool
     ) -> dict[str, Directive]:
         rows: dict[str, Directive] = {}
         for name, _ in pairs:

@@ -47,7 +47,7 @@ from pyredis.base.system.files import (
     with_slashes,
 )
 from pyredis.config.config import Config, LineError, SentinelLine
-from pyredis.config.kinds import ConfigError, as_words, decode, encode, quoted
+from pyredis.config.kinds import ConfigError, Line, as_words, decode, encode, quoted
 from pyredis.config.table import BY_NAME, TABLE
 from pyredis.protocol.quoting import split_args
 
@@ -78,7 +78,9 @@ class FatalConfigError(Exception):
         self, report: str, reason: str, path: str | None = None, line_number: int = 0
     ) -> None:
         super().__init__(report)
-        self.reason, self.path, self.line_number = reason, path, line_number
+        self.reason = reason
+        self.path = path
+        self.line_number = line_number
 
 
 class MissingConfigError(FatalConfigError):
@@ -109,13 +111,12 @@ def parse_command_line(args: Sequence[str]) -> CommandLine:
     This never fails: invalid directives are reported when they are loaded. The caller must handle
     flags such as `--version` and `--help`.
     """
-    path, at = None, 0
-    if args and not args[0].startswith("-"):
-        path, at = args[0] or None, 1  # "" can come from an unset shell variable
+    has_path = bool(args) and not args[0].startswith("-")
+    path = args[0] if has_path and args[0] else None  # "" can come from an unset shell variable
     options: list[str] = []
     from_stdin = needs_value = False
     last = len(args) - 1
-    while at <= last:
+    for at in range(1 if has_path else 0, len(args)):
         arg = args[at]
         following = args[at + 1] if at < last else None
         if arg == "-" and at in (0, last):
@@ -128,9 +129,10 @@ def parse_command_line(args: Sequence[str]) -> CommandLine:
             elif arg.lower() != "--sentinel" or not ends_here:
                 needs_value = len(_words(arg)) == 1
         else:
-            options[-1:] = [(options[-1] if options else "") + quoted(arg) + " "]
+            if not options:
+                options.append("")
+            options[-1] += quoted(arg) + " "
             needs_value = False
-        at += 1
     return CommandLine(path, from_stdin, "\n".join(options), "--sentinel" in args)
 
 
@@ -183,9 +185,11 @@ class Loader:
         product: str,
         version: str,
         hooks: Mapping[str, Hook] | None = None,
+        *,
         sentinel: bool = False,
     ) -> None:
-        self.config, self._files = config, files
+        self.config = config
+        self._files = files
         self._title = f"*** FATAL CONFIG FILE ERROR ({product} {version}) ***"
         self._hooks = hooks or {}
         self._sentinel = sentinel
@@ -200,10 +204,12 @@ class Loader:
         Raises FatalConfigError.
         """
         self._sentinel = self._sentinel or line.sentinel
-        main = (
-            None if line.path is None else with_slashes(os.path.normpath(self._absolute(line.path)))
-        )
-        sources = [] if main is None else self._open(main)
+        main = None
+        sources = []
+        if line.path is not None:
+            main = with_slashes(os.path.normpath(self._absolute(line.path)))
+            sources = self._open(main)
+        # The line numbers of the options continue those of the file.
         first = len(sources[-1][1].split("\n")) if sources else 1
         piped = decode(stdin()) if line.from_stdin and stdin is not None else ""
         for path, content in sources:
@@ -263,7 +269,8 @@ class Loader:
             name, *rest = [decode(word) for word in split_args(encode(line))]
         except ValueError as error:
             raise ConfigError("Unbalanced quotes in configuration line") from error
-        name, words = name.lower(), tuple(rest)
+        name = name.lower()
+        words = tuple(rest)
         if name in BY_NAME:
             name = BY_NAME[name].name
             self.config.load(name, words, first=name not in self._named)
@@ -331,7 +338,7 @@ class Loader:
 class _Rewriter:
     """A configuration file being rewritten: its lines, and each directive's reusable lines."""
 
-    def __init__(self, lines: Sequence[str], known: frozenset[str], sentinel: bool) -> None:
+    def __init__(self, lines: Sequence[str], known: frozenset[str], *, sentinel: bool) -> None:
         self._lines: list[str] = []
         self._claims: dict[str, list[int]] = {}
         self._signed = False
@@ -357,19 +364,19 @@ class _Rewriter:
             return f"sentinel {words[1].lower()}"
         return BY_NAME[name].name if name in BY_NAME else name
 
-    def set_directive(self, option: str, lines: Sequence[tuple[str, bool]]) -> None:
-        """Replace the lines of one directive with `lines`, a sequence of (text, needed).
+    def set_directive(self, option: str, lines: Sequence[Line]) -> None:
+        """Replace the lines of one directive with `lines`.
 
         A line that has no old line to replace is appended only if `needed` is true.
         """
         for line, needed in lines:
-            self._put(option, line, needed)
+            self._put(option, line, needed=needed)
         self._clear(option)
 
     def set_sentinel_lines(self, lines: Sequence[tuple[str, str]]) -> None:
         """Replace all `sentinel ...` lines with `lines`, a sequence of (option, text)."""
         for option, line in lines:
-            self._put(option, line, True)
+            self._put(option, line, needed=True)
         for option in [option for option in self._claims if option.startswith("sentinel ")]:
             self._clear(option)
 
@@ -381,7 +388,7 @@ class _Rewriter:
         """Move a directive to the end of the file, so that it overrides any included file."""
         self._clear(option)
         for line in lines:
-            self._put(option, line, True)
+            self._put(option, line, needed=True)
 
     def inline_includes(self, included: Included) -> None:
         """Comment out the `include` lines and copy their `rename-command` lines into this file.
@@ -391,9 +398,9 @@ class _Rewriter:
         for place in self._claims.pop("include", ()):
             self._lines[place] = f"# Changed, see below: {self._lines[place]}"
         for words in included.renamed_commands:
-            self._put("", " ".join(["rename-command", *map(quoted, words)]), True)
+            self._put("", " ".join(["rename-command", *map(quoted, words)]), needed=True)
 
-    def _put(self, option: str, line: str, needed: bool) -> None:
+    def _put(self, option: str, line: str, *, needed: bool) -> None:
         if places := self._claims.get(option):
             self._lines[places.pop(0)] = line
         elif needed:
@@ -439,7 +446,7 @@ def rewrite(
     if config.aclfile:
         given["user"] = []
     known = frozenset(BY_NAME) | _NEVER_REWRITTEN
-    state = _Rewriter(lines, known | frozenset(given), is_sentinel)
+    state = _Rewriter(lines, known | frozenset(given), sentinel=is_sentinel)
     inherited: set[str] = set()
     if present is not None and takes_over:
         state.inline_includes(present.included)
@@ -458,10 +465,10 @@ def rewrite(
         )
         lines_wanted = [] if absent else row.kind.lines(row.name, value, row.default)
         state.set_directive(
-            row.name, [(line, needed or everything) for line, needed in lines_wanted]
+            row.name, [Line(line, needed=needed or everything) for line, needed in lines_wanted]
         )
     for option, wanted in given.items():
-        state.set_directive(option, [(line, True) for line in wanted])
+        state.set_directive(option, [Line(line) for line in wanted])
     if sentinel is not None:
         state.set_sentinel_lines(sentinel)
     return state.text()
@@ -486,7 +493,8 @@ def rewrite_file(
     except FileNotFoundError:
         content = ""
     lines = content.split("\n") if content else []
-    present, included = None, Included()
+    present = None
+    included = Included()
     if any("include" in line and _words(line)[:1] == ["include"] for line in map(str.lower, lines)):
         present = Loader(Config(config.home, config.resolve_dir), files, "", "", sentinel=True)
         present.read(content)

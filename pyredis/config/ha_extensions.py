@@ -25,8 +25,14 @@ SENTINEL: Final[tuple[str, ...]] = (
 """The modules in ``sentinel/extensions/``."""
 
 CLUSTER: Final[tuple[str, ...]] = (
-    *("fast-detection", "fast-election", "best-copy", "fencing"),
-    *("open-slots", "keep-keys", "addresses", "full-disk"),
+    "fast-detection",
+    "fast-election",
+    "best-copy",
+    "fencing",
+    "open-slots",
+    "keep-keys",
+    "addresses",
+    "full-disk",
 )
 """The modules in ``cluster/extensions/``."""
 

@@ -23,11 +23,19 @@ from pyredis.protocol.quoting import parse_memory, quote
 
 T = TypeVar("T")
 
-INT_MIN, INT_MAX = -(1 << 31), (1 << 31) - 1
-LONG_MIN, LONG_MAX = -(1 << 63), (1 << 63) - 1
-UINT_MAX, ULONG_MAX = (1 << 32) - 1, (1 << 64) - 1
+INT_MIN = -(1 << 31)
+INT_MAX = (1 << 31) - 1
+LONG_MIN = -(1 << 63)
+LONG_MAX = (1 << 63) - 1
+UINT_MAX = (1 << 32) - 1
+ULONG_MAX = (1 << 64) - 1
 
-Line = tuple[str, bool]  # (text, whether to append it if the file has no such line yet)
+
+class Line(NamedTuple):
+    """A line for CONFIG REWRITE. Unless it is `needed`, it only replaces an existing line."""
+
+    text: str
+    needed: bool = True
 
 
 class ConfigError(Exception):
@@ -88,15 +96,17 @@ class Kind(Generic[T]):
 
     def lines(self, name: str, value: T, default: T) -> list[Line]:
         """Return the file lines for this value; none if it is expressed by omitting the line."""
-        return [(f"{name} {self.written(value)}", value != default)]
+        return [Line(f"{name} {self.written(value)}", needed=value != default)]
 
     def overriding(self, name: str, value: T, default: T) -> list[str]:
         """Return file lines that set this value regardless of any earlier lines."""
-        lines = [line for line, _ in self.lines(name, value, default)]
+        lines = [line.text for line in self.lines(name, value, default)]
         return lines or [f"{name} {self.written(value) or quoted('')}"]
 
 
 class YesNo(Kind[bool]):
+    """A switch, written as `yes` or `no`."""
+
     def parse(self, words: Sequence[str], current: bool) -> bool:
         word = words[0].lower()
         if word not in ("yes", "no"):
@@ -114,7 +124,9 @@ class Integer(Kind[int]):
     _strict = re.compile(r"0|-?[1-9][0-9]{0,18}", re.ASCII)
 
     def __init__(self, low: int, high: int, clamp: tuple[int, int] | None = None) -> None:
-        self.low, self.high, self.clamp = low, high, clamp
+        self.low = low
+        self.high = high
+        self.clamp = clamp
 
     def number(self, word: str) -> int:
         if self._strict.fullmatch(word) and LONG_MIN <= int(word) <= LONG_MAX:
@@ -128,7 +140,10 @@ class Integer(Kind[int]):
                 f"argument must be between {self.bound(self.low)} "
                 f"and {self.bound(self.high)} inclusive"
             )
-        return number if self.clamp is None else max(self.clamp[0], min(self.clamp[1], number))
+        if self.clamp is None:
+            return number
+        lowest, highest = self.clamp
+        return max(lowest, min(highest, number))
 
     def bound(self, number: int) -> str:
         return str(number)
@@ -215,11 +230,14 @@ class Text(Kind[str]):
 
     def __init__(
         self,
+        *,
         unset_by_empty: bool = False,
         binary: bool = False,
         check: Callable[[str], str | None] | None = None,
     ) -> None:
-        self.unset_by_empty, self.binary, self.check = unset_by_empty, binary, check
+        self.unset_by_empty = unset_by_empty
+        self.binary = binary
+        self.check = check
 
     def parse(self, words: Sequence[str], current: str) -> str:
         value = words[0] if self.binary else words[0].partition("\0")[0]
@@ -244,7 +262,7 @@ class Directory(Text):
         return super().parse(words, current)
 
     def lines(self, name: str, value: str, default: str) -> list[Line]:
-        return [(f"{name} {quoted(value)}", True)]
+        return [Line(f"{name} {quoted(value)}")]
 
 
 def _one_of(names: Sequence[str]) -> ConfigError:
@@ -255,7 +273,8 @@ class Choice(Kind[str]):
     """One of a fixed set of names. `synonyms` maps alternative names to their canonical form."""
 
     def __init__(self, names: Sequence[str], synonyms: dict[str, str] | None = None) -> None:
-        self.names, self.synonyms = tuple(names), synonyms or {}
+        self.names = tuple(names)
+        self.synonyms = synonyms or {}
 
     def parse(self, words: Sequence[str], current: str) -> str:
         for name in self.names:
@@ -334,6 +353,8 @@ class SavePoint(NamedTuple):
 
 
 class SavePoints(Kind[tuple[SavePoint, ...]]):
+    """The value of `save`: any number of pairs of seconds and changes."""
+
     several_words = True
 
     def parse(self, words: Sequence[str], current: tuple[SavePoint, ...]) -> tuple[SavePoint, ...]:
@@ -363,14 +384,14 @@ class SavePoints(Kind[tuple[SavePoint, ...]]):
         self, name: str, value: tuple[SavePoint, ...], default: tuple[SavePoint, ...]
     ) -> list[Line]:
         if not value:
-            return [(f'{name} ""', True)]
-        return [(f"{name} {seconds} {changes}", True) for seconds, changes in value]
+            return [Line(f'{name} ""')]
+        return [Line(f"{name} {seconds} {changes}") for seconds, changes in value]
 
     def overriding(
         self, name: str, value: tuple[SavePoint, ...], default: tuple[SavePoint, ...]
     ) -> list[str]:
         cleared = f'{name} ""'
-        return [cleared, *(line for line, _ in self.lines(name, value, default) if value)]
+        return [cleared, *(line.text for line in self.lines(name, value, default) if value)]
 
 
 class BufferLimit(NamedTuple):
@@ -394,6 +415,8 @@ class BufferLimits(NamedTuple):
 
 
 class OutputBufferLimits(Kind[BufferLimits]):
+    """The value of `client-output-buffer-limit`."""
+
     several_words = True
 
     def parse(self, words: Sequence[str], current: BufferLimits) -> BufferLimits:
@@ -432,7 +455,9 @@ class OutputBufferLimits(Kind[BufferLimits]):
         lines = []
         for field, limit, usual in zip(value._fields, value, default, strict=True):
             sizes = f"{written(limit.hard_bytes)} {written(limit.soft_bytes)}"
-            lines.append((f"{name} {field} {sizes} {limit.soft_seconds}", limit != usual))
+            lines.append(
+                Line(f"{name} {field} {sizes} {limit.soft_seconds}", needed=limit != usual)
+            )
         return lines
 
 
@@ -456,6 +481,8 @@ class OomScores(Kind[tuple[int, ...]]):
 
 
 class Percentiles(Kind[tuple[float, ...]]):
+    """Any number of percentiles, each from 0 to 100."""
+
     several_words = True
 
     def parse(self, words: Sequence[str], current: tuple[float, ...]) -> tuple[float, ...]:
@@ -478,7 +505,7 @@ class Percentiles(Kind[tuple[float, ...]]):
         return " ".join(f"{percentile:f}".rstrip("0").rstrip(".") for percentile in value)
 
     def lines(self, name: str, value: tuple[float, ...], default: tuple[float, ...]) -> list[Line]:
-        return [(f"{name} {self.show(value) or quoted('')}", True)]
+        return [Line(f"{name} {self.show(value) or quoted('')}")]
 
 
 class Addresses(Kind[tuple[str, ...]]):
@@ -498,7 +525,7 @@ class Addresses(Kind[tuple[str, ...]]):
     def lines(self, name: str, value: tuple[str, ...], default: tuple[str, ...]) -> list[Line]:
         if value == default:
             return []
-        return [(as_words(name, *value or [""]), True)]
+        return [Line(as_words(name, *value) if value else as_words(name, ""))]
 
 
 class Members(Addresses):
@@ -528,6 +555,8 @@ class PrimaryAddress(NamedTuple):
 
 
 class ReplicaOf(Kind[PrimaryAddress | None]):
+    """The value of `replicaof`: a host and a port, or `no one`."""
+
     several_words = True
 
     def parse(self, words: Sequence[str], current: PrimaryAddress | None) -> PrimaryAddress | None:
@@ -547,7 +576,7 @@ class ReplicaOf(Kind[PrimaryAddress | None]):
     def lines(
         self, name: str, value: PrimaryAddress | None, default: PrimaryAddress | None
     ) -> list[Line]:
-        return [] if value is None else [(as_words(name, *map(str, value)), True)]
+        return [] if value is None else [Line(as_words(name, *map(str, value)))]
 
     def overriding(
         self, name: str, value: PrimaryAddress | None, default: PrimaryAddress | None

@@ -91,14 +91,15 @@ class Directive(NamedTuple):
     note: str = ""  # for the manual: how it differs from Redis, or what it is if Redis lacks it
 
 
-AT_START, PROTECTED = Mutability.AT_START, Mutability.PROTECTED
+AT_START = Mutability.AT_START
+PROTECTED = Mutability.PROTECTED
 
 
 def _row(kind: Kind[Any], default: object, options: DirectiveOptions) -> Any:
     return Directive(kind, default, **options)
 
 
-def yes_no(default: bool, **options: Unpack[DirectiveOptions]) -> Any:
+def yes_no(*, default: bool, **options: Unpack[DirectiveOptions]) -> Any:
     return _row(YesNo(), default, options)
 
 
@@ -147,7 +148,9 @@ def tls_file(**options: Unpack[DirectiveOptions]) -> Any:
     return _row(Text(unset_by_empty=True), "", {"always_applied": True, **options})
 
 
-_KB, _MB, _GB = 1 << 10, 1 << 20, 1 << 30
+_KB = 1 << 10
+_MB = 1 << 20
+_GB = 1 << 30
 _PINNED = "No effect: processes are not pinned to CPU cores."
 _OPENSSL_CACHE = "No effect: Python's ssl module leaves this to OpenSSL."
 _MEASURES = "Off by default, unlike in Valkey: measuring sizes slows down every command."
@@ -158,13 +161,13 @@ class Settings:
     """All configuration directives, declared as typed attributes."""
 
     # -- process and files
-    daemonize: bool = yes_no(False, change=AT_START)
+    daemonize: bool = yes_no(default=False, change=AT_START)
     supervised: str = choice("no", "upstart systemd auto no", change=AT_START)
     pidfile: str = optional(change=AT_START)
     dir: str = special(Directory(), "/", change=PROTECTED, not_loading=True)
     databases: int = number(16, 1, change=AT_START)
-    always_show_logo: bool = yes_no(False, change=AT_START)
-    set_proc_title: bool = yes_no(True, change=AT_START)
+    always_show_logo: bool = yes_no(default=False, change=AT_START)
+    set_proc_title: bool = yes_no(default=True, change=AT_START)
     proc_title_template: str = special(
         Text(check=check.title_template), "{title} {listen-addr} {server-mode}"
     )
@@ -180,13 +183,17 @@ class Settings:
         note="Shown by INFO and HELLO, not by CLUSTER SLOTS or SHARDS."
     )
     hz: int = number(10, clamp=(1, 500))
-    dynamic_hz: bool = yes_no(True, note="No effect: each cron run checks only some clients.")
-    activerehashing: bool = yes_no(True, note="No effect: Python rehashes its dictionaries itself.")
+    dynamic_hz: bool = yes_no(
+        default=True, note="No effect: each cron run checks only some clients."
+    )
+    activerehashing: bool = yes_no(
+        default=True, note="No effect: Python rehashes its dictionaries itself."
+    )
     io_threads: int = number(
         1, 1, 128, change=AT_START, debug=True, note="No effect: one thread serves all clients."
     )
     io_threads_do_reads: bool = yes_no(
-        False, change=AT_START, debug=True, note="No effect: there are no I/O threads."
+        default=False, change=AT_START, debug=True, note="No effect: there are no I/O threads."
     )
     server_cpulist: str = optional(aliases=("server_cpulist",), change=AT_START, note=_PINNED)
     bio_cpulist: str = optional(aliases=("bio_cpulist",), change=AT_START, note=_PINNED)
@@ -194,7 +201,7 @@ class Settings:
         aliases=("aof_rewrite_cpulist",), change=AT_START, note=_PINNED
     )
     bgsave_cpulist: str = optional(aliases=("bgsave_cpulist",), change=AT_START, note=_PINNED)
-    disable_thp: bool = yes_no(True, change=AT_START)
+    disable_thp: bool = yes_no(default=True, change=AT_START)
     oom_score_adj: str = special(
         Choice(("no", "yes", "relative", "absolute"), {"relative": "yes"}), "no"
     )
@@ -202,17 +209,20 @@ class Settings:
     shutdown_timeout: int = number(10)
     shutdown_on_sigint: frozenset[str] = special(ShutdownFlags(), frozenset())
     shutdown_on_sigterm: frozenset[str] = special(ShutdownFlags(), frozenset())
-    crash_log_enabled: bool = yes_no(True)
+    crash_log_enabled: bool = yes_no(default=True)
     crash_memcheck_enabled: bool = yes_no(
-        True, note="No effect: crash reports include no memory test."
+        default=True, note="No effect: crash reports include no memory test."
     )
-    use_exit_on_panic: bool = yes_no(False, hidden=True)
+    use_exit_on_panic: bool = yes_no(default=False, hidden=True)
     watchdog_period: int = number(0, hidden=True, note="No effect: there is no watchdog.")
     enable_protected_configs: str = choice("no", "no yes local", change=AT_START)
     enable_debug_command: str = choice("no", "no yes local", change=AT_START)
     enable_module_command: str = choice("no", "no yes local", change=AT_START)
     enable_debug_assert: bool = yes_no(
-        False, change=AT_START, hidden=True, note="No effect: there are no debug assertions."
+        default=False,
+        change=AT_START,
+        hidden=True,
+        note="No effect: there are no debug assertions.",
     )
 
     # -- log
@@ -220,8 +230,8 @@ class Settings:
     logfile: str = text("", change=AT_START)
     log_format: str = choice("legacy", "legacy logfmt json")  # from Valkey, like the next
     log_timestamp_format: str = choice("legacy", "legacy iso8601 milliseconds")
-    hide_user_data_from_log: bool = yes_no(False)
-    syslog_enabled: bool = yes_no(False, change=AT_START)
+    hide_user_data_from_log: bool = yes_no(default=False)
+    syslog_enabled: bool = yes_no(default=False, change=AT_START)
     syslog_ident: str = text("redis", change=AT_START)
     syslog_facility: str = choice(
         "local0", "user local0 local1 local2 local3 local4 local5 local6 local7", change=AT_START
@@ -248,7 +258,7 @@ class Settings:
     maxclients: int = number(10000, 1, UINT_MAX)
     max_new_connections_per_cycle: int = number(10, 1, 1000)
     max_new_tls_connections_per_cycle: int = number(1, 1, 1000)
-    protected_mode: bool = yes_no(True)
+    protected_mode: bool = yes_no(default=True)
     client_output_buffer_limit: BufferLimits = special(
         OutputBufferLimits(),
         BufferLimits(
@@ -281,13 +291,13 @@ class Settings:
     lfu_log_factor: int = number(10)
     lfu_decay_time: int = number(1)
     active_expire_effort: int = number(1, 1, 10)
-    lazyfree_lazy_eviction: bool = yes_no(False, debug=True)
-    lazyfree_lazy_expire: bool = yes_no(False, debug=True)
-    lazyfree_lazy_server_del: bool = yes_no(False, debug=True)
-    lazyfree_lazy_user_del: bool = yes_no(False, debug=True)
-    lazyfree_lazy_user_flush: bool = yes_no(False, debug=True)
-    jemalloc_bg_thread: bool = yes_no(True, note="No effect: Python has its own allocator.")
-    activedefrag: bool = yes_no(False, debug=True, note=_NO_DEFRAG)
+    lazyfree_lazy_eviction: bool = yes_no(default=False, debug=True)
+    lazyfree_lazy_expire: bool = yes_no(default=False, debug=True)
+    lazyfree_lazy_server_del: bool = yes_no(default=False, debug=True)
+    lazyfree_lazy_user_del: bool = yes_no(default=False, debug=True)
+    lazyfree_lazy_user_flush: bool = yes_no(default=False, debug=True)
+    jemalloc_bg_thread: bool = yes_no(default=True, note="No effect: Python has its own allocator.")
+    activedefrag: bool = yes_no(default=False, debug=True, note=_NO_DEFRAG)
     active_defrag_ignore_bytes: int = size(100 * _MB, 1, note=_NO_DEFRAG)
     active_defrag_threshold_lower: int = number(10, 0, 1000, note=_NO_DEFRAG)
     active_defrag_threshold_upper: int = number(100, 0, 1000, note=_NO_DEFRAG)
@@ -314,7 +324,7 @@ class Settings:
     array_sparse_kmax: int = number(10, 0, 256, note="No effect: all slices have one layout.")
     array_sparse_kmin: int = number(5, 0, 256, note="No effect: all slices have one layout.")
     vset_force_single_threaded_execution: bool = yes_no(
-        False, note="No effect: the commands of vector sets never use threads."
+        default=False, note="No effect: the commands of vector sets never use threads."
     )
     stream_idmp_duration: int = number(100, 1, 86_400)
     stream_idmp_maxsize: int = number(100, 1, 10_000)
@@ -331,18 +341,18 @@ class Settings:
     commandlog_large_request_max_len: int = number(128, 0, LONG_MAX)
     commandlog_large_reply_max_len: int = number(128, 0, LONG_MAX)
     key_memory_histograms: bool = yes_no(
-        False, note="Can be enabled at any time, since INFO keysizes measures on request."
+        default=False, note="Can be enabled at any time, since INFO keysizes measures on request."
     )
     cluster_compatibility_sample_ratio: int = number(0, 0, 100)
     latency_monitor_threshold: int = number(0, 0, LONG_MAX)
-    latency_tracking: bool = yes_no(True)
+    latency_tracking: bool = yes_no(default=True)
     latency_tracking_info_percentiles: tuple[float, ...] = special(
         Percentiles(), (50.0, 99.0, 99.9)
     )
 
     # -- scripts
     busy_reply_threshold: int = number(5000, 0, LONG_MAX, aliases=("lua-time-limit",))
-    lua_enable_deprecated_api: bool = yes_no(False, change=AT_START, hidden=True)
+    lua_enable_deprecated_api: bool = yes_no(default=False, change=AT_START, hidden=True)
 
     # -- snapshots
     save: tuple[SavePoint, ...] = special(
@@ -350,37 +360,38 @@ class Settings:
     )
     dbfilename: str = special(Text(check=check.dbfilename), "dump.rdb", change=PROTECTED)
     rdbcompression: bool = yes_no(
-        True, note="Needs the extra `lzf`. Without it, strings are written uncompressed."
+        default=True, note="Needs the extra `lzf`. Without it, strings are written uncompressed."
     )
-    rdbchecksum: bool = yes_no(True, change=AT_START)
+    rdbchecksum: bool = yes_no(default=True, change=AT_START)
     rdb_version: int = number(10, 9, 12, note="The format version in which snapshots are written.")
-    rdb_save_incremental_fsync: bool = yes_no(True)
-    rdb_del_sync_files: bool = yes_no(False)
+    rdb_save_incremental_fsync: bool = yes_no(default=True)
+    rdb_del_sync_files: bool = yes_no(default=False)
     rdb_key_save_delay: int = number(0, INT_MIN, hidden=True)
     key_load_delay: int = number(0, INT_MIN, hidden=True)
     loading_process_events_interval_bytes: int = number(_MB // 2, 1024, hidden=True)
-    stop_writes_on_bgsave_error: bool = yes_no(True)
+    stop_writes_on_bgsave_error: bool = yes_no(default=True)
     sanitize_dump_payload: str = choice("no", "no yes clients", debug=True)
 
     # -- append-only file
-    appendonly: bool = yes_no(False, not_loading=True)
+    appendonly: bool = yes_no(default=False, not_loading=True)
     appendfilename: str = special(
         Text(check=check.appendfilename), "appendonly.aof", change=AT_START
     )
     appenddirname: str = special(Text(check=check.appenddirname), "appendonlydir", change=AT_START)
     appendfsync: str = choice("everysec", "everysec always no")
-    no_appendfsync_on_rewrite: bool = yes_no(False)
+    no_appendfsync_on_rewrite: bool = yes_no(default=False)
     auto_aof_rewrite_percentage: int = number(100)
     auto_aof_rewrite_min_size: int = size(64 * _MB)
-    aof_rewrite_incremental_fsync: bool = yes_no(True)
-    aof_load_truncated: bool = yes_no(True)
+    aof_rewrite_incremental_fsync: bool = yes_no(default=True)
+    aof_load_truncated: bool = yes_no(default=True)
     aof_load_corrupt_tail_max_size: int = number(0, 0, LONG_MAX)
-    aof_use_rdb_preamble: bool = yes_no(True)
-    aof_timestamp_enabled: bool = yes_no(False)
+    aof_use_rdb_preamble: bool = yes_no(default=True)
+    aof_timestamp_enabled: bool = yes_no(default=False)
     aof_position_enabled: bool = yes_no(  # see persistence/aof/position.py
-        False, note="The AOF records the replication offset, to compare nodes after a full stop."
+        default=False,
+        note="The AOF records the replication offset, to compare nodes after a full stop.",
     )
-    aof_disable_auto_gc: bool = yes_no(False, hidden=True)
+    aof_disable_auto_gc: bool = yes_no(default=False, hidden=True)
 
     # -- replication
     replicaof: PrimaryAddress | None = special(
@@ -390,16 +401,16 @@ class Settings:
     masterauth: str = special(
         Text(unset_by_empty=True, binary=True), "", aliases=("primaryauth",), sensitive=True
     )
-    replica_serve_stale_data: bool = yes_no(True, aliases=("slave-serve-stale-data",))
-    replica_read_only: bool = yes_no(True, aliases=("slave-read-only",), debug=True)
-    replica_lazy_flush: bool = yes_no(False, aliases=("slave-lazy-flush",))
-    replica_ignore_maxmemory: bool = yes_no(True, aliases=("slave-ignore-maxmemory",))
-    replica_ignore_disk_write_errors: bool = yes_no(False)
+    replica_serve_stale_data: bool = yes_no(default=True, aliases=("slave-serve-stale-data",))
+    replica_read_only: bool = yes_no(default=True, aliases=("slave-read-only",), debug=True)
+    replica_lazy_flush: bool = yes_no(default=False, aliases=("slave-lazy-flush",))
+    replica_ignore_maxmemory: bool = yes_no(default=True, aliases=("slave-ignore-maxmemory",))
+    replica_ignore_disk_write_errors: bool = yes_no(default=False)
     replica_priority: int = number(100, aliases=("slave-priority",))
-    replica_announced: bool = yes_no(True)
+    replica_announced: bool = yes_no(default=True)
     replica_announce_ip: str = optional(aliases=("slave-announce-ip",))
     replica_announce_port: int = tcp_port(aliases=("slave-announce-port",))
-    repl_diskless_sync: bool = yes_no(True, debug=True)
+    repl_diskless_sync: bool = yes_no(default=True, debug=True)
     repl_diskless_sync_delay: int = number(5)
     repl_diskless_sync_max_replicas: int = number(0)
     repl_diskless_sync_period: int = number(
@@ -412,7 +423,7 @@ class Settings:
     )
     repl_ping_replica_period: int = number(10, 1, aliases=("repl-ping-slave-period",))
     repl_timeout: int = number(60, 1)
-    repl_disable_tcp_nodelay: bool = yes_no(False)
+    repl_disable_tcp_nodelay: bool = yes_no(default=False)
     repl_backlog_size: int = size(_MB, 1, clamp=(16 * _KB, LONG_MAX))
     repl_backlog_ttl: int = number(3600, 0, LONG_MAX)
     ha_extensions: frozenset[str] = special(
@@ -427,7 +438,7 @@ class Settings:
         "-1 is ten times the failure timeout.",
     )
     startup_guard: bool = yes_no(  # see replication/guard.py
-        False, note="A primary that has started empty does not empty its replicas."
+        default=False, note="A primary that has started empty does not empty its replicas."
     )
 
     # Raft (pyredis only: see raft/README.md)
@@ -457,11 +468,11 @@ class Settings:
         note="Beyond this size, a Raft member takes a snapshot, and drops the log before it.",
     )
     auto_failover_on_shutdown: bool = yes_no(  # see cluster/server/shutdown_failover.py
-        False,
+        default=False,
         note="Only in a cluster: a primary hands over to a replica before it exits; if it has "
         "save or appendonly, only to one whose AOF has all data.",
     )
-    import_mode: bool = yes_no(False)  # from Valkey: see CLIENT IMPORT-SOURCE
+    import_mode: bool = yes_no(default=False)  # from Valkey: see CLIENT IMPORT-SOURCE
     min_replicas_to_write: int = number(0, aliases=("min-slaves-to-write",))
     min_replicas_max_lag: int = number(10, aliases=("min-slaves-max-lag",))
     propagation_error_behavior: str = choice(
@@ -470,14 +481,14 @@ class Settings:
         note="With ignore, the extension `repair` still makes a replica stop and synchronize anew.",
     )
     close_on_replica_write: bool = yes_no(
-        False,
+        default=False,
         aliases=("close-on-slave-write",),
         hidden=True,
         note="A read-only replica closes the connection of a client that writes.",
     )
 
     # -- cluster
-    cluster_enabled: bool = yes_no(False, change=AT_START)
+    cluster_enabled: bool = yes_no(default=False, change=AT_START)
     cluster_config_file: str = text("nodes.conf", change=AT_START)
     cluster_node_timeout: int = number(15000, 0, LONG_MAX)
     cluster_ping_interval: int = number(0, 0, LONG_MAX, hidden=True)  # 0: half the node timeout
@@ -498,15 +509,19 @@ class Settings:
         note="Keeps strangers off the cluster bus. The same on all nodes, so none can be Redis.",
     )
     cluster_bus_port_protected_mode: bool = yes_no(
-        False, change=AT_START, note="Refuse to start with neither tls-cluster nor cluster-secret."
+        default=False,
+        change=AT_START,
+        note="Refuse to start with neither tls-cluster nor cluster-secret.",
     )
     cluster_replica_validity_factor: int = number(10, aliases=("cluster-slave-validity-factor",))
-    cluster_replica_no_failover: bool = yes_no(False, aliases=("cluster-slave-no-failover",))
+    cluster_replica_no_failover: bool = yes_no(
+        default=False, aliases=("cluster-slave-no-failover",)
+    )
     cluster_migration_barrier: int = number(1)
-    cluster_allow_replica_migration: bool = yes_no(True)
-    cluster_require_full_coverage: bool = yes_no(True)
-    cluster_allow_reads_when_down: bool = yes_no(False)
-    cluster_allow_pubsubshard_when_down: bool = yes_no(True)
+    cluster_allow_replica_migration: bool = yes_no(default=True)
+    cluster_require_full_coverage: bool = yes_no(default=True)
+    cluster_allow_reads_when_down: bool = yes_no(default=False)
+    cluster_allow_pubsubshard_when_down: bool = yes_no(default=True)
     cluster_slot_stats_enabled: frozenset[str] = special(
         SlotMetrics(),
         frozenset(),
@@ -537,15 +552,15 @@ class Settings:
     tls_auth_clients: str = choice("yes", "no yes optional")
     tls_auth_clients_user: str = choice("off", "CN URI off")
     tls_auto_reload_interval: int = number(0)  # from Valkey
-    tls_replication: bool = yes_no(False)
-    tls_cluster: bool = yes_no(False)
+    tls_replication: bool = yes_no(default=False)
+    tls_cluster: bool = yes_no(default=False)
     tls_protocols: str = optional()
     tls_ciphers: str = optional()
     tls_ciphersuites: str = optional(
         note="Needs Python 3.15 or later; before that, it is an error if tls-port is set."
     )
-    tls_prefer_server_ciphers: bool = yes_no(False)
-    tls_session_caching: bool = yes_no(True)
+    tls_prefer_server_ciphers: bool = yes_no(default=False)
+    tls_session_caching: bool = yes_no(default=True)
     tls_session_cache_size: int = number(20 * _KB, note=_OPENSSL_CACHE)
     tls_session_cache_timeout: int = number(300, note=_OPENSSL_CACHE)
 

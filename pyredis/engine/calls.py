@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pyredis.protocol.resp import NO_REPLY, encode_into
+from pyredis.protocol.resp import CRLF, NO_REPLY, encode_into
 from pyredis.protocol.specs.secrets import redacted
 
 if TYPE_CHECKING:
@@ -33,13 +33,15 @@ class Call(NamedTuple):
 
 
 def measure(
-    session: Session, entry: Entry, argv: list[bytes], reply: Any, spent_ns: int, is_nested: bool
+    session: Session, entry: Entry, argv: list[bytes], reply: Any, spent_ns: int, *, is_nested: bool
 ) -> Call:
     """Return a completed call with its sizes. This encodes the reply a second time."""
     pieces: list[bytes] = []
     if reply is not NO_REPLY:
         encode_into(pieces, reply, session.resp3)
-    request_bytes = len(str(len(argv))) + 3 + sum(len(str(len(a))) + len(a) + 5 for a in argv)
+    request_bytes = len(b"*%d\r\n" % len(argv))
+    for arg in argv:
+        request_bytes += len(b"$%d\r\n" % len(arg)) + len(arg) + len(CRLF)
     return Call(session, entry, argv, spent_ns, request_bytes, sum(map(len, pieces)), is_nested)
 
 
@@ -58,7 +60,9 @@ class CommandLog:
     """The latest calls that exceeded a threshold, newest first."""
 
     def __init__(self, config: Config, table: Table, ks: Keyspace) -> None:
-        self._config, self._table, self._ks = config, table, ks
+        self._config = config
+        self._table = table
+        self._ks = ks
         self.calls: deque[LoggedCall] = deque()
         self._next_number = 0
 
@@ -75,7 +79,8 @@ class CommandLog:
         ]
         if len(request) > args_max:
             shown[-1] = b"... (%d more arguments)" % (len(request) - args_max + 1)
-        time_s, peer = self._ks.now_ms // 1000, session.address.peer
+        time_s = self._ks.now_ms // 1000
+        peer = session.address.peer
         logged = LoggedCall(self._next_number, time_s, value, tuple(shown), peer, session.name)
         self.calls.appendleft(logged)
         self._next_number += 1
@@ -96,7 +101,9 @@ class CommandLogs:
         """Log a call if its request or its reply is too large."""
         if call.is_nested:
             return
-        config, session, argv = self._config, call.session, call.argv
+        config = self._config
+        session = call.session
+        argv = call.argv
         if 0 <= config.commandlog_request_larger_than <= call.request_bytes:
             limit = config.commandlog_large_request_max_len
             self.large_requests.add(session, argv, call.request_bytes, limit)

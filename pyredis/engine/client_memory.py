@@ -42,9 +42,12 @@ def bucket(size_bytes: int) -> int:
 
 def limit_of(setting: int, maxmemory: int) -> int:
     """Return the limit in bytes, 0 for none. A negative setting is a percentage of maxmemory."""
-    if setting == 0 or (setting < 0 and not maxmemory):
+    if setting > 0:
+        return max(LIMIT_MIN, setting)
+    percent = -setting
+    if not percent or not maxmemory:
         return 0
-    return max(LIMIT_MIN, setting if setting > 0 else maxmemory * -setting // 100)
+    return max(LIMIT_MIN, maxmemory * percent // 100)
 
 
 class ClientMemory:
@@ -60,17 +63,21 @@ class ClientMemory:
         self.sizes: dict[Session, int] = {}  # ordered by when each client entered its bucket
         self.total = 0
         self.stale: dict[Session, None] = {}  # was active since it was measured
-        self._sweep: list[Session] = []
+        self._sweep: list[Session] = []  # the clients that the cron has yet to measure
 
     def apply_settings(self) -> None:
         """Apply maxmemory-clients and maxmemory: at start, and whenever they have been set."""
         config = self._engine.config
         self.limit_bytes = limit_of(config.maxmemory_clients, config.maxmemory)
-        before, self.on = self.on, bool(self.limit_bytes or config.maxmemory)
-        if self.on != before:
-            self.sizes, self.stale, self.total = {}, {}, 0
-            for session in self._engine.sessions.values() if self.on else ():
-                self.measure(session)
+        is_needed = bool(self.limit_bytes or config.maxmemory)
+        if is_needed == self.on:
+            return
+        self.on = is_needed
+        self.sizes = {}
+        self.stale = {}
+        self.total = 0
+        if self.on:
+            self.measure_all()
 
     def measure(self, session: Session, more_bytes: int = 0) -> None:
         """Update a client's size, adding ``more_bytes`` that the session does not account for."""
@@ -99,6 +106,7 @@ class ClientMemory:
         """Measure all clients and return their total size in bytes. O(clients)."""
         sessions = self._engine.sessions.values()
         if not self.on:
+            # The first test only saves computing ``kind`` for an ordinary client.
             return sum(
                 [
                     each.memory_bytes()
@@ -157,7 +165,7 @@ class ClientMemory:
     def _evict(self) -> None:
         engine = self._engine
         order = [session for session in self.sizes if not session.no_evict]
-        order.sort(key=lambda session: -bucket(self.sizes[session]))
+        order.sort(key=lambda session: bucket(self.sizes[session]), reverse=True)
         for session in order:
             line = client_line(session, engine.monotonic_ms).decode("utf-8", "replace")
             engine.log("notice", f"Evicting client: {line}")

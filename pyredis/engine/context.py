@@ -69,7 +69,7 @@ class Context:
         key = (name, self.session.resp3)
         wire: Wire | None = memo.get(key)
         if wire is None:
-            wire = memo[key] = Wire([encode(make(), self.resp3)])
+            wire = memo[key] = Wire([encode(make(), resp3=self.resp3)])
         return wire
 
     def propagate(self, *argv: bytes, only: str = "") -> None:

@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal
 
 from pyredis.base.defects import Defects
 from pyredis.base.interfaces.machine import Address
@@ -127,16 +127,18 @@ class Engine(Hooks):
             clock.monotonic_ns,
         )
         self.jobs = JobRunner(defects, self._drop_failed, self._close_all)
-        self.run, self.run_for_client = self.jobs.run, self.jobs.run_for_client
-        self.end, self.on_exit = self.jobs.end, self.jobs.on_exit
+        self.run = self.jobs.run
+        self.run_for_client = self.jobs.run_for_client
+        self.end = self.jobs.end
+        self.on_exit = self.jobs.on_exit
         self.config_path: str | None = None
         self.arguments: list[str] = []
         self.ctx = Context(self, config, self.ks, rng)
         self.slow_ns = self.slowlog_ns = 10_000_000  # slow_ns also covers the latency monitor
         self.limits_normal_output = False  # the output of normal clients counts toward a limit
         self.with_output: list[Session] = []
-        self.running: Session | None = None
-        self.deferred: list[tuple[Session, bytes]] = []
+        self.running: Session | None = None  # the client whose request is being run
+        self.deferred: list[tuple[Session, bytes]] = []  # messages that must follow its reply
         self.clock_ns = clock.monotonic_ns
         self.notify_flags: frozenset[str] = frozenset()
         self.attack_logged_ms = self.disk_error_logged_ms = -ATTACK_LOG_MS
@@ -204,7 +206,8 @@ class Engine(Hooks):
         if self.busy:
             return  # time is frozen while a script runs
         ks = self.ks
-        now_ms, monotonic_ms = self.clock.now_ms(), self.clock.monotonic_ns() // 1_000_000
+        now_ms = self.clock.now_ms()
+        monotonic_ms = self.clock.monotonic_ns() // 1_000_000
         if self.was_busy:
             self.was_busy = False
             for report in self.on_stall:
@@ -223,28 +226,27 @@ class Engine(Hooks):
 
         This corresponds to Redis' ``beforeSleep``.
         """
-        run, serving = self.run, self.unblocker
+        run = self.run
+        unblocker = self.unblocker
         if self.waiters.blocked:
-            run(serving.serve_timeouts)
-        if serving.ack_received:
-            run(serving.retry_after_ack)
+            run(unblocker.serve_timeouts)
+        if unblocker.ack_received:
+            run(unblocker.retry_after_ack)
         for job in self.on_timers.callbacks:
             run(job)
-        if serving.pause_lifted or self.pause.reasons:
-            run(serving.serve_paused)
+        if unblocker.pause_lifted or self.pause.reasons:
+            run(unblocker.serve_paused)
         if self.ks.work_pending:
             run(self.close_unit)
         if self.expire.needs_fast_cycle:
             run(self._expire, "fast")
-        if serving.resumed:
-            run(serving.resume)
+        if unblocker.resumed:
+            run(unblocker.resume)
         for job in self.before_reply.callbacks:
             run(job)
 
     def cron(self) -> None:
-        """Run the periodic tasks. The network layer calls this ``hz`` times per second,
-        in a batch.
-        """
+        """Run the periodic tasks. The shell calls this ``hz`` times per second, in a batch."""
         if self.switches.cron_paused:
             return
         self.run(self._expire, "slow")
@@ -262,13 +264,16 @@ class Engine(Hooks):
 
     def deadline_ms(self) -> int | None:
         """Return the monotonic time by which a batch must run even without input, or None."""
-        blocked, serving = self.waiters.blocked, self.unblocker
-        is_due = blocked and (self.lazyfree.awaited or serving.pause_lifted)
-        if serving.resumed or serving.preempted or is_due:
+        blocked = self.waiters.blocked
+        unblocker = self.unblocker
+        is_due = blocked and (self.lazyfree.awaited or unblocker.pause_lifted)
+        if unblocker.resumed or unblocker.preempted or is_due:
             return self.ks.monotonic_ms
         first_ms = self.pause.end_ms() if self.pause.reasons else None
         deadlines = self.deadlines.callbacks
-        for deadline in (*deadlines, self.waiters.next_deadline_ms) if blocked else deadlines:
+        if blocked:
+            deadlines += (self.waiters.next_deadline_ms,)
+        for deadline in deadlines:
             at_ms = deadline()
             if first_ms is None or (at_ms is not None and at_ms < first_ms):
                 first_ms = at_ms
@@ -413,9 +418,9 @@ class Engine(Hooks):
                 check_output(self, session)
                 self.queue_output(session)
 
-    def set_gate(self, order: GateOrder, gate: Gate, wanted: bool) -> None:
+    def set_gate(self, order: GateOrder, gate: Gate, *, wanted: bool) -> None:
         """Add or remove a check that every command must pass; ``order`` is its place among them."""
-        if self.gates.set(order, gate, wanted):
+        if self.gates.set(order, gate, wanted=wanted):
             self.refresh_all()
 
     @contextmanager
@@ -437,7 +442,7 @@ class Engine(Hooks):
         for job in self.on_data_replaced:
             self.run(job)
 
-    def close(self, session: Session, when: str = "reply") -> None:
+    def close(self, session: Session, when: Literal["reply", "now"] = "reply") -> None:
         """Ask the network layer to close a connection: "now", or after its output ("reply")."""
         if session.closing != "now":
             if not session.closing or when == "now":
@@ -468,9 +473,9 @@ class Engine(Hooks):
             self.logs.slow.add(session, argv, spent_us, limit)
             entry.slow = entry.slow.including(spent_us)
 
-    def observe_calls(self, callback: Callable[[Call], None], wanted: bool) -> None:
+    def observe_calls(self, callback: Callable[[Call], None], *, wanted: bool) -> None:
         """Add or remove a callback for every completed call; see ``calls.py`` for the cost."""
-        if self.on_call.set(0, callback, wanted):
+        if self.on_call.set(0, callback, wanted=wanted):
             self.refresh_all()
 
     def feed_monitors(self, session: Session, argv: list[bytes]) -> None:
@@ -516,7 +521,7 @@ class Engine(Hooks):
         ks.broadcast = self._queue_broadcast if self.tracking.prefixes else None
         ks.ignored = ignored_events(self.notify_flags)
         self.before_reply.set(
-            BeforeReplyOrder.TRACKING, self.tracking.end_batch, bool(self.tracking.clients)
+            BeforeReplyOrder.TRACKING, self.tracking.end_batch, wanted=bool(self.tracking.clients)
         )
 
     def _queue_broadcast(self, key: bytes) -> None:
@@ -545,7 +550,7 @@ class Engine(Hooks):
     def discard(self, session: Session) -> None:
         """Leave MULTI without executing, and forget the watched keys."""
         was_open = session.multi is not None
-        was_counted = session.multi_sizes[0] > 0 or len(session.watching) > 0
+        was_counted = session.multi_sizes.commands > 0 or len(session.watching) > 0
         session.end_transaction()
         session.dirty_exec = ""
         if session.watching:

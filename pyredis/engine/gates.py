@@ -17,10 +17,10 @@ healthy server therefore pays for one truth test.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.engine.sessions.session import REPLY_ON, Block, Gate, Session
-from pyredis.protocol.resp import NO_REPLY, QUEUED, Error
+from pyredis.protocol.resp import NO_REPLY, QUEUED, Error, Reply
 from pyredis.protocol.specs.registry import NOT_QUEUED
 
 if TYPE_CHECKING:
@@ -57,54 +57,62 @@ POSTPONED: Final = Block((), 0, NO_REPLY)
 """Returned instead of a reply to postpone the request until a pause ends or eviction catches up."""
 
 
-def require_auth(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def require_auth(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
     """Reject all commands but AUTH, HELLO, QUIT and RESET until the client authenticates."""
     if "no_auth" in entry.spec.flags:
         return None
     return Error("NOAUTH Authentication required.")
 
 
-def forbid_in_multi(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def forbid_in_multi(
+    engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+) -> Error | None:
     """Reject commands that are not allowed inside a transaction."""
     if "no_multi" in entry.spec.flags and not session.trusted:
         return Error("ERR Command not allowed inside a transaction")
     return None
 
 
-def script_busy(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def script_busy(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
     """Reject commands without the ``allow_busy`` flag while a script is over its time limit."""
     return None if "allow_busy" in entry.spec.flags else Error(engine.busy)
 
 
-def loading(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def loading(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
     """Reject commands without the ``loading`` flag while the dataset is being loaded."""
     if all("loading" in each.spec.flags for each, _ in requests_of(session, entry, argv)):
         return None
     return Error(LOADING)
 
 
-def replica_or_monitor(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def replica_or_monitor(
+    engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+) -> Error | None:
     """Reject commands that access keys on the connection of a replica or a monitor."""
     if flags_of(engine, session, entry, argv) & _KEY_ACCESS_FLAGS:
         return Error("ERR Replica can't interact with the keyspace")
     return None
 
 
-def rdb_save_failed(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def rdb_save_failed(
+    engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+) -> Error | None:
     """Reject writes and PING with MISCONF after an RDB save has failed."""
     if "write" in flags_of(engine, session, entry, argv) or entry.spec.name == "PING":
         return Error(MISCONF)
     return None
 
 
-def too_few_replicas(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def too_few_replicas(
+    engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+) -> Error | None:
     """Reject writes while fewer than ``min-replicas-to-write`` good replicas are connected."""
     if "write" in flags_of(engine, session, entry, argv):
         return Error(NOREPLICAS)
     return None
 
 
-def read_only(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def read_only(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
     """Reject writes on a read-only replica."""
     if "write" in flags_of(engine, session, entry, argv):
         if engine.config.close_on_replica_write:
@@ -113,7 +121,9 @@ def read_only(engine: Engine, session: Session, entry: Entry, argv: list[bytes])
     return None
 
 
-def redirect_to_primary(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def redirect_to_primary(
+    engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+) -> Error | None:
     """On a replica, redirect writes to the primary, and reads too unless READONLY was sent."""
     primary = engine.config.replicaof
     if primary is None:
@@ -124,14 +134,14 @@ def redirect_to_primary(engine: Engine, session: Session, entry: Entry, argv: li
     return None
 
 
-def link_down(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def link_down(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
     """Reject commands without the ``stale`` flag on a replica whose primary link is down."""
     if all("stale" in engine.flags_of(*each) for each in requests_of(session, entry, argv)):
         return None
     return Error(MASTERDOWN)
 
 
-def replica_disk_error(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def replica_disk_error(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Reply:
     """Stop the server if the primary sends a write while this replica cannot write to disk.
 
     With ``replica-ignore-disk-write-errors`` the write is applied instead. Both cases are logged.
@@ -151,14 +161,18 @@ def replica_disk_error(engine: Engine, session: Session, entry: Entry, argv: lis
     return NO_REPLY
 
 
-def async_loading(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def async_loading(
+    engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+) -> Error | None:
     """Reject ``no_async_loading`` commands while a new dataset loads and the old one is served."""
     if "no_async_loading" in flags_of(engine, session, entry, argv):
         return Error(LOADING)
     return None
 
 
-def subscribed_resp2(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def subscribed_resp2(
+    engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+) -> Error | None:
     """Restrict a RESP2 subscriber to the subscription commands, PING, QUIT and RESET."""
     if entry.spec.name in _SUBSCRIBED:
         return None
@@ -168,13 +182,13 @@ def subscribed_resp2(engine: Engine, session: Session, entry: Entry, argv: list[
     )
 
 
-def paused(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def paused(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Block | None:
     """Postpone a command that an active pause (such as CLIENT PAUSE) applies to."""
     flags = flags_of(engine, session, entry, argv)
     return POSTPONED if engine.pause.applies_to(flags) else None
 
 
-def queue_in_multi(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:
+def queue_in_multi(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Reply:
     """Queue a command inside MULTI. EXEC, DISCARD, MULTI, WATCH, QUIT and RESET run at once."""
     if session.multi is None or entry.spec.name in NOT_QUEUED:
         return None
@@ -218,19 +232,9 @@ def flags_of(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) 
     return flags
 
 
-def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
-    """Return the checks that a session's commands must pass in its current mode, in order."""
-    found: list[Any] = []
-    if session.trusted:
-        if session.restricted is not None:  # a Raft peer, which may send only its own commands
-            found.append(session.restricted)
-        if session.from_primary and (
-            GateOrder.SNAPSHOT in engine.gates or GateOrder.AOF in engine.gates
-        ):
-            found.append(replica_disk_error)
-        if session.multi is not None:
-            found.append(queue_in_multi)
-        return tuple(found)
+def _client_gates(engine: Engine, session: Session) -> tuple[Gate, ...]:
+    """Return the checks that a client's commands must pass in its current mode, in order."""
+    found: list[Gate] = []
     if engine.needs_password and not session.authenticated:
         found.append(require_auth)
     if session.multi is not None:
@@ -257,19 +261,34 @@ def gates_for(engine: Engine, session: Session) -> tuple[Any, ...]:
     return tuple(found)
 
 
+def _trusted_gates(engine: Engine, session: Session) -> tuple[Gate, ...]:
+    """Return the few checks for commands that were accepted earlier, as by the primary."""
+    found: list[Gate] = []
+    if session.restricted is not None:  # a Raft peer, which may send only its own commands
+        found.append(session.restricted)
+    if session.from_primary and (
+        GateOrder.SNAPSHOT in engine.gates or GateOrder.AOF in engine.gates
+    ):
+        found.append(replica_disk_error)
+    if session.multi is not None:
+        found.append(queue_in_multi)
+    return tuple(found)
+
+
 def set_gates(engine: Engine, session: Session) -> None:
     """Store the checks on a session's commands, and whether it needs the general path."""
-    gates = session.gates = gates_for(engine, session)
     is_observed = bool(engine.monitors or engine.on_call.callbacks)
     if session.trusted:
+        session.gates = _trusted_gates(engine, session)
         # The AOF loader has to see where a transaction ends.
-        session.is_special = is_observed if session.from_primary else bool(gates)
+        session.is_special = is_observed if session.from_primary else bool(session.gates)
     else:
+        session.gates = _client_gates(engine, session)
         session.is_special = (
             is_observed
             or session.is_import_source
             or session.reply_mode != REPLY_ON
-            or not _SPECIAL.isdisjoint(gates)
+            or not _SPECIAL.isdisjoint(session.gates)
         )
 
 
@@ -289,13 +308,28 @@ _SPECIAL: Final = frozenset((require_auth, loading, script_busy, replica_or_moni
 """The gates of the states in which replies, input limits or execution units follow other rules."""
 
 
+class PauseTerms(NamedTuple):
+    """The monotonic time at which a pause ends, and whether it holds more than writes."""
+
+    until_ms: int
+    all_commands: bool
+
+
+class PauseStrength(IntEnum):
+    """What the active pauses hold back, from the least to the most."""
+
+    NONE = 0
+    WRITES = 1
+    ALL = 2
+
+
 class Pause:
     """The active client pauses (CLIENT PAUSE, failovers), each with a reason and an end time."""
 
     __slots__ = ("reasons",)
 
     def __init__(self) -> None:
-        self.reasons: dict[str, tuple[int, bool]] = {}
+        self.reasons: dict[str, PauseTerms] = {}
 
     @property
     def active(self) -> bool:
@@ -303,24 +337,24 @@ class Pause:
         return bool(self.reasons)
 
     @property
-    def strength(self) -> int:
-        """The strictest active pause: 0 for none, 1 for writes only, 2 for all commands."""
-        return max((1 + whole for _, whole in self.reasons.values()), default=0)
+    def strength(self) -> PauseStrength:
+        """What the strictest active pause holds back."""
+        if any(terms.all_commands for terms in self.reasons.values()):
+            return PauseStrength.ALL
+        return PauseStrength.WRITES if self.reasons else PauseStrength.NONE
 
     @property
     def pauses_writes(self) -> bool:
         """Whether writes are paused, which also suspends expiry and eviction."""
         return bool(self.reasons)
 
-    def set(self, reason: str, until_ms: int, all_commands: bool) -> None:
-        """Pause until a monotonic time. An existing pause for ``reason`` can only be extended or
-        made stricter.
-        """
+    def set(self, reason: str, until_ms: int, *, all_commands: bool) -> None:
+        """Pause until a monotonic time. A pause for ``reason`` only gets longer or stricter."""
         before = self.reasons.get(reason)
         if before is not None:
-            until_ms = max(until_ms, before[0])
-            all_commands = all_commands or before[1]
-        self.reasons[reason] = (until_ms, all_commands)
+            until_ms = max(until_ms, before.until_ms)
+            all_commands = all_commands or before.all_commands
+        self.reasons[reason] = PauseTerms(until_ms, all_commands)
 
     def clear(self, reason: str) -> None:
         """End the pause that was set for ``reason``, if any."""
@@ -328,11 +362,11 @@ class Pause:
 
     def end_ms(self) -> int | None:
         """Return the earliest end time of a pause, or None if there is no pause."""
-        return min((until for until, _ in self.reasons.values()), default=None)
+        return min((terms.until_ms for terms in self.reasons.values()), default=None)
 
     def expire(self, now_ms: int) -> bool:
         """Remove the pauses that have ended, and return whether there were any."""
-        over = [reason for reason, (until, _) in self.reasons.items() if until <= now_ms]
+        over = [reason for reason, terms in self.reasons.items() if terms.until_ms <= now_ms]
         for reason in over:
             del self.reasons[reason]
         return bool(over)
@@ -344,7 +378,7 @@ class Pause:
         under a full pause even CLIENT UNPAUSE waits, and inside MULTI a write waits before it is
         queued.
         """
-        if any(all_commands for _, all_commands in self.reasons.values()):
+        if self.strength is PauseStrength.ALL:
             return True
         return bool(self.reasons) and not _WRITE_FLAGS.isdisjoint(flags)
 

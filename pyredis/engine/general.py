@@ -127,7 +127,7 @@ def _reject(engine: Engine, session: Session, entry: Entry | None, error: Error)
 
 
 def call(
-    engine: Engine, session: Session, entry: Entry, argv: list[bytes], is_retry: bool = False
+    engine: Engine, session: Session, entry: Entry, argv: list[bytes], *, is_retry: bool = False
 ) -> Any:
     """Run a command that has passed all checks, and return its reply, which may be an ``Error``.
 
@@ -309,7 +309,7 @@ def drain(engine: Engine, session: Session, requests_min: int = 0) -> None:
         # The parser accepts only small requests from a client that has yet to authenticate.
         is_authenticated = session.authenticated or not engine.needs_password
         try:
-            argv = reader.next(bulk_max_bytes, is_authenticated)
+            argv = reader.next(bulk_max_bytes, authenticated=is_authenticated)
         except ProtocolError as error:
             _reject_protocol_error(engine, session, error)
             return

@@ -44,9 +44,7 @@ class TimerOrder(IntEnum):
 
 
 class BeforeReplyOrder(IntEnum):
-    """The order of the callbacks in ``Engine.before_reply``. Each may create work for the later
-    ones.
-    """
+    """The order in ``Engine.before_reply``. Each callback may create work for the later ones."""
 
     ACKS = 0  # ask replicas for their offsets
     MEMORY = 1  # evict keys
@@ -68,10 +66,8 @@ class OrderedHook(Generic[T]):
         self.callbacks: tuple[T, ...] = ()
         self.positions: tuple[int, ...] = ()
 
-    def set(self, position: int, callback: T, wanted: bool) -> bool:
-        """Add ``callback`` at position ``position``, or remove it; return whether that changed
-        anything. O(n).
-        """
+    def set(self, position: int, callback: T, *, wanted: bool) -> bool:
+        """Add ``callback`` at a position, or remove it; return whether that is a change. O(n)."""
         entry = position, callback
         if wanted == (entry in self._entries):
             return False
@@ -102,10 +98,9 @@ class Hooks:
         self.on_call: OrderedHook[Callable[[Call], None]] = OrderedHook()  # see observe_calls
         self.on_connect: list[Callable[[Session], None]] = []
         self.on_disconnect: list[Callable[[Session], None]] = []
-        # Called, respectively, when a pause ends, when the dataset is replaced, and with the
-        # number of milliseconds for which a long command stalled the server.
         self.on_pause_end: list[Job] = []
         self.on_data_replaced: list[Job] = []
+        # Called with the number of milliseconds for which a long command has stalled the server.
         self.on_stall: list[Callable[[int], None]] = []
         # Called if a command of the primary fails, with the session, its name and the error.
         self.on_primary_error: Callable[[Session, str, Error], None] | None = None

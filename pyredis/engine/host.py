@@ -71,9 +71,7 @@ class Host:
         return MemoryUse()
 
     def lua_bytes(self, measured: int) -> int:
-        """Return the memory size to report for Lua: ``measured``, or a constant in the
-        simulator.
-        """
+        """Return the size to report for Lua: ``measured``, or a constant in the simulator."""
         return measured
 
     def cpu(self) -> CpuUse:
@@ -94,7 +92,7 @@ class Host:
         """Block the whole server for ``duration_s`` seconds."""
         raise Error(_NO_PROCESS)
 
-    def dial(self, host: str, port: int, timeout_ms: int, tls: bool = False) -> Line:
+    def dial(self, host: str, port: int, timeout_ms: int, *, tls: bool = False) -> Line:
         """Open a blocking connection to another server; ``timeout_ms`` applies to each operation.
 
         Raises LookupError if the host name is unknown, and OSError if the connection fails.

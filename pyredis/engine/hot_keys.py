@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from heapq import nlargest
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.keyspace import Keyspace
@@ -78,33 +78,47 @@ class Options:
     slots: frozenset[int] = frozenset()
 
 
+class Observe(Protocol):
+    """The type of ``Engine.observe_calls``."""
+
+    def __call__(self, callback: Callable[[Call], None], *, wanted: bool) -> None:
+        """Add or remove a callback for every completed call."""
+
+
 class HotKeys:
     """One tracking session. The constructor starts it.
 
-    ``observe`` is ``Engine.observe_calls``. ``slot_of`` is given in a cluster.
+    ``slot_of`` is given in a cluster.
     """
 
     def __init__(
         self,
         ks: Keyspace,
         host: Host,
-        observe: Callable[[Callable[[Call], None], bool], None],
+        observe: Observe,
         clock_ns: Callable[[], int],
         options: Options,
         slot_of: Callable[[bytes], int] | None,
     ) -> None:
-        self._ks, self._host, self._observe = ks, host, observe
-        self._clock_ns, self._slot_of = clock_ns, slot_of
+        self._ks = ks
+        self._host = host
+        self._observe = observe
+        self._clock_ns = clock_ns
+        self._slot_of = slot_of
         self.options = options
-        self.by_cpu, self.by_net = HeavyHitters(), HeavyHitters()
-        self.overall, self.selected, self.sampled = Usage(), Usage(), Usage()
+        self.by_cpu = HeavyHitters()
+        self.by_net = HeavyHitters()
+        self.overall = Usage()
+        self.selected = Usage()
+        self.sampled = Usage()
         self.key_bytes = 0  # the traffic that was attributed to keys
         self.started_unix_ms = ks.now_ms
-        self._started_ms, self._started_cpu = ks.monotonic_ms, host.cpu()
+        self._started_ms = ks.monotonic_ms
+        self._started_cpu = host.cpu()
         self.is_active = True
         self.own_ns = 0  # the time that tracking itself has taken
         self.duration_ms = self.user_ms = self.system_ms = 0
-        observe(self._timed_record, True)
+        observe(self._timed_record, wanted=True)
 
     def update(self) -> None:
         """Bring the duration and the CPU times up to date; stop if the duration is over."""
@@ -121,7 +135,7 @@ class HotKeys:
     def stop(self) -> None:
         """Stop tracking, and keep the results."""
         self.is_active = False
-        self._observe(self._timed_record, False)
+        self._observe(self._timed_record, wanted=False)
 
     def _is_over(self) -> bool:
         return 0 < 1000 * self.options.duration_s <= self._ks.monotonic_ms - self._started_ms
@@ -137,7 +151,8 @@ class HotKeys:
             return
         if not call.is_nested:
             self.overall.add(call)
-        keys, options = call.entry.keys(call.argv), self.options
+        keys = call.entry.keys(call.argv)
+        options = self.options
         if not keys or "pubsub" in call.entry.spec.flags:
             return
         if self._slot_of and options.slots and self._slot_of(keys[0]) not in options.slots:

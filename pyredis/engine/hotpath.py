@@ -48,6 +48,7 @@ def serve(
     engine: Engine,
     inputs: Iterable[tuple[Session, bytes]],
     failed: Callable[[Session], None],
+    *,
     plain_only: bool = False,
 ) -> bytes:
     """Process each ``(session, input)`` pair, as ``Engine.feed`` describes.
@@ -58,8 +59,11 @@ def serve(
 
     This is one long function because each extra call would add 5 % to the cost of a GET.
     """
-    ks, ctx, clock_ns = engine.ks, engine.ctx, engine.clock_ns
-    entries, unit = engine.table.plain, ks.unit
+    ks = engine.ks
+    ctx = engine.ctx
+    clock_ns = engine.clock_ns
+    entries = engine.table.plain
+    unit = ks.unit
     end_ns = 0  # of a pipeline's time slice
     served = parsed = 0
     for session, data in inputs:
@@ -91,7 +95,8 @@ def serve(
                 is_pipeline = True
                 end_ns = clock_ns() + TIME_SLICE_NS
                 if not (requests or plain_only) and _is_one_word(session, rest):
-                    requests, rest = [[rest[:-2]]], b""
+                    requests = [[rest[:-2]]]
+                    rest = b""
             session.requests += len(requests)
             parsed += len(requests)
             start_ns = clock_ns()
@@ -196,7 +201,8 @@ def serve(
                     start_ns = clock_ns()
                     continue
                 now_ns = clock_ns()
-                spent_ns, start_ns = now_ns - start_ns, now_ns
+                spent_ns = now_ns - start_ns
+                start_ns = now_ns
                 session.calls += 1
                 entry.duration_ns += spent_ns
                 entry.latency[spent_ns.bit_length()] += 1

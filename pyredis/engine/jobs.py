@@ -67,7 +67,7 @@ class JobRunner:
         self.defects.report(what, f" for addr={session.address.peer}")
         self._drop(session)
 
-    def end(self, status: int, send_replies: bool = True) -> None:
+    def end(self, status: int, *, send_replies: bool = True) -> None:
         """Stop the server with this exit status. Later calls do nothing.
 
         Pending replies are still sent, unless ``send_replies`` is False, which means that they may

@@ -64,15 +64,15 @@ def check_output(engine: Engine, session: Session) -> None:
     if kind == "replica" and hard:
         # A partial resynchronization can send the whole backlog at once.
         hard = max(hard, engine.config.repl_backlog_size)
-    left = session.unsent_bytes  # of earlier batches
-    held = left + session.held_bytes + session.output_bytes()
+    earlier_bytes = session.unsent_bytes  # what is left of earlier batches
+    held = earlier_bytes + session.held_bytes + session.output_bytes()
     if (replica := session.replica) is not None and replica.is_buffering:
         # As in Redis, the snapshot does not count: one large value would prevent every full sync.
-        held = left = replica.buffered_bytes
+        held = earlier_bytes = replica.buffered_bytes
     too_long = False
     if not soft or held <= soft:
         session.obuf_soft_since_ms = None
-    elif session.obuf_soft_since_ms is None or not left:
+    elif session.obuf_soft_since_ms is None or not earlier_bytes:
         session.obuf_soft_since_ms = engine.monotonic_ms  # restarts if earlier output was read
     else:
         too_long = engine.monotonic_ms - session.obuf_soft_since_ms > soft_s * 1000
@@ -94,7 +94,7 @@ def cap_reply_elements(engine: Engine, session: Session, count: int) -> int:
     """
     if session.in_script or session.from_primary:
         return count  # the reply does not go to an output buffer
-    hard: int = getattr(engine.config.client_output_buffer_limit, session.kind)[0]
+    hard: int = getattr(engine.config.client_output_buffer_limit, session.kind).hard_bytes
     return min(count, hard // _ELEMENT_BYTES_MIN + 1) if hard else count
 
 

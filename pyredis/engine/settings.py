@@ -43,8 +43,9 @@ def apply_settings(engine: Engine) -> None:
             ks.access_policy = "lrm" if config.maxmemory_policy.endswith("lrm") else "lru"
 
     def sizes() -> None:
-        lowest = config.commandlog_request_larger_than, config.commandlog_reply_larger_than
-        engine.observe_calls(engine.logs.record_sizes, max(lowest) >= 0)
+        logs_requests = config.commandlog_request_larger_than >= 0
+        logs_replies = config.commandlog_reply_larger_than >= 0
+        engine.observe_calls(engine.logs.record_sizes, wanted=logs_requests or logs_replies)
 
     def lazy_expire() -> None:
         engine.ks.lazy_expire_unlink = config.lazyfree_lazy_expire
@@ -53,8 +54,8 @@ def apply_settings(engine: Engine) -> None:
         engine.tracking.keys_max = config.tracking_table_max_keys
 
     def output() -> None:
-        limits = *config.client_output_buffer_limit.normal, config.maxmemory_clients
-        engine.limits_normal_output = any(limits)
+        has_buffer_limit = any(config.client_output_buffer_limit.normal)
+        engine.limits_normal_output = has_buffer_limit or config.maxmemory_clients != 0
 
     for names, apply in (
         (("client-output-buffer-limit", "maxmemory-clients"), output),

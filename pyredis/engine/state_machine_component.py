@@ -78,11 +78,11 @@ class StateMachineComponent:
             self.save_error = ""
             self.link_actions += action.then
 
-    def schedule(self, wanted: bool = True) -> None:
+    def schedule(self, *, wanted: bool = True) -> None:
         """Add or remove the hooks that call ``catch_up`` after each batch and at each deadline."""
         self._due_ms = self.deadline() if wanted else None
-        self.engine.on_timers.set(TimerOrder.LINKS, self.catch_up, wanted)
-        self.engine.deadlines.set(0, self._next_deadline, wanted)
+        self.engine.on_timers.set(TimerOrder.LINKS, self.catch_up, wanted=wanted)
+        self.engine.deadlines.set(0, self._next_deadline, wanted=wanted)
 
     def catch_up(self) -> None:
         """Deliver a ``Tick`` if the state machine's deadline has arrived."""

@@ -55,7 +55,8 @@ class Stats:
         counting by code stops until CONFIG RESETSTAT.
         """
         self.total_errors += 1
-        code, errors = error.code, self.errors
+        code = error.code
+        errors = self.errors
         if code in errors or (len(errors) < _ERROR_KINDS_MAX and _TOO_MANY not in errors):
             errors[code] += 1
         elif _TOO_MANY not in errors:

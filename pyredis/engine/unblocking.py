@@ -67,7 +67,8 @@ class Unblocker:
     def serve_timeouts(self) -> None:
         """Serve blocked clients whose timeout or retry time has come, or whose flush is done."""
         engine = self._engine
-        waiters, monotonic_ms = engine.waiters, engine.monotonic_ms
+        waiters = engine.waiters
+        monotonic_ms = engine.monotonic_ms
         if engine.lazyfree.awaited:
             self._run_lazyfree()
         for session in waiters.due_for_retry(monotonic_ms):
@@ -154,7 +155,8 @@ class Unblocker:
 
     def _serve_key(self, db: Database, key: bytes) -> None:
         """Retry the clients blocked on a key, for as long as its value can serve any."""
-        engine, waiters = self._engine, self._engine.waiters
+        engine = self._engine
+        waiters = self._engine.waiters
         for session in waiters.queue(db, key):
             # A key that was created already expired counts as missing but is not deleted here.
             value = None if db.is_expired(key) else unpacked(db.data.get(key))
@@ -229,10 +231,10 @@ class Unblocker:
         engine.queue_output(session)
         return True
 
-    def set_pause(self, reason: str, until_ms: int, all_commands: bool) -> None:
+    def set_pause(self, reason: str, until_ms: int, *, all_commands: bool) -> None:
         """Pause all clients' writes, or all commands, until the monotonic time ``until_ms``."""
         engine = self._engine
-        engine.pause.set(reason, until_ms, all_commands)
+        engine.pause.set(reason, until_ms, all_commands=all_commands)
         engine.refresh_all()
 
     def lift_pause(self, reason: str) -> None:

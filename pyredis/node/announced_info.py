@@ -85,6 +85,21 @@ def _valkey_line(line: str) -> str:
     return f"{_VALKEY_NAMES.get(name, name)}:{value}"
 
 
+def _pause_fields(engine: Engine) -> Iterator[str]:
+    """Yield the lines that describe the strictest pause, and among equal ones the longest."""
+    pauses = engine.pause.reasons
+    name = actions = "none"
+    left_ms = 0
+    if pauses:
+        reason = max(pauses, key=lambda why: (pauses[why].all_commands, pauses[why].until_ms, why))
+        name = _PAUSE_REASONS.get(reason, "failover_in_progress")
+        actions = "all" if pauses[reason].all_commands else "write"
+        left_ms = max(0, pauses[reason].until_ms - engine.monotonic_ms)
+    yield f"paused_reason:{name}"
+    yield f"paused_actions:{actions}"
+    yield f"paused_timeout_milliseconds:{left_ms}"
+
+
 def _valkey_fields(title: str, engine: Engine) -> Iterator[str]:
     """Yield the lines that only Valkey has in a section."""
     if title == "# Server":
@@ -93,13 +108,7 @@ def _valkey_fields(title: str, engine: Engine) -> Iterator[str]:
         if not engine.config.availability_zone:  # otherwise the section has the field already
             yield "availability_zone:"
     elif title == "# Clients":
-        # The strictest pause is reported, and among equal ones the longest.
-        pauses = [(is_all, end, why) for why, (end, is_all) in engine.pause.reasons.items()]
-        is_all, end_ms, reason = max(pauses, default=(False, 0, ""))
-        name = _PAUSE_REASONS.get(reason, "failover_in_progress")
-        yield f"paused_reason:{name if pauses else 'none'}"
-        yield f"paused_actions:{'all' if is_all else 'write' if pauses else 'none'}"
-        yield f"paused_timeout_milliseconds:{max(0, end_ms - engine.monotonic_ms)}"
+        yield from _pause_fields(engine)
     elif title == "# CPU":
         yield f"used_active_time_main_thread:{engine.stats.cycles_ns / 1e9:.6f}"
     yield from (f"{name}:0" for name in _UNUSED_IN_VALKEY.get(title, "").split())

@@ -38,16 +38,18 @@ class CompatibilitySampler:
 
     def _apply_settings(self) -> None:
         is_wanted = self._engine.config.cluster_compatibility_sample_ratio > 0
-        self._engine.set_gate(GateOrder.REDIRECT, self._count, is_wanted)
+        self._engine.set_gate(GateOrder.REDIRECT, self._count, wanted=is_wanted)
 
     def _count(self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> None:
         name = entry.spec.name
-        count = int(name == "SWAPDB" or any(db for _, db in named_databases(name, argv)))
+        stats = engine.stats
+        if name == "SWAPDB" or any(db != 0 for _, db in named_databases(name, argv)):
+            stats.cluster_incompatible_ops += 1
         if engine.rng.random() * 100 < engine.config.cluster_compatibility_sample_ratio:
-            count += self._crosses_slots(session, entry, argv)
+            if self._crosses_slots(session, entry, argv):
+                stats.cluster_incompatible_ops += 1
             if name in ("SORT", "SORT_RO"):
-                count += len([*cross_slot_sort_options(*argv[1:])])
-        engine.stats.cluster_incompatible_ops += count
+                stats.cluster_incompatible_ops += len(list(cross_slot_sort_options(*argv[1:])))
 
     def _crosses_slots(self, session: Session, entry: Entry, argv: list[bytes]) -> bool:
         requests = requests_of(session, entry, argv)

@@ -82,7 +82,8 @@ def _plain(number: float) -> str:
 
 def _server(node: Node) -> Text:
     engine = node.engine
-    config, host = engine.config, engine.host
+    config = engine.config
+    host = engine.host
     now_us = engine.clock.now_us()
     uptime_s = (engine.monotonic_ms - engine.started_ms) // 1000
     yield f"redis_version:{engine.release.redis_version}\r\n"
@@ -118,7 +119,7 @@ def _server(node: Node) -> Text:
         yield f"availability_zone:{config.availability_zone.translate(_UNSAFE)}\r\n"
     if node.shutdown.end_ms is not None:
         yield f"shutdown_in_milliseconds:{max(0, node.shutdown.end_ms - engine.monotonic_ms)}\r\n"
-    binds = ",bind=".join(("", *config.bind))
+    binds = "".join([f",bind={address}" for address in config.bind])
     if config.port:
         yield f"listener0:name=tcp{binds},port={config.port}\r\n"
     if config.unixsocket:
@@ -131,7 +132,8 @@ def _clients(node: Node) -> Text:
     engine = node.engine
     kinds = []  # of the clients that may be replicas or subscribers
     input_max = output_max = active = 0
-    running, recent_ms = engine.running, engine.monotonic_ms - _ACTIVE_MS
+    running = engine.running
+    recent_ms = engine.monotonic_ms - _ACTIVE_MS
     for each in engine.sessions.values():
         if each.last_ms > recent_ms and each.inputs:
             active += 1
@@ -148,7 +150,8 @@ def _clients(node: Node) -> Text:
     on_removal: set[tuple[int, bytes]] = set()
     for each in waiters.blocked:
         if (state := each.blocked) is not None:
-            with_timeout += bool(state.block.deadline_ms)
+            if state.block.deadline_ms:
+                with_timeout += 1
             if state.block.on_removal:
                 on_removal.update((state.db.index, key) for key in state.block.keys)
     watched = sum([len(db.watched) for db in engine.ks.dbs]) if engine.watches.sessions else 0
@@ -171,7 +174,8 @@ def _clients(node: Node) -> Text:
 
 
 def _memory(node: DataNode) -> Text:
-    engine, view = node.engine, Overview(node)
+    engine = node.engine
+    view = Overview(node)
     config = engine.config
     return (
         _memory_used(view, node.memory.peak_time_s, engine.host.memory_total_bytes),
@@ -233,7 +237,8 @@ def _memory_used(view: Overview, peak_time_s: int, total: int) -> str:
 
 
 def _memory_of_scripts(view: Overview, scripting: Scripting) -> str:
-    vm_total, scripts = view.eval_vm + view.function_vm, view.eval_scripts + view.functions
+    vm_total = view.eval_vm + view.function_vm
+    scripts = view.eval_scripts + view.functions
     return (
         f"used_memory_lua:{view.eval_vm}\r\n"
         f"used_memory_vm_eval:{view.eval_vm}\r\n"
@@ -253,14 +258,16 @@ def _memory_of_scripts(view: Overview, scripting: Scripting) -> str:
 
 def _persistence(node: DataNode) -> Text:
     saver = node.saver
-    aside, report = node.replication.async_loading, node.child.report
-    loading = saver.loading or aside
+    async_loading = node.replication.async_loading
+    report = node.child.report
+    loading = saver.loading or async_loading
     last_load = loading or saver
-    aof, rewriter = node.aof, node.aof.rewriter
+    aof = node.aof
+    rewriter = node.aof.rewriter
     keys_total = node.child.keys if node.child.purpose else 0
     yield (
         f"loading:{_BIT[saver.loading is not None]}\r\n"
-        f"async_loading:{_BIT[aside is not None]}\r\n"
+        f"async_loading:{_BIT[async_loading is not None]}\r\n"
         f"current_cow_peak:{report.cow_peak_bytes}\r\n"
         f"current_cow_size:{report.cow_bytes}\r\n"
         f"current_cow_size_age:{node.child.report_age_s}\r\n"
@@ -312,13 +319,15 @@ def _persistence(node: DataNode) -> Text:
 
 
 def _threads(node: Node) -> Text:
-    clients, stats = len(node.engine.sessions), node.engine.stats
+    clients = len(node.engine.sessions)
+    stats = node.engine.stats
     yield f"io_thread_0:clients={clients},reads={stats.reads},writes={stats.writes}\r\n"
 
 
 def _stats(node: Node) -> Text:
     engine = node.engine
-    stats, pubsub = engine.stats, engine.pubsub
+    stats = engine.stats
+    pubsub = engine.pubsub
     counters = defaultdict(int, node.info_counters())  # 0 if the node lacks the component
     calls = commands_ns = 0
     slow_calls = slow_sum_us = slow_max_us = 0
@@ -382,7 +391,8 @@ def _stats(node: Node) -> Text:
 
 
 def _traffic(node: Node, counters: Mapping[str, int], calls: int) -> str:
-    stats, metrics = node.engine.stats, node.metrics
+    stats = node.engine.stats
+    metrics = node.metrics
     return (
         f"total_connections_received:{stats.connections}\r\n"
         f"total_commands_processed:{calls}\r\n"
@@ -419,7 +429,8 @@ def _removals(engine: Engine, counters: Mapping[str, int]) -> str:
 
 
 def _event_loop(node: Node, commands_ns: int) -> str:
-    stats, metrics = node.engine.stats, node.metrics
+    stats = node.engine.stats
+    metrics = node.metrics
     cycle_us = metrics.cycle_ns.per_second / 1000 / (metrics.cycles.per_second or 1)
     return (
         f"eventloop_cycles:{stats.cycles}\r\n"
@@ -438,7 +449,9 @@ def _event_loop(node: Node, commands_ns: int) -> str:
 def _replication(node: DataNode) -> Text:
     engine = node.engine
     role = node.replication
-    primary, replica, history = role.primary, role.replica, role.history
+    primary = role.primary
+    replica = role.replica
+    history = role.history
     monotonic_ms = engine.monotonic_ms
     yield f"role:{'slave' if role.address is not None else 'master'}\r\n"
     if role.address is not None:
@@ -459,7 +472,8 @@ def _replication(node: DataNode) -> Text:
         )
         if replica.syncing:
             transfer = replica.transfer
-            total, read = max(0, transfer.size), transfer.received_bytes
+            total = max(0, transfer.size)
+            read = transfer.received_bytes
             yield (
                 f"master_sync_total_bytes:{total}\r\n"
                 f"master_sync_read_bytes:{read}\r\n"

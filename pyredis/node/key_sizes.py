@@ -18,9 +18,13 @@ from typing import TYPE_CHECKING, Final
 from pyredis.data.datatypes.registry import BY_CLASS, type_of
 
 if TYPE_CHECKING:
-    from pyredis.data.keyspace.database import Value
+    from pyredis.data.keyspace.database import Database, Value
     from pyredis.node.node import DataNode
 
+Histograms = dict[str, Counter[int]]
+"""For each name in the section, the number of keys by the bit length of their size."""
+
+_UNITS: Final = ("", "K", "M", "G", "T")
 _COLLECTIONS: Final = {b"list": "lists", b"set": "sets", b"zset": "zsets", b"hash": "hashes"}
 _LENGTHS: Final = {b"string": "strings_sizes"} | {
     name: f"{plural}_items" for name, plural in _COLLECTIONS.items()
@@ -31,31 +35,44 @@ _SAMPLES: Final = 5  # elements per collection, as for MEMORY USAGE
 
 def key_sizes(node: DataNode) -> Iterator[str]:
     """Yield the lines of the section."""
-    with_memory = node.engine.config.key_memory_histograms
     for db in node.engine.ks.dbs:
-        histograms: defaultdict[str, Counter[int]] = defaultdict(Counter)
-        by_class: defaultdict[type, list[Value]] = defaultdict(list)
-        strings = [0] * 64
-        for value in db.data.values():
-            if type(value) is bytes:  # the most common class is visited only once
-                strings[len(value).bit_length()] += 1
-            else:
-                by_class[type(value)].append(value)
-        histograms[_LENGTHS[b"string"]] += Counter(dict(enumerate(strings)))
-        for kind, values in by_class.items():  # so that the loops over the values run in C
-            record = BY_CLASS[kind]
-            if record.name in _LENGTHS:
-                for size, count in Counter(map(record.length, values)).items():
-                    histograms[_LENGTHS[record.name]][size.bit_length()] += count
-        for key, value in db.data.items() if with_memory else ():
-            record = type_of(value)
-            if record.name in _MEMORY:
-                size_bytes = len(key) + record.memory_bytes(value, _SAMPLES)
-                histograms[_MEMORY[record.name]][size_bytes.bit_length()] += 1
-        for name in (*_LENGTHS.values(), *_MEMORY.values()):
-            if counts := sorted(histograms[name].items()):
-                bins = ",".join(f"{_lower_bound(bits)}={count}" for bits, count in counts)
-                yield f"db{db.index}_distrib_{name}:{bins}\r\n"
+        histograms = _length_histograms(db)
+        if node.engine.config.key_memory_histograms:
+            histograms |= _memory_histograms(db)
+        for name, histogram in histograms.items():
+            if histogram:
+                bins = [f"{_lower_bound(bits)}={histogram[bits]}" for bits in sorted(histogram)]
+                yield f"db{db.index}_distrib_{name}:{','.join(bins)}\r\n"
+
+
+def _length_histograms(db: Database) -> Histograms:
+    """Count the strings by their length, and the collections by their number of elements."""
+    histograms: Histograms = {name: Counter() for name in _LENGTHS.values()}
+    by_class: defaultdict[type, list[Value]] = defaultdict(list)
+    strings = [0] * 64
+    for value in db.data.values():
+        if type(value) is bytes:  # the most common class is visited only once
+            strings[len(value).bit_length()] += 1
+        else:
+            by_class[type(value)].append(value)
+    histograms[_LENGTHS[b"string"]] += Counter(dict(enumerate(strings)))  # drops the empty bins
+    for kind, values in by_class.items():  # so that the loops over the values run in C
+        record = BY_CLASS[kind]
+        if record.name in _LENGTHS:
+            for size, count in Counter(map(record.length, values)).items():
+                histograms[_LENGTHS[record.name]][size.bit_length()] += count
+    return histograms
+
+
+def _memory_histograms(db: Database) -> Histograms:
+    """Count the collections by the memory that they use."""
+    histograms: Histograms = {name: Counter() for name in _MEMORY.values()}
+    for key, value in db.data.items():
+        record = type_of(value)
+        if record.name in _MEMORY:
+            size_bytes = len(key) + record.memory_bytes(value, _SAMPLES)
+            histograms[_MEMORY[record.name]][size_bytes.bit_length()] += 1
+    return histograms
 
 
 def _lower_bound(bits: int) -> str:
@@ -63,4 +80,4 @@ def _lower_bound(bits: int) -> str:
     if not bits:
         return "0"
     unit, exponent = divmod(bits - 1, 10)
-    return f"{1 << exponent}{' KMGT'[unit].strip()}"
+    return f"{1 << exponent}{_UNITS[unit]}"

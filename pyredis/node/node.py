@@ -79,7 +79,8 @@ class Node:
 
     def reset_stats(self) -> None:
         """Reset the counters that INFO reports (CONFIG RESETSTAT)."""
-        engine, ks = self.engine, self.engine.ks
+        engine = self.engine
+        ks = self.engine.ks
         engine.stats.reset()
         engine.expire.reset_stats()
         engine.lazyfree.reset_stats()
@@ -151,7 +152,9 @@ class DataNode(Node):
 
     def info_counters(self) -> dict[str, int]:
         """Return the counters of replication, eviction, scripting and forks for INFO stats."""
-        evictor, replication, primary = self.evictor, self.replication, self.replication.primary
+        evictor = self.evictor
+        replication = self.replication
+        primary = self.replication.primary
         return {
             "total_net_repl_input_bytes": replication.received_bytes,
             "total_net_repl_output_bytes": primary.sent_bytes,
@@ -197,6 +200,6 @@ class DataNode(Node):
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
         """Persist the data and return the exit status. Raises Error on failure, unless forced."""
         self.replication.primary.log_lagging_replicas()
-        self.saver.prepare_exit(wanted.save, wanted.nosave, wanted.force)
+        self.saver.prepare_exit(save=wanted.save, nosave=wanted.nosave, force=wanted.force)
         # An AOF write failure that broke the fsync guarantee has already stopped the server.
-        return int(self.aof.has_unsynced_writes)
+        return 1 if self.aof.has_unsynced_writes else 0

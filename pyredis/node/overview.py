@@ -13,12 +13,18 @@ class Overview:
 
     def __init__(self, node: DataNode) -> None:
         """Measure a node's memory use. O(clients + databases)."""
-        memory, replication, scripting = node.memory, node.replication, node.scripting
+        memory = node.memory
+        replication = node.replication
+        scripting = node.scripting
         reading = memory.read()
-        self.used, self.held, self.resident = reading.used, reading.held, reading.resident
-        self.peak, self.startup = memory.peak_bytes, memory.startup_bytes
+        self.used = reading.used
+        self.held = reading.held
+        self.resident = reading.resident
+        self.peak = memory.peak_bytes
+        self.startup = memory.startup_bytes
         self.not_counted = reading.not_counted
-        self.tables, self.tables_bytes = reading.tables, reading.tables_bytes
+        self.tables = reading.tables
+        self.tables_bytes = reading.tables_bytes
         self.keys = reading.keys
         self.clients = reading.clients
         if replication.stream.session is not None:  # the link to the primary
@@ -28,8 +34,10 @@ class Overview:
             self.replicas += replica.session.memory_bytes()
         self.backlog = replication.primary.backlog_bytes
         self.aof_buffer = node.aof.feed.buffered_bytes
-        self.eval_vm, self.function_vm = scripting.eval_vm_bytes, scripting.function_vm_bytes
-        self.eval_scripts, self.functions = scripting.scripts_bytes, scripting.functions_bytes
+        self.eval_vm = scripting.eval_vm_bytes
+        self.function_vm = scripting.function_vm_bytes
+        self.eval_scripts = scripting.scripts_bytes
+        self.functions = scripting.functions_bytes
         self.overhead = reading.overhead
         self.dataset = max(0, self.used - self.overhead)  # key names and values
         self.dataset_percent = percent(self.dataset, self.used - self.startup)

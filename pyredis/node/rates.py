@@ -8,6 +8,7 @@ Source: the instantaneous metrics of Redis' INFO.
 
 from __future__ import annotations
 
+import math
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -79,9 +80,10 @@ class Metrics:
         self.cycle_ns.sample(stats.cycles_ns, elapsed_ms)
         cycles = _increase(self._cycles, stats.cycles)
         if cycles:
-            mean = -(-_increase(self._commands, commands) // cycles)
+            mean = math.ceil(_increase(self._commands, commands) / cycles)
             self.commands_per_cycle_max = max(self.commands_per_cycle_max, mean)
-        self._commands, self._cycles = commands, stats.cycles
+        self._commands = commands
+        self._cycles = stats.cycles
 
 
 def _increase(before: int, now: int) -> int:

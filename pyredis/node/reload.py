@@ -18,14 +18,16 @@ _NO_DISK: Final = "ERR this server has no disk"
 
 
 def reload_snapshot(
-    node: DataNode, save: bool = True, flush: bool = True, merge: bool = False
+    node: DataNode, *, save: bool = True, flush: bool = True, merge: bool = False
 ) -> None:
     """Write the RDB file (if ``save``) and load it. Raises Error on failure.
 
     Without ``flush``, the file's keys are added to the existing ones. A duplicate key is then an
     error, unless ``merge`` allows replacing it.
     """
-    engine, saver, replication = node.engine, node.saver, node.replication
+    engine = node.engine
+    saver = node.saver
+    replication = node.replication
     file = saver.place()
     if save and not saver.write_file():
         raise Error("ERR")
@@ -34,7 +36,7 @@ def reload_snapshot(
             loading = Loading(saver, source)
             while loading.step() is not None:
                 pass
-            dataset = saver.install_dataset(loading, flush, merge)
+            dataset = saver.install_dataset(loading, flush=flush, merge=merge)
     except (LoadError, OSError) as error:
         for line in str(error).split("\n"):
             engine.log("warning", line)
@@ -52,7 +54,9 @@ def reload_aof(node: DataNode) -> None:
 
     On failure, restores the previous dataset and raises Error.
     """
-    engine, saver, aof = node.engine, node.saver, node.aof
+    engine = node.engine
+    saver = node.saver
+    aof = node.aof
     folder = aof.files.folder
     if folder is None:
         raise Error(_NO_DISK)
@@ -70,7 +74,10 @@ def reload_aof(node: DataNode) -> None:
 
 
 def _replay_aof(node: DataNode, folder: Disk) -> None:
-    engine, saver, aof, dbs = node.engine, node.saver, node.aof, node.engine.ks.dbs
+    engine = node.engine
+    saver = node.saver
+    aof = node.aof
+    dbs = node.engine.ks.dbs
     restore_functions = saver.functions.undo()
     engine.own_writes.begin_stream()  # replaying the AOF is not a local write
     contents = [db.clear() for db in dbs]

@@ -95,8 +95,8 @@ class Shutdown:
     def _wait_until(self, end_ms: int | None) -> None:
         """Check the replicas after every batch until ``end_ms``; None stops the checks."""
         self.end_ms = end_ms
-        self._engine.on_timers.set(TimerOrder.SHUTDOWN, self._check, end_ms is not None)
-        self._engine.deadlines.set(0, self._deadline, end_ms is not None)
+        self._engine.on_timers.set(TimerOrder.SHUTDOWN, self._check, wanted=end_ms is not None)
+        self._engine.deadlines.set(0, self._deadline, wanted=end_ms is not None)
 
     def _deadline(self) -> int | None:
         return self.end_ms

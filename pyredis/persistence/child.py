@@ -81,7 +81,9 @@ class ChildManager:
         self.forks += 1
         self.fork_us = fork_ns // 1000
         engine.latency.add("fork", fork_ns, engine.now_ms)
-        self.purpose, self.process_id, self._on_end = purpose, process_id, on_end
+        self.purpose = purpose
+        self.process_id = process_id
+        self._on_end = on_end
         self.killed = False
         self._since_ms = engine.monotonic_ms
         self.keys = sum(len(db.data) for db in engine.ks.dbs)
@@ -115,10 +117,12 @@ class ChildManager:
         end = self.children.poll()
         report = self.children.report
         if report != self.report:
-            self.report, self._report_ms = report, self._engine.monotonic_ms
+            self.report = report
+            self._report_ms = self._engine.monotonic_ms
         if end is not None:
             on_end, self._on_end = self._on_end, lambda end: None
-            self.purpose, self.process_id = "", 0
+            self.purpose = ""
+            self.process_id = 0
             self._release_copy()
             try:
                 on_end(end)

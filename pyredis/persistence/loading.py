@@ -33,10 +33,10 @@ _SKIPPED_SHOWN: Final = 10
 class LoadError(Exception):
     """An error that prevents loading a file. The message is one or two lines for the log."""
 
-    def __init__(self, text: str, content: str = "", is_permanent: bool = False) -> None:
+    def __init__(self, text: str, content: str = "", *, is_permanent: bool = False) -> None:
         """Create the error with the log message ``text``.
 
-        ``content_error`` describes what is invalid in the data; it is empty for truncation and
+        ``content`` describes what is invalid in the data; it is empty for truncation and
         checksum errors. ``is_permanent`` means that the file is intact but contains something this
         server does not support, so retrying cannot help.
         """
@@ -53,7 +53,7 @@ class Loading:
     """
 
     def __init__(
-        self, saver: Saver, file: Input | None = None, keeps_expired: bool = False
+        self, saver: Saver, file: Input | None = None, *, keeps_expired: bool = False
     ) -> None:
         """Prepare to load an RDB file.
 
@@ -69,8 +69,8 @@ class Loading:
             engine.config,
             len(engine.ks.dbs),
             drop_before_ms,
-            engine.config.rdbchecksum and not engine.switches.checksums_ignored,
-            engine.config.sanitize_dump_payload == "yes",
+            checks=engine.config.rdbchecksum and not engine.switches.checksums_ignored,
+            strict=engine.config.sanitize_dump_payload == "yes",
         )
         self.total_bytes = file.size if file is not None else 0
         self.loaded_bytes = 0
@@ -142,7 +142,8 @@ class Loading:
 
         The wait is nonzero only if key-load-delay is set. Raises LoadError.
         """
-        config, clock_ns = self._engine.config, self._engine.clock_ns
+        config = self._engine.config
+        clock_ns = self._engine.clock_ns
         slice_bytes = config.loading_process_events_interval_bytes
         until_bytes = self.loaded_bytes + slice_bytes
         until_ns = clock_ns() + SLICE_NS
@@ -159,8 +160,7 @@ class Loading:
             self.feed(chunk)
             if clock_ns() >= until_ns or self.loaded_bytes >= until_bytes:
                 self._log_progress()
-                delay_us = delay if delay >= 0 else -1 / delay
-                return (self.keys - keys) * delay_us / 1e6 if delay else 0.0
+                return (self.keys - keys) * key_delay_us(delay) / 1e6 if delay else 0.0
         return None
 
     def feed(self, chunk: bytes) -> None:
@@ -173,7 +173,7 @@ class Loading:
         finally:
             self._log_metadata()
 
-    def finish(self, flush: bool = True, merge: bool = False) -> Dataset:
+    def finish(self, *, flush: bool = True, merge: bool = False) -> Dataset:
         """Complete the load, install the file's function libraries and return the staged dataset.
 
         With ``flush``, the libraries replace all existing ones. Otherwise a key or library that
@@ -186,13 +186,17 @@ class Loading:
             raise _load_error(error) from error
         finally:
             self._log_metadata(at_end=True)
-        twice = None if flush or merge else dataset.find_conflict(engine.ks)
-        if twice is not None:
-            raise LoadError(f"RDB has duplicated key {_shown(twice)}")
+        duplicate = None if flush or merge else dataset.find_conflict(engine.ks)
+        if duplicate is not None:
+            raise LoadError(f"RDB has duplicated key {_shown(duplicate)}")
         functions = self._saver.functions
         if dataset.functions or (flush and functions.texts()):
+            policy = Policy.APPEND
+            if flush:
+                policy = Policy.FLUSH
+            elif merge:
+                policy = Policy.REPLACE
             try:
-                policy = Policy.FLUSH if flush else Policy.REPLACE if merge else Policy.APPEND
                 functions.put_all(dataset.functions, policy)
             except Error as error:
                 reason = error.text.decode("utf-8", "backslashreplace")
@@ -205,7 +209,7 @@ class Loading:
         if self._file is not None:
             self._file.close()
 
-    def _log_metadata(self, at_end: bool = False) -> None:
+    def _log_metadata(self, *, at_end: bool = False) -> None:
         """Log the file's metadata (version, age, memory usage) once it has been read."""
         aux = self._loader.dataset.aux
         if self._metadata_logged or not (at_end or _LAST_AUX in aux):
@@ -236,7 +240,8 @@ class Loading:
 
 def log_summary(engine: Engine, dataset: Dataset) -> None:
     """Log the summary of a completed RDB load, including skipped and corrected keys."""
-    skipped, warnings = dataset.skipped_keys, dataset.warnings
+    skipped = dataset.skipped_keys
+    warnings = dataset.warnings
     if not engine.config.hide_user_data_from_log:
         for name in skipped[:_SKIPPED_SHOWN]:
             engine.log("notice", f"rdbLoadObject skipping empty key: {_shown(name)}")
@@ -256,6 +261,14 @@ def log_summary(engine: Engine, dataset: Dataset) -> None:
     engine.log("notice", f"Done loading RDB, {counts}.")
 
 
+def key_delay_us(setting: int) -> float:
+    """Return the delay for each key under key-load-delay or rdb-key-save-delay.
+
+    A negative setting -n stands for one n-th of a microsecond.
+    """
+    return setting if setting >= 0 else -1 / setting
+
+
 def progress_line(percent: float, keys: int, loaded_bytes: int, seconds: float) -> str:
     """Format the progress line that is logged periodically during a load."""
     rate = loaded_bytes / _MEGABYTE / seconds
@@ -272,13 +285,13 @@ def eta_s(elapsed_s: int, loaded_bytes: int, total_bytes: int) -> int:
 def _load_error(error: RdbError) -> LoadError:
     """Convert an RdbError to a LoadError, using Redis' log message where one exists."""
     reason = error.reason
-    content = True
+    is_about_content = True
     if "unexpected end" in reason:
         phrase = "Short read or OOM loading DB. Unrecoverable error, aborting now.\n"
-        content = False
+        is_about_content = False
     elif "checksum" in reason:
         phrase = "RDB CRC error\n"
-        content = False
+        is_about_content = False
     elif "format version" in reason:
         phrase = f"Can't handle RDB format version {reason.rpartition(' ')[2]}\n"
     elif "signature" in reason:
@@ -288,8 +301,8 @@ def _load_error(error: RdbError) -> LoadError:
     at_key = "" if error.key is None else f", in key {_shown(error.key)}"
     return LoadError(
         f"{phrase}Internal error in RDB reading offset {error.offset}{at_key} -> {reason}",
-        reason + at_key if content else "",
-        isinstance(error, UnreadableError),
+        reason + at_key if is_about_content else "",
+        is_permanent=isinstance(error, UnreadableError),
     )
 
 

@@ -25,7 +25,7 @@ from pyredis.base.interfaces.system import ChildEnd, Disk, Input, Report
 from pyredis.engine.gates import GateOrder, rdb_save_failed
 from pyredis.persistence.aof.loading import AofLoading
 from pyredis.persistence.aof.manager import AofManager
-from pyredis.persistence.loading import LoadError, Loading, log_summary
+from pyredis.persistence.loading import LoadError, Loading, key_delay_us, log_summary
 from pyredis.persistence.rdb.dataset import Dataset
 from pyredis.persistence.rdb.writer import AccessData, Options, write
 from pyredis.persistence.snapshot import Snapshot
@@ -102,9 +102,7 @@ class Saver:
         self._covered = 0  # the value of ks.dirty that the last successful save covers
         # Hooks called after each background save with its file, or None if it produced none.
         self.on_save_end: list[Callable[[RdbFile | None], None]] = []
-        self.aux_providers: list[
-            Callable[[], dict[str, object]]
-        ] = []  # hooks that add RDB AUX fields
+        self.aux_providers: list[Callable[[], dict[str, object]]] = []  # they add AUX fields
         self.on_loaded: list[Callable[[Dataset], None]] = []  # hooks run after the startup load
         self.loading: Loading | AofLoading | None = None
         self.keys_loaded = 0
@@ -176,7 +174,7 @@ class Saver:
         self._saved(self.engine.ks.dirty)
         return True
 
-    def save_in_background(self, in_transaction: bool, may_wait: bool) -> str:
+    def save_in_background(self, *, in_transaction: bool, may_wait: bool) -> str:
         """Start or schedule a background save (BGSAVE) and return the status reply. Raises Error.
 
         With ``may_wait`` (BGSAVE SCHEDULE), the save is deferred if another kind of child is
@@ -223,7 +221,7 @@ class Saver:
             process_id = self.child.start("rdb", CHILD_TITLE, job, self._child_ended)
         except OSError as error:
             engine.log("warning", f"Can't save in background: fork: {error.strerror}")
-            self._set_status(False)
+            self._set_status(ok=False)
             return False
         engine.log("notice", f"Background saving started by pid {process_id}")
         self.running = BackgroundSave(process_id, engine.ks.dirty, file)
@@ -263,7 +261,9 @@ class Saver:
         with contextlib.suppress(OSError):
             file.disk.remove(file.name)
 
-    def prepare_exit(self, save: bool = False, nosave: bool = False, force: bool = False) -> None:
+    def prepare_exit(
+        self, *, save: bool = False, nosave: bool = False, force: bool = False
+    ) -> None:
         """Prepare for SHUTDOWN: kill the child, flush the AOF and write a final snapshot.
 
         The snapshot is written if ``save`` is set or save points are configured, unless ``nosave``
@@ -276,7 +276,7 @@ class Saver:
             self.kill_child()
             with contextlib.suppress(OSError):
                 self.running.file.disk.remove(_temporary(self.running.process_id))
-        self.aof.prepare_exit(force)
+        self.aof.prepare_exit(force=force)
         if self.loading is not None or nosave or not (save or self.engine.config.save):
             return
         if self.disk is None and not save:
@@ -314,7 +314,7 @@ class Saver:
                 file.name,
                 _temporary(process_id),
                 self.chunks(report, copy=copy),
-                config.rdb_save_incremental_fsync,
+                gradual=config.rdb_save_incremental_fsync,
             )
         except StoreError as error:
             self.engine.log("warning", str(error))
@@ -325,6 +325,7 @@ class Saver:
     def chunks(
         self,
         report: Report,
+        *,
         aof_base: bool = False,
         parts: Collection[str] = ALL,
         copy: Snapshot | None = None,
@@ -334,12 +335,11 @@ class Saver:
         ``parts`` selects what to include: "data", "functions" or both. ``aof_base`` marks the
         snapshot as the base file of an AOF. ``copy`` is written instead of the live data.
         """
-        engine, config = self.engine, self.engine.config
-        delay_us = float(config.rdb_key_save_delay)
-        if delay_us < 0:
-            delay_us = -1 / delay_us
-        done = 0
-        fresh = 0
+        engine = self.engine
+        config = self.engine.config
+        delay_us = key_delay_us(config.rdb_key_save_delay)
+        done = 0  # the keys of earlier chunks
+        fresh = 0  # the keys of the current chunk
 
         def on_key() -> None:
             nonlocal fresh
@@ -352,16 +352,16 @@ class Saver:
                 f"{config.rdb_version} (rdb-version) will refuse it.",
             )
 
-        marks = AccessData.NONE
+        access_data = AccessData.NONE
         if config.maxmemory_policy.endswith(("lru", "lrm")):
-            marks = AccessData.IDLE
+            access_data = AccessData.IDLE
         elif "lfu" in config.maxmemory_policy:
-            marks = AccessData.FREQUENCY
+            access_data = AccessData.FREQUENCY
         options = Options(
             version=config.rdb_version,
             compresses=config.rdbcompression,
             checksum=config.rdbchecksum,
-            access_data=marks,
+            access_data=access_data,
         )
         snapshot = copy or self.snapshot()
         functions = snapshot.functions if "functions" in parts else []
@@ -404,7 +404,8 @@ class Saver:
             self.scheduled = False
 
     def _check_save_points(self) -> None:
-        changes, age_ms = self.changes, self.engine.monotonic_ms - self._saved_ms
+        changes = self.changes
+        age_ms = self.engine.monotonic_ms - self._saved_ms
         for point in self.engine.config.save:
             if changes >= point.changes and age_ms > point.seconds * 1000 and self._may_try():
                 self.engine.log(
@@ -419,7 +420,8 @@ class Saver:
         )
 
     def _child_ended(self, end: ChildEnd) -> None:
-        engine, running = self.engine, self.running
+        engine = self.engine
+        running = self.running
         assert running is not None
         self.running = None
         self.on_child_exit()
@@ -428,21 +430,22 @@ class Saver:
             self._saved(running.dirty)
         elif not end.signal:
             engine.log("warning", "Background saving error")
-            self._set_status(False)
+            self._set_status(ok=False)
         else:
             engine.log("warning", f"Background saving terminated by signal {end.signal}")
             with contextlib.suppress(OSError):
                 running.file.disk.remove(_temporary(running.process_id))
             if not end.was_killed:
-                self._set_status(False)
+                self._set_status(ok=False)
         for job in self.on_save_end:
             engine.run(job, running.file if end.succeeded and not running.superseded else None)
 
     def _saved(self, dirty: int) -> None:
         """Record a successful save that covers the changes up to the counter value ``dirty``."""
         self._covered = max(self._covered, dirty)
-        self.last_save_s, self._saved_ms = self.now_s, self.engine.monotonic_ms
-        self._set_status(True)
+        self.last_save_s = self.now_s
+        self._saved_ms = self.engine.monotonic_ms
+        self._set_status(ok=True)
 
     # Refusing writes
 
@@ -452,13 +455,13 @@ class Saver:
         config = self.engine.config
         return bool(config.stop_writes_on_bgsave_error and config.save and not self.last_ok)
 
-    def _set_status(self, ok: bool) -> None:
+    def _set_status(self, *, ok: bool) -> None:
         self.last_ok = ok
         self.failures = 0 if ok else self.failures + 1
         self._apply_gate()
 
     def _apply_gate(self) -> None:
-        self.engine.set_gate(GateOrder.SNAPSHOT, rdb_save_failed, self.denies_writes)
+        self.engine.set_gate(GateOrder.SNAPSHOT, rdb_save_failed, wanted=self.denies_writes)
 
     # Loading
 
@@ -535,6 +538,7 @@ class Saver:
     def install_dataset(
         self,
         loading: Loading,
+        *,
         flush: bool = True,
         merge: bool = False,
         lazily: bool = False,
@@ -547,7 +551,7 @@ class Saver:
         validation and before the data changes; if it raises, nothing is changed. Raises LoadError.
         """
         restore_functions = self.functions.undo()
-        dataset = loading.finish(flush, merge)  # this installs the function libraries
+        dataset = loading.finish(flush=flush, merge=merge)  # this installs the function libraries
         try:
             commit()
         except BaseException:

@@ -24,7 +24,7 @@ class StoreError(Exception):
 
 
 def store(
-    disk: Disk, name: str, temporary: str, chunks: Iterable[bytes], gradual: bool = True
+    disk: Disk, name: str, temporary: str, chunks: Iterable[bytes], *, gradual: bool = True
 ) -> None:
     """Atomically replace the file ``name`` with ``chunks``, using the file ``temporary``.
 
@@ -64,7 +64,8 @@ def _fill(disk: Disk, temporary: str, chunks: Iterable[bytes], gradual: bool) ->
                 file.write(chunk)
                 unsynced_bytes += len(chunk)
                 if gradual and unsynced_bytes >= SYNC_INTERVAL_BYTES:
-                    step, unsynced_bytes = "fsync", 0
+                    step = "fsync"
+                    unsynced_bytes = 0
                     file.sync()
                     step = "write"
             step = "fsync"

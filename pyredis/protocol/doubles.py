@@ -69,8 +69,10 @@ def format_double(x: float) -> bytes:
     if magnitude <= _INTEGER_MAX:
         whole = floor(x)  # half the cost of int(x)
         if whole == x:
-            return b"%d" % whole if whole else b"-0" if copysign(1.0, x) < 0.0 else b"0"
-    elif x - x != 0.0:
+            if whole:
+                return b"%d" % whole
+            return b"-0" if copysign(1.0, x) < 0.0 else b"0"
+    elif not isfinite(x):
         return str(x).encode()  # inf, -inf, nan
     text = repr(x)
     if 1e-3 <= magnitude < 1e4 or ("." in text[-1 - _PLACES_MAX :] and "e" not in text):
@@ -103,9 +105,13 @@ def format_grisu(x: float) -> bytes:
     power, factor, fraction_bits = _grisu_power(exponent)
     low, middle, high = ((each * factor + 2**63) // 2**64 for each in (below, mantissa, above))
     low, high = low + 1, high - 1  # each product may be wrong by one
-    place, unit = 9, 10**9 * 2**fraction_bits  # the last digit counts units of 10**place
+    place = 9
+    unit = 10**9 * 2**fraction_bits  # the last digit counts units of 10**place
     while (digits := high // unit) * unit < low:
-        place, low, middle, high = place - 1, 10 * low, 10 * middle, 10 * high
+        place -= 1
+        low *= 10
+        middle *= 10
+        high *= 10
     while (digits - 1) * unit >= low and 2 * (digits * unit - middle) > unit:
         digits -= 1  # the next lower decimal is closer to x
     return _lay_out(f"{'-' if x < 0 else ''}{digits}e{place - power}").encode()
@@ -151,7 +157,7 @@ def parse_double(text: bytes) -> float:
         x = float(text)
     except ValueError:
         return _parse_unusual(text)
-    if x == 0.0 or x - x != 0.0 or text[0] <= 32 or text[-1] <= 32 or _UNDERSCORE in text:
+    if x == 0.0 or not isfinite(x) or text[0] <= 32 or text[-1] <= 32 or _UNDERSCORE in text:
         return _parse_unusual(text)
     return x
 
@@ -183,7 +189,7 @@ def _parse_unusual(text: bytes) -> float:
             x = float.fromhex(text.decode())
         except OverflowError:
             raise ValueError("number too large") from None
-    if x - x != 0.0 and number["inf"] is None:
+    if not isfinite(x) and number["inf"] is None:
         raise ValueError("number too large")
     if x == 0.0 and (number["hex"] or number["decimal"]).strip(b"0."):
         raise ValueError("number too small")
@@ -250,8 +256,8 @@ class LongDouble:
 
     def exceeds(self, other: LongDouble) -> bool:
         """Return whether this number is greater than ``other``. Either may be infinite."""
-        if not (self.finite and other.finite):
-            return self.mantissa * (not self.finite) > other.mantissa * (not other.finite)
+        if self.finite != other.finite:  # the sign of the infinite one decides
+            return other.mantissa < 0 if self.finite else self.mantissa > 0
         low = min(self.exponent, other.exponent)
         return self.mantissa << (self.exponent - low) > other.mantissa << (other.exponent - low)
 

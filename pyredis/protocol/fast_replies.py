@@ -96,7 +96,8 @@ def records(entries: Sequence[tuple[bytes, tuple[bytes, ...]]]) -> bytes:
     """Return the array of these stream entries, each an ID and its fields and values."""
     pieces = [b"*%d" % len(entries)]
     for entry_id, fields in entries:
-        size, count = len(entry_id), len(fields)
+        size = len(entry_id)
+        count = len(fields)
         pieces.append(b"\r\n*2")
         pieces.append(_NEXT_HEADS[size] if size < SMALL else b"\r\n$%d\r\n" % size)
         pieces.append(entry_id)

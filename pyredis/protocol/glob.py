@@ -41,11 +41,11 @@ from functools import cache, lru_cache
 from itertools import groupby
 from typing import Final
 
-Kind = int
+ByteSet = int
 """The set of bytes that a pattern element accepts, as a 256-bit mask."""
 
-_ANY: Final[Kind] = (1 << 256) - 1
-_CAPITALS: Final[Kind] = (1 << 26) - 1 << ord("A")
+_ANY: Final[ByteSet] = (1 << 256) - 1
+_CAPITALS: Final[ByteSet] = (1 << 26) - 1 << ord("A")
 _STAR, _QUESTION, _OPEN, _CLOSE, _ESCAPE, _CARET, _DASH = b"*?[]\\^-"
 _STARS_MAX: Final = 1000
 _SHORT: Final = 100  # patterns up to this many bytes are cached
@@ -53,8 +53,8 @@ _MANY: Final = 500  # with this many texts, compiling a regular expression pays 
 _UNION_MAX: Final = 100  # patterns that are combined into one regular expression
 _CHOICE: Final = re.compile(rb"[*?\[\\]")
 
-_EXACT: Final[tuple[Kind, ...]] = tuple(1 << byte for byte in range(256))
-_FOLDED: Final[tuple[Kind, ...]] = tuple(
+_EXACT: Final[tuple[ByteSet, ...]] = tuple(1 << byte for byte in range(256))
+_FOLDED: Final[tuple[ByteSet, ...]] = tuple(
     sum({1 << each for each in bytes([byte]).lower() + bytes([byte]).upper()})
     for byte in range(256)
 )
@@ -70,19 +70,20 @@ def _lower(byte: int) -> int:
     return byte + 32 if 65 <= byte <= 90 else byte
 
 
-def _range(low: int, high: int, nocase: bool) -> Kind:
+def _range(low: int, high: int, nocase: bool) -> ByteSet:
     if not nocase:
         return (1 << high + 1) - (1 << low)
     folded = max(0, (1 << _lower(high) + 1) - (1 << _lower(low))) & ~_CAPITALS
     return folded | folded >> 32 & _CAPITALS
 
 
-def _bracket(pattern: bytes, at: int, nocase: bool) -> tuple[Kind, int]:
+def _bracket(pattern: bytes, at: int, nocase: bool) -> tuple[ByteSet, int]:
     """Parse the bracket class whose content starts at `at`; return its byte set and its end."""
     end = len(pattern)
     plain = _FOLDED if nocase else _EXACT
     negated = at < end and pattern[at] == _CARET
-    at += negated
+    if negated:
+        at += 1
     accepted = 0
     while at < end:
         byte = pattern[at]
@@ -102,10 +103,11 @@ def _bracket(pattern: bytes, at: int, nocase: bool) -> tuple[Kind, int]:
     return (_ANY ^ accepted if negated else accepted), at
 
 
-def _elements(pattern: bytes, nocase: bool) -> Iterator[Kind | None]:
+def _elements(pattern: bytes, *, nocase: bool) -> Iterator[ByteSet | None]:
     """Yield the set of bytes that each position of a pattern matches; None for a run of ``*``."""
     plain = _FOLDED if nocase else _EXACT
-    at, end = 0, len(pattern)
+    at = 0
+    end = len(pattern)
     while at < end:
         byte = pattern[at]
         at += 1
@@ -127,12 +129,12 @@ def _elements(pattern: bytes, nocase: bool) -> Iterator[Kind | None]:
 # Matching
 
 
-def _is_exact(kind: Kind) -> bool:
+def _is_exact(kind: ByteSet) -> bool:
     """Return whether an element accepts exactly one byte."""
-    return kind & (kind - 1) == 0 != kind
+    return kind.bit_count() == 1
 
 
-def _text(kinds: list[Kind]) -> bytes:
+def _text(kinds: list[ByteSet]) -> bytes:
     """Return the literal string that a sequence of single-byte elements matches."""
     return bytes(kind.bit_length() - 1 for kind in kinds)
 
@@ -142,7 +144,7 @@ class _Literal:
 
     __slots__ = ("_text", "size")
 
-    def __init__(self, kinds: list[Kind]) -> None:
+    def __init__(self, kinds: list[ByteSet]) -> None:
         self.size = len(kinds)
         self._text = _text(kinds)
 
@@ -159,17 +161,19 @@ class _Literal:
 class _Choice:
     """A pattern segment with at least one element that is not a single literal byte."""
 
-    __slots__ = ("_sure", "_sure_at", "kinds", "size")
+    __slots__ = ("_anchor", "_anchor_at", "kinds", "size")
 
-    def __init__(self, kinds: list[Kind]) -> None:
+    def __init__(self, kinds: list[ByteSet]) -> None:
         self.size = len(kinds)
         self.kinds = kinds
-        self._sure, self._sure_at = b"", 0  # the longest literal run, and its offset
+        self._anchor = b""  # the longest literal run
+        self._anchor_at = 0
         at = 0
         for exact, group in groupby(kinds, _is_exact):
             part = list(group)
-            if exact and len(part) > len(self._sure):
-                self._sure, self._sure_at = _text(part), at
+            if exact and len(part) > len(self._anchor):
+                self._anchor = _text(part)
+                self._anchor_at = at
             at += len(part)
 
     def fits(self, text: bytes, at: int) -> bool:
@@ -179,10 +183,10 @@ class _Choice:
 
     def find(self, text: bytes, at: int, end: int) -> int:
         """Return the end index of the leftmost match within ``text[at:end]``, or -1."""
-        sure_at = text.find(self._sure, at + self._sure_at, end)
-        if sure_at < 0:
+        anchor_at = text.find(self._anchor, at + self._anchor_at, end)
+        if anchor_at < 0:
             return -1
-        at = sure_at - self._sure_at
+        at = anchor_at - self._anchor_at
         masks = _remembered_masks(self) if self.size <= _SHORT else _Masks(self)
         last = self.size - 1
         state = 0
@@ -212,7 +216,7 @@ class _Masks(dict[int, int]):
 _remembered_masks = lru_cache(maxsize=64)(_Masks)
 
 
-def _segment(kinds: list[Kind]) -> _Literal | _Choice:
+def _segment(kinds: list[ByteSet]) -> _Literal | _Choice:
     return _Literal(kinds) if all(map(_is_exact, kinds)) else _Choice(kinds)
 
 
@@ -222,8 +226,8 @@ class _Glob:
     __slots__ = ("_head", "_inner", "_kinds", "_size", "_tail", "_unread")
 
     def __init__(self, pattern: bytes, nocase: bool) -> None:
-        self._unread: Iterator[Kind | None] | None = _elements(pattern, nocase)
-        self._kinds: list[list[Kind]] = [[]]  # of each segment, as far as the pattern was read
+        self._unread: Iterator[ByteSet | None] | None = _elements(pattern, nocase=nocase)
+        self._kinds: list[list[ByteSet]] = [[]]  # of each segment, as far as the pattern was read
         self._size = 0  # elements parsed so far; no shorter text can match
         self._head: _Literal | _Choice
         self._inner: list[_Literal | _Choice]
@@ -269,7 +273,7 @@ class _Glob:
 # Many texts
 
 
-def _expression(kind: Kind) -> bytes:
+def _expression(kind: ByteSet) -> bytes:
     """Return a regular expression that matches one byte of the set ``kind``."""
     if _is_exact(kind):
         return re.escape(_text([kind]))
@@ -284,13 +288,13 @@ def _expression(kind: Kind) -> bytes:
     return b"[%b]" % ranges if kind else b"(?!)"
 
 
-def _translated(pattern: bytes, nocase: bool) -> bytes:
+def _translated(pattern: bytes, *, nocase: bool) -> bytes:
     """Return a regular expression for ``fullmatch`` with DOTALL that is equal to a short pattern.
 
     Inner segments are atomic groups, so matching never backtracks into them.
     """
     segments = [b""]
-    for kind in _elements(pattern, nocase):
+    for kind in _elements(pattern, nocase=nocase):
         if kind is None:
             segments.append(b"")
         else:
@@ -306,7 +310,7 @@ def _translated(pattern: bytes, nocase: bool) -> bytes:
 
 def _compiled(pattern: bytes, nocase: bool) -> Callable[[bytes], bool]:
     """Return a matcher based on a regular expression: slow to build, but faster per text."""
-    fullmatch = re.compile(_translated(pattern, nocase), re.DOTALL).fullmatch
+    fullmatch = re.compile(_translated(pattern, nocase=nocase), re.DOTALL).fullmatch
     return lambda text: fullmatch(text) is not None
 
 
@@ -327,7 +331,9 @@ def _simple(pattern: bytes) -> Callable[[bytes], bool] | None:
     return (lambda text: part in text) if part else bool
 
 
-def compile_glob(pattern: bytes, nocase: bool = False, texts: int = 1) -> Callable[[bytes], bool]:
+def compile_glob(
+    pattern: bytes, *, nocase: bool = False, texts: int = 1
+) -> Callable[[bytes], bool]:
     """Return a function that tests whether a byte string matches the pattern.
 
     Every pattern is valid. ``texts`` is the expected number of calls; a large number selects a
@@ -352,7 +358,7 @@ def compile_union(patterns: Iterable[bytes]) -> Callable[[bytes], object]:
     others: list[Callable[[bytes], object]] = []
     for pattern in patterns:
         if len(pattern) <= _SHORT and len(short) < _UNION_MAX:
-            short.append(_translated(pattern, False))
+            short.append(_translated(pattern, nocase=False))
         else:
             others.append(compile_glob(pattern))
     fullmatch = re.compile(b"|".join(short) if short else b"(?!)", re.DOTALL).fullmatch
@@ -371,20 +377,26 @@ def compile_search(names: Sequence[bytes]) -> Callable[[bytes], list[bytes]]:
     text = b"\0".join([*names, b""])
 
     @cache
-    def places_of(kind: Kind) -> int:
-        return int(text.translate(f"{kind:0256b}"[::-1].encode())[::-1] or b"0", 2)
+    def places_of(kind: ByteSet) -> int:
+        """Return a mask with bit i set if the set has byte i of the text."""
+        digit_of_byte = f"{kind:0256b}"[::-1].encode()
+        return int(text.translate(digit_of_byte)[::-1] or b"0", 2)
 
-    ends, inner = places_of(1), places_of(_ANY - 1)
+    nul = _EXACT[0]
+    ends = places_of(nul)  # of the names that have not been returned yet
+    inner = places_of(_ANY & ~nul)
     starts = inner & ~(inner << 1)
 
     def search(pattern: bytes) -> list[bytes]:
         nonlocal ends
         state = starts
-        for kind in _elements(pattern, True):
+        for kind in _elements(pattern, nocase=True):
             if kind is None:  # the carry of this sum runs to the end of each name
                 state |= (inner + (state & inner)) ^ inner
-            elif not (state := (state & places_of(kind & ~1)) << 1):
-                break
+            else:
+                state = (state & places_of(kind & ~nul)) << 1
+                if not state:
+                    break
         state &= ends
         ends ^= state
         found = re.finditer("1", f"{state:b}"[::-1]) if state else ()

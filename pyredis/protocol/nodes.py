@@ -72,7 +72,7 @@ def read_line(text: str) -> Line:
         frozenset(flags.split(",")),
         "" if primary_id == "-" else primary_id,
         int(epoch),
-        link == "connected",
+        is_linked=link == "connected",
         bus_port=int(bus_port or 0),
         hostname=extras.partition(",")[0],
     )
@@ -80,9 +80,12 @@ def read_line(text: str) -> Line:
         if not place.startswith("["):
             line.slots |= read_range(place)
             line.ranges += (place,)
-            continue
-        slot, arrow, other = place.strip("[]").partition("->-" if "->-" in place else "-<-")
-        (line.migrating if arrow == "->-" else line.importing)[int(slot)] = other
+        elif "->-" in place:
+            slot, _, target = place.strip("[]").partition("->-")
+            line.migrating[int(slot)] = target
+        else:
+            slot, _, source = place.strip("[]").partition("-<-")
+            line.importing[int(slot)] = source
     return line
 
 
@@ -101,7 +104,7 @@ def divide_slots(shard_count: int) -> list[tuple[int, int]]:
 
 
 def nodes_conf(
-    shards: Sequence[Sequence[InitialNode]], own_id: str, with_shard_ids: bool = True
+    shards: Sequence[Sequence[InitialNode]], own_id: str, *, with_shard_ids: bool = True
 ) -> str:
     """Return a ``nodes.conf`` with which node ``own_id`` starts as a member of a new cluster.
 
@@ -114,9 +117,13 @@ def nodes_conf(
         primary_id = shard[0].node_id
         extra = f",,shard-id={primary_id[::-1]}" if with_shard_ids else ""
         for node_id, host, port in shard:
-            flags, primary, slots = "slave", primary_id, ""
+            flags = "slave"
+            primary = primary_id
+            slots = ""
             if node_id == primary_id:
-                flags, primary, slots = "master", "-", f" {first}-{last}"
+                flags = "master"
+                primary = "-"
+                slots = f" {first}-{last}"
             if node_id == own_id:
                 flags = f"myself,{flags}"
             address = f"{host}:{port}@{port + BUS_PORT_OFFSET}{extra}"

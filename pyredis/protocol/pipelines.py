@@ -81,7 +81,8 @@ def parse_short(data: bytes) -> tuple[Requests, bytes]:
         pass
 
     requests: Requests = []
-    at, end = 0, count - 1  # the last line is not terminated
+    at = 0
+    end = count - 1  # the last line is not terminated
     try:
         while at < end:
             after = at + _LINES[lines[at]]

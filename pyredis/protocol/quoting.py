@@ -46,7 +46,8 @@ def split_args(line: bytes) -> list[bytes]:
     if _NEEDS_GRAMMAR.search(line) is None:
         return line.split()
     args: list[bytes] = []
-    position, end = 0, len(line)
+    position = 0
+    end = len(line)
     while position < end:
         found = _ARGUMENT.match(line, position)
         if found is None:

@@ -150,6 +150,7 @@ class RequestReader:
     def next(
         self,
         bulk_max_bytes: int = 512 * 1024 * 1024,
+        *,
         authenticated: bool = True,
     ) -> list[bytes] | None:
         """Return the next request, or None if it is incomplete. Raises ProtocolError."""
@@ -191,9 +192,7 @@ class RequestReader:
         self._dropped = 0
 
     def _line_end(self, mark: bytes, what: str) -> int:
-        """Return the index of the line's end, or -1 if incomplete. Raises ProtocolError if too
-        long.
-        """
+        """Return where the line ends, or -1 if incomplete. Raises ProtocolError if too long."""
         end = self._buffer.find(mark, self._pos)
         if mark == b"\n" and end >= 0 and self._buffer.find(0, self._pos, end) >= 0:
             end = -1  # as in Redis, a NUL byte hides the end of an inline request

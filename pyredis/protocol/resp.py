@@ -210,7 +210,7 @@ _LARGE_BYTES: Final = 4096  # a reply refers to a string of this size, instead o
 _RUN_MIN: Final = 8  # the fewest items for which ``fast_replies.strings`` is tried
 
 
-def encode(value: Reply, resp3: bool = False) -> bytes:
+def encode(value: Reply, *, resp3: bool = False) -> bytes:
     """Return the RESP encoding of a reply. Raises TypeError for an unsupported value."""
     out: list[bytes] = []
     encode_into(out, value, resp3)

@@ -543,7 +543,7 @@ class Primary:
         is_enabled = config.min_replicas_to_write > 0 and config.min_replicas_max_lag > 0
         applies = is_enabled and self.engine.role == "master"
         has_too_few = applies and self.good_replicas < config.min_replicas_to_write
-        self.engine.set_gate(GateOrder.REPLICAS, too_few_replicas, has_too_few)
+        self.engine.set_gate(GateOrder.REPLICAS, too_few_replicas, wanted=has_too_few)
 
     # Periodic tasks
 

@@ -211,7 +211,7 @@ class Replication(StateMachineComponent):
         self.guard.started(self.saver.disk)
         if self.guard.is_active and self.address is None:
             self._writable_ms = self.engine.monotonic_ms + WRITE_DELAY_MS
-            self.engine.set_gate(GateOrder.GUARD, self._delay_write, True)
+            self.engine.set_gate(GateOrder.GUARD, self._delay_write, wanted=True)
         if self.address is None:
             self.divergence.clear()  # an operator has restarted a diverged replica as a primary
         self.own_writes.reset()
@@ -225,7 +225,7 @@ class Replication(StateMachineComponent):
         """Reject the first writes on a primary that restarted empty; then remove this check."""
         is_over = engine.monotonic_ms >= self._writable_ms
         if is_over or self.address is not None or not self.guard.is_active:
-            engine.set_gate(GateOrder.GUARD, self._delay_write, False)
+            engine.set_gate(GateOrder.GUARD, self._delay_write, wanted=False)
         elif "write" in flags_of(engine, session, entry, argv):
             return Error(WRITE_REFUSAL)
         return None
@@ -309,10 +309,10 @@ class Replication(StateMachineComponent):
         """Enable or disable the READONLY, MASTERDOWN and LOADING checks for the current state."""
         engine, config = self.engine, self.engine.config
         is_replica = self.address is not None
-        engine.set_gate(GateOrder.ROLE, read_only, is_replica and config.replica_read_only)
+        engine.set_gate(GateOrder.ROLE, read_only, wanted=is_replica and config.replica_read_only)
         stale = is_replica and not self.link_up and not config.replica_serve_stale_data
-        engine.set_gate(GateOrder.LINK, link_down, stale)
-        engine.set_gate(GateOrder.LOADING, async_loading, self.async_loading is not None)
+        engine.set_gate(GateOrder.LINK, link_down, wanted=stale)
+        engine.set_gate(GateOrder.LOADING, async_loading, wanted=self.async_loading is not None)
         self.local_expiry.apply_settings()
 
     # The link to our primary
@@ -349,7 +349,7 @@ class Replication(StateMachineComponent):
             self._ack_requested = False
             self.perform(self.replica.ack(engine.monotonic_ms))
         if self.address is None and not self.failover.active:
-            self.schedule(False)
+            self.schedule(wanted=False)
 
     def _send_getack(self) -> None:
         """Send REPLCONF GETACK to the replicas.
@@ -358,7 +358,7 @@ class Replication(StateMachineComponent):
         """
         if self._getack_is_urgent or not self.engine.pause.active:
             self._getack_is_urgent = False
-            self.engine.before_reply.set(BeforeReplyOrder.ACKS, self._send_getack, False)
+            self.engine.before_reply.set(BeforeReplyOrder.ACKS, self._send_getack, wanted=False)
             if self.primary.replicas and self.address is None:
                 self.primary.append_to_stream(GETACK)
 
@@ -594,7 +594,7 @@ class Replication(StateMachineComponent):
 
         With ``urgent`` it is sent even during a client pause.
         """
-        self.engine.before_reply.set(BeforeReplyOrder.ACKS, self._send_getack, True)
+        self.engine.before_reply.set(BeforeReplyOrder.ACKS, self._send_getack, wanted=True)
         self._getack_is_urgent = self._getack_is_urgent or urgent
 
     def on_getack(self) -> None:

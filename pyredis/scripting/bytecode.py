@@ -46,10 +46,15 @@ _WORD: Final = Struct("=I")
 _FIXED_BYTES: Final = {0: 0, 1: 1, 3: 8}  # constants: nil, boolean, number
 _STRING: Final = 4
 
-_CALL, _TAILCALL, _SETLIST, _VARARG = 28, 29, 34, 37
+_CALL: Final = 28
+_TAILCALL: Final = 29
+_SETLIST: Final = 34
+_VARARG: Final = 37
 _OPCODE_AT: Final = 0 if _LITTLE else 3  # the byte of a word whose low 6 bits are the opcode
 _OPCODES: Final = bytes(byte & 0x3F for byte in range(256))
-_ORDINARY: Final = bytes(byte - (byte & 0x3F == _TAILCALL) for byte in range(256))
+_ORDINARY: Final = bytes(
+    byte & ~0x3F | _CALL if byte & 0x3F == _TAILCALL else byte for byte in range(256)
+)
 
 _IS_VARARG, _MAKES_ARG = 2, 4  # bits of a function's is_vararg byte
 _NAMED_SAFE: Final = 3
@@ -178,9 +183,7 @@ class _Rewriter:
             self._replace(start, self.at, _INT.pack(count) + prologue + ordinary)
 
     def _names(self, words_before: int) -> None:
-        """Adjust the debug information (line numbers, scopes of locals) for inserted
-        instructions.
-        """
+        """Adjust the line numbers and the scopes of locals for inserted instructions."""
         start = self.at
         count = self._int()
         if words_before:
@@ -191,8 +194,8 @@ class _Rewriter:
             self._skip_string()
             if words_before:
                 start_pc = self._int() + words_before
-                dead = self._int() + words_before
-                self._replace(self.at - 8, self.at, _INT.pack(start_pc) + _INT.pack(dead))
+                end_pc = self._int() + words_before
+                self._replace(self.at - 8, self.at, _INT.pack(start_pc) + _INT.pack(end_pc))
             else:
                 self.at += 8
         for _ in range(self._int()):

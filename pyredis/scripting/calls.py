@@ -219,9 +219,11 @@ class _Results:
         """Convert a command's reply to what Lua receives: one value, or a type tag and values."""
         if self._scripting.kill_error:
             return END, 0
-        kind, resp3 = type(reply), self._session.resp3
+        kind = type(reply)
+        resp3 = self._session.resp3
         if kind is dict and not resp3:
-            reply, kind = list(chain.from_iterable(reply.items())), list
+            reply = list(chain.from_iterable(reply.items()))
+            kind = list
         if kind is list:
             if len(reply) > _FEW and set(map(type, reply)) == _STRINGS:
                 return self._strings(reply)

@@ -89,14 +89,16 @@ class Libraries:
 
     def undo(self) -> Callable[[], None]:
         """Return a callback that restores the current libraries after a flush."""
-        libraries, functions = self.libraries, self.functions
+        libraries = self.libraries
+        functions = self.functions
 
         def restore_libraries() -> None:
-            self.libraries, self.functions = libraries, functions
+            self.libraries = libraries
+            self.functions = functions
 
         return restore_libraries
 
-    def load(self, text: bytes, replace: bool) -> bytes:
+    def load(self, text: bytes, *, replace: bool) -> bytes:
         """Load a library (FUNCTION LOAD) and return its name. Raises Error."""
         name, code = read_library(text)
         if name in self.libraries and not replace:

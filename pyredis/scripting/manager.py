@@ -146,7 +146,7 @@ class Scripting:
             self._functions = self._new_sandbox(for_functions=True)
         return self._functions
 
-    def _new_sandbox(self, for_functions: bool) -> Sandbox:
+    def _new_sandbox(self, *, for_functions: bool) -> Sandbox:
         with importing():
             from pyredis.scripting.api import make_api
             from pyredis.scripting.arithmetic import RandomNumbers
@@ -162,7 +162,11 @@ class Scripting:
             api = make_api(self, random_numbers)
             return api | {"command": calls.command, "call_table": calls.call_table}
 
-        return Sandbox(offer, for_functions, self.engine.config.lua_enable_deprecated_api)
+        return Sandbox(
+            offer,
+            for_functions=for_functions,
+            deprecated_api=self.engine.config.lua_enable_deprecated_api,
+        )
 
     def forget_functions(self) -> None:
         """Discard the Lua state of the function libraries, after they have been flushed."""
@@ -391,7 +395,8 @@ class Scripting:
         The first call logs a warning and makes the server busy. While a library is loading, the
         deadline is the FUNCTION LOAD timeout instead.
         """
-        run, engine = self.run, self.engine
+        run = self.run
+        engine = self.engine
         if self._loading is not None:
             self.kill_error = _LOAD_TIMEOUT
             return True
@@ -418,11 +423,12 @@ class Scripting:
         return bool(self.kill_error)
 
     def _end_busy_state(self) -> None:
-        self.engine.busy, self.engine.was_busy = "", True
+        self.engine.busy = ""
+        self.engine.was_busy = True
         self.engine.refresh_all()
         self.engine.log("warning", "The slow script has ended.")
 
-    def kill(self, function: bool) -> None:
+    def kill(self, *, function: bool) -> None:
         """Ask the running script to terminate (SCRIPT KILL, or FUNCTION KILL if ``function``).
 
         Raises Error if no script is running, if it has written, or if it is of the other kind.

@@ -9,7 +9,8 @@ if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Session
     from pyredis.scripting.sandbox import Sandbox
 
-REPLICATE_AOF, REPLICATE_REPLICAS = 1, 2
+REPLICATE_AOF = 1
+REPLICATE_REPLICAS = 2
 REPLICATE_ALL = REPLICATE_AOF | REPLICATE_REPLICAS
 
 WIRE, REPLIED, FAILED = range(1, 4)

@@ -71,6 +71,7 @@ class Sandbox:
     def __init__(
         self,
         offer: Callable[[Sandbox], dict[str, Callable[..., Any]]],
+        *,
         for_functions: bool,
         deprecated_api: bool = False,
     ) -> None:

@@ -59,7 +59,7 @@ def read_script(text: bytes) -> tuple[frozenset[str] | None, bytes]:
     for word in words[1:]:
         if not word.startswith(b"flags="):
             raise Error(b"ERR Unknown lua shebang option: " + word)
-        for name in word[6:].split(b","):
+        for name in word.removeprefix(b"flags=").split(b","):
             if not name:
                 continue
             if name.decode("latin-1") not in FLAGS:
@@ -73,9 +73,10 @@ def read_library(text: bytes) -> tuple[bytes, bytes]:
     if not text.startswith(b"#!"):
         raise Error("ERR Missing library metadata")
     words, code = _first_line(text, "ERR Invalid library metadata")
-    engine, name = words[0][2:], None
+    engine = words[0][2:]
+    name = None
     for word in words[1:]:
-        if not word[:5].lower() == b"name=":
+        if word[:5].lower() != b"name=":
             raise Error(b"ERR Invalid metadata value given: " + word)
         if name is not None:
             raise Error("ERR Invalid metadata value, name argument was given multiple times")

@@ -403,7 +403,7 @@ class SocketLinks(InProcessHost):
         node.after_batch = [self._perform_all]
         node.on_stop.append(self._close_all)
 
-    def dial(self, host: str, port: int, timeout_ms: int, tls: bool = False) -> Line:
+    def dial(self, host: str, port: int, timeout_ms: int, *, tls: bool = False) -> Line:
         """Open a blocking connection. Raises LookupError for an unknown host, or OSError."""
         if tls:
             raise Error(f"ERR {_NO_TLS}")

@@ -69,7 +69,7 @@ class Service(StateMachineComponent):
             Exit: lambda action: shell.exit(action.status),
         }
         self.schedule()
-        engine.before_reply.set(BeforeReplyOrder.AOF, self.flush, True)
+        engine.before_reply.set(BeforeReplyOrder.AOF, self.flush, wanted=True)
         engine.jobs.on_exit.append(self._end)
 
     @property

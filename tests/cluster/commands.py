@@ -61,4 +61,4 @@ def run(member: StubNode, *words: Any, resp3: bool = False) -> Any:
         reply = member.command(lambda: handler(member.cluster, *raw))
     except Error as error:
         reply = error
-    return parse_reply(encode(reply, resp3))[0]
+    return parse_reply(encode(reply, resp3=resp3))[0]

@@ -243,7 +243,10 @@ def test_encoded_slots_and_shards_equal_the_plain_ones(protocol: int) -> None:
     for slot in (1, 16383):
         client("CLUSTER", "ADDSLOTS", slot)
         for name, plain in (("SLOTS", status.slot_ranges), ("SHARDS", status.shards)):
-            assert client("CLUSTER", name) == parse_reply(encode(plain(cluster), protocol == 3))[0]
+            assert (
+                client("CLUSTER", name)
+                == parse_reply(encode(plain(cluster), resp3=protocol == 3))[0]
+            )
     script = "return {#redis.call('CLUSTER', 'SLOTS'), #redis.call('CLUSTER', 'SHARDS')}"
     assert client("EVAL", script, 0) == [5, 2]
 

@@ -239,10 +239,10 @@ def test_trim_some_matches_trim(node: int) -> None:
                     stream.append(number, (b"f", b"v"), node, 0)
                 stream.delete(4)
             removed = twins[0].trim_some(lambda _: True, length, 99, limit)
-            assert len(removed) == twins[1].trim_to_length(length, False, limit)
+            assert len(removed) == twins[1].trim_to_length(length, whole_nodes=False, limit=limit)
             assert list(twins[0]) == list(twins[1])
             removed = twins[0].trim_some(lambda _: True, 0, length, limit)
-            assert len(removed) == twins[1].trim_below(length, False, limit)
+            assert len(removed) == twins[1].trim_below(length, whole_nodes=False, limit=limit)
             assert list(twins[0]) == list(twins[1])
             assert twins[0].length == len(list(twins[0]))
 

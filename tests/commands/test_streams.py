@@ -58,7 +58,7 @@ class StreamModel(RuleBasedStateMachine):
     @rule(data=st.data(), whole_nodes=st.booleans(), limit=st.sampled_from([0, 3, 9]))
     def trim_below(self, data: Any, whole_nodes: bool, limit: int) -> None:
         min_id = data.draw(st.integers(0, self.stream.last_id + 1))
-        removed = self.stream.trim_below(min_id, whole_nodes, limit)
+        removed = self.stream.trim_below(min_id, whole_nodes=whole_nodes, limit=limit)
         gone = sorted(self.twin)[:removed]
         assert all(entry_id < min_id for entry_id in gone)
         for entry_id in gone:
@@ -71,7 +71,7 @@ class StreamModel(RuleBasedStateMachine):
         end = data.draw(st.integers(start, self.stream.last_id + 2))
         found = [pair for pair in sorted(self.twin.items()) if start <= pair[0] <= end]
         found = found[::-1] if reverse else found
-        assert self.stream.range(start, end, count, reverse) == found[: count or None]
+        assert self.stream.range(start, end, count, reverse=reverse) == found[: count or None]
 
     @rule()
     def copy(self) -> None:

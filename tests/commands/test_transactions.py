@@ -225,11 +225,11 @@ def test_waiting_clients_are_served_after_the_whole_unit(twin: Twin) -> None:
 def test_aborted_transaction_releases_its_queue(client: EngineClient) -> None:
     client("MULTI")
     client("SET", "a", "x" * 100)
-    assert client.session.transaction_bytes()[0] == 104
+    assert client.session.transaction_size().argument_bytes == 104
     client("NOSUCH")
     client("SET", "b", "x" * 100)
     assert client.session.multi is not None
     assert len(client.session.multi) == 1
     client("DISCARD")
-    assert client.session.transaction_bytes()[0] == 0
+    assert client.session.transaction_size().argument_bytes == 0
     assert not client.session.gates

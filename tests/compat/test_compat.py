@@ -145,7 +145,9 @@ def test_commands_called_by_a_script_are_recognized() -> None:
 def test_dump_payloads_are_compared_by_content() -> None:
     def same(one: Any, other: Any, compresses: bool = True) -> bool:
         argv = [b"DUMP", b"a"]
-        return undefined.same(argv, dump(one, 10, compresses), dump(other, 10, not compresses))
+        return undefined.same(
+            argv, dump(one, 10, compresses=compresses), dump(other, 10, compresses=not compresses)
+        )
 
     assert same(b"x" * 100, b"x" * 100)
     assert not same(b"x" * 100, b"x" * 101)

@@ -149,7 +149,7 @@ def test_replica_sends_no_ack_after_exit(how: str) -> None:
     if how == "command":
         replica.client.send("SHUTDOWN", "NOSAVE")
     else:
-        replica.batch(lambda: replica.engine.end(int(how == "error"), how == "signal"))
+        replica.batch(lambda: replica.engine.end(int(how == "error"), send_replies=how == "signal"))
     replica.deliver(Received(wire.link, encode_command([b"SET", b"a", b"2"])))
     replica.clock.advance(2000)
     replica.batch(replica.engine.cron)

@@ -34,11 +34,11 @@ def test_gates_run_in_a_fixed_order() -> None:
     def server_gate(*args: Any) -> None:
         return None
 
-    client.engine.set_gate(GateOrder.MEMORY, server_gate, True)
+    client.engine.set_gate(GateOrder.MEMORY, server_gate, wanted=True)
     client.session.multi = []
     client.session.monitor = True
     client.session.channels[b"a"] = None
-    client.engine.unblocker.set_pause("test", client.engine.monotonic_ms + 10, True)
+    client.engine.unblocker.set_pause("test", client.engine.monotonic_ms + 10, all_commands=True)
     assert names(client) == [
         "require_auth",
         "forbid_in_multi",
@@ -69,9 +69,9 @@ def full(engine: Any, session: Any, entry: Any, argv: list[bytes]) -> Any:
 def test_rejection_is_counted_and_aborts_the_transaction(client: EngineClient) -> None:
     engine = client.engine
     client("MULTI")
-    engine.set_gate(GateOrder.MEMORY, full, True)
+    engine.set_gate(GateOrder.MEMORY, full, wanted=True)
     assert client("SET", "a", "1") == b"OOM no"
-    engine.set_gate(GateOrder.MEMORY, full, False)
+    engine.set_gate(GateOrder.MEMORY, full, wanted=False)
     assert client("EXEC") == b"EXECABORT Transaction discarded because of previous errors."
     assert engine.table.entries["SET"].rejected == 1
     assert engine.table.entries["SET"].calls == 0
@@ -81,7 +81,7 @@ def test_rejection_is_counted_and_aborts_the_transaction(client: EngineClient) -
 def test_exec_is_checked_against_its_queued_commands(client: EngineClient) -> None:
     client("MULTI")
     client("SET", "a", "1")
-    client.engine.set_gate(GateOrder.MEMORY, full, True)
+    client.engine.set_gate(GateOrder.MEMORY, full, wanted=True)
     assert client("EXEC") == b"EXECABORT Transaction discarded because of: OOM no"
     assert client("GET", "a") is None
     assert client("EXEC") == b"ERR EXEC without MULTI"
@@ -115,7 +115,7 @@ def test_pauses_end_independently(calls: list[tuple[str, int, bool]], now_ms: in
     pause = Pause()
     model: dict[str, tuple[int, bool]] = {}
     for reason, until_ms, everything in calls:
-        pause.set(reason, until_ms, everything)
+        pause.set(reason, until_ms, all_commands=everything)
         old = model.get(reason, (0, False))
         model[reason] = (max(old[0], until_ms), old[1] or everything)
     assert pause.end_ms() == min(until for until, _ in model.values())

@@ -63,7 +63,7 @@ def test_large_files_are_synced_incrementally() -> None:
     chunks = [bytes(SYNC_INTERVAL_BYTES // 2)] * 5
     for gradual, syncs in ((True, 3), (False, 1)):
         disk = RecordingDisk()
-        store(disk, "dump.rdb", "temp-1.rdb", chunks, gradual)
+        store(disk, "dump.rdb", "temp-1.rdb", chunks, gradual=gradual)
         assert safe_bytes(disk, "dump.rdb") == b"".join(chunks)
         assert disk.done.count("sync") == syncs
 

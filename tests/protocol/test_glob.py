@@ -91,7 +91,7 @@ def test_nocase_ignores_case() -> None:
 def test_matcher_agrees_with_the_recursive_reference(
     texts: int, pattern: str, text: str, nocase: bool
 ) -> None:
-    got = compile_glob(pattern.encode(), nocase, texts)(text.encode())
+    got = compile_glob(pattern.encode(), nocase=nocase, texts=texts)(text.encode())
     assert got is match_slowly(pattern.encode(), text.encode(), nocase)
 
 

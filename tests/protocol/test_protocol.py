@@ -77,8 +77,8 @@ def test_a_map_is_its_keys_and_values_in_turn(size: int, resp3: bool) -> None:
     keys = [b"k" * 1024, 5, *(b"%d" % number for number in range(size))][:size]
     pairs = {key: values[at % len(values)] for at, key in enumerate(keys)}
     head = b"%%%d\r\n" % size if resp3 else b"*%d\r\n" % (2 * size)
-    items = [encode(key, resp3) + encode(value, resp3) for key, value in pairs.items()]
-    assert encode(pairs, resp3) == head + b"".join(items)
+    items = [encode(key, resp3=resp3) + encode(value, resp3=resp3) for key, value in pairs.items()]
+    assert encode(pairs, resp3=resp3) == head + b"".join(items)
 
 
 def _cut(data: bytes, rng: random.Random) -> list[bytes]:
@@ -198,8 +198,8 @@ def test_replies_are_encoded_in_both_protocols() -> None:
         ([b"x"] * 5, b"*5\r\n" + b"$1\r\nx\r\n" * 5, b"*5\r\n" + b"$1\r\nx\r\n" * 5),
         (Error("ERR a\r\nb"), b"-ERR a  b\r\n", b"-ERR a  b\r\n"),
     ):
-        assert encode(value, False) == resp2
-        assert encode(value, True) == resp3
+        assert encode(value, resp3=False) == resp2
+        assert encode(value, resp3=True) == resp3
     with pytest.raises(TypeError):
         encode("text")
 
@@ -358,8 +358,8 @@ def test_scored_members_are_encoded_like_plain_values(
     pairs *= repeats
     scored = Scored([(score, member) for member, score in pairs])
     for _ in range(2):  # the second time, the scores are remembered
-        assert encode(scored, True) == encode(pairs, True)
-        assert encode(scored, False) == encode([word for pair in pairs for word in pair])
+        assert encode(scored, resp3=True) == encode(pairs, resp3=True)
+        assert encode(scored, resp3=False) == encode([word for pair in pairs for word in pair])
 
 
 @given(st.lists(st.tuples(_words, st.lists(_words, max_size=4).map(tuple)), max_size=4))

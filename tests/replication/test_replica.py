@@ -103,7 +103,7 @@ class Harness:
                 assert each.link == self.link
                 reader = RequestReader()
                 reader.receive(each.data)
-                while argv := reader.next(1 << 20, True):
+                while argv := reader.next(1 << 20, authenticated=True):
                     self.out.append(tuple(word.decode() for word in argv))
                 if each.data == b"\n":
                     self.out.append("newline")

@@ -255,6 +255,6 @@ class Listener:
         reader = RequestReader()
         reader.receive(head + wire)
         commands = []
-        while (argv := reader.next(1 << 29, True)) is not None:
+        while (argv := reader.next(1 << 29, authenticated=True)) is not None:
             commands.append((db_index, tuple(argv)))
         self._callback(commands)

@@ -52,7 +52,8 @@ _IMPORTING: Final = {
     "pread64": (17, 67),
     "getdents64": (217, 61),
 }
-_OPENING: Final = (((2, None), 1), ((257, 56), 2))  # open and openat, with the index of the flags
+_OPEN: Final = 2, None
+_OPENAT: Final = 257, 56
 _WRITING: Final = 0o1103  # the flags O_WRONLY, O_RDWR, O_CREAT and O_TRUNC
 _FUTEX: Final = 202, 98
 _FUTEX_WAKE_PRIVATE: Final = 129
@@ -62,6 +63,25 @@ _LINKED_MODULES: Final = ("binascii", "zlib")
 _COMMON_MODULES: Final = """array bisect collections copy dataclasses decimal enum fractions
     functools hashlib heapq itertools json math operator random re statistics string struct time
     typing uuid __future__ encodings.ascii encodings.latin_1""".split()
+
+# Landlock's system calls, which have the same numbers on all machines, and its rights
+_LANDLOCK_CREATE_RULESET: Final = 444
+_LANDLOCK_ADD_RULE: Final = 445
+_LANDLOCK_RESTRICT_SELF: Final = 446
+_READ_FILE: Final = 1 << 2
+_READ_FOLDER: Final = 1 << 3
+_ALL_RIGHTS: Final = (1 << 13) - 1
+
+# The operations of BPF, the results of a seccomp filter, and the offsets in ``struct seccomp_data``
+_LOAD: Final = 0x20
+_IF_EQUAL: Final = 0x15
+_IF_ANY_BIT: Final = 0x45
+_RETURN: Final = 0x06
+_ALLOW: Final = 0x7FFF0000
+_FAIL_WITH_EPERM: Final = 0x00050001
+_NUMBER_AT: Final = 0
+_MACHINE_AT: Final = 4
+_ARGUMENTS_AT: Final = 16
 
 
 def limit_self(cpu_s: int, memory_mb: int) -> list[str]:
@@ -85,8 +105,9 @@ def limit_self(cpu_s: int, memory_mb: int) -> list[str]:
                 resource.setrlimit(kind, (soft, hard))
                 applied.append(name)
         resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    applied += _confine()
-    return [name for name in applied if (name, sys.platform) != ("memory", "darwin")]
+    if sys.platform == "darwin" and "memory" in applied:
+        applied.remove("memory")  # macOS accepts the limit, but does not enforce it
+    return applied + _confine()
 
 
 def limit_memory(memory_mb: int) -> None:
@@ -138,7 +159,7 @@ def _confine() -> list[str]:
     can_import = _restrict_files(call)
     if not can_import:
         _import_all(_COMMON_MODULES)
-    program = ctypes.create_string_buffer(_filter(machine, can_import))
+    program = ctypes.create_string_buffer(_filter(machine, can_open=can_import))
     header = struct.pack("HP", len(program) // 8, ctypes.addressof(program))
     if call("prctl", 22, 2, header, 0, 0) != 0:  # PR_SET_SECCOMP, SECCOMP_MODE_FILTER
         return ["imports"]
@@ -153,44 +174,71 @@ def _import_all(names: Iterable[str]) -> None:
 
 def _restrict_files(call: Callable[..., int]) -> bool:
     """Let this process read only the standard library. Return False if Landlock is missing."""
-    create_ruleset, add_rule, restrict_self = 444, 445, 446
-    read_file, read_folder, all_rights = 1 << 2, 1 << 3, (1 << 13) - 1
-    ruleset = call("syscall", create_ruleset, struct.pack("Q", all_rights), 8, 0)
+    ruleset = call("syscall", _LANDLOCK_CREATE_RULESET, struct.pack("Q", _ALL_RIGHTS), 8, 0)
     if sys.platform != "linux" or ruleset < 0:
         return False
     rules = []
     for root in filter(os.path.exists, sys.path):  # without ``site``, only the standard library
-        rules.append((root, read_folder if os.path.isdir(root) else read_file))
-        for name in os.listdir(root) if os.path.isdir(root) else ():
+        if not os.path.isdir(root):
+            rules.append((root, _READ_FILE))
+            continue
+        rules.append((root, _READ_FOLDER))
+        for name in os.listdir(root):
             if not name.endswith("-packages"):  # those may have pyredis, and so the solutions
-                rules.append((os.path.join(root, name), read_file))
+                rules.append((os.path.join(root, name), _READ_FILE))
     for path, right in rules:
         with contextlib.suppress(OSError):
             descriptor = os.open(path, os.O_PATH)
-            call("syscall", add_rule, ruleset, 1, struct.pack("=Qi", right, descriptor), 0)
+            call(
+                "syscall", _LANDLOCK_ADD_RULE, ruleset, 1, struct.pack("=Qi", right, descriptor), 0
+            )
             os.close(descriptor)
-    is_restricted = call("syscall", restrict_self, ruleset, 0) == 0
+    is_restricted = call("syscall", _LANDLOCK_RESTRICT_SELF, ruleset, 0) == 0
     os.close(ruleset)
     return is_restricted
 
 
-def _filter(machine: str, can_open: bool) -> bytes:
+def _filter(machine: str, *, can_open: bool) -> bytes:
     """Return a BPF program under which all system calls fail with EPERM, except the listed ones."""
     column = list(_MACHINES).index(machine)
-    load, if_equal, if_any_bit, result = 0x20, 0x15, 0x45, 0x06
-    # An instruction is an operation, the instructions to skip if true and if false, and a constant.
-    allow, deny = (result, 0, 0, 0x7FFF0000), (result, 0, 0, 0x00050001)
-    program = [(load, 0, 0, 4), (if_equal, 1, 0, _MACHINES[machine]), deny, (load, 0, 0, 0)]
-    for numbers in (_COMPUTING | _IMPORTING if can_open else _COMPUTING).values():
-        if (number := numbers[column]) is not None:
-            program += [(if_equal, 0, 1, number), allow]
-    conditions = [(_FUTEX[column], 1, (if_equal, 0, 1, _FUTEX_WAKE_PRIVATE))]
-    for numbers, flags in _OPENING if can_open else ():
-        if (number := numbers[column]) is not None:
-            conditions.append((number, flags, (if_any_bit, 1, 0, _WRITING)))
-    for number, argument, test in conditions:
-        program += [(if_equal, 0, 4, number), (load, 0, 0, 16 + 8 * argument), test, allow, deny]
-    return b"".join(struct.pack("HBBI", *each) for each in [*program, deny])
+    allow = _instruction(_RETURN, _ALLOW)
+    deny = _instruction(_RETURN, _FAIL_WITH_EPERM)
+    program = [
+        _instruction(_LOAD, _MACHINE_AT),
+        _instruction(_IF_EQUAL, _MACHINES[machine], skip_if_true=1),
+        deny,
+        _instruction(_LOAD, _NUMBER_AT),
+    ]
+
+    def add_case(numbers: tuple[int, int | None], body: list[bytes]) -> None:
+        """Add the instructions that decide about one system call, if this machine has it."""
+        number = numbers[column]
+        if number is not None:
+            program.append(_instruction(_IF_EQUAL, number, skip_if_false=len(body)))
+            program.extend(body)
+
+    unconditional = _COMPUTING | _IMPORTING if can_open else _COMPUTING
+    for numbers in unconditional.values():
+        add_case(numbers, [allow])
+    if_waking = _instruction(_IF_EQUAL, _FUTEX_WAKE_PRIVATE, skip_if_false=1)
+    add_case(_FUTEX, [_load_argument(1), if_waking, allow, deny])
+    if can_open:
+        if_reading = _instruction(_IF_ANY_BIT, _WRITING, skip_if_true=1)
+        add_case(_OPEN, [_load_argument(1), if_reading, allow, deny])
+        add_case(_OPENAT, [_load_argument(2), if_reading, allow, deny])
+    program.append(deny)
+    return b"".join(program)
+
+
+def _instruction(
+    operation: int, constant: int, *, skip_if_true: int = 0, skip_if_false: int = 0
+) -> bytes:
+    """Encode a BPF instruction. A test skips so many of the instructions that follow it."""
+    return struct.pack("HBBI", operation, skip_if_true, skip_if_false, constant)
+
+
+def _load_argument(index: int) -> bytes:
+    return _instruction(_LOAD, _ARGUMENTS_AT + 8 * index)
 
 
 def is_asleep(process: Popen[bytes]) -> bool | None:

@@ -9,9 +9,11 @@ import sys
 
 OOM_SCORE_PATH = "/proc/self/oom_score_adj"
 
-_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3
+_M_TRIM_THRESHOLD = -1
+_M_MMAP_THRESHOLD = -3
 _MAPPED_BYTES_MIN = 4 << 20
-_PR_SET_NAME, _PR_SET_THP_DISABLE = 15, 41
+_PR_SET_NAME = 15
+_PR_SET_THP_DISABLE = 41
 _NAME_MAX_BYTES = 15
 _ARG_START, _ARG_END = 45, 46  # fields of /proc/self/stat behind the program's name
 

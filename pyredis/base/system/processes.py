@@ -42,7 +42,7 @@ def spawn(command: Sequence[str], **options: Any) -> Popen[bytes]:
 def suspend(process: Popen[bytes]) -> None:
     """Stop a running process from being scheduled, as SIGSTOP does. Do not call this twice."""
     if sys.platform == "win32":
-        win32.set_suspended(process.pid, True)
+        win32.set_suspended(process.pid, is_suspended=True)
     else:
         process.send_signal(signal.SIGSTOP)
 
@@ -50,7 +50,7 @@ def suspend(process: Popen[bytes]) -> None:
 def resume(process: Popen[bytes]) -> None:
     """Let a suspended process continue. Does nothing to a running one."""
     if sys.platform == "win32":
-        win32.set_suspended(process.pid, False)
+        win32.set_suspended(process.pid, is_suspended=False)
     else:
         process.send_signal(signal.SIGCONT)
 

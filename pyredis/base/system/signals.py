@@ -16,7 +16,8 @@ from typing import Final
 
 Handler = Callable[[int, FrameType | None], object] | signal.Handlers
 
-_CTRL_C_EVENT, _CTRL_BREAK_EVENT = 0, 1
+_CTRL_C_EVENT: Final = 0
+_CTRL_BREAK_EVENT: Final = 1
 _CLOSING_S: Final = 60.0  # Windows ends the process earlier: after 5 seconds by default
 _is_listening = False
 

@@ -121,7 +121,14 @@ def cpu_seconds() -> tuple[float, float, float, float, float, float]:
     own = resource.getrusage(resource.RUSAGE_SELF)
     children = resource.getrusage(resource.RUSAGE_CHILDREN)
     thread = resource.getrusage(getattr(resource, "RUSAGE_THREAD", resource.RUSAGE_SELF))
-    return own[1], own[0], children[1], children[0], thread[1], thread[0]  # ru_stime, ru_utime
+    return (
+        own.ru_stime,
+        own.ru_utime,
+        children.ru_stime,
+        children.ru_utime,
+        thread.ru_stime,
+        thread.ru_utime,
+    )
 
 
 def raise_descriptor_limit(wanted: int) -> int:

@@ -34,7 +34,9 @@ def _declare(
             raise ctypes.WinError(ctypes.get_last_error())
         return value
 
-    function.restype, function.argtypes, function.errcheck = result, parameters, check
+    function.restype = result
+    function.argtypes = parameters
+    function.errcheck = check
     return function  # type: ignore[no-any-return]
 
 
@@ -42,17 +44,29 @@ close_handle = _declare(_kernel32.CloseHandle, BOOL, HANDLE)
 
 # Files
 
-_READ, _WRITE, _DELETE = 0x8000_0000, 0x4000_0000, 0x1_0000
+_READ: Final = 0x8000_0000
+_WRITE: Final = 0x4000_0000
+_DELETE: Final = 0x1_0000
 _SHARE_ALL: Final = 7  # others may read, write, rename and delete the file
-_CREATE_NEW, _OPEN_EXISTING, _OPEN_ALWAYS = 1, 3, 4
+_CREATE_NEW: Final = 1
+_OPEN_EXISTING: Final = 3
+_OPEN_ALWAYS: Final = 4
 _BACKUP_SEMANTICS: Final = 0x0200_0000  # required to open a directory
-_REPLACE_EXISTING, _POSIX_SEMANTICS, _WRITE_THROUGH = 1, 2, 8
+_REPLACE_EXISTING: Final = 1
+_POSIX_SEMANTICS: Final = 2
+_WRITE_THROUGH: Final = 8
 _FILE_RENAME_INFO_EX: Final = 22
 
 _create_file = _declare(
     _kernel32.CreateFileW,
     HANDLE,
-    *(LPCWSTR, DWORD, DWORD, LPVOID, DWORD, DWORD, HANDLE),
+    LPCWSTR,
+    DWORD,
+    DWORD,
+    LPVOID,
+    DWORD,
+    DWORD,
+    HANDLE,
     failure=_INVALID_HANDLE,
 )
 _move_file = _declare(_kernel32.MoveFileExW, BOOL, LPCWSTR, LPCWSTR, DWORD)
@@ -63,7 +77,9 @@ _set_file_info = _declare(_kernel32.SetFileInformationByHandle, BOOL, HANDLE, IN
 
 def open_shared(path: str, flags: int) -> int:
     """Open a file like ``os.open``, in binary mode, so that it can still be renamed and deleted."""
-    access = _READ | _WRITE if flags & os.O_RDWR else _WRITE if flags & os.O_WRONLY else _READ
+    access = _WRITE if flags & os.O_WRONLY else _READ
+    if flags & os.O_RDWR:
+        access = _READ | _WRITE
     creation = _OPEN_ALWAYS if flags & os.O_CREAT else _OPEN_EXISTING
     if flags & os.O_EXCL:
         creation = _CREATE_NEW
@@ -135,10 +151,16 @@ def select(
 
 # Processes
 
-_TERMINATE_AND_SET_QUOTA, _SUSPEND_RESUME = 0x0101, 0x0800
+_TERMINATE_AND_SET_QUOTA: Final = 0x0101
+_SUSPEND_RESUME: Final = 0x0800
+_NOT_INHERITED: Final = False
+_AUTO_RESET: Final = False  # for the parameter bManualReset
+_INITIALLY_UNSET: Final = False
+_ADD_HANDLER: Final = True
 _EVENT_MODIFY_STATE: Final = 2
 _INFINITE: Final = 0xFFFF_FFFF
-_EXTENDED_LIMITS, _KILL_ON_JOB_CLOSE = 9, 0x2000
+_EXTENDED_LIMITS: Final = 9
+_KILL_ON_JOB_CLOSE: Final = 0x2000
 _ConsoleHandler = ctypes.WINFUNCTYPE(BOOL, DWORD)
 _console_handlers: list[object] = []  # Windows does not keep them alive
 
@@ -155,9 +177,9 @@ _set_job_info = _declare(_kernel32.SetInformationJobObject, BOOL, HANDLE, INT, L
 _assign_to_job = _declare(_kernel32.AssignProcessToJobObject, BOOL, HANDLE, HANDLE)
 
 
-def set_suspended(process_id: int, is_suspended: bool) -> None:
+def set_suspended(process_id: int, *, is_suspended: bool) -> None:
     """Suspend or resume all threads of a process. Suspensions are counted, unlike SIGSTOP."""
-    handle = _open_process(_SUSPEND_RESUME, False, process_id)
+    handle = _open_process(_SUSPEND_RESUME, _NOT_INHERITED, process_id)
     try:
         (_suspend if is_suspended else _resume)(handle)  # fails only if the process is exiting
     finally:
@@ -166,7 +188,7 @@ def set_suspended(process_id: int, is_suspended: bool) -> None:
 
 def create_event(name: str) -> int:
     """Create a named event that resets itself after each wait, and return its handle."""
-    return int(_create_event(None, False, False, name))
+    return int(_create_event(None, _AUTO_RESET, _INITIALLY_UNSET, name))
 
 
 def wait_for_event(handle: int) -> None:
@@ -176,7 +198,7 @@ def wait_for_event(handle: int) -> None:
 
 def set_event(name: str) -> None:
     """Set another process's named event. Raises FileNotFoundError if it does not exist."""
-    handle = _open_event(_EVENT_MODIFY_STATE, False, name)
+    handle = _open_event(_EVENT_MODIFY_STATE, _NOT_INHERITED, name)
     try:
         _set_event(handle)
     finally:
@@ -185,8 +207,9 @@ def set_event(name: str) -> None:
 
 def on_console_event(handler: Callable[[int], bool]) -> None:
     """Call ``handler`` in a new thread for each console event; it returns whether it took it."""
-    _console_handlers.append(callback := _ConsoleHandler(handler))
-    _add_handler(callback, True)
+    callback = _ConsoleHandler(handler)
+    _console_handlers.append(callback)
+    _add_handler(callback, _ADD_HANDLER)
 
 
 def create_job() -> int:
@@ -200,7 +223,7 @@ def create_job() -> int:
 
 def add_to_job(job: int, process_id: int) -> None:
     """Put a process, and those that it starts later, into a job object."""
-    handle = _open_process(_TERMINATE_AND_SET_QUOTA, False, process_id)
+    handle = _open_process(_TERMINATE_AND_SET_QUOTA, _NOT_INHERITED, process_id)
     try:
         _assign_to_job(job, handle)
     finally:
@@ -221,7 +244,7 @@ def process_memory() -> tuple[int, int]:
     buffer = ctypes.create_string_buffer(_COUNTERS.size)
     _process_memory(_THIS_PROCESS, buffer, _COUNTERS.size)
     counters = _COUNTERS.unpack(buffer.raw)
-    return counters[3], counters[8]
+    return counters[3], counters[8]  # WorkingSetSize, PagefileUsage
 
 
 def total_memory() -> int:

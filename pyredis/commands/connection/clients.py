@@ -322,7 +322,9 @@ def client_pause(ctx: Context, timeout: bytes, *mode: bytes) -> Reply:
     if duration_ms > INT64_MAX - ctx.now_ms:
         raise Error("ERR timeout is out of range")
     if duration_ms:  # a pause of 0 ms must not delay even the rest of this pipeline
-        ctx.engine.unblocker.set_pause(_BY_COMMAND, ctx.monotonic_ms + duration_ms, word == b"ALL")
+        ctx.engine.unblocker.set_pause(
+            _BY_COMMAND, ctx.monotonic_ms + duration_ms, all_commands=word == b"ALL"
+        )
     return OK
 
 

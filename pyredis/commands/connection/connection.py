@@ -163,7 +163,7 @@ def _greeting(release: Release, mode: str, role: str, zone: str, resp3: bool) ->
         b"modules": [] if mode == "sentinel" else modules_of(release),
         **({b"availability_zone": kinds.encode(zone)} if zone else {}),
     }
-    return encode(fields, resp3).split(b"\0", 1)
+    return encode(fields, resp3=resp3).split(b"\0", 1)
 
 
 def check_name(name: bytes, what: str) -> bytes:

@@ -53,7 +53,9 @@ def dump(ctx: Context, key: bytes) -> Reply:
     value = ctx.db.read(key)
     if value is None:
         return None
-    return payloads.dump(value, ctx.config.rdb_version, ctx.config.rdbcompression, key)
+    return payloads.dump(
+        value, ctx.config.rdb_version, compresses=ctx.config.rdbcompression, key=key
+    )
 
 
 @command(
@@ -114,7 +116,7 @@ def _restore(
     if not payloads.is_valid_payload(payload, checks=not ctx.engine.switches.checksums_ignored):
         raise Error(_INVALID_PAYLOAD)
     try:
-        value = payloads.restore(payload, ctx.config, _is_strict(ctx))
+        value = payloads.restore(payload, ctx.config, strict=_is_strict(ctx))
     except RdbError as error:
         ctx.engine.log("warning", f"RESTORE: {error}")
         raise Error(_BAD_FORMAT) from None

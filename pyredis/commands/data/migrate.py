@@ -99,7 +99,9 @@ def migrate(
     for name, value in found:
         expiry_ms = ctx.db.expiry(name)
         ttl_ms = 0 if expiry_ms is None else max(1, expiry_ms - ctx.now_ms)
-        dumped = payloads.dump(value, ctx.config.rdb_version, ctx.config.rdbcompression, name)
+        dumped = payloads.dump(
+            value, ctx.config.rdb_version, compresses=ctx.config.rdbcompression, key=name
+        )
         requests.append([restore, name, b"%d" % ttl_ms, dumped, *ending])
 
     answers = _send_requests(
@@ -129,7 +131,9 @@ def _send_requests(
     name = host.decode("utf-8", "surrogateescape")
     lines: list[bytes] = []
     try:
-        line = ctx.engine.host.dial(name, leading_integer(port), timeout_ms, ctx.config.tls_cluster)
+        line = ctx.engine.host.dial(
+            name, leading_integer(port), timeout_ms, tls=ctx.config.tls_cluster
+        )
     except LookupError:
         raise Error("IOERR error or timeout connecting to the client") from None
     except (OSError, OverflowError):

@@ -285,11 +285,15 @@ class _Options:
                 return self._trim_with_references(stream, self._effective_limit(ctx))
             whole_nodes = False  # as in Redis, with these options ``~`` only enables LIMIT
         if self.by == b"MINID":
-            return stream.trim_below(self.threshold, whole_nodes, self._effective_limit(ctx))
+            return stream.trim_below(
+                self.threshold, whole_nodes=whole_nodes, limit=self._effective_limit(ctx)
+            )
         surplus = stream.length - self.threshold
         if surplus <= 0 or (whole_nodes and surplus < len(stream.nodes[0].ids)):
             return 0  # the usual case of XADD with MAXLEN ~
-        return stream.trim_to_length(self.threshold, whole_nodes, self._effective_limit(ctx))
+        return stream.trim_to_length(
+            self.threshold, whole_nodes=whole_nodes, limit=self._effective_limit(ctx)
+        )
 
     def _effective_limit(self, ctx: Context) -> int:
         """Return how many entries may be removed; 0 for any number."""
@@ -476,4 +480,4 @@ def _range(
         return []
     if count == 0:
         return NULL_ARRAY
-    return entries_reply(stream.range(start, end, count or 0, reverse))
+    return entries_reply(stream.range(start, end, count or 0, reverse=reverse))

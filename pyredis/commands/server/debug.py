@@ -368,7 +368,12 @@ def _reload(ctx: DataContext, *options: bytes) -> Reply:
     given = {option.upper() for option in options}
     if not given <= {b"NOSAVE", b"NOFLUSH", b"MERGE"}:
         raise Error("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.")
-    reload_snapshot(ctx.node, b"NOSAVE" not in given, b"NOFLUSH" not in given, b"MERGE" in given)
+    reload_snapshot(
+        ctx.node,
+        save=b"NOSAVE" not in given,
+        flush=b"NOFLUSH" not in given,
+        merge=b"MERGE" in given,
+    )
     return OK
 
 

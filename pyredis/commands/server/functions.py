@@ -106,7 +106,7 @@ def function_load(ctx: DataContext, *args: bytes) -> Reply:
     for option in options:
         if option.upper() != b"REPLACE":
             raise Error(b"ERR Unknown option given: " + option)
-    name = ctx.node.scripting.libraries.load(code, bool(options))
+    name = ctx.node.scripting.libraries.load(code, replace=bool(options))
     _changed(ctx)
     return name
 

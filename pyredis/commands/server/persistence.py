@@ -45,7 +45,7 @@ def bgsave(ctx: DataContext, *option: bytes) -> Reply:
     if words not in ([], [b"SCHEDULE"]):
         syntax_error()
     in_transaction = ctx.ks.unit.depth > 0
-    status = ctx.node.saver.save_in_background(in_transaction, may_wait=bool(option))
+    status = ctx.node.saver.save_in_background(in_transaction=in_transaction, may_wait=bool(option))
     return Simple(status.encode())
 
 
@@ -59,7 +59,7 @@ def bgsave(ctx: DataContext, *option: bytes) -> Reply:
 def bgrewriteaof(ctx: DataContext) -> Reply:
     """Rewrites the append-only file in a child process, to make it as short as possible."""
     in_transaction = ctx.ks.unit.depth > 0
-    return Simple(ctx.node.aof.rewrite_now(in_transaction).encode())
+    return Simple(ctx.node.aof.rewrite_now(in_transaction=in_transaction).encode())
 
 
 @command(

@@ -16,14 +16,14 @@ from typing import Final, TypeVar
 from pyredis.data.codec import listpack
 from pyredis.data.codec.encoding import Source
 from pyredis.data.codec.legacy import decode_ziplist
-from pyredis.data.codec.repeated import Layout
+from pyredis.data.codec.repeated import NO_DUPLICATES, Layout
 
 Content = TypeVar("Content")
 
 _COUNT: Final = "listpack entry count does not match its header"
 
 
-def texts(source: Source, width: int = 0, compact_max: int = -1) -> Sequence[bytes]:
+def texts(source: Source, width: int = 0, compact_max: int = NO_DUPLICATES) -> Sequence[bytes]:
     """Read a listpack and return its entries, with integers as decimal strings.
 
     See ``Layout`` for ``width`` and ``compact_max``.

@@ -181,6 +181,7 @@ class Source:
         self,
         data: bytes,
         pos: int = 0,
+        *,
         strict: bool = True,
         warn: Callable[[str], None] = _ignore,
     ) -> None:
@@ -195,7 +196,7 @@ class Source:
         self.strict = strict
         self.warn = warn
 
-    def report_inconsistency(self, what: str, repairable: bool = True) -> None:
+    def report_inconsistency(self, what: str, *, repairable: bool = True) -> None:
         """Report an inconsistency in the data, described by ``what``.
 
         Raise ValueError in strict mode or if it is not ``repairable``. Otherwise record a warning
@@ -234,7 +235,8 @@ class Source:
 
     def length(self) -> int:
         """Read a length. Raises ValueError if a specially encoded string is found instead."""
-        data, pos = self.data, self.pos
+        data = self.data
+        pos = self.pos
         try:
             first = data[pos]
             if first < 64:
@@ -271,7 +273,8 @@ class Source:
 
     def value(self) -> bytes | int:
         """Read a string. An integer-encoded string is returned as an int."""
-        data, pos = self.data, self.pos
+        data = self.data
+        pos = self.pos
         try:
             first = data[pos]
             if first < 0x80:
@@ -318,7 +321,9 @@ class Source:
         """Read ``count`` strings. O(bytes)."""
         self.need(count)
         found: list[bytes] = []
-        data, pos, size = self.data, self.pos, len(self.data)
+        data = self.data
+        pos = self.pos
+        size = len(self.data)
         try:
             for _ in repeat(None, count):
                 first = data[pos]
@@ -351,7 +356,8 @@ class Source:
         self.need(count * 9)
         found: list[bytes] = []
         numbers: list[float] = []
-        data, pos = self.data, self.pos
+        data = self.data
+        pos = self.pos
         double_at = _DOUBLE.unpack_from
         try:
             for _ in repeat(None, count):

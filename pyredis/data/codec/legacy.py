@@ -117,13 +117,13 @@ def decode_zipmap(data: bytes) -> dict[bytes, bytes]:
         key, pos = _zipmap_text(data, pos, last)
         if key in pairs:
             raise ValueError("zipmap with a duplicate key")
-        pairs[key], pos = _zipmap_text(data, pos, last, unused_follows=1)
+        pairs[key], pos = _zipmap_text(data, pos, last, is_value=True)
     if pos != last or data[0] not in (len(pairs), _PAIRS_UNKNOWN, _END):
         raise ValueError("zipmap entries do not match its header")
     return pairs
 
 
-def _zipmap_text(data: bytes, pos: int, last: int, unused_follows: int = 0) -> tuple[bytes, int]:
+def _zipmap_text(data: bytes, pos: int, last: int, *, is_value: bool = False) -> tuple[bytes, int]:
     """Parse a zipmap key or value. Return it and the offset after it."""
     size = data[pos] if pos < last else _END
     pos += 1
@@ -132,8 +132,10 @@ def _zipmap_text(data: bytes, pos: int, last: int, unused_follows: int = 0) -> t
     if size == _LONG:
         size = int.from_bytes(data[pos : pos + 4], "little")
         pos += 4
-    unused = data[pos] if unused_follows and pos < last else 0
-    pos += unused_follows
+    unused = 0
+    if is_value:  # only a value has padding
+        unused = data[pos] if pos < last else 0
+        pos += 1
     return data[pos : pos + size], pos + size + unused
 
 
@@ -155,11 +157,14 @@ def decode_intset(data: bytes) -> tuple[int, ...]:
 def intset_width(lowest: int, highest: int) -> int:
     """Return the bytes per integer of an intset with these extremes."""
     widest = highest if highest > ~lowest else ~lowest
-    return 2 if widest < 1 << 15 else 4 if widest < 1 << 31 else 8
+    if widest < 1 << 15:
+        return 2
+    return 4 if widest < 1 << 31 else 8
 
 
 def encode_intset(numbers: Iterable[int]) -> bytes:
     """Encode distinct 64-bit integers, at least one, as an intset."""
     ordered = sorted(numbers)
-    width, count = intset_width(ordered[0], ordered[-1]), len(ordered)
+    width = intset_width(ordered[0], ordered[-1])
+    count = len(ordered)
     return pack(f"{_INTSET_HEAD}{count}{INTSET_CODES[width]}", width, count, *ordered)

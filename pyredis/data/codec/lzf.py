@@ -83,7 +83,8 @@ def python_decompress(data: bytes, size: int) -> bytes:
     # Concatenating bytes is faster for small outputs, but would be O(n * n) for large ones.
     out: bytes | bytearray = b"" if size <= _SMALL_BYTES else bytearray()
     at = 0
-    lengths, reaches = _LENGTHS, _REACHES
+    lengths = _LENGTHS
+    reaches = _REACHES
     try:
         while at < end:
             control = data[at]

@@ -31,12 +31,16 @@ _BEGIN_BYTES: Final = 48  # entries that begin later are left to the next range
 _KNOWN_MAX: Final = 1 << 14  # LZF copies from 8192 bytes back at most
 
 
+NO_DUPLICATES: Final = -1
+"""The ``compact_max`` under which no block is small enough to have a duplicate name."""
+
+
 class Layout(NamedTuple):
     """How the entries of a listpack or ziplist are grouped, for detecting duplicate names."""
 
     width: int = 0
     """Entries per group; each group starts with a unique field or member. 0 for a list."""
-    compact_max: int = -1
+    compact_max: int = NO_DUPLICATES
     """Duplicate names are tolerated in a block with at most this many groups."""
 
 
@@ -47,8 +51,7 @@ LOOSE: Final = Layout(1, 1 << 62)
 def read_repeated(
     data: bytes, pos: int, last: int, read: Read[Entry], layout: Layout
 ) -> tuple[Sequence[Entry], int, int]:
-    """Parse the entries from offset ``pos`` to ``last`` with ``read``, reusing repeated byte
-    ranges.
+    """Parse the entries from ``pos`` to ``last`` with ``read``, reusing repeated byte ranges.
 
     If ``layout.width`` is 0, the entries are returned as a deque. Raises ValueError if a repetition
     reveals a duplicate name; other duplicates are not detected.
@@ -63,14 +66,16 @@ def read_repeated(
         seen = known.get(stretch)
         if seen is None:
             found, end, after = read(data, pos, min(pos + _BEGIN_BYTES, last), before)
-            seen = found, end - pos, after
-            if end - pos <= _STRETCH_BYTES:
+            step = end - pos
+            if step <= _STRETCH_BYTES:
                 if len(known) >= _KNOWN_MAX:
                     known.clear()
-                known[stretch] = seen
-        elif width and len(seen[0]) >= width and len(entries) > width * compact_max:
-            raise ValueError("listpack or ziplist with a duplicate entry")
-        found, step, before = seen
+                known[stretch] = found, step, after
+        else:
+            found, step, after = seen
+            if width and len(found) >= width and len(entries) > width * compact_max:
+                raise ValueError("listpack or ziplist with a duplicate entry")
+        before = after
         entries.extend(found)
         pos += step
     return entries, pos, before

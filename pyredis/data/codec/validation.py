@@ -50,7 +50,8 @@ def _long_step(data: bytes, pos: int) -> int:
 def count_items(data: bytes) -> int:
     """Validate the listpack of a list."""
     size, count = _header(data)
-    pos, left = HEADER_BYTES, count
+    pos = HEADER_BYTES
+    left = count
     while left:
         pos += _STEPS[data[pos]] or _long_step(data, pos)
         left -= 1
@@ -60,7 +61,9 @@ def count_items(data: bytes) -> int:
 def count_members(data: bytes) -> int:
     """Validate the listpack of a set."""
     size, count = _header(data)
-    pos, left, names = HEADER_BYTES, count, set()
+    pos = HEADER_BYTES
+    left = count
+    names = set()
     while left:
         start = pos
         pos += _STEPS[data[pos]] or _long_step(data, pos)
@@ -72,7 +75,9 @@ def count_members(data: bytes) -> int:
 def count_fields(data: bytes) -> int:
     """Validate the listpack of a hash."""
     size, count = _header(data)
-    pos, left, names = HEADER_BYTES, count, set()
+    pos = HEADER_BYTES
+    left = count
+    names = set()
     while left > 0:
         end = pos + (_STEPS[data[pos]] or _long_step(data, pos))
         names.add(data[pos:end])
@@ -85,7 +90,9 @@ def count_fields(data: bytes) -> int:
 def count_scored(data: bytes) -> int:
     """Validate the listpack of a sorted set. Like Redis, this does not check the order."""
     size, count = _header(data)
-    pos, left, names = HEADER_BYTES, count, set()
+    pos = HEADER_BYTES
+    left = count
+    names = set()
     while left > 0:
         end = pos + (_STEPS[data[pos]] or _long_step(data, pos))
         names.add(data[pos:end])

@@ -26,7 +26,8 @@ from pyredis.data.structures.limits import Limits
 _TIME_BYTES: Final = 8
 _BATCH: Final = 512
 _NEVER: Final = 1 << 64
-_NO_TIME: Final = -1
+_VALKEY_NO_TIME: Final = -1
+_INVALID_TIME: Final = -1  # replaces a deadline of 0, which would otherwise pass for no deadline
 _FIELD: Final = "hash with a field"
 TIME_MAX_MS: Final = (1 << 48) - 2
 """The latest field expiration time that Redis can store. Commands enforce a lower limit."""
@@ -38,7 +39,8 @@ TIME_MAX_MS: Final = (1 << 48) - 2
 def encode_large(value: Hash, encoder: Encoder) -> Iterator[bytes]:
     """Yield the RDB body of a hashtable-encoded hash with field TTLs, in chunks."""
     assert value.deadlines is not None
-    when, first_ms = value.deadlines.when, value.deadlines.next_ms() or 0
+    when = value.deadlines.when
+    first_ms = value.deadlines.next_ms() or 0
     yield first_ms.to_bytes(_TIME_BYTES, "little") + encode_length(len(value))
     pieces: list[bytes] = []
     for field, content in value.fields.items():
@@ -54,7 +56,8 @@ def encode_large(value: Hash, encoder: Encoder) -> Iterator[bytes]:
 def encode_small(value: Hash, encoder: Encoder) -> Iterable[bytes]:
     """Return the RDB body of a listpack-encoded hash with field TTLs, in chunks."""
     assert value.deadlines is not None
-    when, first_ms = value.deadlines.when, value.deadlines.next_ms() or 0
+    when = value.deadlines.when
+    first_ms = value.deadlines.next_ms() or 0
     entries: list[listpack.Entry] = []
     for field in sorted(value.fields, key=lambda field: when.get(field, _NEVER)):
         entries += (field, value.fields[field], when.get(field, 0))
@@ -82,7 +85,11 @@ def _decode_large(source: Source, limits: Limits, first_ms: int) -> Hash | None:
         ttl = source.length()
         names.append(source.string())
         contents.append(source.string())
-        times.append((first_ms + ttl - 1 or _NO_TIME) if ttl else 0)
+        if ttl:
+            when_ms = first_ms + ttl - 1
+            times.append(when_ms or _INVALID_TIME)
+        else:
+            times.append(0)
     return _hash_of(names, contents, times, source, limits)
 
 
@@ -95,7 +102,10 @@ def decode_valkey(source: Source, limits: Limits) -> Hash | None:
         names.append(source.string())
         contents.append(source.string())
         when_ms = int.from_bytes(source.take(_TIME_BYTES), "little", signed=True)
-        times.append(0 if when_ms == _NO_TIME else when_ms or _NO_TIME)
+        if when_ms == _VALKEY_NO_TIME:
+            times.append(0)
+        else:
+            times.append(when_ms or _INVALID_TIME)
     return _hash_of(names, contents, times, source, limits)
 
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 from pyredis.data.codec import blocks, codes, listpack
 from pyredis.data.codec.encoding import Encoder, Source, encode_length
 from pyredis.data.codec.legacy import decode_zipmap
+from pyredis.data.codec.repeated import NO_DUPLICATES
 from pyredis.data.datatypes import field_ttls
 from pyredis.data.datatypes.base import CollectionType, Decoder, Text, batched_commands
 from pyredis.data.structures.hashes import Hash
@@ -44,7 +45,7 @@ def _decode_hash(source: Source, limits: Limits) -> Hash | None:
         return None
     compact_max = limits.hash_max_listpack_entries
     fits = len(found) <= 2 * compact_max and max(map(len, found)) <= limits.hash_max_listpack_value
-    return _hash_of(found, source, compact_max if fits else -1)
+    return _hash_of(found, source, compact_max if fits else NO_DUPLICATES)
 
 
 def _decode_zipmap(source: Source, limits: Limits) -> Hash | None:
@@ -53,7 +54,7 @@ def _decode_zipmap(source: Source, limits: Limits) -> Hash | None:
 
 
 def _decode_hash_ziplist(source: Source, limits: Limits) -> Hash | None:
-    made = _hash_of(blocks.old_texts(source, 2), source, -1)
+    made = _hash_of(blocks.old_texts(source, 2), source, NO_DUPLICATES)
     if made is not None:
         made.hashtable = len(made) > limits.hash_max_listpack_entries
     return made

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -29,7 +30,8 @@ def _encode_list(value: List, encoder: Encoder) -> Iterator[bytes]:
     if type(value.items) is list and max(map(len, value.items), default=0) < _PLAIN_BYTES:
         nodes = [_packed_node(listpack.encode_entries(value.items), encoder)]
     else:
-        nodes, items = [], iter(value.items)
+        nodes = []
+        items = iter(value.items)
         while batch := list(islice(items, _BATCH)):
             nodes += _list_nodes(batch, encoder)
     return chain((encode_length(len(nodes)),), nodes)
@@ -99,7 +101,8 @@ def _join(
     for _ in range(count):
         node = read(source)
         values.extend(node)
-        filled += bool(node)
+        if node:
+            filled += 1
     return List.of(values, 1) if filled > 1 else _list_of(values, limits)
 
 
@@ -145,7 +148,7 @@ class ListType(CollectionType[List]):
     def debug_fields(self, value: List, limits: Limits) -> str:
         if value.encoding(limits) != b"quicklist":
             return ""
-        nodes = -(-len(value) // _DEQUE_BLOCK)
+        nodes = math.ceil(len(value) / _DEQUE_BLOCK)
         return (
             f" ql_nodes:{nodes} ql_avg_node:{len(value) / nodes:.2f} "
             f"ql_listpack_max:{limits.list_max_listpack_size} ql_compressed:0 "

@@ -51,7 +51,7 @@ class ModuleType(DataType[V]):
 
         Override this if equal values can be saved differently.
         """
-        for chunk in encode_fields(self.save(value), Encoder(False)):
+        for chunk in encode_fields(self.save(value), Encoder(compresses=False)):
             digest.mix(chunk)
 
     def rdb_type(self, value: V, version: int) -> int:

@@ -114,7 +114,8 @@ LOAD_ERRORS: Final = (IndexError, ValueError, StructError)
 def _strings(packed: Packed) -> list[bytes]:
     """Return the strings of a packed list, set or hash."""
     found = []
-    pos, end = 2 if packed[1] < _WIDE else 3, len(packed)
+    pos = 2 if packed[1] < _WIDE else 3
+    end = len(packed)
     while pos < end:
         size = packed[pos]
         if size == _WIDE:
@@ -129,7 +130,9 @@ def _strings(packed: Packed) -> list[bytes]:
 def _wide_count_at(data: bytes, pos: int) -> tuple[int, int]:
     """Return a count of 64 or more, or 0 if it is too large, and the offset after it."""
     count = data[pos + 1]
-    return count if data[pos] == _WIDE and count <= ELEMENTS_MAX else 0, pos + 2
+    if data[pos] != _WIDE or count > ELEMENTS_MAX:
+        count = 0
+    return count, pos + 2
 
 
 class PackedList(Packed):
@@ -152,7 +155,8 @@ class PackedList(Packed):
 
     @staticmethod
     def load(data: bytes, pos: int, limits: Limits) -> Loaded:
-        count, end = data[pos], pos + 1
+        count = data[pos]
+        end = pos + 1
         if count >= _WIDE:
             count, end = _wide_count_at(data, pos)
         for _ in _TIMES[count]:
@@ -200,7 +204,8 @@ class PackedSet(Packed):
 
     @staticmethod
     def load(data: bytes, pos: int, limits: Limits) -> Loaded:
-        count, end = data[pos], pos + 1
+        count = data[pos]
+        end = pos + 1
         if count >= _WIDE:
             count, end = _wide_count_at(data, pos)
         size_max = limits.set_max_listpack_value
@@ -311,7 +316,8 @@ class PackedHash(Packed):
 
     @staticmethod
     def load(data: bytes, pos: int, limits: Limits) -> Loaded:
-        count, end = data[pos], pos + 1
+        count = data[pos]
+        end = pos + 1
         if count >= _WIDE:
             count, end = _wide_count_at(data, pos)
         size_max = limits.hash_max_listpack_value
@@ -332,7 +338,8 @@ class PackedHash(Packed):
 
     def unpack(self) -> Hash:
         value = Hash()
-        fields, strings = value.fields, iter(_strings(self))
+        fields = value.fields
+        strings = iter(_strings(self))
         for field in strings:
             fields[field] = next(strings)
         return value
@@ -369,12 +376,14 @@ class PackedZSet(Packed):
 
     @staticmethod
     def load(data: bytes, pos: int, limits: Limits) -> Loaded:
-        count, end = data[pos], pos + 1
+        count = data[pos]
+        end = pos + 1
         if count >= _WIDE:
             count, end = _wide_count_at(data, pos)
         if not 0 < count <= limits.zset_max_listpack_entries:
             return None
-        members, size_max = set(), limits.zset_max_listpack_value
+        members = set()
+        size_max = limits.zset_max_listpack_value
         for _ in _TIMES[count]:
             size = data[end]
             middle = end + 1 + size
@@ -388,7 +397,8 @@ class PackedZSet(Packed):
 
     def unpack(self) -> ZSet:
         scores = {}
-        pos, end = 2 if self[1] < _WIDE else 3, len(self)
+        pos = 2 if self[1] < _WIDE else 3
+        end = len(self)
         while pos < end:
             size = self[pos]
             if size == _WIDE:
@@ -496,8 +506,16 @@ class ZSetListpack(Listpack):
 
 
 KINDS: Final[tuple[type[Packed], ...]] = (
-    *(PackedList, PackedSet, PackedIntegers, PackedHash, PackedHashTable, PackedZSet),
-    *(ListListpack, SetListpack, HashListpack, ZSetListpack),
+    PackedList,
+    PackedSet,
+    PackedIntegers,
+    PackedHash,
+    PackedHashTable,
+    PackedZSet,
+    ListListpack,
+    SetListpack,
+    HashListpack,
+    ZSetListpack,
 )
 PACKED_CLASSES: Final[frozenset[type]] = frozenset(KINDS)
 _PACKERS: Final[dict[type, Callable[[Any, bytes], Packed | None]]] = {

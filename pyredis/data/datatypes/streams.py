@@ -103,7 +103,8 @@ def _group_commands(key: bytes, stream: Stream) -> Iterator[bytes]:
 
 
 def _producer_commands(key: bytes, producers: Producers) -> Iterator[bytes]:
-    duration, size = b"%d" % producers.duration_s, b"%d" % producers.max_size
+    duration = b"%d" % producers.duration_s
+    size = b"%d" % producers.max_size
     yield encode_command((b"XCFGSET", key, b"IDMP-DURATION", duration, b"IDMP-MAXSIZE", size))
     for producer, name, entry_id in producers:
         if entry_id:

@@ -70,13 +70,13 @@ def encode_stream(stream: Stream, encoder: Encoder, version: int) -> Iterator[by
         yield bytes((_ID_BYTES,)) + _id_bytes(node.first_id)
         yield encoder.string(node.packed or _node(node))
     yield encode_length(stream.length) + _id(stream.last_id)
-    if version > 1:
+    if version >= 2:
         yield _id(stream.first_id) + _id(stream.max_deleted_id)
         yield encode_length(stream.entries_added)
     yield encode_length(len(stream.groups))
     for name, group in stream.groups.items():
         yield encoder.string(name) + _id(group.last_id)
-        if version > 1:
+        if version >= 2:
             yield encode_length(group.entries_read & SEQ_MAX)
         yield encode_length(len(group.pending))
         for entry_id, nack in group.pending.items():
@@ -84,14 +84,14 @@ def encode_stream(stream: Stream, encoder: Encoder, version: int) -> Iterator[by
         yield encode_length(len(group.consumers))
         for consumer in group.consumers.values():
             yield encoder.string(consumer.name) + _time(consumer.seen_ms)
-            if version > 2:
+            if version >= 3:
                 yield _time(consumer.active_ms)
             yield encode_length(len(consumer.pending))
             yield b"".join(_id_bytes(entry_id) for entry_id, _ in consumer.pending.items())
-        if version > 4:
+        if version >= 5:
             yield encode_length(len(group.released))
             yield b"".join(map(_id_bytes, group.released.values()))
-    if version > 3:
+    if version >= 4:
         yield from _encode_producers(stream.producers or Producers(), encoder)
 
 
@@ -119,7 +119,8 @@ def _time(time_ms: int) -> bytes:
 
 def _node(node: StreamNode) -> bytes:
     """Encode the live entries of a stream node as a listpack."""
-    names, count = node.fields, len(node.ids)
+    names = node.fields
+    count = len(node.ids)
     entries: list[listpack.Entry] = [count, 0, len(names), *names, 0]  # the master entry
     all_ms, all_seq = _differences(node)
     for ms, seq, content in zip(all_ms, all_seq, node.entries, strict=True):
@@ -171,7 +172,7 @@ def decode_stream(source: Source, version: int) -> Stream:
     if stream.top_id > stream.last_id:
         source.warn("stream with entries after its last ID")
         stream.last_id = stream.top_id
-    if version > 1:
+    if version >= 2:
         _read_id(source)  # the first ID, which is derived from the nodes instead
         stream.max_deleted_id = _read_id(source)
         stream.entries_added = min(source.length(), COUNT_MAX)
@@ -182,7 +183,7 @@ def decode_stream(source: Source, version: int) -> Stream:
         if name in stream.groups:
             raise ValueError("stream with a duplicate consumer group name")
         stream.groups[name] = _decode_group(source, stream, version)
-    if version > 3:
+    if version >= 4:
         stream.producers = _decode_producers(source)
     return stream
 
@@ -224,7 +225,8 @@ def _packed_node(first_id: int, data: bytes) -> StreamNode | None:
     if not ids or not listpack.count_matches(data, (len(ids) + 1) * (width + 4)):
         return None
     node = StreamNode(first_id, tuple(names))
-    node.ids, node.last_id = ids, ids[-1]
+    node.ids = ids
+    node.last_id = ids[-1]
     node.body_bytes = len(data) - integer_bytes(len(ids)) - integer_bytes(0)
     node.defer(data, _unpack)
     return node
@@ -313,9 +315,11 @@ def _fill_by_rows(
     """Give a node its entries, and return the indexes of those that are flagged as deleted."""
     width = len(node.fields)
     mixed = [name for name in node.fields for _ in range(2)]
-    ids, contents = node.ids, node.entries
+    ids = node.ids
+    contents = node.entries
     gone: set[int] = set()
-    at, last = 0, len(entries)
+    at = 0
+    last = len(entries)
     first_ms, first_seq = node.first_id >> 64, node.first_id & SEQ_MAX
     previous = node.first_id - 1
     while at < last:
@@ -367,7 +371,7 @@ def _sorted(nodes: list[StreamNode]) -> list[StreamNode]:
 
 def _decode_group(source: Source, stream: Stream, version: int) -> ConsumerGroup:
     group = ConsumerGroup(_read_id(source))
-    if version > 1:
+    if version >= 2:
         read = source.length()
         group.entries_read = read if read <= COUNT_MAX else UNKNOWN
     else:
@@ -384,9 +388,9 @@ def _decode_group(source: Source, stream: Stream, version: int) -> ConsumerGroup
         if name in group.consumers:
             raise ValueError("Duplicate stream consumer detected")
         consumer = group.consumers[name] = Consumer(name, _read_time(source))
-        consumer.active_ms = _read_time(source) if version > 2 else consumer.seen_ms
+        consumer.active_ms = _read_time(source) if version >= 3 else consumer.seen_ms
         _assign_pending(group, consumer, _read_pending(source))
-    if version > 4:
+    if version >= 5:
         _mark_released(group, _read_pending(source))
     free = [entry_id for entry_id, nack in group.pending.items() if nack.consumer is _FREE]
     if free:
@@ -413,7 +417,8 @@ def _mark_released(group: ConsumerGroup, ids: list[int]) -> None:
     """Mark pending entries as released. Raises ValueError if one is owned or not pending."""
     for entry_id in ids:
         nack = _unassigned(group, entry_id)
-        nack.consumer, nack.time_ms = None, 0
+        nack.consumer = None
+        nack.time_ms = 0
         group.released[nack] = entry_id
 
 
@@ -432,7 +437,8 @@ def _decode_producers(source: Source) -> Producers | None:
     for _ in range(source.count(2)):
         producer = source.string()
         for _ in range(source.count(3)):
-            name, entry_id = source.string(), _read_id(source)
+            name = source.string()
+            entry_id = _read_id(source)
             if not (producer and name):
                 raise ValueError("stream with an empty producer ID or idempotent ID")
             producers.record(producer, name, entry_id)

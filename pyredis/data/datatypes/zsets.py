@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from pyredis.data.codec import blocks, codes, listpack
 from pyredis.data.codec.encoding import Encoder, Source, encode_double, encode_length
+from pyredis.data.codec.repeated import NO_DUPLICATES
 from pyredis.data.datatypes.base import CollectionType, Decoder, Text, batched_commands
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.weight import index_bytes, instance_bytes, object_bytes
@@ -18,7 +19,9 @@ from pyredis.protocol.doubles import format_double, format_grisu, parse_double, 
 if TYPE_CHECKING:
     from pyredis.data.datatypes.digest import Digest
 
-_NAN, _INFINITE, _INFINITE_NEGATIVE = 253, 254, 255
+_NAN: Final = 253
+_INFINITE: Final = 254
+_INFINITE_NEGATIVE: Final = 255
 _INTEGRAL_MAX: Final = float(1 << 62)
 _SCORE_BYTES_MAX: Final = 127  # no server writes longer ones
 _MEMBER: Final = "sorted set with a member"
@@ -68,7 +71,7 @@ def _text_score(source: Source) -> float:
 
 
 def _decode_zset_ziplist(source: Source, limits: Limits) -> ZSet | None:
-    return _zset_of_entries(blocks.old_texts(source, 2), source, limits, -1)
+    return _zset_of_entries(blocks.old_texts(source, 2), source, limits, NO_DUPLICATES)
 
 
 def _decode_zset_listpack(source: Source, limits: Limits) -> ZSet | None:
@@ -84,7 +87,8 @@ def _zset_of_entries(
         raise ValueError(f"{_MEMBER} that has no score")
     # A listpack keeps its encoding regardless of member size, if it has few enough entries.
     skiplist = len(found) > 2 * limits.zset_max_listpack_entries
-    members, entries = listpack.texts(found[0::2]), found[1::2]
+    members = listpack.texts(found[0::2])
+    entries = found[1::2]
     if skiplist and len(set(members)) != len(members):
         raise ValueError(f"{_MEMBER} that occurs twice")  # fail before parsing the many scores
     if bytes in map(type, entries):
@@ -106,7 +110,7 @@ def _zset_of(
         len(members) > limits.zset_max_listpack_entries
         or max(map(len, members), default=0) > limits.zset_max_listpack_value
     )
-    return _zset_taking(members, scores, source, -1, skiplist)
+    return _zset_taking(members, scores, source, NO_DUPLICATES, skiplist)
 
 
 def _zset_taking(

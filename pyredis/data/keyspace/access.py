@@ -102,7 +102,8 @@ class AccessTable:
 
     def frequency(self, key: bytes) -> int:
         """Return a key's LFU counter, which loses 1 for every ``lfu-decay-time`` idle minutes."""
-        ks, record = self._ks, self.records[key]
+        ks = self._ks
+        record = self.records[key]
         if isinstance(record, int):
             return LFU_INIT
         idle_minutes = ks.lfu_clock - record.minute

@@ -219,7 +219,7 @@ class Database:
 
     # Changes. After each of them, the caller must call ``changed``.
 
-    def replace(self, key: bytes, value: Value, keeps_ttl: bool = False) -> None:
+    def replace(self, key: bytes, value: Value, *, keeps_ttl: bool = False) -> None:
         """Set a key whatever it holds, as SET does. Its TTL is removed unless ``keeps_ttl``.
 
         Unlike ``put``, this needs no earlier lookup, and updates the key's access record itself.
@@ -485,7 +485,8 @@ class Database:
         The database takes ownership of the dicts. All keys count as just accessed.
         """
         old = self.clear()
-        self.data, self.expires = data, expires
+        self.data = data
+        self.expires = expires
         self.access.records = dict.fromkeys(data, self.access.new_record())
         if self.account is not None:
             self.account.begin(data)

@@ -31,7 +31,8 @@ def value_digest(
     start: bytes, db: Database, key: bytes, value: Value, release: Release = NEWEST
 ) -> bytes:
     """Return the digest ``start`` combined with a value, its type and whether its key has a TTL."""
-    digest, record = Digest(start, release), type_of(value)
+    digest = Digest(start, release)
+    record = type_of(value)
     digest.mix(record.object_type.to_bytes(4, "big"))
     record.digest(value, digest)
     if key in db.expires:

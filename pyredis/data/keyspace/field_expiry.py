@@ -43,7 +43,8 @@ def remove_expired(
     ks = db.ks
     if value.deadlines is None or ks.ignore_expiry or ks.shows_expired:
         return NO_FIELDS
-    when, now_ms = value.deadlines.when, ks.now_ms
+    when = value.deadlines.when
+    now_ms = ks.now_ms
     past: dict[bytes, None] = {}  # in order, without repeats
     for field in fields:
         if when.get(field, now_ms) < now_ms:
@@ -60,7 +61,8 @@ def unexpired(db: Database, key: bytes, value: Hash) -> dict[bytes, bytes]:
     deadlines = value.deadlines
     if deadlines is None or db.ks.ignore_expiry or db.ks.shows_expired:
         return value.fields
-    next_ms, now_ms = deadlines.next_ms(), db.ks.now_ms
+    next_ms = deadlines.next_ms()
+    now_ms = db.ks.now_ms
     if next_ms is None or next_ms >= now_ms:
         return value.fields
     db.note_hidden(key)

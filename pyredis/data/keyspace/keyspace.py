@@ -139,7 +139,9 @@ class Keyspace:
             db.copy_to(twin.dbs[db.index])
         return twin
 
-    def propagate(self, db_index: int, argv: Argv, implied: bool = False, only: str = "") -> None:
+    def propagate(
+        self, db_index: int, argv: Argv, *, implied: bool = False, only: str = ""
+    ) -> None:
         """Record a command for the feeds (the AOF and the replicas), if there are any.
 
         By default it takes the place of the running request: EXPIRE becomes PEXPIREAT, for example.

@@ -124,7 +124,9 @@ class Packer:
         if period != self._period:
             self._period = period
             if self._allowance <= 0 and not self._cooling:
-                self._cooling, self._hot, self._allowance = self._hot, {}, ALLOWANCE_BYTES
+                self._cooling = self._hot
+                self._hot = {}
+                self._allowance = ALLOWANCE_BYTES
         if self._cooling:
             _pack_slice(db, self._cooling)
 
@@ -139,7 +141,8 @@ class Packer:
 
 def _pack_slice(db: Database, waiting: dict[bytes, bytes]) -> None:
     """Remove keys from ``waiting`` and pack their values, until SLICE_BYTES are reached."""
-    data, account = db.data, db.account
+    data = db.data
+    account = db.account
     budget = SLICE_BYTES
     while waiting and budget > 0:
         key, stamp = waiting.popitem()

@@ -161,8 +161,11 @@ class Unit:
     def propagate_to(self, feeds: list[Feed]) -> None:
         """Send the recorded commands to the AOF and replicas, as one transaction if several."""
         encoded = [(db_index, encode_command(argv)) for db_index, argv in self.commands]
-        limits, is_unwrapped = self.limits, self.is_unwrapped
-        self.commands, self.limits, self.is_unwrapped = [], {}, False
+        limits = self.limits
+        is_unwrapped = self.is_unwrapped
+        self.commands = []
+        self.limits = {}
+        self.is_unwrapped = False
         self.implied.clear()
         for feed in feeds:
             wanted = []

@@ -139,7 +139,8 @@ class Blocks:
 
     def _cut(self, first: int, stop: int) -> None:
         """Redistribute blocks [first, stop) into blocks of equal size, at most 3/4 full."""
-        scores, members = self.scores[first], self.members[first]
+        scores = self.scores[first]
+        members = self.members[first]
         for block in range(first + 1, stop):
             scores.extend(self.scores[block])
             members.extend(self.members[block])
@@ -233,7 +234,8 @@ class Blocks:
         if rank >= before_last:
             return last, rank - before_last
         tree = self.tree or self._build_tree()
-        block, step = 0, 1 << last.bit_length() - 1
+        block = 0
+        step = 1 << last.bit_length() - 1
         while step:
             ahead = block + step
             if ahead <= last and tree[ahead] <= rank:
@@ -245,7 +247,8 @@ class Blocks:
     def _count(self, block: int, change: int) -> None:
         """Record a change in a block's length in the Fenwick tree, if the tree is built."""
         tree = self.tree
-        node, end = block + 1, len(tree)
+        node = block + 1
+        end = len(tree)
         while node < end:
             tree[node] += change
             node += node & -node

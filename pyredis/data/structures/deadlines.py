@@ -61,7 +61,8 @@ class Deadlines(Generic[Name]):
 
     def next_ms(self) -> int | None:
         """Return the earliest deadline, None if there is none. O(log n), amortized."""
-        heap, when = self._heap, self.when
+        heap = self._heap
+        when = self.when
         while heap:
             when_ms, name = heap[0]
             if when.get(name) == when_ms:
@@ -80,7 +81,8 @@ class Deadlines(Generic[Name]):
         A caller that wants to keep one of them must `set` it again. O(count * log n).
         """
         found: list[Name] = []
-        heap, when = self._heap, self.when
+        heap = self._heap
+        when = self.when
         while heap and heap[0][0] <= now_ms and len(found) < count:
             when_ms, name = heappop(heap)
             if when.get(name) == when_ms:

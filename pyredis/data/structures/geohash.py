@@ -38,8 +38,10 @@ LATITUDE_MAX: Final = 85.05112878
 EARTH_RADIUS_M: Final = 6372797.560856
 STEP_MAX: Final = 26
 
-_WEST, _SOUTH = -LONGITUDE_MAX, -LATITUDE_MAX
-_WIDTH, _HEIGHT = 2 * LONGITUDE_MAX, 2 * LATITUDE_MAX
+_WEST: Final = -LONGITUDE_MAX
+_SOUTH: Final = -LATITUDE_MAX
+_WIDTH: Final = 2 * LONGITUDE_MAX
+_HEIGHT: Final = 2 * LATITUDE_MAX
 _POLE: Final = 90.0
 _RADIANS: Final = pi / 180.0
 _MERCATOR_MAX_M: Final = 20037726.37
@@ -238,7 +240,8 @@ class Box:
 
     def __init__(self, center: Position, width: float, height: float, unit_m: float) -> None:
         self.center = center
-        self._half_width_m, self._half_height_m = unit_m * (width / 2), unit_m * (height / 2)
+        self._half_width_m = unit_m * (width / 2)
+        self._half_height_m = unit_m * (height / 2)
         self._reach_m = sqrt((width / 2) * (width / 2) + (height / 2) * (height / 2)) * unit_m
         self.bounds = _enclosing(center, self._half_width_m, self._half_height_m)
 
@@ -329,7 +332,8 @@ def _enclosing(center: Position, half_width_m: float, half_height_m: float) -> A
     sine = half_width_m / (2.0 * EARTH_RADIUS_M) / cos(pole_side * _RADIANS)  # as sin(x) <= x
     width = 2.0 * asin(sine) / _RADIANS if sine < 1.0 else _WIDTH
     if fabs(longitude) + width >= LONGITUDE_MAX:  # it wraps around
-        longitude, width = 0.0, LONGITUDE_MAX
+        longitude = 0.0
+        width = LONGITUDE_MAX
     return longitude - width, latitude - height, longitude + width, latitude + height
 
 
@@ -371,7 +375,8 @@ def _lines(center: float, extent: float, maximum: float, step: int) -> tuple[dic
     Return their spread bits by offset (0, and -1 and 1 if needed), and whether three are too few.
     The axis ranges from `-maximum` to `maximum`, and wraps around.
     """
-    count, span = 1 << step, 2.0 * maximum
+    count = 1 << step
+    span = 2.0 * maximum
     low, high = center - extent, center + extent
     own = floor((center + maximum) / span * count)
     before, after = (own - 1) % count, (own + 1) % count
@@ -393,7 +398,9 @@ def _step(reach_m: float, latitude: float) -> int:
     if not 0.0 < reach_m < _MERCATOR_MAX_M:
         return 1 if reach_m else STEP_MAX
     fraction, exponent = frexp(reach_m)
-    step = _MERCATOR_EXPONENT - exponent - (fraction >= _MERCATOR_FRACTION)
+    step = _MERCATOR_EXPONENT - exponent
+    if fraction >= _MERCATOR_FRACTION:
+        step -= 1
     if not -66.0 <= latitude <= 66.0:
         step -= 1 if -80.0 <= latitude <= 80.0 else 2
-    return 1 if step < 1 else step if step < STEP_MAX else STEP_MAX
+    return max(1, min(step, STEP_MAX))

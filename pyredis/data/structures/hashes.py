@@ -65,7 +65,9 @@ class Hash(Keyed):
 
     # Writing
 
-    def set(self, field: bytes, value: bytes, limits: Limits, keep_deadline: bool = False) -> bool:
+    def set(
+        self, field: bytes, value: bytes, limits: Limits, *, keep_deadline: bool = False
+    ) -> bool:
         """Set a field; return whether it is new. Its deadline is cleared unless `keep_deadline`."""
         fields = self.fields
         new = field not in fields
@@ -93,7 +95,8 @@ class Hash(Keyed):
         Passing more than `hash-max-listpack-entries` pairs converts the hash to the hashtable
         encoding, even if fields repeat.
         """
-        entries_max, value_max = limits.hash_max_listpack_entries, limits.hash_max_listpack_value
+        entries_max = limits.hash_max_listpack_entries
+        value_max = limits.hash_max_listpack_value
         fields = self.fields
         before = len(fields)
         words = iter(pairs)
@@ -105,7 +108,8 @@ class Hash(Keyed):
                 fields[field] = next(words)
         else:
             for field in words:
-                value, old = next(words), fields.get(field)
+                value = next(words)
+                old = fields.get(field)
                 if old is None:
                     self.payload += weight(field) + weight(value)
                 elif len(old) != len(value):

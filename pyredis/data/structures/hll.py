@@ -56,10 +56,12 @@ _INDEX_BITS: Final = 14
 _RANK_MAX: Final = 64 - _INDEX_BITS + 1
 _DENSE_BYTES: Final = HEADER_BYTES + REGISTERS * 6 // 8
 _SPARSE_BYTES_MAX: Final = HEADER_BYTES + REGISTERS * 2  # worst case: an XZERO per register
-_DENSE, _SPARSE = 0, 1
+_DENSE: Final = 0
+_SPARSE: Final = 1
 _MAGIC: Final = b"HYLL"
 _NO_REGISTERS: Final = b"\x7f\xff"
 _EMPTY: Final = b"HYLL\x01\0\0\0" + bytes(8) + _NO_REGISTERS
+_ENCODING_AT: Final = 4
 _STALE: Final = 0x80
 _STALE_AT: Final = 15
 
@@ -120,12 +122,14 @@ def is_valid(value: Bytes) -> bool:
     """Return whether the header is valid and, for a dense value, the length is correct. O(1)."""
     if len(value) < HEADER_BYTES or not value.startswith(_MAGIC):
         return False
-    return value[4] == _SPARSE or (value[4] == _DENSE and len(value) == _DENSE_BYTES)
+    return value[_ENCODING_AT] == _SPARSE or (
+        value[_ENCODING_AT] == _DENSE and len(value) == _DENSE_BYTES
+    )
 
 
 def is_sparse(value: Bytes) -> bool:
     """Return whether the value uses the sparse encoding."""
-    return value[4] == _SPARSE
+    return value[_ENCODING_AT] == _SPARSE
 
 
 def known_count(value: Bytes) -> int | None:
@@ -178,9 +182,12 @@ def _hashes(elements: Sequence[bytes]) -> tuple[int, ...]:
     Each has a 128-bit *lane* of one long integer. A product of two 64-bit numbers stays within its
     lane, so each operation advances all of them.
     """
-    size, lanes = len(elements[0]), bytearray(16 * len(elements))
+    size = len(elements[0])
+    lanes = bytearray(16 * len(elements))
     ones = int.from_bytes((b"\1" + bytes(15)) * len(elements), "little")
-    mask, padding, steps = ones * _MASK, bytes(-size % 8), (size + 7) // 8
+    mask = ones * _MASK
+    padding = bytes(-size % 8)
+    steps = (size + 7) // 8
     words = memoryview(padding.join([*elements, b""])).cast("Q")
     h = (_SEED ^ size * _M & _MASK) * ones
     for step in range(steps):
@@ -197,7 +204,7 @@ def _hashes(elements: Sequence[bytes]) -> tuple[int, ...]:
 def add_all(value: bytearray, elements: Sequence[bytes], sparse_max_bytes: int) -> int:
     """Add elements in order, as ``add`` does; return how many have changed a register."""
     count = at = 0
-    while at < len(elements) and (value[4] == _SPARSE or len(elements) - at < _PAGE_MIN):
+    while at < len(elements) and (value[_ENCODING_AT] == _SPARSE or len(elements) - at < _PAGE_MIN):
         count += add(value, elements[at], sparse_max_bytes)
         at += 1
     for start in range(at, len(elements), _PAGE):
@@ -219,7 +226,7 @@ def add(value: bytearray, element: Bytes, sparse_max_bytes: int) -> bool:
     The caller must invalidate the cached cardinality. Raises Corrupt.
     """
     index, rank = register_and_rank(element)
-    if value[4] == _DENSE:
+    if value[_ENCODING_AT] == _DENSE:
         return _set_dense(value, index, rank)
     return _set_sparse(value, index, rank, sparse_max_bytes, _BEGIN)[0]
 
@@ -285,14 +292,17 @@ def _approach(value: bytearray, index: int, start: _SparsePosition) -> _SparsePo
     interpolation search: hashing spreads the opcodes evenly over the registers.
     """
     at, first = start
-    end, last = min(len(value), _SPARSE_BYTES_MAX), REGISTERS
+    end = min(len(value), _SPARSE_BYTES_MAX)
+    last = REGISTERS
     while (jump := (end - at) * (index - first) // (last - first) * 7 // 8) >= _JUMP_BYTES_MIN:
         size, span = _whole_opcodes(value[at : at + jump])
         beyond = first + span + _whole_opcodes(value[at + size : at + size + 4])[1]
         if beyond > index:
-            end, last = at + size, beyond
+            end = at + size
+            last = beyond
         else:
-            at, first = at + size, first + span
+            at = at + size
+            first = first + span
     return at, first
 
 
@@ -300,7 +310,8 @@ def _whole_opcodes(opcodes: Bytes) -> tuple[int, int]:
     """Return the bytes and the registers of these opcodes, without a truncated XZERO at the end."""
     parts = _XZERO.split(opcodes)
     spans = b"".join(parts[::2]).translate(_ONE_BYTE_SPANS)
-    return len(opcodes) - spans.endswith(b"\0"), sum(spans) + _span_of_xzeros(parts[1::2])
+    size = len(opcodes) - 1 if spans.endswith(b"\0") else len(opcodes)
+    return size, sum(spans) + _span_of_xzeros(parts[1::2])
 
 
 def _locate(value: bytearray, index: int, start: _SparsePosition) -> tuple[int, int, int, int]:
@@ -310,7 +321,8 @@ def _locate(value: bytearray, index: int, start: _SparsePosition) -> tuple[int, 
     """
     spans = _ONE_BYTE_SPANS
     at, first = start
-    previous, left = at, index - first
+    previous = at
+    left = index - first
     try:
         while True:
             op = value[at]
@@ -367,7 +379,7 @@ def _join(value: bytearray, at: int) -> None:
 
 def registers(value: Bytes) -> bytes:
     """Return all 16384 registers, one byte each. Raises Corrupt."""
-    if value[4] == _DENSE:
+    if value[_ENCODING_AT] == _DENSE:
         return _unpacked(value[: HEADER_BYTES - 1 : -1])
     found: Ranks = {}
     _raise_by_opcodes(found, value)
@@ -387,7 +399,7 @@ def counted_registers(value: Bytes) -> bytes:
 
     Raises Corrupt.
     """
-    if value[4] == _DENSE or len(value) > _SPARSE_BYTES_MAX:
+    if value[_ENCODING_AT] == _DENSE or len(value) > _SPARSE_BYTES_MAX:
         return registers(value)
     parts = _XZERO.split(value[HEADER_BYTES:])
     found = b"".join(map(_RUNS.__getitem__, b"".join(parts[::2])))
@@ -437,10 +449,11 @@ class Union:
 
     def store(self, base: bytearray, sparse_max_bytes: int) -> None:
         """Write the union to the value that it was created with; an empty one if there was none."""
-        if self.any_dense or not _raise_sparse(
-            base, sorted(self._sparse.items() - self._base.items()), sparse_max_bytes
-        ):
-            _store_dense(base, self.registers())
+        if not self.any_dense:
+            raised = sorted(self._sparse.items() - self._base.items())
+            if _raise_sparse(base, raised, sparse_max_bytes):
+                return
+        _store_dense(base, self.registers())
 
 
 def _higher(x: int, y: int) -> int:
@@ -479,14 +492,14 @@ def _unpacked(reverse: Bytes) -> bytes:
 
 def make_dense(value: bytearray) -> bool:
     """Convert a value to the dense encoding; return whether it was sparse. Raises Corrupt."""
-    if value[4] == _DENSE:
+    if value[_ENCODING_AT] == _DENSE:
         return False
     _store_dense(value, registers(value))
     return True
 
 
 def _store_dense(value: bytearray, new: bytes) -> None:
-    value[4] = _DENSE
+    value[_ENCODING_AT] = _DENSE
     value[HEADER_BYTES:] = a2b_base64(new[::-1].translate(_TO_BASE64))[::-1]
 
 
@@ -510,7 +523,8 @@ def _raise_sparse(value: bytearray, raised: list[tuple[int, int]], max_bytes: in
 def _store_sparse(value: bytearray, raised: list[tuple[int, int]], max_bytes: int) -> bool:
     """Do what `_raise_sparse` does for an empty value, by only appending opcodes."""
     opcodes = bytearray()
-    done, left = 0, 2  # registers encoded; bytes needed for the trailing zeros
+    done = 0  # the registers that are encoded
+    left = 2  # the bytes needed for the trailing zeros
     for index, rank in raised:
         zeros = _run(0, index - done)
         rest = len(_run(0, REGISTERS - 1 - index))
@@ -523,7 +537,8 @@ def _store_sparse(value: bytearray, raised: list[tuple[int, int]], max_bytes: in
         else:
             opcodes += zeros
             opcodes.append(op)
-        done, left = index + 1, rest
+        done = index + 1
+        left = rest
     value[HEADER_BYTES:] = opcodes + _run(0, REGISTERS - done)
     return True
 
@@ -532,7 +547,8 @@ def describe(value: Bytes) -> bytes:
     """Return a sparse value's opcodes as text: z:length, Z:length and v:rank,length."""
     words = []
     for found in _OPCODE.finditer(value, HEADER_BYTES):
-        op, size = found[0][0], len(found[0])
+        op = found[0][0]
+        size = len(found[0])
         if op & 0x80:
             words.append(b"v:%d,%d" % ((op >> 2 & 31) + 1, (op & 3) + 1))
         elif size == 1:
@@ -566,7 +582,9 @@ def _tau(x: float) -> float:
     """Return Ertl's tau function of `x`, the fraction of registers below the maximum rank."""
     if x in (0.0, 1.0):
         return 0.0
-    y, z, before = 1.0, 1.0 - x, inf
+    y = 1.0
+    z = 1.0 - x
+    before = inf
     while z != before:
         x = sqrt(x)
         before = z
@@ -579,7 +597,9 @@ def _sigma(x: float) -> float:
     """Return Ertl's sigma function of `x`, the fraction of registers that are 0."""
     if x == 1.0:
         return inf
-    y, z, before = 1.0, x, inf
+    y = 1.0
+    z = x
+    before = inf
     while z != before:
         x *= x
         before = z

@@ -130,7 +130,8 @@ class KeyIndex:
         The index is not modified. A page may be short or empty before the scan is complete.
         O(count).
         """
-        order, stale = self.order, self.stale
+        order = self.order
+        stale = self.stale
         length = len(order)
         if not 0 < cursor <= length:
             cursor = length
@@ -146,7 +147,8 @@ class KeyIndex:
         Stale entries that are drawn are removed, so the loop terminates. Expected O(1), since at
         least about a quarter of the positions are live.
         """
-        order, stale = self.order, self.stale
+        order = self.order
+        stale = self.stale
         while len(order) > len(stale):
             place = int(rng.random() * len(order))
             key = order[place]
@@ -160,7 +162,8 @@ class KeyIndex:
 
         The caller deletes the key from its collection without calling `discard`.
         """
-        order, stale = self.order, self.stale
+        order = self.order
+        stale = self.stale
         while True:
             place = int(rng.random() * len(order))
             key = order[place]
@@ -176,7 +179,8 @@ class KeyIndex:
 
     def sample_many(self, rng: Random, count: int) -> list[bytes]:
         """Return `count` random keys, sampled with replacement, or [] if no key is live."""
-        order, random = self.order, rng.random
+        order = self.order
+        random = rng.random
         if len(order) == len(self.stale):
             return []
         if not self.stale:
@@ -190,7 +194,9 @@ class KeyIndex:
 
         A step either drops a stale entry at the right end or inspects one position. O(budget).
         """
-        order, stale, place = self.order, self.stale, self.sweep_position
+        order = self.order
+        stale = self.stale
+        place = self.sweep_position
         for _ in range(budget):
             if not stale:
                 # An emptied set keeps its large table until it is cleared, which is O(1) now.

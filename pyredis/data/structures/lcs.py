@@ -54,7 +54,9 @@ def lcs_runs(a: Text, b: Text) -> list[Run]:
     short, long = (a, b) if rows_over_a else (b, a)
     stops = _stops(short, long, rows_over_a)
     runs: list[Run] = []
-    row, column, size = len(short), len(long), 0
+    row = len(short)
+    column = len(long)
+    size = 0
     while row and column:
         stop = (stops.pop() & ((1 << column) - 1)).bit_length()
         if size and (stop < column or short[row - 1] != long[column - 1]):

@@ -294,7 +294,7 @@ class List:
                 if count > 0:
                     del items[indexOf(items, value)]
                 else:
-                    del items[~indexOf(reversed(items), value)]
+                    del items[-1 - indexOf(reversed(items), value)]
             except ValueError:
                 break
             removed += 1
@@ -329,7 +329,8 @@ class List:
         if 0 < compared_max < len(items):
             source = islice(source, compared_max)
         found: list[int] = []
-        compared, to_skip = 0, abs(rank) - 1
+        compared = 0
+        to_skip = abs(rank) - 1
         while not count or len(found) < count:
             try:
                 compared += indexOf(source, value) + 1
@@ -348,9 +349,7 @@ class List:
     # Encoding
 
     def recount(self, fill: int) -> None:
-        """Recompute the listpack size of a long list that has shrunk to RECOUNT entries.
-        O(RECOUNT).
-        """
+        """Recompute the listpack size of a long list that has shrunk to RECOUNT entries."""
         self.size = _EMPTY_BYTES + sum(map(entry_bytes, self.items))
         self._shrink((), fill)
 

@@ -227,7 +227,7 @@ def intersection(sets: Sequence[Set]) -> Iterable[bytes]:
 
 
 def filter_members(
-    members: Iterable[bytes], others: Iterable[Container[bytes]], wanted: bool = True
+    members: Iterable[bytes], others: Iterable[Container[bytes]], *, wanted: bool = True
 ) -> Iterable[bytes]:
     """Return the members that are in all of ``others``, or in none if ``wanted`` is false.
 

@@ -94,7 +94,8 @@ class Pending:
 
     def add(self, entry_id: int, nack: Nack) -> None:
         """Add an entry or replace its Nack. O(1) for a new highest ID, otherwise O(log n)."""
-        ids, nacks = self._ids, self._nacks
+        ids = self._ids
+        nacks = self._nacks
         if not ids or entry_id > ids[-1][-1]:
             if not ids or len(ids[-1]) >= _BLOCK:
                 ids.append([])
@@ -119,7 +120,9 @@ class Pending:
         """Remove an entry and return its Nack, or return None if it is not pending. O(log n)."""
         if not self._ids:
             return None
-        block, at, ids = 0, 0, self._ids[0]
+        block = 0
+        at = 0
+        ids = self._ids[0]
         if entry_id != ids[0]:  # entries are mostly acknowledged oldest first
             block, at = self._find(entry_id)
             ids = self._ids[block]
@@ -281,7 +284,8 @@ class ConsumerGroup:
 
     def memory_bytes(self) -> int:
         """Estimate the group's memory in bytes, assuming short names and full blocks. O(1)."""
-        pending, consumers = len(self.pending), len(self.consumers)
+        pending = len(self.pending)
+        consumers = len(self.consumers)
         return _GROUP_BYTES + consumers * _CONSUMER_BYTES + pending * _PENDING_BYTES
 
     def _check(self) -> None:

@@ -98,7 +98,8 @@ class Producers:
 
     def configure(self, duration_s: int, max_size: int) -> None:
         """Change the limits, and forget all records."""
-        self.duration_s, self.max_size = duration_s, max_size
+        self.duration_s = duration_s
+        self.max_size = max_size
         self.records.clear()
         self.memory_bytes = 0
 
@@ -107,5 +108,6 @@ class Producers:
         twin = Producers(self.duration_s, self.max_size)
         for producer, name, entry_id in self:
             twin.record(producer, name, entry_id)
-        twin.added, twin.duplicates = self.added, self.duplicates
+        twin.added = self.added
+        twin.duplicates = self.duplicates
         return twin

@@ -200,7 +200,8 @@ class StreamNode:
         names = self.fields
         total = 0
         for content in self.entries[start:stop]:
-            total += _TUPLE_BYTES + _POINTER_BYTES * len(content) + UNIT_BYTES - 1 & -UNIT_BYTES
+            tuple_bytes = _TUPLE_BYTES + _POINTER_BYTES * len(content)
+            total += (tuple_bytes + UNIT_BYTES - 1) // UNIT_BYTES * UNIT_BYTES  # rounded up
             total += weights(content[1::2] if content[0::2] == names else content)
         return total + (_ID_BYTES + 2 * _POINTER_BYTES) * len(self.ids[start:stop])
 
@@ -242,6 +243,11 @@ class StreamNode:
         twin.deleted = self.deleted
         twin.body_bytes = self.body_bytes
         return twin
+
+
+def _node_bytes(node: StreamNode) -> int:
+    """Return the memory used by a node and its entries."""
+    return node.frame_bytes() + node.payload_of(0, len(node.ids))
 
 
 class Stream:
@@ -345,16 +351,16 @@ class Stream:
         at, index = place
         node = self.nodes[at]
         if len(node.ids) == 1:
-            self._account([node], -1)
+            self._subtract_nodes([node])
             del self.nodes[at]
         else:
-            self._account_removed(node, index, index + 1)
+            self._subtract_entries(node, index, index + 1)
             node.drop(index, index + 1)
         self.length -= 1
         self.max_deleted_id = max(self.max_deleted_id, entry_id)
         return True
 
-    def trim_to_length(self, length: int, whole_nodes: bool = False, limit: int = 0) -> int:
+    def trim_to_length(self, length: int, *, whole_nodes: bool = False, limit: int = 0) -> int:
         """Remove the oldest entries until ``length`` remain (MAXLEN); return the number removed.
 
         With ``whole_nodes``, only entire nodes are removed. A nonzero ``limit`` caps the number of
@@ -362,7 +368,7 @@ class Stream:
         """
         return self._trim(length, ID_MAX + 1, whole_nodes, limit)
 
-    def trim_below(self, min_id: int, whole_nodes: bool = False, limit: int = 0) -> int:
+    def trim_below(self, min_id: int, *, whole_nodes: bool = False, limit: int = 0) -> int:
         """Remove the entries with IDs below ``min_id`` (MINID); return the number removed.
 
         ``whole_nodes`` and ``limit`` work as in ``trim_to_length``.
@@ -376,7 +382,8 @@ class Stream:
         """
         removed = freed = 0
         for node in self.nodes:
-            count, surplus = len(node.ids), self.length - length
+            count = len(node.ids)
+            surplus = self.length - length
             if surplus <= 0 or (limit and removed + count > limit):
                 break
             whole = count <= surplus and node.last_id < min_id
@@ -386,13 +393,13 @@ class Stream:
                 break
             else:
                 count = surplus if surplus < count else bisect_left(node.ids, min_id)
-                self._account_removed(node, 0, count)
+                self._subtract_entries(node, 0, count)
                 node.drop(0, count)
             self.length -= count
             removed += count
             if not whole:
                 break
-        self._account(self.nodes[:freed], -1)
+        self._subtract_nodes(self.nodes[:freed])
         del self.nodes[:freed]
         return removed
 
@@ -422,11 +429,12 @@ class Stream:
             doomed = list(islice(filter(may_trim, below), surplus))
             if len(doomed) < count:
                 nodes.append(node)
-                self._account([node], -1)
+                self._subtract_nodes([node])
                 node.drop_ids(doomed)
-                self._account([node], 1)
+                if self.payload is not None:
+                    self.payload += _node_bytes(node)
             else:
-                self._account([node], -1)
+                self._subtract_nodes([node])
             self.length -= len(doomed)
             gone += doomed
             if len(below) < count:
@@ -441,22 +449,20 @@ class Stream:
 
     def elements_bytes(self) -> int:
         """Compute the memory used by the stream's nodes and their entries, in bytes. O(n)."""
-        return sum(node.frame_bytes() + node.payload_of(0, len(node.ids)) for node in self.nodes)
+        return sum(map(_node_bytes, self.nodes))
 
     def groups_bytes(self) -> int:
         """Return the approximate memory used by the consumer groups, in bytes. O(groups)."""
         return sum(group.memory_bytes() for group in self.groups.values())
 
-    def _account(self, nodes: Sequence[StreamNode], sign: int) -> None:
-        """Add the memory of these nodes to the running total (``sign`` 1), or subtract it (-1)."""
+    def _subtract_nodes(self, nodes: Sequence[StreamNode]) -> None:
+        """Subtract whole nodes from the memory total, before their removal."""
         if self.payload is not None:
             for node in nodes:
-                self.payload += sign * (node.frame_bytes() + node.payload_of(0, len(node.ids)))
+                self.payload -= _node_bytes(node)
 
-    def _account_removed(self, node: StreamNode, start: int, stop: int) -> None:
-        """Subtract a node's entries in [start, stop) from the memory total, before their
-        removal.
-        """
+    def _subtract_entries(self, node: StreamNode, start: int, stop: int) -> None:
+        """Subtract the entries in [start, stop) from the memory total, before their removal."""
         if self.payload is not None:
             self.payload -= node.payload_of(start, stop)
 
@@ -508,7 +514,7 @@ class Stream:
         return (at, index) if index < len(ids) and ids[index] == entry_id else None
 
     def range(
-        self, start: int = 0, end: int = ID_MAX, count: int = 0, reverse: bool = False
+        self, start: int = 0, end: int = ID_MAX, count: int = 0, *, reverse: bool = False
     ) -> list[tuple[int, Fields]]:
         """Return (ID, content) for the IDs from ``start`` to ``end``, inclusive. O(log n + k).
 

@@ -13,9 +13,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from functools import cache
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from pyredis.base.sizes import instance_size, size_of
+
+if TYPE_CHECKING:
+    from pyredis.data.structures.index import KeyIndex
 
 UNIT_BYTES: Final = 16
 _BYTES_OVERHEAD: Final = 33
@@ -66,7 +69,7 @@ def string_bytes(value: bytes | bytearray | int) -> int:
     return INT_BYTES if type(value) is int else object_bytes(value)
 
 
-def index_bytes(index: Any) -> int:
+def index_bytes(index: KeyIndex | None) -> int:
     """Return the memory size of a ``KeyIndex`` without its keys, or 0 for None."""
     if index is None:
         return 0

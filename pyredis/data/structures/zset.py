@@ -60,8 +60,8 @@ class LexBound:
     edge: int = 0
 
 
-LEX_MIN: Final = LexBound(b"", False, -1)
-LEX_MAX: Final = LexBound(b"", False, +1)
+LEX_MIN: Final = LexBound(b"", exclusive=False, edge=-1)
+LEX_MAX: Final = LexBound(b"", exclusive=False, edge=+1)
 
 
 def parse_lex_bound(text: bytes) -> LexBound:
@@ -90,7 +90,8 @@ def in_order(scores: Iterable[float], members: Iterable[bytes]) -> tuple[list[fl
 
     Floats sort much faster than tuples, so ties are resolved in a second pass.
     """
-    numbers, names = list(scores), list(members)
+    numbers = list(scores)
+    names = list(members)
     places = sorted(range(len(numbers)), key=numbers.__getitem__)
     rising = [numbers[place] for place in places]
     stop = 0
@@ -173,7 +174,8 @@ class ZSet:
         """Set a member's score; return NEW, MOVED (it had another score) or SAME. O(log n)."""
         if not self.skiplist:
             score += 0.0  # turns -0.0 into 0.0
-        scores, order = self.scores, self.order
+        scores = self.scores
+        order = self.order
         old = scores.get(member)
         if old is None:
             scores[member] = score
@@ -246,7 +248,9 @@ class ZSet:
         """Remove and return the k entries of a rank interval, lowest first. O(log n + k)."""
         if start >= stop:
             return []
-        scores, order, index = self.scores, self.order, self.index
+        scores = self.scores
+        order = self.order
+        index = self.index
         if isinstance(order, list):
             entries = order[start:stop]
             del order[start:stop]
@@ -350,7 +354,8 @@ class ZSet:
 
     def sample_many(self, rng: Random, count: int) -> list[Entry]:
         """Return `count` random entries, sampled with replacement. O(count log n)."""
-        order, random = self.order, rng.random
+        order = self.order
+        random = rng.random
         length = len(order)
         return [order[int(random() * length)] for _ in range(count)] if length else []
 

@@ -66,7 +66,7 @@ class Files(Protocol):
 
 
 def denial_text(
-    user: bytes, denial: Denial, entry: Entry, argv: Sequence[bytes], verbose: bool = False
+    user: bytes, denial: Denial, entry: Entry, argv: Sequence[bytes], *, verbose: bool = False
 ) -> bytes:
     """Return the error message for a denial; with ``verbose`` it names the key or channel."""
     if denial.reason == "command":
@@ -134,16 +134,16 @@ class AclEnforcer:
         session.user = name
         restricted = self._restriction(session)
         if restricted != session.restricted or not session.authenticated:
-            session.restricted, session.authenticated = restricted, True
+            session.restricted = restricted
+            session.authenticated = True
             self._engine.refresh(session)
 
     def _restriction(self, session: Session) -> Gate | None:
         """Return the permission check to run before the session's commands, or None if unneeded."""
         if session.user is None:
             return None  # the primary, or the loader of the append-only file
-        return (
-            None if self._acl.users.get(session.user, self._nobody).unrestricted else self.permitted
-        )
+        user = self._acl.users.get(session.user, self._nobody)
+        return None if user.unrestricted else self.permitted
 
     def _user(self, name: bytes) -> User:
         return self._acl.users.get(name, self._nobody)
@@ -240,7 +240,8 @@ class AclEnforcer:
         engine.stats.denied[reason] += 1
         client = engine.ctx.describe(session)
         limit = engine.config.acllog_max_len
-        now_ms, monotonic_ms = engine.now_ms, engine.monotonic_ms
+        now_ms = engine.now_ms
+        monotonic_ms = engine.monotonic_ms
         self.log.add(now_ms, monotonic_ms, reason, context, what, user, client, limit)
 
     # Adding, changing and deleting users
@@ -264,7 +265,9 @@ class AclEnforcer:
 
     def remove(self, names: Iterable[bytes]) -> int:
         """Delete users and disconnect their clients. Return the number of users deleted."""
-        gone = [name for name in dict.fromkeys(names) if self._acl.users.pop(name, None)]
+        gone = self._acl.users.keys() & names
+        for name in gone:
+            del self._acl.users[name]
         if gone:
             self._disconnect_deleted_users()
             self._refresh()
@@ -289,10 +292,11 @@ class AclEnforcer:
         """
         users = self._acl.users
         narrowed = {name for name in old if name in users and _narrowed(old[name], users[name])}
-        for session in list(self._engine.sessions.values()) if narrowed else ():
-            if session.user in narrowed and not _may_keep_subscriptions(
-                users[session.user], session
-            ):
+        if not narrowed:
+            return
+        for session in list(self._engine.sessions.values()):
+            name = session.user
+            if name in narrowed and not _may_keep_subscriptions(users[name], session):
                 self._kill(session)
 
     def _kill(self, session: Session) -> None:
@@ -315,7 +319,8 @@ class AclEnforcer:
     def start(self, files: Files) -> None:
         """Load the users from the configuration file or the ACL file. Raises AclError."""
         self._files = files
-        config, log = self._engine.config, self._engine.log
+        config = self._engine.config
+        log = self._engine.log
         if config.aclfile and config.users:
             raise AclError(_TWO_SOURCES)
         try:

@@ -39,12 +39,13 @@ class AclLogEntry:
 
     def repeats(self, other: AclLogEntry) -> bool:
         """Return whether this event duplicates ``other`` and is recent enough to merge into it."""
-        return (self.reason, self.context, self.object, self.user) == (
-            other.reason,
-            other.context,
-            other.object,
-            other.user,
-        ) and self.monotonic_ms - other.monotonic_ms <= _GROUPED_MS
+        return (
+            self.reason == other.reason
+            and self.context == other.context
+            and self.object == other.object
+            and self.user == other.user
+            and self.monotonic_ms - other.monotonic_ms <= _GROUPED_MS
+        )
 
 
 class AclLog:
@@ -79,7 +80,9 @@ class AclLog:
             if new.repeats(old):
                 self.entries.remove(old)
                 old.count += 1
-                old.updated_ms, old.monotonic_ms, old.client = now_ms, monotonic_ms, client
+                old.updated_ms = now_ms
+                old.monotonic_ms = monotonic_ms
+                old.client = client
                 new = old
                 break
         else:

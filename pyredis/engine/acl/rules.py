@@ -28,7 +28,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache, cached_property
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from pyredis.protocol.glob import compile_glob, compile_union
 from pyredis.protocol.quoting import quote
@@ -39,10 +39,28 @@ if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import Catalog, Entry, Spec, Table
 
 CATEGORIES: Final = (
-    *("keyspace", "read", "write"),
-    *("set", "sortedset", "list", "hash", "string", "array", "bitmap", "hyperloglog", "geo"),
-    *("stream", "pubsub", "admin", "fast", "slow", "blocking", "dangerous"),
-    *("connection", "transaction", "scripting"),
+    "keyspace",
+    "read",
+    "write",
+    "set",
+    "sortedset",
+    "list",
+    "hash",
+    "string",
+    "array",
+    "bitmap",
+    "hyperloglog",
+    "geo",
+    "stream",
+    "pubsub",
+    "admin",
+    "fast",
+    "slow",
+    "blocking",
+    "dangerous",
+    "connection",
+    "transaction",
+    "scripting",
     *(family.name for family in FAMILIES if family.name != "array"),
 )
 """All ACL categories, in the order in which ACL CAT lists them."""
@@ -52,15 +70,10 @@ WRITE: Final = 2
 _BOTH: Final = READ | WRITE
 _NEEDS: Final = {"access": READ, "insert": WRITE, "update": WRITE, "delete": WRITE}
 _PREFIXES: Final = {READ: b"%R~", WRITE: b"%W~", _BOTH: b"~"}
+_PERMISSIONS: Final = {b"R": READ, b"W": WRITE, b"RW": _BOTH, b"WR": _BOTH}
 
-# For each Pub/Sub command: (all arguments are channels, not just the first; they are patterns).
-_CHANNELS: Final = {
-    "SUBSCRIBE": (True, False),
-    "SSUBSCRIBE": (True, False),
-    "PSUBSCRIBE": (True, True),
-    "PUBLISH": (False, False),
-    "SPUBLISH": (False, False),
-}
+_PUBLISHING: Final = frozenset(("PUBLISH", "SPUBLISH"))  # only the first argument is a channel
+_WITH_CHANNELS: Final = _PUBLISHING | {"SUBSCRIBE", "SSUBSCRIBE", "PSUBSCRIBE"}
 _DATA_CATEGORIES: Final = frozenset(("keyspace", "read", "write"))
 _DATABASES: Final = re.compile(rb"-?[0-9]{1,19}(,-?[0-9]{1,19})*")
 _SPACE: Final = re.compile(rb"[\0 \t-\r]")
@@ -83,7 +96,7 @@ class RuleError(ValueError):
 class Denial(NamedTuple):
     """The reason a request is denied, and the index of the offending argument (0: the command)."""
 
-    reason: str  # "command", "database", "key" or "channel"; in order of increasing specificity
+    reason: Literal["command", "database", "key", "channel"]
     at: int
 
 
@@ -169,6 +182,20 @@ def _uses_selected_database(spec: Spec) -> bool:
     return accesses_data and spec.name != "SWAPDB"
 
 
+def _database_denial(
+    allowed: frozenset[int], spec: Spec, argv: Sequence[bytes], selected: int | None
+) -> Denial | None:
+    """Return the denial of a request that uses a database which is not allowed, or None."""
+    if spec.name == "FLUSHALL":
+        return Denial("database", 0)
+    for at, number in named_databases(spec.name, argv):
+        if number not in allowed:
+            return Denial("database", at)
+    if selected is not None and selected not in allowed and _uses_selected_database(spec):
+        return Denial("database", 0)
+    return None
+
+
 def _parse_databases(text: bytes) -> frozenset[int]:
     if not _DATABASES.fullmatch(text):
         raise RuleError(SYNTAX)
@@ -190,20 +217,20 @@ class Selector:
         "_vocabulary",
         "all_channels",
         "all_keys",
+        "allows_by_default",
         "channels",
         "databases",
         "exceptions",
         "first_args",
-        "future",
         "keys",
         "rules",
     )
 
-    def __init__(self, vocabulary: Vocabulary, all_channels: bool = False) -> None:
+    def __init__(self, vocabulary: Vocabulary, *, all_channels: bool = False) -> None:
         self._vocabulary = vocabulary
-        self.exceptions: frozenset[str] = frozenset()  # the commands that differ from ``future``
+        self.exceptions: frozenset[str] = frozenset()  # the commands that differ from the default
         self.first_args: dict[str, dict[bytes, None]] = {}  # from rules like +select|0
-        self.future = False  # the command rules start from +@all, not -@all
+        self.allows_by_default = False  # the command rules start from +@all, not -@all
         self.rules: dict[bytes, bytes] = {}  # later command rules: name -> "+" or "-"
         self._parts: dict[bytes, dict[bytes, None]] = {}  # command -> its "command|sub" rules
         self.all_keys = False
@@ -215,10 +242,10 @@ class Selector:
 
     def copy(self) -> Selector:
         """Return an independent copy of the selector."""
-        twin = Selector(self._vocabulary, self.all_channels)
+        twin = Selector(self._vocabulary, all_channels=self.all_channels)
         twin.exceptions = self.exceptions
         twin.first_args = {name: dict(args) for name, args in self.first_args.items()}
-        twin.future = self.future
+        twin.allows_by_default = self.allows_by_default
         twin.rules = dict(self.rules)
         twin._parts = {name: dict(parts) for name, parts in self._parts.items()}
         twin.all_keys = self.all_keys
@@ -240,7 +267,7 @@ class Selector:
             self.all_channels = word != b"resetchannels"
             self.channels.clear()
         elif word in (b"allcommands", b"+@all", b"nocommands", b"-@all"):
-            self.future = word in (b"allcommands", b"+@all")
+            self.allows_by_default = word in (b"allcommands", b"+@all")
             self.exceptions = frozenset()
             self.rules.clear()
             self._parts.clear()
@@ -261,13 +288,14 @@ class Selector:
     def _add_keys(self, rule: bytes) -> None:
         if self.all_keys:
             raise RuleError(_AFTER_ALL_KEYS)
-        permission, pattern = _BOTH, rule[1:]
+        permission = _BOTH
+        pattern = rule[1:]
         if rule[:1] == b"%":
             letters, _, pattern = pattern.partition(b"~")
             letters = letters.upper()
-            if letters not in (b"R", b"W", b"RW", b"WR"):
+            if letters not in _PERMISSIONS:
                 raise RuleError(SYNTAX)
-            permission = READ * (b"R" in letters) | WRITE * (b"W" in letters)
+            permission = _PERMISSIONS[letters]
         if has_space(pattern):
             raise RuleError(SYNTAX)
         self.keys[pattern] = self.keys.get(pattern, 0) | permission
@@ -294,10 +322,13 @@ class Selector:
         self._note(b"+" if allow else b"-", name)
 
     def _set(self, allow: bool, names: Iterable[str]) -> None:
-        known = self.exceptions
-        self.exceptions = known.difference(names) if allow == self.future else known.union(names)
-        for name in names if self.first_args else ():
-            self.first_args.pop(name, None)
+        if allow == self.allows_by_default:
+            self.exceptions = self.exceptions.difference(names)
+        else:
+            self.exceptions = self.exceptions.union(names)
+        if self.first_args:
+            for name in names:
+                self.first_args.pop(name, None)
 
     def _allow_first_arg(self, rule: bytes) -> None:
         """Apply a rule like ``+select|0``: allow a command only with this first argument."""
@@ -327,7 +358,7 @@ class Selector:
     def describe_commands(self) -> bytes:
         """Return the command rules, starting with ``+@all`` or ``-@all``."""
         rules = (sign + name for name, sign in self.rules.items())
-        return b" ".join([b"+@all" if self.future else b"-@all", *rules])
+        return b" ".join([b"+@all" if self.allows_by_default else b"-@all", *rules])
 
     def describe_keys(self) -> bytes:
         """Return the key rules; empty if no key is allowed."""
@@ -358,14 +389,16 @@ class Selector:
     @property
     def unrestricted(self) -> bool:
         """Whether the selector allows every request."""
-        everywhere = self.all_keys and self.all_channels and self.databases is None
-        if self.future or not self.exceptions:
-            return everywhere and self.future and not self.exceptions
-        return everywhere and len(self.exceptions) == len(self._vocabulary.by_name)
+        if not (self.all_keys and self.all_channels and self.databases is None):
+            return False
+        if self.allows_by_default:
+            return not self.exceptions
+        # The first test avoids listing the vocabulary, which imports all commands.
+        return bool(self.exceptions) and len(self.exceptions) == len(self._vocabulary.by_name)
 
     def allows_command(self, name: str) -> bool:
         """Return whether the command with this spec name is allowed, whatever its arguments."""
-        return (name in self.exceptions) != self.future
+        return (name in self.exceptions) != self.allows_by_default
 
     def denies(
         self, entry: Entry, argv: Sequence[bytes], needs: Sequence[KeyNeed], db: int | None
@@ -380,22 +413,16 @@ class Selector:
             if len(argv) < 2 or argv[1].lower() not in allowed:
                 return Denial("command", 0)
         if self.databases is not None:
-            used = named_databases(name, argv)
-            if db is not None and _uses_selected_database(entry.spec):
-                used.append((0, db))
-            if name == "FLUSHALL":
-                return Denial("database", 0)
-            for at, number in used:
-                if number not in self.databases:
-                    return Denial("database", at)
+            denial = _database_denial(self.databases, entry.spec, argv, db)
+            if denial is not None:
+                return denial
         if not self.all_keys:
             for at, permission in needs:
                 if not self.allows_key(argv[at], permission):
                     return Denial("key", at)
-        if not self.all_channels and name in _CHANNELS:
-            several, are_patterns = _CHANNELS[name]
-            for at in range(1, len(argv) if several else 2):
-                if not self.allows_channel(argv[at], are_patterns):
+        if not self.all_channels and name in _WITH_CHANNELS:
+            for at in range(1, 2 if name in _PUBLISHING else len(argv)):
+                if not self.allows_channel(argv[at], is_pattern=name == "PSUBSCRIBE"):
                     return Denial("channel", at)
         return None
 
@@ -417,7 +444,9 @@ class Selector:
         True means that every request for the command is allowed, and False that only ``denies``
         can tell. The test demands of each key all that the command can need for any key.
         """
-        if not self.allows_command(spec.name) or (spec.name in _CHANNELS and not self.all_channels):
+        if not self.allows_command(spec.name) or (
+            spec.name in _WITH_CHANNELS and not self.all_channels
+        ):
             return False
         if self.databases is not None:
             return False
@@ -426,7 +455,7 @@ class Selector:
         needed = _permission(flag for key in spec.keys for flag in key.flags)
         return self._matcher(_BOTH if spec.name in FINDERS else needed)
 
-    def allows_channel(self, channel: bytes, is_pattern: bool) -> bool:
+    def allows_channel(self, channel: bytes, *, is_pattern: bool) -> bool:
         """Return whether a channel is allowed. A pattern must equal an allowed pattern exactly."""
         if self.all_channels:
             return True

@@ -81,7 +81,7 @@ class User:
         "selectors",
     )
 
-    def __init__(self, name: bytes, vocabulary: Vocabulary, all_channels: bool = False) -> None:
+    def __init__(self, name: bytes, vocabulary: Vocabulary, *, all_channels: bool = False) -> None:
         """Create a user. With ``all_channels``, its new selectors allow every channel.
 
         That flag reflects the ``acl-pubsub-default`` directive.
@@ -93,15 +93,16 @@ class User:
         self.nopass = False  # any password is accepted
         self.passwords: dict[bytes, None] = {}  # an ordered set of password hashes
         self.sanitize_payload = True  # RESTORE must validate payloads in depth
-        self.selectors = [Selector(vocabulary, all_channels)]
+        self.selectors = [Selector(vocabulary, all_channels=all_channels)]
         self._unrestricted: bool | None = None  # cached; reset by every rule
         self._tests: dict[str, list[Matcher] | None] = {}  # by command; cached likewise
         self._line = b""  # the result of ``describe``; cached likewise
 
-    def copy(self, all_channels: bool) -> User:
+    def copy(self, *, all_channels: bool) -> User:
         """Return an independent copy; ``all_channels`` is the default for its new selectors."""
-        twin = User(self.name, self._vocabulary, all_channels)
-        twin.enabled, twin.nopass = self.enabled, self.nopass
+        twin = User(self.name, self._vocabulary, all_channels=all_channels)
+        twin.enabled = self.enabled
+        twin.nopass = self.nopass
         twin.passwords = dict(self.passwords)
         twin.sanitize_payload = self.sanitize_payload
         twin.selectors = [selector.copy() for selector in self.selectors]
@@ -131,8 +132,9 @@ class User:
         elif word == b"clearselectors":
             del self.selectors[1:]
         elif word == b"reset":
-            fresh = User(self.name, self._vocabulary, self._all_channels)
-            self.enabled, self.nopass = fresh.enabled, fresh.nopass
+            fresh = User(self.name, self._vocabulary, all_channels=self._all_channels)
+            self.enabled = fresh.enabled
+            self.nopass = fresh.nopass
             self.passwords = fresh.passwords
             self.sanitize_payload = fresh.sanitize_payload
             self.selectors = fresh.selectors
@@ -152,7 +154,7 @@ class User:
             raise RuleError(_NO_SUCH_PASSWORD)
 
     def _new_selector(self, text: bytes) -> Selector:
-        selector = Selector(self._vocabulary, self._all_channels)
+        selector = Selector(self._vocabulary, all_channels=self._all_channels)
         try:
             rules = split_args(text)
         except ValueError:
@@ -204,7 +206,8 @@ class User:
         if self.nopass or not self.enabled:
             return self.enabled
         _, compare_digest = _hash_functions()
-        hashed, matches = hash_password(password), 0
+        hashed = hash_password(password)
+        matches = 0
         for own in self.passwords:
             matches += compare_digest(hashed, own)
         return matches > 0
@@ -280,9 +283,11 @@ class User:
             return None
         return frozenset(pattern for selector in self.selectors for pattern in selector.channels)
 
-    def may_subscribe(self, channel: bytes, is_pattern: bool = False) -> bool:
+    def may_subscribe(self, channel: bytes, *, is_pattern: bool = False) -> bool:
         """Return whether any selector allows a channel or a channel pattern."""
-        return any(selector.allows_channel(channel, is_pattern) for selector in self.selectors)
+        return any(
+            selector.allows_channel(channel, is_pattern=is_pattern) for selector in self.selectors
+        )
 
 
 def _inner_word(rule: bytes) -> bytes:

@@ -64,7 +64,7 @@ class Acl:
         return self._config.acl_pubsub_default == "allchannels"
 
     def _new_user(self, name: bytes) -> User:
-        return User(name, self.vocabulary, self._all_channels)
+        return User(name, self.vocabulary, all_channels=self._all_channels)
 
     def _default_user(self) -> User:
         user = self._new_user(DEFAULT)
@@ -84,7 +84,9 @@ class Acl:
         if has_space(name):
             raise AclError("Usernames can't contain spaces or null characters")
         known = self.users.get(name)
-        user = self._new_user(name) if known is None else known.copy(self._all_channels)
+        user = (
+            self._new_user(name) if known is None else known.copy(all_channels=self._all_channels)
+        )
         try:
             merged = merge_selectors(rules)
         except UnmatchedParenthesis as error:
@@ -99,7 +101,7 @@ class Acl:
 
     def default_with_password(self, password: bytes) -> User:
         """Return a copy of ``default`` with only this password, or with nopass if it is empty."""
-        user = self.default.copy(self._all_channels)
+        user = self.default.copy(all_channels=self._all_channels)
         user.apply(b"resetpass")
         user.apply(b">" + password if password else b"nopass")
         return user
@@ -141,9 +143,10 @@ class Acl:
         one of their users has since been changed or deleted.
         """
         try:
-            defined = {user.name: user for user in self.configured(elsewhere)[0]}
+            users, _ = self.configured(elsewhere)
         except (AclError, RuleError):
             return None
+        defined = {user.name: user for user in users}
         for name, user in defined.items():
             if name not in self.users or self.users[name].describe() != user.describe():
                 return None
@@ -162,35 +165,35 @@ class Acl:
     def parsed(self, path: str, text: bytes) -> dict[bytes, User]:
         """Parse an ACL file's content into users by name. Raises AclError listing the errors."""
         users: dict[bytes, User] = {}
-        wrong: list[str] = []
+        problems: list[str] = []
         for number, line in enumerate(text.split(b"\n"), 1):
             line = line.strip(b" \t\r\n")
             if line and not line.startswith(b"#"):
-                self._parse_line(f"{path}:{number}", number, line, users, wrong)
-        if wrong:
-            raise AclError(" ".join([*wrong, _UNCHANGED]))
+                self._parse_line(f"{path}:{number}", number, line, users, problems)
+        if problems:
+            raise AclError(" ".join([*problems, _UNCHANGED]))
         users.setdefault(DEFAULT, self._default_user())
         return users
 
     def _parse_line(
-        self, place: str, number: int, line: bytes, users: dict[bytes, User], wrong: list[str]
+        self, place: str, number: int, line: bytes, users: dict[bytes, User], problems: list[str]
     ) -> None:
         words = line.split(b" ")
         if words[0] != b"user" or len(words) < 2:
-            wrong.append(f"{place} should start with user keyword followed by the username.")
+            problems.append(f"{place} should start with user keyword followed by the username.")
             return
         name = words[1]
         if has_space(name):
-            wrong.append(f"'{place}: username '{decode(name)}' contains invalid characters.")
+            problems.append(f"'{place}: username '{decode(name)}' contains invalid characters.")
             return
         if name in users:
-            wrong.append(f"WARNING: Duplicate user '{decode(name)}' found on line {number}.")
+            problems.append(f"WARNING: Duplicate user '{decode(name)}' found on line {number}.")
             return
         user = users[name] = self._new_user(name)
         try:
             rules = merge_selectors(words[2:])
         except UnmatchedParenthesis:
-            wrong.append(f"{place}: Unmatched parenthesis in selector definition.")
+            problems.append(f"{place}: Unmatched parenthesis in selector definition.")
             return
         is_logged = False
         for rule in (rule.strip(b"\t\r\n") for rule in rules):
@@ -198,9 +201,11 @@ class Acl:
                 user.apply(rule)
             except RuleError as error:
                 if str(error) == UNKNOWN_COMMAND:
-                    wrong.append(f"{place}: Error in applying operation '{decode(rule)}': {error}.")
+                    problems.append(
+                        f"{place}: Error in applying operation '{decode(rule)}': {error}."
+                    )
                 elif not is_logged:  # later errors may be mere consequences of the first
-                    wrong.append(f"{place}: {error}.")
+                    problems.append(f"{place}: {error}.")
                     is_logged = True
 
 
@@ -209,7 +214,7 @@ def check_config_user(table: Table, config: Config, words: Sequence[str]) -> Non
 
     Unknown command names are accepted here; they are reported when the server starts.
     """
-    user = User(b"", Vocabulary.of(table), config.acl_pubsub_default == "allchannels")
+    user = User(b"", Vocabulary.of(table), all_channels=config.acl_pubsub_default == "allchannels")
     rules = [encode(word) for word in words[1:]]
     try:
         for rule in merge_selectors(rules):

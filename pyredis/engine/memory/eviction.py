@@ -30,7 +30,7 @@ from __future__ import annotations
 
 import math
 from enum import Enum
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from pyredis.data.keyspace.keyspace import NO_LIMIT
 from pyredis.engine.gates import POSTPONED, GateOrder, flags_of
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.memory.accounting import MemoryAccounting
     from pyredis.engine.memory.meter import MemoryMeter
-    from pyredis.engine.sessions.session import Session
+    from pyredis.engine.sessions.session import Block, Session
     from pyredis.protocol.specs.registry import Entry
 
 _VICTIMS_MAX: Final = 64  # the most victims that are chosen at once
@@ -288,7 +288,9 @@ class Evictor:
             self._record(Outcome.UNFINISHED, is_behind=excess > self._tolerated_bytes)
             self._tolerated_bytes = min(self._tolerated_bytes, excess)
 
-    def _record(self, outcome: Outcome, headroom_bytes: int = 0, is_behind: bool = False) -> None:
+    def _record(
+        self, outcome: Outcome, headroom_bytes: int = 0, *, is_behind: bool = False
+    ) -> None:
         """Record the outcome of a check, which decides whether writes are admitted."""
         engine = self._engine
         if self.is_behind and not is_behind:
@@ -333,7 +335,7 @@ class Evictor:
 
     def out_of_memory(
         self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
-    ) -> Any:
+    ) -> Error | Block | None:
         """Refuse a denyoom command if the server is full, or postpone it if eviction is behind.
 
         This is a gate (``gates.py``): it returns None to let the command run.

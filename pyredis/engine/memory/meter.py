@@ -161,7 +161,9 @@ class MemoryMeter:
         not_counted = self.not_counted_bytes()
         others = self._other_bytes(clients) + not_counted
         grown = self.startup_bytes + max(0, use.private_bytes - self._program_bytes)
-        tables, keys, expires = [], 0, 0
+        tables = []
+        keys = 0
+        expires = 0
         for db in engine.ks.dbs:
             if db.data:
                 keys += len(db.data)
@@ -176,18 +178,19 @@ class MemoryMeter:
         )
         used = max(grown, overhead) if data is None else others + data + expires * EXPIRY_BYTES
         if used > self.peak_bytes:
-            self.peak_bytes, self.peak_time_s = used, engine.now_ms // 1000
+            self.peak_bytes = used
+            self.peak_time_s = engine.now_ms // 1000
         held = max(used, grown)
         return Reading(
-            used,
-            held,
-            use.resident_bytes,
-            overhead,
-            clients,
-            not_counted,
-            tables_bytes,
-            tables,
-            keys,
+            used=used,
+            held=held,
+            resident=use.resident_bytes,
+            overhead=overhead,
+            clients=clients,
+            not_counted=not_counted,
+            tables_bytes=tables_bytes,
+            tables=tables,
+            keys=keys,
         )
 
     def not_counted_bytes(self) -> int:
@@ -225,7 +228,8 @@ class MemoryMeter:
         ks = self._engine.ks
         state = ks.dirty, ks.expired, ks.expired_fields, keys, ks.monotonic_ms // _REFRESH_MS
         if state != self._counted_state:
-            self._counted_state, self._counted = state, counted_bytes(ks.dbs, _MEASURED_MAX)
+            self._counted_state = state
+            self._counted = counted_bytes(ks.dbs, _MEASURED_MAX)
         return self._counted
 
     def _other_bytes(self, clients: int) -> int:

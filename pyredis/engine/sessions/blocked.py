@@ -5,7 +5,7 @@ key it named. When such a key is created and the creating command, transaction o
 finished, the queue is walked from its head and each client's command runs again. The client either
 gets a result and leaves all its queues, or keeps its position.
 
-A *deadline* ends the wait with the handler's timeout reply. An *alarm* retries the command even
+A *deadline* ends the wait with the handler's timeout reply. A *retry time* runs the command even
 though no key has changed. Both are keyed by the wait's sequence number, so no timer keeps a served
 or disconnected client alive, however long its timeout.
 
@@ -33,8 +33,18 @@ class Waiters:
     """The blocked clients of one server, indexed by what they wait for."""
 
     __slots__ = (
-        *("_retry_times", "_deadlines", "_next", "_timed", "_wake_on_delete", "blocked", "ks"),
-        *("for_disk", "for_freeing", "for_key", "for_pause", "for_replicas"),
+        "_deadlines",
+        "_next",
+        "_retry_times",
+        "_timed",
+        "_wake_on_delete",
+        "blocked",
+        "for_disk",
+        "for_freeing",
+        "for_key",
+        "for_pause",
+        "for_replicas",
+        "ks",
     )
 
     def __init__(self, ks: Keyspace) -> None:
@@ -58,9 +68,9 @@ class Waiters:
         """Block a session: append it to each key's queue and start its timers."""
         if block.argv is not None:
             argv = list(block.argv)
-        kin = self._group_of(session, block)
-        kin[session] = None
-        state = Blocked(block, entry, argv, session.db, since_ns, self._next, kin)
+        group = self._group_of(session, block)
+        group[session] = None
+        state = Blocked(block, entry, argv, session.db, since_ns, self._next, group)
         self._next += 1
         session.blocked = state
         self.blocked[session] = None
@@ -81,11 +91,11 @@ class Waiters:
             return self.for_replicas
         return self.for_freeing if block.freed else self.for_key
 
-    def set_retry_time(self, session: Session, again_ms: int) -> None:
+    def set_retry_time(self, session: Session, retry_ms: int) -> None:
         """Set or replace the retry time of a blocked session; 0 cancels it."""
         state = session.blocked
-        if again_ms and state is not None:
-            self._retry_times.set(state.number, again_ms)
+        if retry_ms and state is not None:
+            self._retry_times.set(state.number, retry_ms)
             self._timed[state.number] = session
         elif self._retry_times and state is not None:
             self._retry_times.discard(state.number)

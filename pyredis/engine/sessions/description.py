@@ -20,9 +20,11 @@ if TYPE_CHECKING:
 
 def flags(session: Session) -> str:
     """Return the letters of the ``flags`` field."""
-    tracker, kind = session.tracker, session.kind
+    tracker = session.tracker
+    kind = session.kind
     letters = (
-        "O" if session.monitor else "S" if kind == "replica" else "",
+        "O" if session.monitor else "",
+        "S" if kind == "replica" and not session.monitor else "",
         "M" if session.from_primary else "",
         "P" if kind == "pubsub" else "",
         "x" if session.multi is not None else "",
@@ -31,7 +33,8 @@ def flags(session: Session) -> str:
         "R" if tracker is not None and tracker.broken else "",
         "B" if tracker is not None and tracker.mode == "bcast" else "",
         "d" if session.dirty_exec == "cas" else "",
-        "c" if session.closing == "reply" else "A" if session.closing == "now" else "",
+        "c" if session.closing == "reply" else "",
+        "A" if session.closing == "now" else "",
         "U" if session.address.unix else "",
         "r" if session.readonly else "",
         "e" if session.no_evict else "",
@@ -49,7 +52,9 @@ def client_line(session: Session, monotonic_ms: int, request: list[bytes] | None
     if request:
         running_bytes = len(encode_command(request))
     ready_bytes = str(session.output_bytes())
-    address, reader, tracker = session.address, session.reader, session.tracker
+    address = session.address
+    reader = session.reader
+    tracker = session.tracker
     line = (
         f"id={session.id} addr={address.peer} laddr={address.local} fd={address.fd} "
         f"name={session.name.decode()} age={(monotonic_ms - session.created_ms) // 1000} "
@@ -59,7 +64,7 @@ def client_line(session: Session, monotonic_ms: int, request: list[bytes] | None
         f"multi={-1 if session.multi is None else len(session.multi)} "
         f"watch={len(session.watching)} qbuf={reader.held_bytes + running_bytes} "
         f"qbuf-free={reader.free_bytes} argv-mem={sum(map(len, argv))} "
-        f"multi-mem={session.transaction_bytes()[0]} "
+        f"multi-mem={session.transaction_size().argument_bytes} "
         f"rbs={ready_bytes} rbp={ready_bytes} obl={ready_bytes} oll={session.unsent_pieces} "
         f"omem={session.unsent_bytes} omem-shared=0 omem-unshared=0 "
         f"tot-mem={session.memory_bytes()} "

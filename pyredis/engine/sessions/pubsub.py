@@ -103,7 +103,7 @@ class PubSub:
         for session in list(sessions):
             version = session.resp3
             if version not in wire:
-                wire[version] = encode(PushReply(parts), version)
+                wire[version] = encode(PushReply(parts), resp3=version)
             self._deliver(session, wire[version])
         return len(sessions)
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, NamedTuple, Protocol
 
 from pyredis.base.interfaces.machine import Address
 from pyredis.base.sizes import instance_size
@@ -42,7 +42,7 @@ class Block:
     - ``on_ack``: wake the client whenever a replica acknowledges an offset.
     - ``on_sync``: wake it on such acknowledgments and also after a local fsync.
     - ``freed``: wait until this many databases have been lazily freed
-    (``LazyFree.freed_databases``).
+      (``LazyFree.freed_databases``).
     - ``parsed``: the parsed arguments, which the handler may use again when it is retried.
     """
 
@@ -74,7 +74,18 @@ class Blocked:
     since_ns: int
     number: int  # the sequence number of this wait
     group: dict[Session, None]  # the ``Waiters.for_*`` group that the session is in
-    weight: int = -1  # memory used by the wait, in bytes; computed on first use
+    weight: int | None = None  # memory used by the wait, in bytes; computed on first use
+
+
+class QueueSize(NamedTuple):
+    """The size of the first ``commands`` of a transaction."""
+
+    commands: int = 0
+    argument_bytes: int = 0
+    memory_bytes: int = 0  # including the overhead of Python's objects
+
+
+_EMPTY_QUEUE: Final = QueueSize()
 
 
 class ReplicaState(Protocol):
@@ -186,9 +197,7 @@ class Session:
         self.db = db
         self.reader = RequestReader()
         self.has_input = False  # the reader holds bytes of an unfinished request
-        self.is_preempted = (
-            False  # time slice used up: the rest of its input runs in the next batch
-        )
+        self.is_preempted = False  # its time slice is used up, so its input has to wait
         self.out: list[bytes] = []
         self.queued = False  # already among the engine's sessions with output
         self.measured_bytes = 0  # what output_bytes() has counted of out
@@ -198,7 +207,7 @@ class Session:
         self.sees_data = False  # ``out`` may depend on the dataset: see held_output.py
         self.held_bytes = 0  # output that must not be sent yet
         self.obuf_soft_since_ms: int | None = None
-        self.closing = ""  # "", "reply" (close once the output is sent) or "now"
+        self.closing: Literal["", "reply", "now"] = ""  # "reply": once the output is sent
         self.gates: tuple[Gate, ...] = ()
         self.is_special = False  # it is in a mode that needs the general path: see gates.py
         self.reply_mode = REPLY_ON
@@ -211,8 +220,9 @@ class Session:
         self.monitor = False
         self.tracker: Tracker | None = None  # its CLIENT TRACKING options
         self.multi: list[tuple[Entry, list[bytes]]] | None = None
-        self.multi_sizes = (0, 0, 0)  # commands measured so far, their length and their weight
-        self.dirty_exec = ""  # "" , "cas" (a watched key changed) or "error" (bad queued command)
+        self.multi_sizes = _EMPTY_QUEUE  # of the queued commands that have been measured
+        # Why EXEC will fail: a watched key has changed ("cas"), or a command was rejected.
+        self.dirty_exec: Literal["", "cas", "error"] = ""
         self.watching: dict[tuple[Database, bytes], bool] = {}
         self.channels: dict[bytes, None] = {}
         self.patterns: dict[bytes, None] = {}
@@ -244,24 +254,24 @@ class Session:
         self.measured_pieces = pieces
         return self.measured_bytes
 
-    def transaction_bytes(self) -> tuple[int, int]:
-        """Return the length of the queued arguments, and the memory that the queue uses.
+    def transaction_size(self) -> QueueSize:
+        """Return the size of the commands that are queued for EXEC.
 
         Amortized O(1) per argument: each is measured once.
         """
         if self.multi is None:
-            return 0, 0
+            return _EMPTY_QUEUE
         measured, length, weight = self.multi_sizes
         for _, argv in self.multi[measured:]:
             length += sum(map(len, argv))
             weight += request_weight(argv)
-        self.multi_sizes = len(self.multi), length, weight
-        return length, weight
+        self.multi_sizes = QueueSize(len(self.multi), length, weight)
+        return self.multi_sizes
 
     def end_transaction(self) -> None:
         """Drop the queued commands."""
         self.multi = None
-        self.multi_sizes = (0, 0, 0)
+        self.multi_sizes = _EMPTY_QUEUE
 
     def memory_bytes(self) -> int:
         """Estimate the client's memory use: state, input, queued commands and output. O(1).
@@ -277,10 +287,10 @@ class Session:
         if self.unsent_bytes:
             total += self.unsent_bytes + OBJECT_BYTES * self.unsent_pieces
         if self.multi is not None:
-            total += self.transaction_bytes()[1]
+            total += self.transaction_size().memory_bytes
         blocked = self.blocked
         if blocked is not None:
-            if blocked.weight < 0:
+            if blocked.weight is None:
                 keys = len(blocked.block.keys)
                 blocked.weight = request_weight(blocked.argv) + _QUEUE_BYTES * keys
             total += blocked.weight

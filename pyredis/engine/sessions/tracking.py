@@ -171,7 +171,9 @@ class Tracking:
             tracker = session.tracker = Tracker()
             self.clients[session] = None
             self._stopped.pop(session, None)
-        tracker.mode, tracker.redirect, tracker.noloop = mode, redirect, noloop
+        tracker.mode = mode
+        tracker.redirect = redirect
+        tracker.noloop = noloop
         tracker.broken = False
         if mode == "bcast":
             for name in prefixes or (b"",):
@@ -355,7 +357,7 @@ class Tracking:
                 tracker.broken = True
                 if session.resp3:
                     broken = PushReply([b"tracking-redir-broken", tracker.redirect])
-                    self._deliver(session, encode(broken, True))
+                    self._deliver(session, encode(broken, resp3=True))
                 return
             if not receiver.resp3 and receiver.kind != "pubsub":
                 return
@@ -366,7 +368,7 @@ class Tracking:
         wire = wires.get(resp3)
         if wire is None:
             message = [b"invalidate", keys] if resp3 else [b"message", CHANNEL, keys]
-            wire = wires[resp3] = encode(PushReply(message), resp3)
+            wire = wires[resp3] = encode(PushReply(message), resp3=resp3)
         self._deliver(receiver, wire)
 
     def _check(self) -> None:

@@ -42,11 +42,10 @@ class Watches:
         session.watching[db, key] = db.is_expired(key)
         session.names_bytes += weight(key) + _ENTRY_BYTES
         db.watched.setdefault(key, set()).add(session)
-        if not self.sessions:
-            self.sessions.add(session)
+        is_first = not self.sessions
+        self.sessions.add(session)
+        if is_first:
             self._on_change()
-        else:
-            self.sessions.add(session)
 
     def unwatch(self, session: Session) -> None:
         """Forget all keys the session watches."""
@@ -84,14 +83,12 @@ class Watches:
             if not had and not gets:
                 continue
             for session in sessions:
-                if session.watching[db, key]:
-                    if not gets or gets_expired:
-                        session.watching[db, key] = gets
-                        continue
-                elif not had and gets_expired:
-                    session.watching[db, key] = True
-                    continue
-                _mark_dirty(session)
+                was_missing = not had or session.watching[db, key]
+                stays_missing = not gets or gets_expired
+                if was_missing and stays_missing:
+                    session.watching[db, key] = gets_expired
+                else:
+                    _mark_dirty(session)
 
 
 def _mark_dirty(session: Session) -> None:

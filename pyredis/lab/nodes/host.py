@@ -46,7 +46,7 @@ class SimHost(Host):
         """Suspend the process."""
         self._hold(round(duration_s * US_PER_S))
 
-    def dial(self, host: str, port: int, timeout_ms: int, tls: bool = False) -> Line:
+    def dial(self, host: str, port: int, timeout_ms: int, *, tls: bool = False) -> Line:
         """Connect to another server, blocking. TLS is not simulated. Raises OSError."""
         return self._dial(host, port, timeout_ms)
 

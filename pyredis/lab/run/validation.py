@@ -36,7 +36,9 @@ def check_config(
         files.install(_PATH, encode(text))
         config = Config("/data")
         is_sentinel = node in scenario.sentinels
-        loader = Loader(config, files, "pyredis", REDIS_VERSION, _hooks(config), is_sentinel)
+        loader = Loader(
+            config, files, "pyredis", REDIS_VERSION, _hooks(config), sentinel=is_sentinel
+        )
         try:
             loader.load(CommandLine(path=_PATH))
             if is_sentinel:

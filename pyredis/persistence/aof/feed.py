@@ -168,7 +168,8 @@ class AofFeed:
     def _set_errors(self, write_error: str, sync_error: str) -> None:
         """Set the write and fsync errors, and call ``on_error_change`` if ``error`` changed."""
         before = self.error
-        self._write_error, self._sync_error = write_error, sync_error
+        self._write_error = write_error
+        self._sync_error = sync_error
         if self.error != before:
             self.on_error_change()
 
@@ -235,7 +236,7 @@ class AofFeed:
 
     # Flushing
 
-    def flush(self, force: bool = False) -> None:
+    def flush(self, *, force: bool = False) -> None:
         """Write the buffer and fsync according to appendfsync. Called before replies are sent.
 
         With ``force``, write even during a background fsync or the retry delay after an error.
@@ -273,7 +274,8 @@ class AofFeed:
 
     def _write(self, file: Output) -> bool:
         """Write the whole buffer to the file. Return False if the write failed."""
-        engine, buffer = self.engine, self._buffer
+        engine = self.engine
+        buffer = self._buffer
         data = buffer[0] if len(buffer) == 1 else b"".join(buffer)
         if self.flush_pause_us:
             engine.host.sleep(self.flush_pause_us / 1e6)

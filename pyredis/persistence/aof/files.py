@@ -124,7 +124,9 @@ class AofFiles:
 
     def delete_history(self) -> None:
         """Delete the history files. Any that cannot be deleted stay listed in the manifest."""
-        log, history, folder = self._engine.log, self.manifest.history, self.folder
+        log = self._engine.log
+        history = self.manifest.history
+        folder = self.folder
         if folder is None or not history or self._engine.config.aof_disable_auto_gc:
             return
         try:
@@ -153,10 +155,13 @@ class AofFiles:
         This also resumes an interrupted upgrade, in which the manifest was written but the file was
         not yet moved. Raises AofError.
         """
-        disk, folder = self.disk, self.folder
+        disk = self.disk
+        folder = self.folder
         assert disk is not None
         assert folder is not None
-        name, found, folder_name = self.filename, self.manifest, self._engine.config.appenddirname
+        name = self.filename
+        found = self.manifest
+        folder_name = self._engine.config.appenddirname
         begun = (
             found.base is not None
             and found.base.name == name

@@ -39,6 +39,7 @@ from pyredis.persistence.loading import (
     LoadError,
     Loading,
     eta_s,
+    key_delay_us,
     log_summary,
     progress_line,
 )
@@ -147,7 +148,7 @@ class AofLoading:
                     f"{error.strerror}"
                 ) from error
             with contextlib.closing(file):
-                yield from _FileReplay(self, part.name, file, is_last).run()
+                yield from _FileReplay(self, part.name, file, is_last=is_last).run()
             kind = "base" if part.kind == BASE else "incr"
             spent_s = (engine.clock_ns() - start_ns) / 1e9
             engine.log("notice", f"DB loaded from {kind} file {part.name}: {spent_s:.3f} seconds")
@@ -168,7 +169,7 @@ class AofLoading:
 class _FileReplay:
     """The replay of one base or incremental file."""
 
-    def __init__(self, loading: AofLoading, name: str, file: Input, is_last: bool) -> None:
+    def __init__(self, loading: AofLoading, name: str, file: Input, *, is_last: bool) -> None:
         self._loading = loading
         self._engine = loading._engine
         self._name = name
@@ -182,10 +183,10 @@ class _FileReplay:
         self._offset = 0  # file offset of the first byte of _data
         self._good = 0  # file offset after the last complete command or transaction
         self._cold = 0  # commands to run one by one before the hot path is tried again
-        self._cold_next = 0
+        self._backoff = 0  # doubles each time that the hot path runs nothing
         self._cold_count = 0  # commands run one by one since the last pause
-        self._ended = False
-        self._wanted = 1
+        self._ended = False  # the whole file has been read
+        self._wanted = 1  # the bytes that _data needs for its first command to be complete
 
     def run(self) -> Iterator[float]:
         """Replay the file, yielding the seconds to wait after each time slice. Raises AofError."""
@@ -196,25 +197,24 @@ class _FileReplay:
                 yield from self._preamble()
             while True:
                 try:
-                    whole = self._commands()
+                    needs_input = self._commands()
                 except Malformed as error:
                     self._on_corruption(error)
                     break
-                if whole and self._ended:
+                if needs_input and self._ended:
                     self._on_eof()
                     break
-                if whole:
+                if needs_input:
                     self._read()
-                if not whole or loading.is_slice_over:
+                if not needs_input or loading.is_slice_over:
                     yield self._take_pause_s()
         finally:
             self._engine.discard(self._session)
 
     def _take_pause_s(self) -> float:
         """Return the key-load-delay, in seconds, for the commands run since the last pause."""
-        delay_us = self._engine.config.key_load_delay
         count, self._cold_count = self._cold_count, 0
-        return count * (delay_us if delay_us >= 0 else -1 / delay_us) / 1e6
+        return count * key_delay_us(self._engine.config.key_load_delay) / 1e6
 
     def _read(self) -> None:
         """Append the next chunk of the file to the unparsed data."""
@@ -228,12 +228,13 @@ class _FileReplay:
             ) from error
         self._ended = not chunk
         self._loading.loaded_bytes += len(chunk)
-        self._data = self._data + chunk if self._data else chunk
+        self._data += chunk
 
     # The RDB preamble
 
     def _preamble(self) -> Iterator[float]:
-        engine, loading = self._engine, self._loading
+        engine = self._engine
+        loading = self._loading
         old_style = self._name == engine.config.appendfilename
         if old_style:
             engine.log("notice", "Reading RDB preamble from AOF file...")
@@ -258,7 +259,8 @@ class _FileReplay:
                 f"{error}\nError reading the RDB {what} {self._name}, AOF loading aborted"
             ) from error
         dataset.install(engine.ks)
-        loading.keys_loaded, loading.keys_expired = dataset.keys, dataset.expired
+        loading.keys_loaded = dataset.keys
+        loading.keys_expired = dataset.expired
         log_summary(engine, dataset)
         if old_style:
             engine.log("notice", "Reading the remaining AOF tail...")
@@ -272,7 +274,8 @@ class _FileReplay:
 
         Raises Malformed or AofError.
         """
-        session, loading = self._session, self._loading
+        session = self._session
+        loading = self._loading
         delay_us = self._engine.config.key_load_delay
         one_by_one = bool(delay_us)
         count_max = max(1, _PAUSE_US // delay_us) if delay_us > 0 else _PAUSE_US
@@ -291,7 +294,8 @@ class _FileReplay:
                         loading.position = position.parse(data[at:end])
                         self._cold = _COLD_MAX  # the next one would soon stop the hot path again
                     at = end
-                    self._cold -= self._cold > 0
+                    if self._cold:
+                        self._cold -= 1
                     if session.multi is None:
                         self._good = self._offset + at
                 else:
@@ -308,10 +312,9 @@ class _FileReplay:
         return not over
 
     def _hot(self, data: bytes) -> int:
-        """Run the leading simple commands of ``data`` on the engine's fast path; return the bytes
-        used.
-        """
-        engine, session = self._engine, self._session
+        """Run the leading simple commands of ``data`` on the hot path; return the bytes used."""
+        engine = self._engine
+        session = self._session
         errors = engine.stats.total_errors
         before = _failures(engine) if errors else {}
         left = hotpath.serve(engine, [(session, data)], hotpath.reraise, plain_only=True)
@@ -322,16 +325,17 @@ class _FileReplay:
             self._log_errors(before)
         session.out.clear()
         if used:
-            self._cold_next = 0
+            # A command that has stopped the hot path is unusual or incomplete, so it runs alone.
+            self._cold = 1 if left else 0
+            self._backoff = 0
         else:
-            self._cold_next = min(2 * self._cold_next + 1, _COLD_MAX)
-        # The command that stopped the hot path is unusual or incomplete: run it individually.
-        self._cold = self._cold_next if not used else (1 if left else 0)
+            self._cold = self._backoff = min(2 * self._backoff + 1, _COLD_MAX)
         return used
 
     def _execute(self, argv: list[bytes], at: int) -> None:
         """Run one command. Raises AofError if it is unknown, Malformed if its arity is wrong."""
-        engine, session = self._engine, self._session
+        engine = self._engine
+        session = self._session
         entry = engine.table.find_propagated(argv)
         if entry is None:
             shown = argv[0].decode("utf-8", "backslashreplace")
@@ -375,7 +379,9 @@ class _FileReplay:
 
     def _on_eof(self) -> None:
         """Handle end of file: drop an incomplete tail if that is allowed, or raise AofError."""
-        engine, config, name = self._engine, self._engine.config, self._name
+        engine = self._engine
+        config = self._engine.config
+        name = self._name
         if self._session.multi is not None:
             engine.log("warning", f"Revert incomplete MULTI/EXEC transaction in AOF file {name}")
         if not self._data and self._session.multi is None:
@@ -396,7 +402,8 @@ class _FileReplay:
 
     def _on_corruption(self, error: Malformed) -> None:
         """Handle malformed data: truncate the file if that is allowed, or raise AofError."""
-        engine, name = self._engine, self._name
+        engine = self._engine
+        name = self._name
         limit = engine.config.aof_load_corrupt_tail_max_size
         tail = self._loading.sizes[name] - self._good
         if self._is_last and limit and tail <= limit:

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, Literal
 
 from pyredis.config.config import ConfigError
 from pyredis.engine.gates import GateOrder, flags_of
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from pyredis.persistence.saver import Saver
     from pyredis.protocol.specs.registry import Entry
 
+State = Literal["off", "on", "waiting"]
 OFF: Final = "off"
 ON: Final = "on"
 WAITING: Final = "waiting"
@@ -52,7 +53,7 @@ class AofManager:
     def __init__(self, saver: Saver) -> None:
         engine = self.engine = saver.engine
         self.saver = saver
-        self.state = OFF
+        self.state: State = OFF
         self.files = AofFiles(engine)
         self.feed = AofFeed(engine, saver.child, self._on_write_lost, self.update_gate)
         self._checked_offset = 0  # the synced offset that WAITAOF clients were last checked for
@@ -157,7 +158,9 @@ class AofManager:
 
         Create a base and an incremental file if they are needed. Raises AofError.
         """
-        files, folder, log = self.files, self.files.folder, self.engine.log
+        files = self.files
+        folder = self.files.folder
+        log = self.engine.log
         if folder is None or not self.engine.config.appendonly:
             return
         files.make(folder)
@@ -280,7 +283,8 @@ class AofManager:
 
     def _move(self) -> None:
         """Apply CONFIG SET dir: continue the AOF in the new directory, starting with a new base."""
-        disk, before = self.files.disk, self._folder
+        disk = self.files.disk
+        before = self._folder
         if disk is None or before is None:
             return
         self._folder = disk.fixed()
@@ -303,7 +307,7 @@ class AofManager:
         if not was_off:
             self._start_or_wait()
 
-    def _set_state(self, state: str) -> None:
+    def _set_state(self, state: State) -> None:
         """Set ``state``, which nothing else writes, and run the ``on_state_change`` hooks."""
         self.state = state
         self._update_feed()
@@ -313,14 +317,15 @@ class AofManager:
 
     def _update_feed(self) -> None:
         """Subscribe the AOF writer to propagated commands if it has a file; else unsubscribe it."""
-        feeds, wanted = self.engine.feeds, self.feed.file is not None
+        feeds = self.engine.feeds
+        wanted = self.feed.file is not None
         if (self.feed in feeds) != wanted:
             if wanted:
                 feeds.append(self.feed)
             else:
                 feeds.remove(self.feed)
             self.engine.update_observers()
-            self.engine.before_reply.set(BeforeReplyOrder.AOF, self.end_batch, wanted)
+            self.engine.before_reply.set(BeforeReplyOrder.AOF, self.end_batch, wanted=wanted)
 
     def append_to(self, file: Output) -> None:
         """Append subsequent commands to the new incremental file ``file``."""
@@ -367,7 +372,7 @@ class AofManager:
                 self._on_write_lost()
             raise
 
-    def prepare_exit(self, force: bool) -> None:
+    def prepare_exit(self, *, force: bool) -> None:
         """Prepare for shutdown: kill any rewrite child, then flush and fsync the AOF.
 
         Raises Error if exiting would lose data, unless ``force`` is set.
@@ -407,11 +412,11 @@ class AofManager:
 
     def update_gate(self) -> None:
         """Reject write commands with MISCONF exactly while the AOF cannot be written."""
-        self.engine.set_gate(GateOrder.AOF, self.reject_writes, bool(self.write_error))
+        self.engine.set_gate(GateOrder.AOF, self.reject_writes, wanted=bool(self.write_error))
 
     def reject_writes(
         self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
-    ) -> Any:
+    ) -> Error | None:
         """Return -MISCONF for write commands and PING, and None for other commands.
 
         This check runs before each command while the AOF cannot be written.
@@ -426,11 +431,11 @@ class AofManager:
 
     # Rewriting
 
-    def rewrite_now(self, in_transaction: bool) -> str:
+    def rewrite_now(self, *, in_transaction: bool) -> str:
         """Start or schedule a rewrite (BGREWRITEAOF) and return the status reply. Raises Error."""
         if self.files.disk is None:
             raise Error(_NO_DISK)
-        return self.rewriter.request(in_transaction)
+        return self.rewriter.request(in_transaction=in_transaction)
 
     def cron(self) -> None:
         """Start an AOF rewrite if one is due, unless the server is loading."""

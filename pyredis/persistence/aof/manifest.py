@@ -235,13 +235,17 @@ def decode(data: bytes) -> Manifest:
     # Differs from Redis: history files count too. They may still exist, so a new file must not
     # reuse their names.
     base_seqs = [part.seq for part in history if ".base." in part.name]
-    increment_seqs = [part.seq for part in (*history, *increments) if ".incr." in part.name]
+    increment_seqs = [part.seq for part in history if ".incr." in part.name]
+    if base is not None:
+        base_seqs.append(base.seq)
+    if increments:
+        increment_seqs.append(increments[-1].seq)
     return Manifest(
         base,
         tuple(increments),
         tuple(history),
-        max(base_seqs, default=0) if base is None else max(*base_seqs, base.seq, 0),
-        max(*increment_seqs, increments[-1].seq if increments else 0, 0),
+        base_seq=max(base_seqs, default=0),
+        increment_seq=max(increment_seqs, default=0),
     )
 
 

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 CHILD_TITLE: Final = "redis-aof-rewrite"
 FAILURES_MAX: Final = 3
-_DELAY_MAX_MIN: Final = 60
+_DELAY_MAX_MINUTES: Final = 60
 
 
 class AofRewriter:
@@ -60,7 +60,7 @@ class AofRewriter:
         self._failed_syncs = 0  # feed.failed_syncs when the running rewrite started
         self._covered_syncs = 0  # feed.failed_syncs when the last successful rewrite started
         self._state_at_start = ""  # the AOF state when the running rewrite started
-        self._delay_min = 0
+        self._delay_minutes = 0
         self._not_before_ms: int | None = None
 
     @property
@@ -70,7 +70,7 @@ class AofRewriter:
 
     # Starting
 
-    def request(self, in_transaction: bool) -> str:
+    def request(self, *, in_transaction: bool) -> str:
         """Start or schedule a rewrite (BGREWRITEAOF) and return the status reply. Raises Error."""
         if self.running and not self._process.killed:
             raise Error("ERR Background append only file rewriting already in progress")
@@ -87,7 +87,8 @@ class AofRewriter:
 
     def begin(self) -> bool:
         """Fork a child to write a new base file. Return False if the rewrite could not start."""
-        engine, folder = self._engine, self._files.folder
+        engine = self._engine
+        folder = self._files.folder
         if folder is None or self._process.purpose:
             return False
         self._state_at_start = self._manager.state
@@ -125,7 +126,8 @@ class AofRewriter:
 
     def _open_increment(self, folder: Disk) -> None:
         """Continue the AOF in a new incremental file. Raises AofError or ManifestError."""
-        manager, files = self._manager, self._files
+        manager = self._manager
+        files = self._files
         if manager.off:
             return
         changed = files.manifest
@@ -175,7 +177,8 @@ class AofRewriter:
     # Completion
 
     def _child_ended(self, end: ChildEnd) -> None:
-        manager, log = self._manager, self._engine.log
+        manager = self._manager
+        log = self._engine.log
         temporary = _temporary(self._child_id)
         if self._state_at_start != manager.state:
             # The AOF was enabled or disabled meanwhile, so no incremental file continues this base.
@@ -212,7 +215,8 @@ class AofRewriter:
 
         Raises AofError or ManifestError, in which case the manifest is unchanged.
         """
-        manager, files = self._manager, self._files
+        manager = self._manager
+        files = self._files
         changed = files.with_base(files.manifest)
         assert changed.base is not None
         base = changed.base.name
@@ -225,7 +229,7 @@ class AofRewriter:
                 manager.feed.flush_and_sync()
                 files.rename(files.temporary_incr_name, name, "incr")
                 fresh.append(name)
-            files.store(changed.rewritten(keep=int(manager.feed.file is not None)))
+            files.store(changed.rewritten(keep=0 if manager.feed.file is None else 1))
         except ManifestSyncError as error:
             # Both manifests describe the whole dataset, as long as their files all exist.
             self._engine.log("warning", str(error))
@@ -263,7 +267,8 @@ class AofRewriter:
 
     def cron(self) -> None:
         """Start a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough."""
-        engine, manager = self._engine, self._manager
+        engine = self._engine
+        manager = self._manager
         if self._process.purpose:
             return
         if self.scheduled:
@@ -280,7 +285,8 @@ class AofRewriter:
                 engine.log("notice", "Rewriting the AOF, because an fsync has failed")
                 self.begin()
             return
-        percentage, size = engine.config.auto_aof_rewrite_percentage, manager.current_bytes
+        percentage = engine.config.auto_aof_rewrite_percentage
+        size = manager.current_bytes
         if manager.on and percentage and size > engine.config.auto_aof_rewrite_min_size:
             growth = size * 100 // (manager.base_bytes or 1) - 100
             if growth >= percentage and not self._is_backing_off():
@@ -291,19 +297,20 @@ class AofRewriter:
         """Return whether the next rewrite must wait. Also advances the backoff."""
         monotonic_ms = self._engine.monotonic_ms
         if self.failures < FAILURES_MAX:
-            self._delay_min, self._not_before_ms = 0, None
+            self._delay_minutes = 0
+            self._not_before_ms = None
             return False
         if self._not_before_ms is not None:
             if monotonic_ms < self._not_before_ms:
                 return True
             self._not_before_ms = None
             return False
-        self._delay_min = min(2 * self._delay_min or 1, _DELAY_MAX_MIN)
-        self._not_before_ms = monotonic_ms + 60_000 * self._delay_min
+        self._delay_minutes = min(max(1, 2 * self._delay_minutes), _DELAY_MAX_MINUTES)
+        self._not_before_ms = monotonic_ms + 60_000 * self._delay_minutes
         self._engine.log(
             "warning",
             "Background AOF rewrite has repeatedly failed and triggered the limit, will retry in "
-            f"{self._delay_min} minutes",
+            f"{self._delay_minutes} minutes",
         )
         return True
 

@@ -21,7 +21,7 @@ and uses this parser for the rest (``loading.py``).
 from __future__ import annotations
 
 import re
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 _HEADER: Final = re.compile(rb"\*([1-9][0-9]{0,9})\r\n")
 _SIZE: Final = re.compile(rb"\$(0|[1-9][0-9]{0,9})\r\n")
@@ -29,6 +29,7 @@ _SIZE_START: Final = re.compile(rb"(?:\$(?:(?:0|[1-9][0-9]{0,9})\r?)?)?\Z")
 _HEADER_START: Final = re.compile(rb"(?:\*(?:[1-9][0-9]{0,9}\r?)?)?\Z")
 _TIMESTAMP: Final = re.compile(rb"#TS:([0-9]+)\Z")
 _ANNOTATION_MAX_BYTES: Final = 1024
+_ARGUMENT_MIN_BYTES: Final = len(b"$0\r\n\r\n")
 _OUTSIDE: Final = -1
 
 
@@ -91,13 +92,13 @@ def parse_item(data: bytes, at: int) -> tuple[list[bytes], int]:
         found = _SIZE.match(data, pos)
         if found is None:
             if _SIZE_START.match(data, pos):
-                raise Truncated(max(size + 1, pos + 6 * left))
+                raise Truncated(max(size + 1, pos + _ARGUMENT_MIN_BYTES * left))
             raise Malformed("an invalid argument length", pos)
         start = found.end()
         end = start + int(found[1])
         if data[end : end + 2] != b"\r\n":
             if end + 2 > size and data[end : end + 2] in (b"", b"\r"):
-                raise Truncated(end + 2 + 6 * (left - 1))
+                raise Truncated(end + 2 + _ARGUMENT_MIN_BYTES * (left - 1))
             raise Malformed("an argument that does not match its length", end)
         argv.append(data[start:end])
         pos = end + 2
@@ -171,7 +172,7 @@ class AofReader:
             self.good = self.offset + end
         return Item(start, self.offset + end, argv)
 
-    def finish(self) -> str:
+    def finish(self) -> Literal["", "cut", "open"]:
         """Signal end of file. Return "" if it is complete, "cut" if truncated, "open" if in MULTI.
 
         Raises Malformed if a syntax error was found.

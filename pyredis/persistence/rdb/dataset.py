@@ -77,15 +77,15 @@ class Dataset:
         The staged dicts are adopted, not copied. ``ks`` must have as many databases as the loader
         was given.
         """
-        empty = DatabaseContents()
         replaced: list[dict[bytes, Value]] = []
         for db in ks.dbs:
-            contents = self.dbs.get(db.index, empty)
-            if contents is empty:
-                replaced.append(db.clear()[0])
-                continue
-            replaced.append(db.adopt(contents.data, contents.expires)[0])
-            self._mark(ks, db, contents)
+            contents = self.dbs.get(db.index)
+            if contents is None:
+                old_data, _ = db.clear()
+            else:
+                old_data, _ = db.adopt(contents.data, contents.expires)
+                self._restore_access_data(ks, db, contents)
+            replaced.append(old_data)
         return replaced
 
     def find_conflict(self, ks: Keyspace) -> bytes | None:
@@ -107,9 +107,9 @@ class Dataset:
                 db.track_field_expiry(key, value)
             for key, expiry_ms in contents.expires.items():
                 db.set_expiry(key, expiry_ms)
-            self._mark(ks, db, contents)
+            self._restore_access_data(ks, db, contents)
 
-    def _mark(self, ks: Keyspace, db: Database, contents: DatabaseContents) -> None:
+    def _restore_access_data(self, ks: Keyspace, db: Database, contents: DatabaseContents) -> None:
         """Restore the keys' LFU counters or LRU idle times, whichever the current policy uses."""
         if ks.access_policy == "lfu":
             for key, frequency in contents.frequencies.items():
@@ -129,6 +129,7 @@ class Loader:
         limits: Limits,
         databases: int,
         drop_before_ms: int = NEVER,
+        *,
         checks: bool = True,
         strict: bool = False,
     ) -> None:
@@ -137,7 +138,7 @@ class Loader:
         Keys that expire before ``drop_before_ms`` are skipped; a replica passes ``NEVER`` to keep
         them. See ``Reader`` for ``checks`` and ``strict``.
         """
-        self.reader = Reader(limits, checks, strict=strict)
+        self.reader = Reader(limits, checks=checks, strict=strict)
         self._count = databases
         self._drop_before_ms = drop_before_ms
         self._dataset = Dataset()
@@ -159,7 +160,7 @@ class Loader:
         for event in self.reader.finish():
             self._take(event)
         if not self.reader.done:
-            self.reader.finish()
+            self.reader.finish()  # raises the error that has followed these events
         return self._dataset
 
     def _take(self, event: object) -> None:
@@ -202,7 +203,9 @@ class Loader:
         data = self._contents.data
         before = len(data)
         data.update(values)
-        if (added := len(data) - before) != len(values):
+        added = len(data) - before
+        if added != len(values):
+            # A duplicate has kept its earlier place, so it is not among the last keys.
             new = set(islice(reversed(data), added))
             raise RdbError("duplicate key", offset, next(key for key in values if key not in new))
         self._contents.expires.update(expires)

@@ -23,7 +23,7 @@ _VERSION_BYTES: Final = 2
 
 
 def dump(
-    value: Value, version: int = VERSION_DEFAULT, compresses: bool = True, key: bytes = b""
+    value: Value, version: int = VERSION_DEFAULT, *, compresses: bool = True, key: bytes = b""
 ) -> bytes:
     """Serialize the value of ``key`` as a DUMP payload: type, body, RDB version and checksum.
 
@@ -31,14 +31,13 @@ def dump(
     """
     record = type_of(value)
     kind = record.dump_type(value, version)
-    if (needed := version_of(kind)) > version:
-        version = needed
+    version = max(version, version_of(kind))
     body = b"".join(record.encode(value, kind, Encoder(compresses, key)))
     payload = b"%c%b%b" % (kind, body, version.to_bytes(_VERSION_BYTES, "little"))
     return payload + crc64(payload).to_bytes(CHECKSUM_BYTES, "little")
 
 
-def is_valid_payload(payload: bytes, checks: bool = True) -> bool:
+def is_valid_payload(payload: bytes, *, checks: bool = True) -> bool:
     """Return whether a DUMP payload has a supported version and, if ``checks``, a valid CRC64."""
     if len(payload) < _VERSION_BYTES + CHECKSUM_BYTES:
         return False
@@ -49,7 +48,7 @@ def is_valid_payload(payload: bytes, checks: bool = True) -> bool:
     return not checks or crc64(payload) == 0  # the CRC of any data followed by its CRC
 
 
-def restore(payload: bytes, limits: Limits, strict: bool = True) -> Value | None:
+def restore(payload: bytes, limits: Limits, *, strict: bool = True) -> Value | None:
     """Deserialize a payload that passed ``is_valid_payload``. Return None for an empty collection.
 
     With ``strict``, inconsistent values are rejected instead of corrected. Raises RdbError.

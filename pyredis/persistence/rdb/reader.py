@@ -98,6 +98,7 @@ class Reader:
     def __init__(
         self,
         limits: Limits,
+        *,
         checks: bool = True,
         details: bool = False,
         strict: bool = False,
@@ -212,16 +213,23 @@ class Reader:
     def _flush(self) -> None:
         if self._run:
             self._latest = next(reversed(self._run.items()))
-            prefixes = self._expires, self._idle_s, self._frequencies
-            self._events.append(KeyBatch(self._run, *prefixes, self._run_offset))
-            self._run, self._expires, self._idle_s, self._frequencies = {}, {}, {}, {}
+            self._events.append(
+                KeyBatch(
+                    self._run, self._expires, self._idle_s, self._frequencies, self._run_offset
+                )
+            )
+            self._run = {}
+            self._expires = {}
+            self._idle_s = {}
+            self._frequencies = {}
 
     def _keys(self, source: Source) -> None:
         """Read consecutive complete keys into the current ``KeyBatch``.
 
         An incomplete or invalid key raises Truncated or ValueError, or is left for ``_record``.
         """
-        start, held = source.pos, len(self._run)
+        start = source.pos
+        held = len(self._run)
         if not held:
             self._run_offset = self.offset + start
         try:
@@ -231,32 +239,45 @@ class Reader:
                 self._find_duplicate(source.data, start, held)
 
     def _fill_run(self, source: Source) -> None:
-        """Read consecutive keys in a tight loop, and store how many were read in ``_filled``."""
-        run, expires, limits = self._run, self._expires, self._limits
-        data, pos, count = source.data, source.pos, 0
+        """Read consecutive keys in a tight loop, and store how many were read in ``_filled``.
+
+        This is ``_record`` for the usual keys, with the lengths and strings of ``Source``
+        decoded inline. ``pos`` advances only past complete keys.
+        """
+        run = self._run
+        data = source.data
+        pos = source.pos
         size = len(data)
-        from_bytes, decode = int.from_bytes, self._dialect.decode
+        count = 0
+        from_bytes = int.from_bytes
         loaders = _STRICT_LOADERS if self._strict else _LOADERS
         value: Value | None
         try:
             while True:
+                # The prefixes: an expiration time, and then LRU or LFU data.
                 at = pos + 1
                 code = first = data[pos]
                 if first == EXPIRY_MS:
                     code = data[pos + 9]
                     at = pos + 10
-                marks = None
+                access_table = None
                 if code >= OPCODES:
                     if code == FREQUENCY:
-                        marks, mark = self._frequencies, data[at]
+                        access_table = self._frequencies
+                        access_value = data[at]
                         at += 1
                     elif code == IDLE:
-                        self._at, self._name, source.pos = pos, None, at
-                        marks, mark = self._idle_s, source.length()
+                        self._at = pos
+                        self._name = None
+                        source.pos = at
+                        access_table = self._idle_s
+                        access_value = source.length()
                         at = source.pos
-                    if marks is None or (code := data[at]) >= OPCODES:
+                    if access_table is None or (code := data[at]) >= OPCODES:
                         break
                     at += 1
+
+                # The name: a short string, an integer, or any other string.
                 head = data[at]
                 if head < 64:
                     at += 1
@@ -267,15 +288,18 @@ class Reader:
                     end = at + (1 << (head & 3))
                     name = b"%d" % from_bytes(data[at:end], "little", signed=True)
                 else:
-                    self._at, self._name = pos, None
+                    self._at = pos
+                    self._name = None
                     source.pos = at
                     name = source.string()
                     end = source.pos
+
+                # The value: a collection that can stay packed, or a string. Else it is decoded.
                 value = None
                 try:
                     if code:
                         load = loaders.get(code)
-                        loaded = load and load(data, end, limits)
+                        loaded = load and load(data, end, self._limits)
                         if loaded and data[loaded[1]] != AUX:  # which might change the value
                             value, end = loaded
                     elif (head := data[end]) < 64:
@@ -297,23 +321,25 @@ class Reader:
                 if value is None:
                     if end > size:
                         break  # an error would name only a part of the key
-                    self._at, self._name = pos, name
+                    self._at = pos
+                    self._name = name
                     source.pos = end
-                    value = _packed(decode(code, source, limits), source)
+                    value = _packed(self._dialect.decode(code, source, self._limits), source)
                     if value is None:
                         break
                     end = source.pos
                 if end > size:
                     break
+
                 run[name] = value
                 if first == EXPIRY_MS:
-                    expires[name] = _time_at(data, pos + 1)[0]
-                if marks is not None:
-                    marks[name] = mark
+                    self._expires[name] = _time_at(data, pos + 1)[0]
+                if access_table is not None:
+                    access_table[name] = access_value
                 count += 1
                 pos = end
         except IndexError:
-            pass
+            pass  # the data ends inside a key
         finally:
             self._filled = count
         source.pos = pos
@@ -390,8 +416,18 @@ class Reader:
         if not module_id:
             value = self._dialect.decode(code, source, self._limits)
         self._latest = self._name, value
-        details = (self.offset + start, code, source.pos - start, module_id)
-        self._events.append(Key(self._name, value, *prefixes[:3], *details))
+        key = Key(
+            self._name,
+            value,
+            prefixes.expiry_ms,
+            prefixes.idle_s,
+            prefixes.frequency,
+            offset=self.offset + start,
+            kind=code,
+            size_bytes=source.pos - start,
+            module_id=module_id,
+        )
+        self._events.append(key)
 
     def _add(self, name: bytes, value: Value | None, prefixes: _KeyPrefixes, offset: int) -> None:
         """Add a parsed key to the current ``KeyBatch``, or emit a ``Key`` event if it is empty."""

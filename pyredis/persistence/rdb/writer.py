@@ -110,7 +110,8 @@ def _in_chunks(pieces: Iterable[bytes]) -> Iterator[bytes]:
         waiting_bytes += len(piece)
         if waiting_bytes >= _CHUNK_BYTES:
             yield b"".join(waiting)
-            waiting, waiting_bytes = [], 0
+            waiting = []
+            waiting_bytes = 0
     if waiting:
         yield b"".join(waiting)
 

@@ -118,7 +118,8 @@ class Connection:
         """Consume and return between 1 and ``size`` bytes, waiting if there are none."""
         if not self.buffer:
             self.fill()
-        data, self.buffer = self.buffer[:size], self.buffer[size:]
+        data = self.buffer[:size]
+        self.buffer = self.buffer[size:]
         return data
 
     def read_line(self) -> bytes:

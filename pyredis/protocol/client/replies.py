@@ -72,12 +72,13 @@ class Verbatim(bytes):
 
 
 _DEPTH_MAX: Final = 256  # deeper replies would exhaust the stack of the code that walks them
+_ATTRIBUTES: Final = b"|"  # they describe the next value, and are not an element
 _AGGREGATES: Final[dict[bytes, Callable[[list[Any]], Reply]]] = {
     b"*": list,
     b"~": Set,
     b">": Push,
     b"%": Map,
-    b"|": Map,
+    _ATTRIBUTES: Map,
 }
 _SCALARS: Final[dict[bytes, Callable[[bytes], Reply]]] = {
     b"+": lambda line: Status(line.decode("utf-8", "surrogateescape")),
@@ -131,14 +132,16 @@ class ReplyReader:
                 continue
             reply = self._parse()
             if self._at == len(data):
-                self._buffer, self._at = b"", 0
+                self._buffer = b""
+                self._at = 0
             if reply is _INCOMPLETE:
                 return
             yield reply
 
     def _parse(self) -> Reply:
         """Parse elements until a reply is complete, or return _INCOMPLETE."""
-        data, stack = self._buffer, self._open
+        data = self._buffer
+        stack = self._open
         while kind := data[self._at : self._at + 1]:
             at = self._at
             if kind not in _KINDS:
@@ -146,7 +149,8 @@ class ReplyReader:
             end = data.find(_CRLF, at)
             if end < 0:
                 break
-            line, after = data[at + 1 : end], end + 2
+            line = data[at + 1 : end]
+            after = end + 2
             try:
                 header = _SCALARS.get(kind, int)(line)  # the value itself, or its size
             except ValueError:
@@ -160,29 +164,40 @@ class ReplyReader:
                 if len(data) < after:
                     self._missing_bytes = after - len(data)
                     break
-                value = data[start : after - 2]
-                if kind == b"=":
-                    value = Verbatim(value[4:])
+                content = data[start : after - 2]
+                value = Verbatim(content[4:]) if kind == b"=" else content
             elif size:
-                if len(stack) == _DEPTH_MAX:
-                    raise ValueError("reply is nested too deeply")
-                stack.append((kind, 2 * size if kind in b"%|" else size, []))
+                self._open_aggregate(kind, size)
                 self._at = after
                 continue
             else:
                 value = _AGGREGATES[kind]([])
             self._at = after
-            # Add the value to its aggregate, and close each aggregate that this completes.
-            while kind != b"|":  # attributes describe the next value, and are not an element
-                if not stack:
-                    return value
-                kind, size, items = stack[-1]
-                items.append(value)
-                if len(items) < size:
-                    break
-                stack.pop()
-                value = _AGGREGATES[kind](items)
+            if kind != _ATTRIBUTES:
+                reply = self._add_element(value) if stack else value
+                if reply is not _INCOMPLETE:
+                    return reply
         return _INCOMPLETE
+
+    def _open_aggregate(self, kind: bytes, size: int) -> None:
+        """Begin an aggregate of ``size`` elements, or of that many pairs if it is a map."""
+        if len(self._open) == _DEPTH_MAX:
+            raise ValueError("reply is nested too deeply")
+        self._open.append((kind, 2 * size if _AGGREGATES[kind] is Map else size, []))
+
+    def _add_element(self, value: Reply) -> Reply:
+        """Add a value to its aggregate; return the reply that this completes, or _INCOMPLETE."""
+        stack = self._open
+        while stack:
+            kind, size, items = stack[-1]
+            items.append(value)
+            if len(items) < size:
+                return _INCOMPLETE
+            stack.pop()
+            if kind == _ATTRIBUTES:
+                return _INCOMPLETE
+            value = _AGGREGATES[kind](items)
+        return value
 
 
 def _malformed(data: bytes, at: int) -> ValueError:

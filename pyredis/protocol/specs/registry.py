@@ -130,8 +130,8 @@ def _categories(flags: frozenset[str], given: str) -> frozenset[str]:
     for flag in flags:
         names.update(_IMPLIED.get(flag, ()))
     names.add("fast" if "fast" in flags else "slow")
-    if "scripting" in names:
-        names.discard("read" if "noscript" in flags else "")
+    if "scripting" in names and "noscript" in flags:
+        names.discard("read")
     return frozenset(names)
 
 
@@ -172,6 +172,11 @@ class CommandGroup:
         ``internal`` marks commands meant for servers and tests (``syscmd`` in COMMAND DOCS).
         ``secrets`` locates the arguments to redact.
         """
+        doc_flags = []
+        if deprecated:
+            doc_flags.append("deprecated")
+        if internal:
+            doc_flags.append("syscmd")
 
         def attach(handler: H) -> H:
             flag_set = frozenset(flags.split())
@@ -188,7 +193,7 @@ class CommandGroup:
                 usage=usage,
                 handler=handler,
                 history=tuple(history),
-                doc_flags=("deprecated",) * bool(deprecated) + ("syscmd",) * internal,
+                doc_flags=tuple(doc_flags),
                 replaced_by=deprecated,
                 deprecated_since=deprecated_since,
                 secrets=secrets,
@@ -504,8 +509,11 @@ class Table:
         commands stay disabled, so that a hostile primary cannot run CONFIG or MIGRATE.
         """
         entry = self.find(argv)
-        if entry is not None or (name := self.catalog.names.get(argv[0].upper())) is None:
+        if entry is not None:
             return entry
+        name = self.catalog.names.get(argv[0].upper())
+        if name is None:
+            return None
         entry = self.entries[name]
         if name not in _ALSO_PROPAGATED and (not entry.write or name == "MIGRATE"):
             return None
@@ -514,7 +522,8 @@ class Table:
 
     def shows(self, entry: Entry) -> bool:
         """Return whether the announced release has this command."""
-        release, spec = self.release, entry.spec
+        release = self.release
+        spec = entry.spec
         if release is NEWEST:
             return True
         if spec.name in self.catalog.family_of and not release.has_modules:
@@ -552,7 +561,7 @@ class Table:
             return None
         return entry if entry.arity_min <= count <= entry.arity_max else None
 
-    def all(self, with_families: bool = False) -> Iterator[Entry]:
+    def all(self, *, with_families: bool = False) -> Iterator[Entry]:
         """Yield every built-in entry, each container before its subcommands.
 
         ``with_families`` imports all families, and adds their commands.

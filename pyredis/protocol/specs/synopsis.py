@@ -254,7 +254,8 @@ def _parse_choices(
         else:
             typed = _TYPE_MARK.search(lexeme)
             if typed is not None:
-                lexeme, mark = lexeme[: typed.start()], _Mark(mark.name, typed[1])
+                lexeme = lexeme[: typed.start()]
+                mark = _Mark(mark.name, typed[1])
             nodes.append(Word(lexeme, mark))
             mark = _Mark()
     if closing:
@@ -298,7 +299,9 @@ def _bracket(choices: tuple[tuple[Node, ...], ...], optional: bool, mark: _Mark)
         again = last[-1].choices
         once = (*others, last[:-1])
         if (*again[:-1], _unrepeated(again[-1])) == once:
-            return Bracket(((Repeat((Bracket(once, False, mark),)),),), optional)
+            choice = Bracket(once, optional=False, mark=mark)
+            sequence = (Repeat((choice,)),)
+            return Bracket((sequence,), optional)
     return Bracket(choices, optional, mark)
 
 
@@ -332,7 +335,7 @@ def _is_single(node: Node) -> bool:
 # Second step: arguments
 
 
-def _build(nodes: Sequence[Node], top: bool = False) -> tuple[Argument, ...]:
+def _build(nodes: Sequence[Node], *, top: bool = False) -> tuple[Argument, ...]:
     """Return the arguments for a sequence of nodes; ``top`` means it is not inside brackets."""
     found: list[Argument] = []
     at = 0
@@ -458,15 +461,15 @@ def _additions(history: Sequence[tuple[str, str]]) -> Mapping[str, str]:
 
 
 def _date(tree: tuple[Argument, ...], since: Mapping[str, str]) -> tuple[Argument, ...]:
-    return tuple(_dated(argument, since, argument.optional) for argument in tree)
+    return tuple(_dated(argument, since, may_be_new=argument.optional) for argument in tree)
 
 
-def _dated(argument: Argument, since: Mapping[str, str], may_be_new: bool) -> Argument:
+def _dated(argument: Argument, since: Mapping[str, str], *, may_be_new: bool) -> Argument:
     version = since.get(argument.token or argument.display or argument.name, "")
     version = version if may_be_new else ""
     if argument.type != "oneof":
         return replace(argument, since=version, children=_date(argument.children, since))
-    choices = tuple(_dated(choice, since, True) for choice in argument.children)
+    choices = tuple(_dated(choice, since, may_be_new=True) for choice in argument.children)
     versions = {choice.since for choice in choices}
     if len(versions) == 1 and not version:
         version = versions.pop()

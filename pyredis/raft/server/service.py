@@ -85,7 +85,7 @@ class Service(StateMachineComponent):
         self.handlers |= {actions.Send: self._send, actions.Save: storage.add}
         self.effects.set_role(is_primary=False)
         engine.ks.replays_exactly = True
-        engine.set_gate(GateOrder.REDIRECT, Admission(self), True)
+        engine.set_gate(GateOrder.REDIRECT, Admission(self), wanted=True)
 
     def start(self) -> None:
         """Begin to load the data and to talk to the peers."""
@@ -96,7 +96,7 @@ class Service(StateMachineComponent):
         self.storage.prepare()
         self.dataset.rebuild()
         self.schedule()
-        self.engine.before_reply.set(BeforeReplyOrder.AOF, self._end_batch, True)
+        self.engine.before_reply.set(BeforeReplyOrder.AOF, self._end_batch, wanted=True)
         self.engine.on_exit.append(self._on_exit)
 
     # Steps of the state machine

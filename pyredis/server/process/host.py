@@ -120,7 +120,7 @@ class ProcessHost(Host):
         """Block the server for ``duration_s`` seconds."""
         time.sleep(max(0.0, duration_s))
 
-    def dial(self, host: str, port: int, timeout_ms: int, tls: bool = False) -> TcpLine:
+    def dial(self, host: str, port: int, timeout_ms: int, *, tls: bool = False) -> TcpLine:
         """Connect by TCP, and complete the TLS handshake if ``tls`` is set.
 
         Raises LookupError for an unknown host, OSError if connection or handshake fails.

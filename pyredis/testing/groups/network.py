@@ -328,7 +328,7 @@ class _GroupHost(InProcessHost):
         self._links = links
         self.is_calling = False
 
-    def dial(self, host: str, port: int, timeout_ms: int, tls: bool = False) -> Line:
+    def dial(self, host: str, port: int, timeout_ms: int, *, tls: bool = False) -> Line:
         """Connect to a node of the group. Raises LookupError or OSError; a timeout is immediate."""
         network = self._links.network
         if host not in LOCAL_NAMES:

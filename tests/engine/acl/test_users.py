@@ -313,7 +313,7 @@ def test_printed_rules_recreate_the_same_user(rules: list[str]) -> None:
     again = Acl(TABLE, config).parsed("file", source.file_text())[b"joe"]
     assert again.describe() == made.describe()
     for old, new in zip(made.selectors, again.selectors, strict=True):
-        assert (old.future, old.exceptions) == (new.future, new.exceptions)
+        assert (old.allows_by_default, old.exceptions) == (new.allows_by_default, new.exceptions)
         assert old.first_args == new.first_args
         assert old.describe() == new.describe()
     lines = [tuple(split(line)) for line in source.config_lines() or ()]
@@ -481,5 +481,5 @@ def test_compiled_rights_agree_with_the_rules(rules: list[str], keys: list[str])
             ]
             entry = TABLE.find(argv)
             assert entry is not None
-            denial = who.copy(False).examine(entry, argv, 0)
+            denial = who.copy(all_channels=False).examine(entry, argv, 0)
             assert who.denies(entry, argv, 0) == denial, argv

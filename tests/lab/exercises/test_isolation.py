@@ -138,7 +138,7 @@ def test_code_that_gets_no_cpu_does_not_fail(monkeypatch: pytest.MonkeyPatch) ->
 def test_without_landlock_no_file_can_be_opened(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    text = Path(limits.__file__).read_text().replace("= 444,", "= 9999,")  # an unknown system call
+    text = Path(limits.__file__).read_text().replace("= 444", "= 9999")  # an unknown system call
     (tmp_path / "limits.py").write_text(text)
     monkeypatch.setattr(limits, "__file__", str(tmp_path / "limits.py"))
     with isolated(f"import re, os\n{SOLUTION}\nread = open", "my.py", limits=Limits()) as module:

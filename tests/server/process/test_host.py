@@ -36,8 +36,12 @@ def new_host(log: Any = print, **more: Any) -> ProcessHost:
 
 def test_cpu_times_are_told_apart(monkeypatch: pytest.MonkeyPatch) -> None:
     thread = getattr(resource, "RUSAGE_THREAD", None)
-    times = {thread: (5, 6), resource.RUSAGE_SELF: (1, 2), resource.RUSAGE_CHILDREN: (3, 4)}
-    monkeypatch.setattr(resource, "getrusage", times.get)  # user time, then system time
+    times = {
+        thread: MagicMock(ru_utime=5, ru_stime=6),
+        resource.RUSAGE_SELF: MagicMock(ru_utime=1, ru_stime=2),
+        resource.RUSAGE_CHILDREN: MagicMock(ru_utime=3, ru_stime=4),
+    }
+    monkeypatch.setattr(resource, "getrusage", times.get)
     use = new_host().cpu()
     assert (use.user_s, use.system_s, use.user_children_s, use.system_children_s) == (1, 2, 3, 4)
     expected = (1, 2) if thread is None else (5, 6)

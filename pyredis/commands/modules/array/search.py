@@ -75,7 +75,7 @@ class Search:
             return search
         if kind == b"GLOB":
             self._cost += len(pattern) // _STATES_PER_STEP
-            return compile_glob(pattern, self._nocase)
+            return compile_glob(pattern, nocase=self._nocase)
         if not self._nocase:
             return pattern.__eq__ if kind == b"EXACT" else lambda text: pattern in text
         lower = pattern.lower()
