@@ -61,14 +61,16 @@ def first_calls(called: list[str], first: str, event: str) -> list[str]:
     ids=["eviction", "failover"],
 )
 def test_a_simulated_run_takes_the_tour(title: str, scenario: str, event: str) -> None:
-    tour, called = stops(TOURS[title]), list[str]()
+    tour = stops(TOURS[title])
+    called: list[str] = []
     with calls.tracing(tour, called.append):
         assert Runner().run(parse_scenario(scenario), 1).succeeded
     assert first_calls(called, tour[0], event) == tour
 
 
 def test_a_write_in_a_raft_group_takes_the_tour() -> None:
-    tour, called = stops(TOURS["One write that cannot be lost"]), list[str]()
+    tour = stops(TOURS["One write that cannot be lost"])
+    called: list[str] = []
     group = Group(seed=1)
     group.run(3 * TIMEOUT_US)
     with calls.tracing(tour, called.append):
@@ -77,47 +79,63 @@ def test_a_write_in_a_raft_group_takes_the_tour() -> None:
     assert first_calls(called, tour[0], "Raft.on_command") == tour
 
 
+def traced_server(functions: list[str], output: Path) -> local.LocalServer:
+    """Return a server that writes each call of these functions to a file."""
+    program = sys.executable, calls.__file__, str(output), ",".join(functions)
+    return local.LocalServer("--save", "", "--repl-diskless-sync-delay", "0", program=program)
+
+
+def calls_in(output: Path) -> list[str]:
+    return output.read_text().split()
+
+
 def test_a_set_on_real_processes_takes_the_tour(tmp_path: Path) -> None:
     text = TOURS[SET_TOUR]
-    tour, count = stops(text), len(stops(text.partition("**on the replica**")[0])) - 1
-    parts = {tmp_path / "primary": tour[:count], tmp_path / "replica": tour[count:]}
-    primary, replica = (
-        local.LocalServer(
-            *("--save", "", "--repl-diskless-sync-delay", "0"),
-            program=(sys.executable, calls.__file__, str(output), ",".join(part)),
-        )
-        for output, part in parts.items()
-    )
+    # The step that has these words is the replica's first.
+    beginning, _, _ = text.partition("**on the replica**")
+    *primary_tour, _ = stops(beginning)
+    replica_tour = stops(text)[len(primary_tour) :]
+    primary_output = tmp_path / "primary"
+    replica_output = tmp_path / "replica"
+    primary = traced_server(primary_tour, primary_output)
+    replica = traced_server(replica_tour, replica_output)
     with primary, replica:
         primary.call("SET", "other", "x")  # the replica loads this key from the snapshot
         replica.call("REPLICAOF", *primary.address)
         local.wait_until(lambda: replica.info()["master_link_status"] == "up", 60, "a full sync")
         local.wait_until(lambda: "online" in primary.info()["slave0"], 60, "the stream flows")
-        earlier = {output: len(output.read_text().split()) for output in parts}
+        primary_setup_calls = len(calls_in(primary_output))
+        replica_setup_calls = len(calls_in(replica_output))
         with socket.create_connection(primary.address) as client:
             for line in b"SELECT 0\r\n", b"SET greeting hello\r\n":  # the first ends the setup
                 client.sendall(line)
                 assert client.recv(100) == b"+OK\r\n"
         local.wait_until(lambda: replica.call("GET", "greeting"), 60, "the replica has the key")
-    on_primary, on_replica = (output.read_text().split()[earlier[output] :] for output in parts)
-    assert first_calls(on_replica, tour[count], "set_") == tour[count:]
-    # The batch may begin with another request, such as the replica's acknowledgment.
-    batch, parser = tour[:2]
+
+    on_replica = calls_in(replica_output)[replica_setup_calls:]
+    assert first_calls(on_replica, replica_tour[0], "set_") == replica_tour
+
+    # The batch may begin with another request, such as the replica's acknowledgment. So the steps
+    # of the SET are counted from the call of the parser that reads it.
+    on_primary = calls_in(primary_output)[primary_setup_calls:]
+    batch, parser, *later_steps = primary_tour
     assert first_calls(on_primary, batch, "set_")[:2] == [batch, parser]
-    assert [each for each in first_calls(on_primary, parser, "set_") if each != batch] == tour[
-        1:count
-    ]
+    from_parser = [each for each in first_calls(on_primary, parser, "set_") if each != batch]
+    assert from_parser == [parser, *later_steps]
 
 
 def test_an_ordinary_request_takes_the_shortcut(client: EngineClient) -> None:
     [(name, path)] = re.findall(r"\[`(\w+)`\]\(\.\./(.*?)\)", TOURS["The shortcut"])
-    shortcut, tour, called = f"{path}::{name}", stops(TOURS[SET_TOUR]), list[str]()
+    shortcut = f"{path}::{name}"
+    tour = stops(TOURS[SET_TOUR])
+    called: list[str] = []
     client("SET", "other", "x")  # the first use of a command takes the general path
     client.engine.feeds.append(Listener(lambda commands: None))
     client.engine.update_observers()
     with calls.tracing([shortcut, *tour], called.append):
         client("SET", "greeting", "hello")
-    assert called == [shortcut, *tour[5:8]]
+    handler_steps = tour[5:8]  # steps 6 to 8, from ``set_`` to ``Database.changed``
+    assert called == [shortcut, *handler_steps]
 
 
 def test_the_readme_gives_the_size_of_the_reading_path() -> None:

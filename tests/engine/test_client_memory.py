@@ -13,12 +13,16 @@ from tests.support import EngineClient, new_client, to_argv
 MB = 1 << 20
 
 
-def holding(client: EngineClient, size: int) -> EngineClient:
-    """Return a new client that has partially sent a command of the given size."""
+def send_incomplete(client: EngineClient, size_bytes: int) -> None:
+    """Send only the first ``size_bytes`` of the value of a large SET."""
+    head = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n" % (4 * MB)
+    client.engine.feed(client.session, head + b"x" * size_bytes)
+
+
+def holding(client: EngineClient, size_bytes: int) -> EngineClient:
+    """Return a new client whose query buffer holds about ``size_bytes``."""
     other = client.another()
-    other.engine.feed(
-        other.session, b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n" % (4 * MB) + b"x" * size
-    )
+    send_incomplete(other, size_bytes)
     return other
 
 
@@ -41,7 +45,8 @@ def test_largest_client_is_evicted() -> None:
     client = new_client()
     lines: list[str] = []
     client.engine.log = lambda level, text: lines.append(f"{level} {text}")
-    small, large = holding(client, 200_000), holding(client, 900_000)
+    small = holding(client, 200_000)
+    large = holding(client, 900_000)
     client("CONFIG", "SET", "maxmemory-clients", 800_000)
     client.tick()
     assert large.session.closing == "now"
@@ -59,8 +64,7 @@ def test_no_evict_clients_still_count_toward_the_total() -> None:
     spared = client.another()
     spared("CLIENT", "NO-EVICT", "ON")
     client("CONFIG", "SET", "maxmemory-clients", 300_000)
-    data = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n" % (4 * MB) + b"x" * 500_000
-    client.engine.feed(spared.session, data)
+    send_incomplete(spared, 500_000)
     client.tick()
     assert spared.session.closing == ""
     assert client.session.closing == "now"
@@ -71,12 +75,14 @@ def test_limit_can_be_a_percentage_of_maxmemory() -> None:
     client = new_client(maxmemory="20mb", maxmemory_clients="5%")
     memory = client.engine.client_memory
     assert memory.limit_bytes == MB
-    holding(client, 500_000)
+    smaller = holding(client, 500_000)
     client.tick()
     assert 500_000 < memory.total < MB
-    other = holding(client, 600_000)
+    larger = holding(client, 600_000)
     client.tick()
-    assert other.session.closing == "now" or memory.total < MB
+    assert larger.session.closing == "now"
+    assert smaller.session.closing == ""
+    assert memory.total < MB
 
 
 def test_output_buffers_count_toward_the_limit() -> None:
@@ -121,51 +127,48 @@ def test_large_request_counts_until_it_has_run() -> None:
     assert client("GETRANGE", "k", 0, 1) == b"xx", "the request was not executed"
 
 
-def names(word: str = "") -> list[str]:
-    """Return 4,000 distinct command arguments, each preceded by the keyword ``word`` if given."""
-    return [part for number in range(4000) for part in (word, f"{number:05}") if part]
+def wire(*words: str) -> bytes:
+    return encode_command(to_argv(words))
+
+
+NAMES = [f"{number:05}" for number in range(4000)]
+PREFIXES = [word for name in NAMES for word in ("PREFIX", name)]
+INPUTS = {
+    "many queued commands": wire("MULTI") + wire("PING") * 4000,
+    "a long queued command": wire("MULTI") + wire("DEL", *NAMES),
+    "watched keys": wire("WATCH", *NAMES),
+    "awaited keys": wire("BLPOP", *NAMES, "0"),
+    "channels": wire("SUBSCRIBE", *NAMES),
+    "patterns": wire("PSUBSCRIBE", *NAMES),
+    "shard channels": wire("SSUBSCRIBE", *NAMES),
+    "tracked prefixes": wire("CLIENT", "TRACKING", "ON", "BCAST", *PREFIXES),
+    "a name": wire("CLIENT", "SETNAME", "n" * 100_000),
+    "a library name": wire("CLIENT", "SETINFO", "LIB-NAME", "n" * 100_000),
+    "unread replies": wire("ECHO", "ab") * 4000,
+    "an incomplete request": wire("DEL", *NAMES)[:-3],
+}
+"""For each kind of state that a client can hold, the input that creates much of it."""
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "requests",
-    [
-        [["MULTI"], *[["PING"]] * 4000],
-        [["MULTI"], ["DEL", *names()]],
-        [["WATCH", *names()]],
-        [["BLPOP", *names(), "0"]],
-        [["SUBSCRIBE", *names()]],
-        [["PSUBSCRIBE", *names()]],
-        [["SSUBSCRIBE", *names()]],
-        [["CLIENT", "TRACKING", "ON", "BCAST", *names("PREFIX")]],
-        [["CLIENT", "SETNAME", "n" * 100_000]],
-        [["CLIENT", "SETINFO", "LIB-NAME", "n" * 100_000]],
-        [*[["ECHO", "ab"]] * 4000],
-        [],
-    ],
-    ids=lambda requests: " ".join(requests[-1][:2]) if requests else "half a request",
-)
-def test_per_client_state_counts_toward_its_memory(requests: list[list[str]]) -> None:
+@pytest.mark.parametrize("state", INPUTS)
+def test_per_client_state_counts_toward_its_memory(state: str) -> None:
     """The memory estimate for a client's state is within a factor of two of the real size.
 
     Counting only the bytes of its strings would give a tenth or less.
     """
     client = new_client()
-    wire = b"".join(encode_command(to_argv(tuple(request))) for request in requests)
-    if not requests:
-        wire = encode_command(to_argv(("DEL", *names())))[:-3]
     before = client.session.memory_bytes()
     tracemalloc.start()
     try:
-        client.engine.feed(client.session, wire)
-        if client.session.multi is not None or "SCRIBE" in str(requests):
-            client.take()  # replies are counted separately
-            client.session.output_bytes()
-        taken, _ = tracemalloc.get_traced_memory()
+        client.engine.feed(client.session, INPUTS[state])
+        if state != "unread replies":
+            client.take()
+        allocated, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
     counted = client.session.memory_bytes() - before
-    assert taken / 2 < counted < taken * 2
+    assert allocated / 2 < counted < allocated * 2
     client.engine.disconnect(client.session)
     assert client.session.names_bytes == 0
 
@@ -185,8 +188,7 @@ def test_incomplete_requests_trigger_key_eviction() -> None:
     for number in range(50):
         client("SETRANGE", number, 100_000, "x")
     assert client("DBSIZE") == 50
-    for _ in range(4):
-        other = holding(client, 900_000)
+    others = [holding(client, 900_000) for _ in range(4)]
     client.tick()
     assert client("DBSIZE") < 50
-    assert other.session.closing == ""
+    assert not any(other.session.closing for other in others)
