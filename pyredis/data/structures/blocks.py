@@ -31,6 +31,7 @@ from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from itertools import accumulate, chain, pairwise
+from math import ceil
 from typing import Final
 
 Entry = tuple[float, bytes]
@@ -145,7 +146,7 @@ class Blocks:
             scores.extend(self.scores[block])
             members.extend(self.members[block])
         size = len(members)
-        count = max(1, -(-size * 4 // (self.block_max * 3)))
+        count = max(1, ceil(size * 4 / (self.block_max * 3)))
         edges = [size * each // count for each in range(count + 1)]
         ends = edges[1:] if stop < len(self.members) else edges[1:-1]
         self.scores[first:stop] = [scores[low:high] for low, high in pairwise(edges)]
@@ -235,7 +236,7 @@ class Blocks:
             return last, rank - before_last
         tree = self.tree or self._build_tree()
         block = 0
-        step = 1 << last.bit_length() - 1
+        step = 1 << (last.bit_length() - 1)
         while step:
             ahead = block + step
             if ahead <= last and tree[ahead] <= rank:
@@ -256,7 +257,7 @@ class Blocks:
     def _build_tree(self) -> list[int]:
         """Build and return the Fenwick tree of block lengths. O(blocks)."""
         before = list(accumulate(map(len, self.members[:-1]), initial=0))
-        self.tree = [total - before[node & node - 1] for node, total in enumerate(before)]
+        self.tree = [total - before[node & (node - 1)] for node, total in enumerate(before)]
         return self.tree
 
     def _check(self) -> None:
@@ -270,4 +271,4 @@ class Blocks:
         assert self.last_scores == [block[-1] for block in self.scores[:-1]]
         assert self.last_members == [block[-1] for block in self.members[:-1]]
         if self.tree:
-            assert self.tree == [sum(lengths[i & i - 1 : i]) for i in range(len(lengths))]
+            assert self.tree == [sum(lengths[i & (i - 1) : i]) for i in range(len(lengths))]

@@ -66,9 +66,7 @@ _BY_DIGITS: Final = {
 
 
 def limits(fill: int) -> tuple[int, int]:
-    """Return the maximum (bytes, entries) of a listpack for ``list-max-listpack-size``
-    (``fill``).
-    """
+    """Return the maximum (bytes, entries) of a listpack under ``list-max-listpack-size``."""
     if fill < 0:
         return _NODE_BYTES[-fill - 1 if fill > -5 else -1], _NO_LIMIT
     return _SAFE_BYTES, fill or 1
@@ -98,7 +96,9 @@ def entry_bytes(value: bytes) -> int:
         return size + 1
     if size < 16383:
         return size + 2
-    return size + (3 if size < 2097151 else 4 if size < 268435455 else 5)
+    if size < 2097151:
+        return size + 3
+    return size + (4 if size < 268435455 else 5)
 
 
 def entries_bytes(values: Sequence[bytes]) -> int:

@@ -245,7 +245,7 @@ def filter_members(
 def union(sets: Sequence[Set]) -> Iterable[bytes]:
     """Return the union of the sets, in numeric order if all of them are intsets. O(n)."""
     found: dict[bytes, None] = {}
-    for each in {id(each): each for each in sets}.values():  # a request can repeat a key
+    for each in dict.fromkeys(sets):  # a request can repeat a key
         found |= each.members
     if all(each.form == INTSET for each in sets):
         return sorted(found, key=int)

@@ -34,8 +34,9 @@ def parse_id(text: bytes, seq_missing: int = 0) -> int | None:
     parts = split_id(text)
     if parts is None:
         return None
-    ms = parse_unsigned(parts[0])
-    seq = seq_missing if parts[1] is None else parse_unsigned(parts[1])
+    ms_text, seq_text = parts
+    ms = parse_unsigned(ms_text)
+    seq = seq_missing if seq_text is None else parse_unsigned(seq_text)
     return None if ms is None or seq is None else ms << SEQ_BITS | seq
 
 

@@ -499,7 +499,10 @@ class Stream:
     def get(self, entry_id: int) -> Fields | None:
         """Return the fields and values of an entry, or None if it does not exist. O(log n)."""
         place = self._find(entry_id)
-        return None if place is None else self.nodes[place[0]].entries[place[1]]
+        if place is None:
+            return None
+        at, index = place
+        return self.nodes[at].entries[index]
 
     def __contains__(self, entry_id: int) -> bool:
         return self._find(entry_id) is not None
@@ -531,7 +534,10 @@ class Stream:
             left = bisect_left(ids, start) if start > node.first_id else 0
             right = bisect_right(ids, end) if end < node.last_id else len(ids)
             if right - left > room:
-                left, right = (right - room, right) if reverse else (left, left + room)
+                if reverse:
+                    left = right - room
+                else:
+                    right = left + room
             pairs = zip(ids[left:right], node.entries[left:right])  # noqa: B905 - a slow keyword
             found += reversed(list(pairs)) if reverse else pairs
             room -= right - left
@@ -602,7 +608,7 @@ def _radix_tree_size(keys: Sequence[bytes], depth: int = 0) -> int:
     shared = depth
     while shared < _KEY_BYTES and keys[0][shared] == keys[-1][shared]:
         shared += 1
-    size = 1 + (shared > depth)
+    size = 2 if shared > depth else 1
     if shared < _KEY_BYTES:
         for _, group in groupby(keys, key=itemgetter(shared)):
             size += _radix_tree_size(list(group), shared + 1)

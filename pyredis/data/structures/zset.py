@@ -299,26 +299,28 @@ class ZSet:
             return [member for _, member in order[start:stop]]
         return order.members_between(start, stop)
 
-    def score_bounds(self, low: float, lowex: bool, high: float, highex: bool) -> tuple[int, int]:
+    def score_bounds(
+        self, low: float, excludes_low: bool, high: float, excludes_high: bool
+    ) -> tuple[int, int]:
         """Return the rank interval of the scores between two bounds. O(log n).
 
-        `lowex` and `highex` make the bounds exclusive. To get a half-open interval, an exclusive
-        low bound and an inclusive high bound are replaced by the next larger double. The search
-        uses the empty member, which sorts first among equal scores.
+        To get a half-open interval, an exclusive low bound and an inclusive high bound are replaced
+        by the next larger double. The search uses the empty member, which sorts first among equal
+        scores.
         """
-        if low == -inf and not lowex:
+        if low == -inf and not excludes_low:
             start = 0
-        elif lowex and low == inf:
+        elif excludes_low and low == inf:
             start = len(self.scores)
         else:
-            start = self._count_before(nextafter(low, inf) if lowex else low, b"")
-        if highex:
+            start = self._count_before(nextafter(low, inf) if excludes_low else low, b"")
+        if excludes_high:
             stop = self._count_before(high, b"")
+        elif high == inf:
+            stop = len(self.scores)
         else:
-            stop = (
-                len(self.scores) if high == inf else self._count_before(nextafter(high, inf), b"")
-            )
-        return start, stop if stop > start else start
+            stop = self._count_before(nextafter(high, inf), b"")
+        return start, (stop if stop > start else start)
 
     def lex_bounds(self, low: LexBound, high: LexBound) -> tuple[int, int]:
         """Return the rank interval of the members between two lexicographic bounds. O(log n).

@@ -120,7 +120,10 @@ def _wire(data: bytes) -> str:
     reader.receive(data[: 16 * _SHOWN_BYTES])
     commands: list[str] = []
     try:
-        while len(commands) < _SHOWN_COMMANDS and (argv := reader.next(1 << 29, True)) is not None:
+        while (
+            len(commands) < _SHOWN_COMMANDS
+            and (argv := reader.next(1 << 29, authenticated=True)) is not None
+        ):
             commands.append(
                 " ".join(_short(arg) if _needs_quotes(arg) else arg.decode() for arg in argv)
             )
