@@ -115,7 +115,7 @@ class Actions:
             return self._load(scope, Words(arguments.split(), scope.fail))
         line = self._scenario_line(scope, verb, arguments)
         words = Words(line, scope.fail)
-        actions = parse_actions(scope, words)[: 1 if verb == "cut" else None]
+        actions = parse_actions(scope, words)
         words.end()
         for action in actions:
             self._check(action)
