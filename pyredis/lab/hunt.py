@@ -10,10 +10,16 @@ first run that fails is the shortest. The order of messages is not varied; ``--s
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
+from functools import partial
 from typing import Final, NamedTuple
 
 from pyredis.lab.checks.outcome import Outcome, Violation
+from pyredis.lab.scenario.actions import Action
+from pyredis.lab.scenario.actions.network import Cut, Partition
+from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff, Restart
+from pyredis.lab.scenario.actions.targets import show_set
+from pyredis.lab.scenario.faults import promotion
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.tokenizer import show_time
@@ -22,18 +28,20 @@ from pyredis.lab.story.format import Story
 from pyredis.lab.story.recorder import record
 from pyredis.lab.world.world import US_PER_S
 
-FAULTS: Final = ("partition", "kill", "promote", "power-off", "restart", "pause", "cut")
-"""The kinds of fault. None is repaired. ``promote`` applies to plain replication only."""
-DEFAULT_FAULTS: Final = FAULTS[:3]
+DEFAULT_FAULTS: Final = ("partition", "kill", "promote")
 START_US: Final = 3 * US_PER_S
 """By then the nodes of a group know each other, and a cluster serves clients."""
+
+
+Actions = tuple[str, ...]
+"""The actions of one fault, as a user would write them."""
 
 
 class Fault(NamedTuple):
     """Actions that are carried out at one time."""
 
     time_us: int
-    actions: tuple[str, ...]
+    actions: Actions
 
 
 Placement = tuple[Fault, ...]
@@ -49,29 +57,50 @@ def failure(outcome: Outcome) -> Violation | None:
     return next((each for each in outcome.violations if each.kind != "client"), None)
 
 
-def possible_faults(scenario: Scenario, kinds: Collection[str]) -> Iterator[tuple[str, ...]]:
-    """Yield the actions of each fault of these kinds that fits a scenario."""
-    clients = [each.name for each in scenario.loads]
-    for kind in kinds:
-        if kind != "promote":
-            yield from ((f"{kind} {name}",) for name in scenario.servers)
-        elif scenario.kind == "replication":
-            for new in (each for each in scenario.nodes if each in scenario.replicas):
-                others = (f"{each}: REPLICAOF {new}" for each in scenario.nodes if each != new)
-                yield f"{new}: REPLICAOF NO ONE", *others
-        if kind == "partition" and clients:  # a server whose clients still reach it
-            for name in scenario.nodes:
-                yield (f"partition {{{','.join((name, *clients))}}}",)
+def _on_each_server(action_type: type[Action], scenario: Scenario) -> Iterator[Actions]:
+    for name in scenario.servers:
+        yield (f"{action_type.spec.verb} {name}",)
+
+
+def _partitions(scenario: Scenario) -> Iterator[Actions]:
+    """Isolate each server; and each data node together with the clients, which still reach it."""
+    yield from _on_each_server(Partition, scenario)
+    if clients := [each.name for each in scenario.loads]:
+        for name in scenario.nodes:
+            yield (f"partition {show_set([name, *clients])}",)
+
+
+def _promotions(scenario: Scenario) -> Iterator[Actions]:
+    """Promote each replica by hand, in plain replication only."""
+    if scenario.kind == "replication":
+        for name in scenario.nodes:
+            if name in scenario.replicas:
+                yield tuple(map(str, promotion(name, scenario.nodes)))
+
+
+FAULTS: Final[dict[str, Callable[[Scenario], Iterator[Actions]]]] = {
+    "partition": _partitions,
+    "kill": partial(_on_each_server, Kill),
+    "promote": _promotions,
+    "power-off": partial(_on_each_server, PowerOff),
+    "restart": partial(_on_each_server, Restart),
+    "pause": partial(_on_each_server, Pause),
+    "cut": partial(_on_each_server, Cut),
+}
+"""The kinds of fault, each with a function that yields those of a scenario. None is repaired."""
 
 
 def decision_points(story: Story, start_us: int, end_us: int) -> list[int]:
     """Return the times from ``start_us`` on at which a fault is tried, in order."""
-    points, seen = {start_us}, set[str]()
+    points = {start_us}
+    seen: set[str] = set()  # the kinds of decision since the last step
     for event in story["events"]:
-        if event["time"] >= start_us and event["type"] == "fault":
+        if event["time"] < start_us:
+            continue
+        if event["type"] == "fault":
             points.add(event["time"])  # an added line runs after this one
             seen.clear()
-        elif event["time"] >= start_us and event["major"] and "rule" in event:
+        elif event["major"] and "rule" in event:
             if event["rule"] not in seen:
                 points.add(event["time"] + 1)
             seen.add(event["rule"])
@@ -85,16 +114,19 @@ class Hunt:
         self, text: str, seed: int, runner: Runner, kinds: Collection[str], start_us: int
     ) -> None:
         """``text`` is a scenario with an ``end``, and without random faults."""
-        self._text, self._seed, self._runner, self._start_us = text, seed, runner, start_us
+        self._text = text
+        self._seed = seed
+        self._runner = runner
+        self._start_us = start_us
         self._scenario = parse_scenario(text)
-        self.faults = [*possible_faults(self._scenario, kinds)]
+        self.faults = [actions for kind in kinds for actions in FAULTS[kind](self._scenario)]
         self._points: dict[Placement, list[int]] = {}  # of the runs of this round
 
     def text(self, placement: Placement) -> str:
         """Return the scenario with these faults."""
         return self._text + "".join(f"{each}\n" for each in lines(placement))
 
-    def run(self, placement: Placement, is_last_round: bool) -> Violation | None:
+    def run(self, placement: Placement, *, is_last_round: bool) -> Violation | None:
         """Run the scenario with these faults, and return its failure."""
         scenario = parse_scenario(self.text(placement))
         if is_last_round:

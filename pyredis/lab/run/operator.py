@@ -13,11 +13,16 @@ from typing import Final, NamedTuple
 
 from pyredis.lab.nodes.node import SimNode
 from pyredis.lab.scenario.actions import Action
-from pyredis.lab.scenario.procedure import WAIT_MS, Procedure, RunningProcedure, arguments
+from pyredis.lab.scenario.procedure import WAIT, WAIT_MS, Procedure, RunningProcedure, arguments
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.client.replies import Failure, Reply
 
 _REPLY_TIMEOUT_US: Final = 5 * US_PER_S
+_QUEUE_POLL_US: Final = 10 * US_PER_MS
+
+
+def _ignore(reply: Reply) -> None:
+    pass
 
 
 class _Job(NamedTuple):
@@ -58,12 +63,13 @@ class SimOperator:
         ``claims`` is a bit mask of what it may change; it waits for the earlier procedures that
         claim any of the same bits. ``on_end`` is called with why it has stopped early, or with "".
         """
-        self._jobs.append(job := _Job(RunningProcedure(action, procedure), claims, on_end))
+        job = _Job(RunningProcedure(action, procedure), claims, on_end)
+        self._jobs.append(job)
         self._start(job)
 
     def _start(self, job: _Job) -> None:
         if any(each.claims & job.claims for each in self._jobs[: self._jobs.index(job)]):
-            self._world.after(US_PER_MS * WAIT_MS // 10, self._start, job)
+            self._world.after(_QUEUE_POLL_US, self._start, job)
         else:
             self._advance(job, None)
 
@@ -75,20 +81,22 @@ class SimOperator:
                 self._remark(job.procedure.remark)
             if job.on_end is not None:
                 job.on_end(job.procedure.error)
-        elif not request:
+        elif request == WAIT:
             self._world.after(WAIT_MS * US_PER_MS, self._advance, job, None)
         else:
             self._send(job, *request)
 
     def _send(self, job: _Job, name: str, *commands: str) -> None:
         number = self._awaited[job] = next(self._numbers)
-        node, on_reply = self._servers[name], partial(self._on_reply, job, number)
+        node = self._servers[name]
+        on_reply = partial(self._on_reply, job, number)
         self._on_command(job.procedure.action, name, "; ".join(commands))
         # A new connection for each pipeline, so that a MULTI without EXEC affects no other.
-        connection = f"operator {number}" if commands[1:] else ""
-        for left, command in enumerate(commands, 1 - len(commands)):
+        connection = f"operator {number}" if len(commands) > 1 else ""
+        for position, command in enumerate(commands, 1):
+            is_last = position == len(commands)  # Only its reply counts.
             argv = [word.encode() for word in arguments(command)]
-            if not node.ask(argv, (lambda _: None) if left else on_reply, connection):
+            if not node.ask(argv, on_reply if is_last else _ignore, connection):
                 on_reply(Failure("ERR the node is down"))
         self._world.after(_REPLY_TIMEOUT_US, on_reply, Failure("ERR no reply"))
 

@@ -41,20 +41,20 @@ def _wait_without_end(
 BOUNDED_WAIT: Final = Safeguard(
     "bounded-wait",
     "The wait for a better copy ends, or a host that never returns keeps the others down.",
-    *(copies, "wait_for", _wait_without_end),
+    copies,
+    "wait_for",
+    _wait_without_end,
 )
 """The safeguard that Sentinel and cluster have in common."""
 
 
 def without(safeguards: Iterable[Safeguard]) -> AbstractContextManager[None]:
     """Disable these safeguards, in the whole process, for the duration of a ``with`` block."""
-    return patched(
-        [
-            change
-            for each in safeguards
-            for change in ((each.place, each.function, each.unprotected), *each.also)
-        ]
-    )
+    changes: list[Patch] = []
+    for each in safeguards:
+        changes.append((each.place, each.function, each.unprotected))
+        changes += each.also
+    return patched(changes)
 
 
 @contextmanager

@@ -19,6 +19,7 @@ Random faults have become steps before that. The result is a scenario for the sa
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -33,6 +34,7 @@ from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
+from pyredis.lab.scenario.tokenizer import NUMBER
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.server.assembly import StartError
 
@@ -40,7 +42,7 @@ T = TypeVar("T")
 Run = Callable[[Scenario], Outcome]
 
 
-_NUMBER: Final = re.compile(r"found '(-?\d+(?:\.\d+)?)'")
+_FOUND_NUMBER: Final = re.compile(r"found '(-?\d+(?:\.\d+)?)'")
 _ROUNDING_STEPS_US: Final = (US_PER_S, 100 * US_PER_MS, 10 * US_PER_MS, US_PER_MS)
 
 
@@ -53,18 +55,15 @@ def signature(violation: Violation, scenario: Scenario) -> tuple[str, ...]:
         return (violation.kind, " ".join(left))
     failed = (each.condition for each in scenario.expectations if each.line == violation.line)
     condition = next(failed, None)
+    # The last part of the message has the reason, unless it only lists the values that differ.
     reason = violation.text.rsplit(": ", 1)[0] if "differ: " in violation.text else violation.text
     tail = reason.split(": ")[-1]
-    found = _NUMBER.fullmatch(tail)
+    found = _FOUND_NUMBER.fullmatch(tail)
     wanted = condition.comparison.value if isinstance(condition, ValueCondition) else ""
-    if found is not None and _is_number(wanted):
+    if found is not None and NUMBER.fullmatch(wanted):
         # A value that is too large is a different failure from one that is too small.
         tail = "more" if float(found[1]) > float(wanted) else "less"
     return ("expectation", str(condition), re.sub(r"[0-9a-f]{6,}|\d+", "", tail))
-
-
-def _is_number(word: str) -> bool:
-    return re.fullmatch(r"-?\d+(\.\d+)?", word) is not None
 
 
 class Shrinker:
@@ -76,6 +75,7 @@ class Shrinker:
         seed: int,
         run: Run,
         runs_max: int = 600,
+        *,
         keeps_cause: bool = False,
     ) -> None:
         """Run the scenario once to find its failure. Raises ValueError if it succeeds.
@@ -112,13 +112,14 @@ class Shrinker:
             if self.scenario == before or self.runs >= self._runs_max:
                 return self.scenario
 
-    def _fails(self, scenario: Scenario) -> bool:
+    def _keep_if_failing(self, scenario: Scenario) -> bool:
         """Run a scenario. If it fails in the same way, keep it and return True."""
         if scenario == self.scenario or (violation := self._failure(scenario)) is None:
             return False
         if self._keeps_cause and not self._needs_faults(scenario):
             return False
-        self.scenario, self.violation = scenario, violation
+        self.scenario = scenario
+        self.violation = violation
         return True
 
     def _needs_faults(self, scenario: Scenario) -> bool:
@@ -149,12 +150,14 @@ class Shrinker:
             for each in self.scenario.expectations
             if self.violation.kind == "expectation" and each.line == self.violation.line
         )
-        self._fails(replace(self.scenario, expectations=kept))
+        self._keep_if_failing(replace(self.scenario, expectations=kept))
         time_us = self.violation.time_us
         early = tuple(step for step in self.scenario.steps if step.time_us <= time_us)
-        self._fails(replace(self.scenario, steps=early))
+        self._keep_if_failing(replace(self.scenario, steps=early))
         if not any(each.time_us is None for each in self.scenario.expectations):
-            self._fails(replace(self.scenario, end_us=-(-time_us // US_PER_S) * US_PER_S))
+            self._keep_if_failing(
+                replace(self.scenario, end_us=math.ceil(time_us / US_PER_S) * US_PER_S)
+            )
 
     def _drop_faults(self) -> None:
         def keep(units: Sequence[tuple[Step, ...]]) -> Scenario:
@@ -173,12 +176,13 @@ class Shrinker:
         self._minimize(list(self.scenario.loads), keep)
 
     def _drop_nodes(self) -> None:
-        # Fewer members would be another group, with another majority.
-        for name in () if self.scenario.is_raft else reversed(self.scenario.servers):
+        if self.scenario.is_raft:
+            return  # Fewer members would be another group, with another majority.
+        for name in reversed(self.scenario.servers):
             if name in self.scenario.sentinels or len(self.scenario.nodes) > 1:
                 smaller = _without(self.scenario, name)
                 if smaller is not None:
-                    self._fails(smaller)
+                    self._keep_if_failing(smaller)
 
     def _drop_config(self) -> None:
         self._minimize(
@@ -191,22 +195,23 @@ class Shrinker:
 
     def _simplify_clients(self) -> None:
         for at in range(len(self.scenario.loads)):
-            self._change_load(at, mix=())
-            if self.scenario.loads[at].mix:
-                self._minimize(
-                    list(self.scenario.loads[at].mix),
-                    lambda mix, at=at: self._with_load(at, mix=tuple(mix)),  # type: ignore[misc]
-                )
-            self._change_load(at, wait=None)
-            interval_us = 2 * self.scenario.loads[at].interval_us
-            while interval_us < self.scenario.end_us:  # a failure may need no operation at all
-                if not self._change_load(at, interval_us=interval_us):
-                    break
-                interval_us *= 2
-            load = self.scenario.loads[at]
-            end_us = min(load.end_us, self.scenario.end_us)
-            for share in (2, 3, 4):
-                self._change_load(at, end_us=load.start_us + (end_us - load.start_us) // share)
+            self._simplify_client(at)
+
+    def _simplify_client(self, at: int) -> None:
+        """Give the client with this index fewer kinds of commands, a lower rate, and less time."""
+        self._change_load(at, mix=())
+        families = list(self.scenario.loads[at].mix)
+        self._minimize(families, lambda mix: self._with_load(at, mix=tuple(mix)))
+        self._change_load(at, wait=None)
+        interval_us = 2 * self.scenario.loads[at].interval_us
+        while interval_us < self.scenario.end_us:  # A failure may need no operation at all.
+            if not self._change_load(at, interval_us=interval_us):
+                break
+            interval_us *= 2
+        load = self.scenario.loads[at]
+        length_us = min(load.end_us, self.scenario.end_us) - load.start_us
+        for divisor in (2, 3, 4):
+            self._change_load(at, end_us=load.start_us + length_us // divisor)
 
     def _with_load(self, at: int, **changes: Any) -> Scenario:
         loads = list(self.scenario.loads)
@@ -214,7 +219,7 @@ class Shrinker:
         return replace(self.scenario, loads=tuple(loads))
 
     def _change_load(self, at: int, **changes: Any) -> bool:
-        return self._fails(self._with_load(at, **changes))
+        return self._keep_if_failing(self._with_load(at, **changes))
 
     def _round_times(self) -> None:
         for grain_us in _ROUNDING_STEPS_US:
@@ -222,20 +227,21 @@ class Shrinker:
                 replace(step, time_us=round(step.time_us / grain_us) * grain_us)
                 for step in self.scenario.steps
             )
-            if self._fails(replace(self.scenario, steps=rounded)):
+            if self._keep_if_failing(replace(self.scenario, steps=rounded)):
                 return
 
     def _minimize(self, parts: list[T], build: Callable[[Sequence[T]], Scenario]) -> None:
         """Delta debugging: remove pieces of the list, large ones first, as long as it fails."""
-        if not parts or self._fails(build([])):
+        if not parts or self._keep_if_failing(build([])):
             return
         pieces = 2
         while len(parts) >= 2 and self.runs < self._runs_max:
-            size = -(-len(parts) // pieces)
+            size = math.ceil(len(parts) / pieces)
             for start in range(0, len(parts), size):
                 fewer = parts[:start] + parts[start + size :]
-                if self._fails(build(fewer)):
-                    parts, pieces = fewer, max(2, pieces - 1)
+                if self._keep_if_failing(build(fewer)):
+                    parts = fewer
+                    pieces = max(2, pieces - 1)
                     break
             else:
                 if size == 1:
@@ -248,12 +254,12 @@ def removable_units(steps: Iterable[Step]) -> Iterator[tuple[Step, ...]]:
     left = list(steps)
     while left:
         first = left.pop(0)
-        end = next((step for step in left if first.action.is_undone_by(step.action)), None)
-        if end is None:
+        repair = next((step for step in left if first.action.is_undone_by(step.action)), None)
+        if repair is None:
             yield (first,)
         else:
-            left.remove(end)
-            yield (first, end)
+            left.remove(repair)
+            yield (first, repair)
 
 
 def _without(scenario: Scenario, name: str) -> Scenario | None:
@@ -262,7 +268,9 @@ def _without(scenario: Scenario, name: str) -> Scenario | None:
         is_last_logger = isinstance(each.condition, EventCount) and scenario.sentinels == (name,)
         if is_last_logger or mentions(each.condition, name):
             return None
-    if any(_names(each.text, name) for each in scenario.config if each.node in scenario.sentinels):
+    if any(
+        _mentions(each.text, name) for each in scenario.config if each.node in scenario.sentinels
+    ):
         return None
     loads = tuple(
         load._replace(targets=tuple(n for n in load.targets if n != name))
@@ -270,7 +278,7 @@ def _without(scenario: Scenario, name: str) -> Scenario | None:
         if load.targets != (name,)
     )
     config = tuple(
-        each for each in scenario.config if each.node != name and not _names(each.text, name)
+        each for each in scenario.config if each.node != name and not _mentions(each.text, name)
     )
     nodes = tuple(node for node in scenario.nodes if node != name)
     sentinels = tuple(node for node in scenario.sentinels if node != name)
@@ -294,13 +302,11 @@ def _steps_without(steps: Iterable[Step], gone: Sequence[str]) -> tuple[Step, ..
     for step in steps:
         action = step.action.with_hosts(dict.fromkeys(gone))
         argv = action.argv if isinstance(action, Command) else ()
-        if action is not None and not any(_names(word, name) for word in argv for name in gone):
+        if action is not None and not any(_mentions(word, name) for word in argv for name in gone):
             left.append(replace(step, action=action))
     return tuple(left)
 
 
-def _names(text: str, name: str) -> bool:
-    """Return whether text refers to a node, as ``a``, ``a/connection`` or ``{a.port}``
-    refer to a.
-    """
-    return text.split("/")[0] == name or re.search(rf"\{{{name}(\.[\w-]+)?\}}", text) is not None
+def _mentions(text: str, name: str) -> bool:
+    """Return whether a text refers to a node, as ``n1``, ``{n1}`` and ``{n1.port}`` do."""
+    return text == name or re.search(rf"\{{{name}(\.[\w-]+)?\}}", text) is not None

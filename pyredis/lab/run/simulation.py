@@ -53,7 +53,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.client.replies import Failure, Reply, show
 
 _POLL_US: Final = 100 * US_PER_MS
-_SAMPLES: Final = 12
+_SAMPLES: Final = 12  # how often in a run the replication streams are compared
 _COMPARE_US: Final = 250 * US_PER_MS
 _KEYS_COMPARED: Final = 1000  # each multiple of this adds one interval between comparisons
 _REPLICAS_WAIT_US: Final = 500 * US_PER_MS
@@ -138,7 +138,8 @@ class Simulation:
     @portable_sizes()
     def start(self) -> None:
         """Boot the servers, and schedule the steps, checks and expectations. Call it once."""
-        scenario, world = self.scenario, self.world
+        scenario = self.scenario
+        world = self.world
         for node in self.nodes.values():
             node.boot()
         self._boot_sentinels_when_ready()
@@ -229,7 +230,8 @@ class Simulation:
     @portable_sizes()
     def conclude(self) -> Outcome:
         """Check the remaining expectations of a run that ``is_over``, and return the result."""
-        world, outcome = self.world, self._outcome
+        world = self.world
+        outcome = self._outcome
         last = [each for each in self.scenario.expectations if each.time_us is None]
         while len(self._undecided) > len(last) and not outcome.violations:
             world.run(world.now_us + _POLL_US)
@@ -246,7 +248,8 @@ class Simulation:
 
     def _collect_results(self) -> None:
         """Make the last checks and collect all results, also after a violation."""
-        outcome, checkers = self._outcome, self.checkers
+        outcome = self._outcome
+        checkers = self.checkers
         late = sum(step.time_us > self.world.now_us for step in self.scenario.steps)
         if late:
             outcome.remarks.append(f"steps not reached: {late}")
@@ -339,7 +342,8 @@ class Simulation:
             if command.label:
                 self.replies[command.label] = reply
             elif isinstance(reply, Failure) and self._outcome.succeeded:
-                self.note_refusal(name, argv, reply)  # After a violation, errors are no news.
+                # After a violation, an error is probably only its consequence.
+                self.note_refusal(name, argv, reply)
 
         arguments = self._arguments(self._with_addresses(argv))
         self.servers[name].last_command_us = self.world.now_us
@@ -356,7 +360,8 @@ class Simulation:
         found: list[str] = []
         for arg in argv:
             words = self.resolve(arg)
-            found += words.split() if arg[1:-1] in self.servers and arg[0] == "{" else [words]
+            is_address = arg.startswith("{") and arg[1:-1] in self.servers
+            found += words.split() if is_address else [words]
         return found
 
     def _with_addresses(self, argv: Sequence[str]) -> Sequence[str]:
@@ -380,9 +385,11 @@ class Simulation:
 
     def resolve(self, text: str) -> str:
         """Replace placeholders with the current addresses of nodes and the IDs of cluster nodes."""
-        for name, server in self.servers.items() if "{" in text else ():
+        if "{" not in text:
+            return text
+        for name, server in self.servers.items():
             text = expand_addresses(text, name, server.host.address)
-        if self.scenario.is_cluster and "{" in text:
+        if self.scenario.is_cluster:
             for name, node in self.nodes.items():
                 text = text.replace(f"{{{name}}}", f"{node.host.address} {PORT}")
                 text = text.replace(f"{{{name}.host}}", node.host.address)

@@ -1,1 +1,1 @@
-"""The scenario language: its data model, parser and conditions."""
+"""The scenario language: its data model, parser, actions and conditions."""

@@ -1,7 +1,7 @@
-"""Scenario conditions about a group monitored by Sentinels, such as ``agree`` and ``primary``.
+"""Queries about a group: who its primary is, and whether its Sentinels agree on that.
 
-The conditions use only SENTINEL commands, so they also work on real processes. A Sentinel that is
-down is skipped. One that is up but does not reply makes the condition fail.
+They use only standard commands, so they also work on real processes. A Sentinel that is
+down is skipped. One that is up but does not reply makes a condition fail.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The parser of scenario files. The lab's README describes the language.
 
-Each statement has a method here. ``actions/`` and ``conditions.py`` parse the actions and
-conditions inside statements, and ``scope.py`` validates names. ``render.py`` converts a scenario
-back to text.
+Each statement has a method here. ``actions/``, ``conditions.py``, ``load_options.py`` and
+``network_settings.py`` parse the parts of statements, and ``scope.py`` validates names.
+``render.py`` converts a scenario back to text.
 """
 
 from __future__ import annotations
@@ -12,14 +12,12 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from pyredis.lab.clients.cache import CacheSettings
 from pyredis.lab.clients.client import NEVER_US, Load
-from pyredis.lab.clients.recording import FUNCTIONS, Calls
-from pyredis.lab.clients.workload import CLUSTER_MIX, CORE_MIX, DEFAULT_MIX, FAMILIES, MODULE_MIX
 from pyredis.lab.scenario.actions import parse_actions
 from pyredis.lab.scenario.actions.operator import Command, PauseActor, ResumeActor
 from pyredis.lab.scenario.conditions import LabelledReply, parse_condition
 from pyredis.lab.scenario.faults import FAULT_KINDS
+from pyredis.lab.scenario.load_options import parse_load_option, parse_load_options
 from pyredis.lab.scenario.model import (
     Expectation,
     NodeDirective,
@@ -29,7 +27,7 @@ from pyredis.lab.scenario.model import (
 )
 from pyredis.lab.scenario.network_settings import NetworkSetting, parse_network_setting
 from pyredis.lab.scenario.scope import Scope, monitored
-from pyredis.lab.scenario.tokenizer import Words, parse_number, split_words, unquote
+from pyredis.lab.scenario.tokenizer import Words, split_words
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.protocol.nodes import SLOTS
 
@@ -46,10 +44,6 @@ GROUP_OPTIONS: Final = {
 }
 """Options of ``monitor``, and the directives of Sentinel that they stand for."""
 _CLIENT_SETTINGS: Final = ("rate", "client-timeout", "client-retry")  # Redis has a ``timeout``
-_LOAD_OPTIONS: Final = (
-    "rate, from, until, mix, wait, busy, timeout, retry, lifetime, password, cache, lock, "
-    "register, counter, as, resend"
-)
 _DEFAULT_TAIL_US: Final = 10 * US_PER_S  # without ``end``, the time after the last step
 CLUSTER_START_US: Final = 3 * US_PER_S
 """When a client of a cluster starts by default. A new cluster refuses clients for two seconds."""
@@ -57,7 +51,6 @@ _STEPS_MAX: Final = 100_000
 _SHARD_LETTERS: Final = "abcdefghijklmnopqrstuvwxyz"
 _SHARD_MAX: Final = 50
 _RAFT_SIZES: Final = (1, 3, 5, 7)
-_RATE_MAX: Final = 10_000
 _CONTROL: Final = re.compile(r"[\0-\x08\x0b-\x1f\x7f-\x9f]")
 VIEW_PARTS: Final = (
     "streams logs backlog disk keys commands actors votes epochs timers priorities slots".split()
@@ -107,7 +100,8 @@ class _Parser(Scope):
             "end": self._end,
             "view": self._view,
         }
-        for self.line, line in enumerate(text.split("\n"), 1):
+        for number, line in enumerate(text.split("\n"), 1):
+            self.line = number
             if _CONTROL.search(line.removesuffix("\r")):
                 self.fail("no control characters, which could hide text on a terminal")
             found = split_words(line)
@@ -120,6 +114,10 @@ class _Parser(Scope):
                     self.fail("one of " + ", ".join(statements), name)
                 statements[name](words)
                 words.end()
+        return self._scenario()
+
+    def _scenario(self) -> Scenario:
+        """Check what no single statement can, and return the scenario."""
         self._check_names()
         self._check_actors()
         if not self.nodes:
@@ -130,21 +128,21 @@ class _Parser(Scope):
         if self.is_raft and (self.is_cluster or self.sentinels):
             self.fail("a Raft group alone, without a cluster or Sentinels")
         return Scenario(
-            self.source,
-            self.title or "",
-            tuple(self.nodes),
-            tuple(self.sentinels),
-            tuple(self.config),
-            tuple(self.network),
-            tuple(self.loads),
-            tuple(sorted(self.steps, key=lambda step: step.time_us)),
-            tuple(self.faults),
-            tuple(self.expectations),
-            self.end_us or self._last_us() + _DEFAULT_TAIL_US,
-            self.is_cluster,
-            tuple(self.shards),
-            tuple(self.view),
-            self.is_raft,
+            source=self.source,
+            title=self.title or "",
+            nodes=tuple(self.nodes),
+            sentinels=tuple(self.sentinels),
+            config=tuple(self.config),
+            network=tuple(self.network),
+            loads=tuple(self.loads),
+            steps=tuple(sorted(self.steps, key=lambda step: step.time_us)),
+            faults=tuple(self.faults),
+            expectations=tuple(self.expectations),
+            end_us=self.end_us or self._last_us() + _DEFAULT_TAIL_US,
+            is_cluster=self.is_cluster,
+            shards=tuple(self.shards),
+            view=tuple(self.view),
+            is_raft=self.is_raft,
         )
 
     def _last_us(self) -> int:
@@ -294,10 +292,11 @@ class _Parser(Scope):
         elif name in _CLIENT_SETTINGS:
             if not self.loads:
                 self.fail(f"a client for '{name}'")
-            value, option = words.rest(), name.removeprefix("client-")
+            value = words.rest()
+            option = name.removeprefix("client-")
             for at, load in enumerate(self.loads):
                 values = Words(value, self.fail)
-                self.loads[at] = self._with_option(load, option, values)
+                self.loads[at] = parse_load_option(option, self, values, load)
                 values.end()
         elif name == "election-timeout":
             if not self.is_raft:
@@ -371,103 +370,15 @@ class _Parser(Scope):
             return
         if target != "cluster":
             self.fail("'cluster' or 'slot N'", target)
-        options, count = words.rest(), max(1, len(self.shards))
+        options = words.rest()
+        count = max(1, len(self.shards))
         for number in range(count):
             each = self.new_name(f"{name}{_SHARD_LETTERS[number]}")
             slot = number * SLOTS // count
             self._add_load(load._replace(name=each, slot=slot), Words(options, self.fail))
 
     def _add_load(self, load: Load, words: Words) -> None:
-        given: list[str] = []
-        while words.left:
-            what = words.next("")
-            if what in given:
-                self.fail(f"'{what}' at most once", what)
-            given.append(what)
-            load = self._with_option(load, what, words)
-        if works := [each for each in ("cache", "lock", *FUNCTIONS) if each in given]:
-            works += ["mix"] if "mix" in given and load.mix else []
-            if len(works) > 1:
-                self.fail(f"either '{works[0]}' or '{works[1]}'")
-        if load.calls is None and (load.process or load.resends):
-            self.fail(f"'register' or 'counter' with '{'as' if load.process else 'resend'}'")
-        if load.end_us < load.start_us:
-            self.fail("an end that is not before the start")
-        self.loads.append(load)
-
-    def _with_option(self, load: Load, what: str, words: Words) -> Load:
-        """Parse the values of the option ``what``, and return ``load`` with that option set."""
-        if what == "rate":
-            rate = words.next("operations per second, such as 20")
-            if not 0 < parse_number(rate) <= _RATE_MAX:
-                self.fail(f"operations per second, up to {_RATE_MAX}", rate)
-            return load._replace(interval_us=round(US_PER_S / float(rate)))
-        if what == "from":
-            return load._replace(start_us=words.time())
-        if what == "until":
-            return load._replace(end_us=words.time())
-        if what == "mix":
-            return load._replace(mix=self._mix(words.next("command families")))
-        if what == "wait":
-            count = words.next("a number of replicas")
-            if not re.fullmatch(r"\d{1,9}", count):
-                self.fail("a number of replicas", count)
-            return load._replace(wait=(int(count), words.time() // US_PER_MS))
-        if what == "by" and load.slot is not None:
-            return load._replace(targets=self.name_set(words.next("{nodes}"), self.node))
-        if what == "busy":
-            busy_us = words.positive_time()
-            words.require("of")
-            period_us = words.time()
-            if period_us < busy_us:
-                self.fail("a period that is not shorter than its busy part")
-            return load._replace(busy_us=(busy_us, period_us))
-        if what == "timeout":
-            return load._replace(timeout_us=words.positive_time())
-        if what == "retry":
-            return load._replace(retry_us=words.time())
-        if what == "cache":
-            return load._replace(cache=self._cache(words))
-        if what == "lock":
-            return load._replace(lock_us=words.positive_time())
-        if what in FUNCTIONS:
-            expected = "some of " + ",".join(FUNCTIONS[what])
-            functions = tuple(words.next(expected).split(","))
-            if not set(functions) <= set(FUNCTIONS[what]):
-                self.fail(expected, ",".join(functions))
-            return load._replace(calls=Calls(what, functions))
-        if what == "as":
-            name = words.next("the name of a client")
-            self.counted.append((name, self.line))
-            return load._replace(process=name)
-        if what == "resend":
-            return load._replace(resends=True)
-        if what == "lifetime":
-            return load._replace(lifetime_us=words.positive_time())
-        if what == "password":
-            return load._replace(password="".join(unquote([words.next("a password")])))
-        self.fail(f"one of {_LOAD_OPTIONS}", what)
-
-    def _cache(self, words: Words) -> CacheSettings:
-        """Parse ``KEYS ttl DURATION database DURATION [warm]``."""
-        keys = words.next("a number of keys")
-        if not re.fullmatch(r"[1-9]\d{0,8}", keys):
-            self.fail("a number of keys", keys)
-        words.require("ttl")
-        ttl_us = words.positive_time()
-        words.require("database")
-        return CacheSettings(int(keys), ttl_us, words.positive_time(), words.accept("warm"))
-
-    def _mix(self, text: str) -> tuple[str, ...]:
-        names = () if text == "none" else tuple(text.split(","))
-        if text in ("all", "usual"):
-            names = CLUSTER_MIX if self.is_cluster else CORE_MIX if text == "all" else DEFAULT_MIX
-        for each in names:
-            if each not in FAMILIES:
-                self.fail("all, usual, none, or some of " + ",".join(FAMILIES), each)
-            if self.is_cluster and each not in (*CLUSTER_MIX, *MODULE_MIX, "scripts"):
-                self.fail("command families that work in a cluster: " + ",".join(CLUSTER_MIX), each)
-        return names
+        self.loads.append(parse_load_options(self, words, load))
 
     def _at(self, words: Words) -> None:
         """Parse ``at TIME ACTION``."""
@@ -495,7 +406,8 @@ class _Parser(Scope):
         every_us = words.range()
         start_us = words.time() if words.accept("from") else every_us[0]
         end_us = words.until(start_us)
-        if (end_us - start_us) * 2 >= _STEPS_MAX * sum(every_us):
+        mean_interval_us = sum(every_us) / 2
+        if end_us - start_us >= _STEPS_MAX * mean_interval_us:
             self.fail(f"fewer than {_STEPS_MAX} faults")
         last_us = (US_PER_S // 2, 3 * US_PER_S)
         nodes = tuple(self.servers())
@@ -539,7 +451,7 @@ class _Parser(Scope):
         time_us = words.time() if words.accept("from") else 0
         until_us = words.until(time_us)
         condition = parse_condition(self, words)
-        self.expectations.append(Expectation(condition, time_us, None, until_us, self.line))
+        self.expectations.append(Expectation(condition, time_us, until_us=until_us, line=self.line))
 
     def _end(self, words: Words) -> None:
         if self.end_us is not None:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from pyredis.lab.clients.client import NEVER_US, TIMEOUT_US, Load
+from pyredis.lab.scenario.actions.targets import show_set
 from pyredis.lab.scenario.model import Expectation, Scenario, Step
 from pyredis.lab.scenario.tokenizer import quote, show_time
 from pyredis.lab.world.world import US_PER_S
@@ -17,24 +18,24 @@ def render(scenario: Scenario) -> str:
     if scenario.title:
         lines.append(f"title {scenario.title}")
     if scenario.is_cluster:
-        shards = (f"{{{','.join(shard)}}}" for shard in scenario.shards)
+        shards = map(show_set, scenario.shards)
         lines.append(" ".join(("cluster", *shards)))
-    first = {name for shard in scenario.shards for name in shard}
-    others = [name for name in scenario.nodes if name not in first]
+    in_shards = {name for shard in scenario.shards for name in shard}
+    others = [name for name in scenario.nodes if name not in in_shards]
     if others:
         lines.append(" ".join(("raft" if scenario.is_raft else "nodes", *others)))
     if scenario.sentinels:
         lines.append("sentinels " + " ".join(scenario.sentinels))
     lines += (f"config {each.node}: {each.text}" for each in scenario.config)
     lines += (f"network {each}" for each in scenario.network)
-    lines += map(_shown_load, scenario.loads)
+    lines += map(_show_load, scenario.loads)
     lines += (f"at {show_time(step.time_us)} {step.action}" for step in scenario.steps)
     for block in scenario.faults:
         low, high = map(show_time, block.every_us)
         shortest, longest = map(show_time, block.last_us)
         lines.append(
             f"faults random every {low}..{high} from {show_time(block.start_us)} until "
-            f"{show_time(block.end_us)} for {shortest}..{longest} on {{{','.join(block.nodes)}}}: "
+            f"{show_time(block.end_us)} for {shortest}..{longest} on {show_set(block.nodes)}: "
             + ", ".join(block.kinds)
         )
     lines += map(show_expectation, scenario.expectations)
@@ -56,41 +57,53 @@ def show_expectation(each: Expectation) -> str:
     return f"eventually {when}within {show_time(each.within_us)} {text}"
 
 
-def _shown_load(load: Load) -> str:
-    targets = "{" + ",".join(load.targets) + "}"
+def _show_load(load: Load) -> str:
+    targets = show_set(load.targets)
     if load.slot is not None:
         targets = f"slot {load.slot} by {targets}"
     elif load.finds_primary:
         targets = load.group or f"primary of {targets}"
-    parts = [f"load {load.name} to {targets}"]
-    parts.append(f"rate {US_PER_S / load.interval_us:g}")
-    parts.append(f"from {show_time(load.start_us)}")
+    return f"load {load.name} to {targets} " + " ".join(_load_options(load))
+
+
+def _load_options(load: Load) -> Iterator[str]:
+    yield f"rate {US_PER_S / load.interval_us:g}"
+    yield f"from {show_time(load.start_us)}"
     if load.end_us < NEVER_US:
-        parts.append(f"until {show_time(load.end_us)}")
-    parts.append("mix " + (",".join(load.mix) or "none"))
+        yield f"until {show_time(load.end_us)}"
+    yield "mix " + (",".join(load.mix) or "none")
     if load.wait is not None:
-        parts.append(f"wait {load.wait[0]} {load.wait[1]}ms")
+        replicas, timeout_ms = load.wait
+        yield f"wait {replicas} {timeout_ms}ms"
     if load.busy_us is not None:
-        parts.append(f"busy {show_time(load.busy_us[0])} of {show_time(load.busy_us[1])}")
+        busy_us, period_us = load.busy_us
+        yield f"busy {show_time(busy_us)} of {show_time(period_us)}"
     if load.timeout_us != TIMEOUT_US:
-        parts.append(f"timeout {show_time(load.timeout_us)}")
+        yield f"timeout {show_time(load.timeout_us)}"
     if load.retry_us:
-        parts.append(f"retry {show_time(load.retry_us)}")
+        yield f"retry {show_time(load.retry_us)}"
+    yield from _workload_options(load)
+    if load.lifetime_us < NEVER_US:
+        yield f"lifetime {show_time(load.lifetime_us)}"
+    if load.password:
+        yield f"password {quote(load.password)}"
+
+
+def _workload_options(load: Load) -> Iterator[str]:
+    """Yield the options that give a client other work than plain writes."""
     if load.cache is not None:
         keys, ttl_us, query_us, is_warm = load.cache
-        parts.append(f"cache {keys} ttl {show_time(ttl_us)} database {show_time(query_us)}")
-        parts += ["warm"] if is_warm else []
+        yield f"cache {keys} ttl {show_time(ttl_us)} database {show_time(query_us)}"
+        if is_warm:
+            yield "warm"
     if load.lock_us:
-        parts.append(f"lock {show_time(load.lock_us)}")
+        yield f"lock {show_time(load.lock_us)}"
     if load.calls is not None:
-        parts.append(f"{load.calls.key} {','.join(load.calls.functions)}")
-        parts += [f"as {load.process}"] if load.process else []
-        parts += ["resend"] if load.resends else []
-    if load.lifetime_us < NEVER_US:
-        parts.append(f"lifetime {show_time(load.lifetime_us)}")
-    if load.password:
-        parts.append(f"password {quote(load.password)}")
-    return " ".join(parts)
+        yield f"{load.calls.key} {','.join(load.calls.functions)}"
+        if load.process:
+            yield f"as {load.process}"
+        if load.resends:
+            yield "resend"
 
 
 def with_steps(scenario: Scenario, steps: Iterable[Step]) -> Scenario:

@@ -19,7 +19,7 @@ class ReportedNode(NamedTuple):
     name: str
     flags: tuple[str, ...]
     primary: str  # the name of its primary, or ""
-    slots: int
+    slots: int  # a bit mask
     ranges: tuple[str, ...]
 
 
@@ -49,7 +49,7 @@ def unserved(run: GroupQueries, nodes: list[str]) -> str:
         for member in members(run, node):
             if "myself" in member.flags and "master" in member.flags:
                 missing &= ~member.slots
-    first = (missing & -missing).bit_length() - 1
+    first = (missing & -missing).bit_length() - 1  # the lowest bit that is set
     return f"{missing.bit_count()} slots are not served, starting with {first}" if missing else ""
 
 
@@ -64,7 +64,7 @@ def disagreement(run: GroupQueries, nodes: list[str]) -> str:
     other, and all running replicas are connected.
     """
     running = list(filter(run.is_up, nodes))
-    known: dict[str, tuple[str, ReportedNode]] = {}
+    known: dict[str, tuple[str, ReportedNode]] = {}  # each node's first report, and by whom
     for node in running:
         if not _is_ok(run.ask(node, ["CLUSTER", "INFO"])):
             return f"{node} is not in the state ok"
@@ -95,8 +95,8 @@ def owner(run: GroupQueries, nodes: list[str], slot: int) -> tuple[str, str]:
     for node in filter(run.is_up, nodes):
         found = [member.name for member in members(run, node) if member.slots >> slot & 1]
         reported[node] = found[0] if found else "none"
-    if len(set(reported.values())) == 1:
-        return next(iter(reported.values())), ""
-    return "", ", ".join(
-        f"{node} reports {name}" for node, name in reported.items()
-    ) or "no node is running"
+    if not reported:
+        return "", "no node is running"
+    if len(set(reported.values())) > 1:
+        return "", ", ".join(f"{node} reports {name}" for node, name in reported.items())
+    return next(iter(reported.values())), ""

@@ -18,7 +18,7 @@ from typing import Any, Final, TypeVar
 
 from pyredis.lab.scenario.groups import GroupQueries, as_fields
 from pyredis.lab.scenario.procedure import WAIT, WAIT_MS, Procedure, ProcedureError, Request
-from pyredis.protocol.client.replies import text
+from pyredis.protocol.client.replies import Reply, text
 
 LIMIT_MS: Final = 15_000
 """How long each wait may take. A Sentinel learns of a new replica within ten seconds."""
@@ -43,16 +43,18 @@ def switch(run: GroupQueries, kind: str, name: str, address: Callable[[str], str
         return
     # After a full sync the primary learns only a little later that the replica is online.
     yield from _wait(
-        lambda: _listed_address(run, primary, name), f"{name} is not an online replica of a primary"
+        lambda: _is_online_replica(run, primary, name),
+        f"{name} is not an online replica of a primary",
     )
     if kind == "sentinels":
         yield from _ask_sentinel(run, name)
         return
     yield primary, f"FAILOVER TO {address(name)} TIMEOUT {_PAUSE_MAX_MS}"
     yield from _wait_for_promotion(run, name)
-    for other in run.monitors() if kind == "replication" else ():
-        if _followed(run, run.ask(other, ["ROLE"])) == primary:
-            yield other, f"REPLICAOF {address(name)}"
+    if kind == "replication":
+        for other in run.monitors():
+            if _followed(run, run.ask(other, ["ROLE"])) == primary:
+                yield other, f"REPLICAOF {address(name)}"
 
 
 def _ask_sentinel(run: GroupQueries, name: str) -> Procedure:
@@ -107,21 +109,22 @@ def _primary_of(run: GroupQueries, kind: str, name: str) -> str:
     return name
 
 
-def _listed_address(run: GroupQueries, primary: str, name: str) -> str:
-    """Return the ``host port`` under which a primary lists ``name`` as an online replica, or ""."""
-    # ``node_at`` returns host and port for an address that no server has.
-    role: Any = None if ":" in primary else run.ask(primary, ["ROLE"])
+def _is_online_replica(run: GroupQueries, primary: str, name: str) -> bool:
+    """Return whether a primary lists ``name`` among its online replicas."""
+    if ":" in primary:  # ``node_at`` returns host:port for an address that no server has.
+        return False
+    role = run.ask(primary, ["ROLE"])
     replicas = role[2] if _is_primary(role) else ()
-    addresses = ((text(host), text(port)) for host, port, _ in replicas)
-    return next((" ".join(each) for each in addresses if run.node_at(*each) == name), "")
+    return any(run.node_at(text(host), text(port)) == name for host, port, _ in replicas)
 
 
 def _sentinels_with_replica(run: GroupQueries, name: str) -> Iterator[tuple[str, str]]:
     """Yield (Sentinel, group) for each Sentinel that reaches both a replica and its primary."""
     for sentinel, group in _groups(run):
         for replica in _entries(run, sentinel, "REPLICAS", group["name"]):
-            state = group["flags"], replica["flags"], replica["master-link-status"]
-            if _node_of(run, replica) == name and state == ("master", "slave", "ok"):
+            are_both_up = group["flags"] == "master" and replica["flags"] == "slave"
+            is_linked = replica["master-link-status"] == "ok"
+            if _node_of(run, replica) == name and are_both_up and is_linked:
                 yield sentinel, group["name"]
 
 
@@ -140,11 +143,11 @@ def _node_of(run: GroupQueries, fields: dict[str, str]) -> str:
     return run.node_at(fields["ip"], fields["port"])
 
 
-def _is_primary(role: Any) -> bool:
+def _is_primary(role: Reply) -> bool:
     return isinstance(role, list) and role[0] == b"master"
 
 
-def _followed(run: GroupQueries, role: Any) -> str:
+def _followed(run: GroupQueries, role: Reply) -> str:
     """Return the primary in a reply to ROLE, or "" if it is not the reply of a replica."""
     is_replica = isinstance(role, list) and role[0] == b"slave"
     return run.node_at(text(role[1]), text(role[2])) if is_replica else ""

@@ -138,7 +138,8 @@ class Words:
 
     def rest(self) -> list[str]:
         """Consume and return all remaining words."""
-        words, self._at = self._words[self._at :], len(self._words)
+        words = self._words[self._at :]
+        self._at = len(self._words)
         return words
 
     def end(self) -> None:
@@ -180,7 +181,8 @@ class Words:
         low, dots, high = word.partition("..")
         if not dots:
             self._fail("a time range such as 1s..3s", word)
-        low_us, high_us = self._time(low), self._time(high)
+        low_us = self._time(low)
+        high_us = self._time(high)
         if high_us < low_us:
             self._fail("the smaller time first", word)
         return low_us, high_us

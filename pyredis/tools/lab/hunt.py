@@ -17,7 +17,6 @@ from pyredis.lab.hunt import (
     Hunt,
     Placement,
     lines,
-    possible_faults,
 )
 from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.scenario.faults import draw_faults
@@ -189,7 +188,7 @@ def _add_faults(scenario: Scenario, runner: Runner, options: argparse.Namespace)
         placements = hunt.next_round()
     if harmless:
         return failing(harmless[0], covered)
-    tried = ", ".join(each for each in kinds if any(possible_faults(scenario, [each])))
+    tried = ", ".join(each for each in kinds if any(FAULTS[each](scenario)))
     print(f"Covered {covered} runs with seed {seed} and the faults {tried}. None fails.")
     return None
 

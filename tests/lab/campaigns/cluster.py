@@ -108,7 +108,8 @@ class _ScenarioGenerator(Maintenance):
     def scenario(self, seed: int) -> Scenario:
         """Generate the scenario: configuration, network, clients, faults and final repairs."""
         extensions = Extensions.draw(seed, ha_extensions.CLUSTER)
-        config, self.network = tuple(self._config()), tuple(self._network())
+        config = tuple(self._config())
+        self.network = tuple(self._network())
         scenario = Scenario(
             source=f"cluster, seed {seed}",
             title=f"cluster {seed}",
@@ -185,10 +186,14 @@ class _ScenarioGenerator(Maintenance):
             yield from self._poor_choice(time_us + US_PER_S)
             return
         moves: list[Episode] = [self.swap_slots, *[self.rebalance] * 3, self.cancel_migration]
-        maintenance: list[Episode] = [
-            *(self.manual_failover, self.rolling_restart) * 2,
-            *(self.grow, self.shrink, self.rejoin, self.replace_disk, self.relocate),
-            *(self.drain, self.move_and_lose, self.bump_epoch),
+        maintenance: list[Episode] = [self.manual_failover, self.rolling_restart] * 2
+        maintenance += [self.grow, self.shrink, self.rejoin, self.replace_disk, self.relocate]
+        maintenance += [
+            self.drain,
+            self.move_and_lose,
+            self.bump_epoch,
+            self.rebalance,
+            self.cancel_migration,
         ]
         if self.theme is Theme.MAINTENANCE and self.spares:
             yield from self.grow(time_us)
@@ -198,7 +203,7 @@ class _ScenarioGenerator(Maintenance):
                 yield from self.one_of(*moves)(time_us)
                 time_us = self.soon(time_us + 200 * US_PER_MS, 2000)
             elif self.theme is Theme.MAINTENANCE or self.chance(4):
-                yield from self.one_of(*maintenance, *moves[3:])(time_us)
+                yield from self.one_of(*maintenance)(time_us)
                 time_us = self.soon(time_us + 200 * US_PER_MS, 1000, 4000)
             else:
                 yield from self._crisis(time_us)
@@ -222,11 +227,17 @@ class _ScenarioGenerator(Maintenance):
 
     def _crisis(self, time_us: int) -> Iterator[Step]:
         """Yield a real or apparent loss of a primary, and further faults during the election."""
-        yield from self.one_of(
-            *(self.lose_one, self.cut_off_one, self.isolate, self.move_and_lose) * 2,
-            *(self.lose_several, self.freeze, self.hang, self.competing_failovers, self.lag),
-            *(self.manual_failover, self.lose_source),
-        )(time_us)
+        frequent = [self.lose_one, self.cut_off_one, self.isolate, self.move_and_lose]
+        rare = [
+            self.lose_several,
+            self.freeze,
+            self.hang,
+            self.competing_failovers,
+            self.lag,
+            self.manual_failover,
+            self.lose_source,
+        ]
+        yield from self.one_of(*frequent, *frequent, *rare)(time_us)
         election_us = time_us + self.timeout_ms * US_PER_MS
         if self.chance(4):
             yield from self.split(election_us - self.rng.randrange(500) * US_PER_MS)

@@ -30,9 +30,7 @@ class ClusterFaults(FaultGenerator):
         return not self.rng.randrange(times)
 
     def soon(self, time_us: int, *longest_ms: int) -> int:
-        """Return a random time after ``time_us``, with a maximum delay chosen from
-        ``longest_ms``.
-        """
+        """Return a random time that is later by at most one of ``longest_ms``."""
         return time_us + self.rng.randrange(self.one_of(*longest_ms) * US_PER_MS)
 
     def likely_primary(self) -> str:
@@ -80,7 +78,8 @@ class ClusterFaults(FaultGenerator):
 
     def hang(self, time_us: int) -> Iterator[Step]:
         """Pause a node until it is replaced; sometimes also drop the messages sent to it."""
-        primary, back_us = self.likely_primary(), self._replaced_us(time_us)
+        primary = self.likely_primary()
+        back_us = self._replaced_us(time_us)
         yield Step(time_us, Pause(primary))
         yield Step(back_us, Resume(primary))
         if self.one_of(True, False):

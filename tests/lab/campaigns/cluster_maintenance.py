@@ -90,7 +90,8 @@ class Maintenance(ClusterFaults):
         slot = self.one_of(*self.owners)
         ends = self.owners[slot], self._other_primary(slot)
         yield self._move(time_us, slot, ends[1])
-        end, fault_us = self.one_of(*ends), self.soon(time_us, 10, 30, 100)
+        end = self.one_of(*ends)
+        fault_us = self.soon(time_us, 10, 30, 100)
         replicas = [node for shard in self.shards if shard[0] == end for node in shard[1:]]
         if replicas and self.chance(3):
             yield _command(fault_us, self.one_of(*replicas), "CLUSTER FAILOVER")

@@ -46,7 +46,8 @@ class Extensions(NamedTuple):
         The choice has its own random numbers, so that a new extension changes no other choice.
         """
         rng = World(seed).stream("extensions")
-        share, wait_ms = rng.randrange(5), (-1, -1, -1, 0, 2000)[rng.randrange(5)]
+        share = rng.randrange(5)
+        wait_ms = (-1, -1, -1, 0, 2000)[rng.randrange(5)]
         some = frozenset(name for name in (*ha_extensions.REPLICATION, *own) if rng.randrange(2))
         return cls((ha_extensions.ALL, ha_extensions.ALL, frozenset(), some, some)[share], wait_ms)
 

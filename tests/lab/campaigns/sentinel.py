@@ -139,7 +139,8 @@ class _ScenarioGenerator(Deployment):
         if self.naming != "ipv6":
             episodes.append(self._move)
         for number in range(self.one_of(1, 1, 2)):
-            time_us, self.end_us = self.end_us, self.end_us + _SETTLE_US
+            time_us = self.end_us
+            self.end_us = self.end_us + _SETTLE_US
             episode = self.one_of(*episodes)
             steps = list(episode(time_us))
             yield from steps
@@ -195,7 +196,8 @@ class _ScenarioGenerator(Deployment):
     def _disturb_resolvers(self, time_us: int) -> Iterator[Step]:
         """Make DNS lookups slow or failing on some hosts, and cut a data node's connections."""
         until_us = max(time_us, min(self.end_us, time_us + self._ms(1000, 6000)))
-        delay_us, fails = self.one_of(0, self._ms(10, 500), self._ms(500, 5000)), self.chance(1, 2)
+        delay_us = self.one_of(0, self._ms(10, 500), self._ms(500, 5000))
+        fails = self.chance(1, 2)
         for server in self.one_of(self.sentinels, self._some(self.servers)):
             if delay_us:
                 yield Step(time_us, SlowResolver(server, delay_us))
@@ -289,7 +291,8 @@ class _ScenarioGenerator(Deployment):
     def _manual_failover(self, time_us: int) -> Iterator[Step]:
         """Request one or two manual failovers at once, and possibly crash a Sentinel meanwhile."""
         for _ in range(self.one_of(1, 2, 2)):
-            sentinel, mode = self.one_of(*self.sentinels), self.one_of((), ("COORDINATED",))
+            sentinel = self.one_of(*self.sentinels)
+            mode = self.one_of((), ("COORDINATED",))
             yield self._request_failover(time_us + self.rng.randrange(3000), sentinel, *mode)
         if self.chance(1, 2):
             yield from self._crash_sentinel(time_us + self.rng.randrange(8000))

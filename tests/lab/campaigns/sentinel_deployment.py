@@ -74,9 +74,7 @@ class Deployment(FaultGenerator):
         return self.rng.randrange(of) < times
 
     def spelled(self, server: str) -> str:
-        """Return a placeholder such as ``{a.ip}`` for a host, as a name or address chosen at
-        random.
-        """
+        """Return a placeholder for one of a host's names or addresses, such as ``{a.ip}``."""
         return str(self.one_of(*_SPELLINGS[self.naming]) % server)
 
     def announced(self, server: str) -> str:
@@ -150,7 +148,9 @@ class Deployment(FaultGenerator):
         loads = []
         for number, name in enumerate(self.groups):
             wait = self.one_of(None, (1, self.rng.randrange(20, 200)))
-            loads.append(Load(f"x{number}", self.sentinels, True, name, wait=wait))
+            loads.append(
+                Load(f"x{number}", self.sentinels, finds_primary=True, group=name, wait=wait)
+            )
         if len(self.groups) == 1 and self.chance(1, 3):
             loads.append(Load("y", self.data_nodes, finds_primary=True))
         for load in loads:
