@@ -23,9 +23,11 @@ A scenario puts each server behind a *proxy* instead, which works for Redis too,
     processes.py   a process whose disk and children can fail
     servers.py     the group of a scenario, and the queries of its conditions
     cluster.py     the nodes' views, for the procedures of a cluster's operator
+    logs.py        reads the decisions of a server without a probe from its log
     ledgers.py     finds lost writes
     world.py       the scenario's clock
     permissions.py the directives and commands that a scenario may use
     run.py         the steps and the conditions, each at its time
     story.py       the story of such a run
+    client_run.py  a run whose clients are a student's
 """

@@ -69,9 +69,7 @@ class RealAddresses:
         return self._hosts.get(word)
 
     def as_simulated(self, reply: Reply) -> Reply:
-        """Replace the real addresses and ports in a reply with those that the simulator
-        would use.
-        """
+        """Replace the real addresses and ports in a reply with those of the simulator."""
         if isinstance(reply, bytes):
             return self._pattern.sub(self._replace, reply.decode("latin-1")).encode("latin-1")
         if isinstance(reply, str) and self._pattern.search(reply):
@@ -79,13 +77,16 @@ class RealAddresses:
         if not isinstance(reply, list):
             return reply
         found = list(map(self.as_simulated, reply))
+        # A port can also be an element of its own, which follows that of its host.
         for at, element in enumerate(reply[1:], 1):
             if element in (PORT, b"%d" % PORT) and (host := self.find(text(reply[at - 1]))):
                 found[at] = host.simulated_port
         return found
 
     def _replace(self, match: re.Match[str]) -> str:
-        host = self.find(match[1])
+        address, port_separator = match.groups()
+        host = self.find(address)
         if host is None:
             return match[0]
-        return host.simulated_address + (f"{match[2]}{host.simulated_port}" if match[2] else "")
+        port = f"{port_separator}{host.simulated_port}" if port_separator else ""
+        return host.simulated_address + port

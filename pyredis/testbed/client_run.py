@@ -43,7 +43,9 @@ class RealClientRun(RealRun):
         scenario = trial.scenario
         programs = dict.fromkeys(scenario.servers if program else (), program)
         super().__init__(scenario, trial.seed, Setup(programs), Trace())
-        self._trial, self._load, self._modules = trial, load, ExitStack()
+        self._trial = trial
+        self._load = load
+        self._modules = ExitStack()
 
     def judge(self) -> Session:
         """Run, and return the finished session. Raises StartError, OSError or SubmissionError."""

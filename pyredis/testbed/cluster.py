@@ -33,16 +33,17 @@ def _views(run: RealRun) -> dict[str, NodeView]:
         lines = [] if isinstance(reply, Failure) else list(map(read_line, text(reply).splitlines()))
         for own in lines:
             if "myself" in own.flags:
+                known = {line.id: line.slots for line in lines if "handshake" not in line.flags}
                 views[name] = NodeView(
-                    own.id,
-                    not own.is_primary,
-                    own.primary_id,
-                    own.slots,
-                    own.migrating,
-                    own.importing,
-                    {line.id: line.slots for line in lines if "handshake" not in line.flags},
-                    partial(_count_keys, run, name),
-                    partial(_offset, run, name),
+                    id=own.id,
+                    is_replica=not own.is_primary,
+                    primary_id=own.primary_id,
+                    slots=own.slots,
+                    migrating=own.migrating,
+                    importing=own.importing,
+                    known=known,
+                    count_keys=partial(_count_keys, run, name),
+                    offset=partial(_offset, run, name),
                 )
     return views
 

@@ -59,7 +59,7 @@ class ObservedGroup(ABC):
         self.processes: dict[str, Member] = {}
         self.probed: set[str] = set()
 
-    def add(self, node: NodeSpec, has_probe: bool, make: Callable[..., Member] = Member) -> None:
+    def add(self, node: NodeSpec, *, has_probe: bool, make: Callable[..., Member] = Member) -> None:
         """Write a node's files, without starting it. Raises OSError.
 
         With a probe, the node runs pyredis whatever its ``program`` is. ``make`` takes the
@@ -70,7 +70,8 @@ class ObservedGroup(ABC):
             self.probed.add(node.name)
         options = {"process_group": self.process_group, "env": self.hub.environment}
         self.processes[node.name] = process = make(node, self._folder / node.name, **options)
-        process.command += ["--sentinel"] if node.is_sentinel else []
+        if node.is_sentinel:
+            process.command.append("--sentinel")
         self.hub.names.addresses[self.ip_and_port(node.name).replace(" ", ":")] = node.name
         if node.run_id:
             self.hub.names.ids[node.run_id] = node.name
@@ -115,7 +116,7 @@ class ObservedGroup(ABC):
         Those that hang are killed, so that no later call waits for them, and StartError is raised.
         """
         deadline_s = self.loop.time() + START_S
-        while starting := [e for e in self.processes.values() if e.state is State.STARTING]:
+        while starting := self._starting():
             if self.loop.time() > deadline_s:
                 for process in starting:
                     self.kill(process.name)
@@ -124,6 +125,9 @@ class ObservedGroup(ABC):
             for process in starting:
                 if self.ask_all(process.name, [["PING"]]) != [NO_ANSWER]:
                     self._on_ready(process)
+
+    def _starting(self) -> list[Member]:
+        return [each for each in self.processes.values() if each.state is State.STARTING]
 
     def _on_ready(self, process: Member) -> None:
         """Handle a new process that has answered."""
@@ -244,7 +248,7 @@ class DirectConnection:
         self._turn = asyncio.Lock()
 
     async def ask(self, requests: Sequence[Sequence[str]]) -> AsyncIterator[Reply]:
-        """Send requests in one piece; yields their replies, NO_ANSWER if the connection ends."""
+        """Send requests in one piece; yield their replies, NO_ANSWER if the connection ends."""
         async with self._turn:
             left = len(requests)
             try:
@@ -262,18 +266,23 @@ class DirectConnection:
                 yield NO_ANSWER
 
     async def _open(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        if self._streams is None or self._streams[0].at_eof() or self._streams[1].is_closing():
-            self.close()
-            target = self._target
-            tls = tls_context(target) if target.tls else None
-            self._streams = await asyncio.open_connection(target.host, target.port, ssl=tls)
-            if target.password:
-                self._streams[1].write(encode_command([*map(encode, target.auth_command)]))
-                await self._streams[0].readline()
-            self._replies = ReplyReader()
-        return self._streams
+        if self._streams is not None:
+            reader, writer = self._streams
+            if not reader.at_eof() and not writer.is_closing():
+                return reader, writer
+            writer.close()
+        target = self._target
+        tls = tls_context(target) if target.tls else None
+        reader, writer = await asyncio.open_connection(target.host, target.port, ssl=tls)
+        self._streams = reader, writer
+        if target.password:
+            writer.write(encode_command([encode(word) for word in target.auth_command]))
+            await reader.readline()
+        self._replies = ReplyReader()
+        return reader, writer
 
     def close(self) -> None:
         """Close the connection."""
         if self._streams is not None:
-            self._streams[1].close()
+            _, writer = self._streams
+            writer.close()

@@ -50,7 +50,8 @@ class Directory:
 
     def host(self, address: str, port: int = 0) -> str:
         """Return the name of the node with this client or bus port, or else ``host:port``."""
-        endpoint, client = f"{address}:{port}", f"{address}:{port - BUS_PORT_OFFSET}"
+        endpoint = f"{address}:{port}"
+        client = f"{address}:{port - BUS_PORT_OFFSET}"
         return self.addresses.get(endpoint) or self.addresses.get(client, endpoint)
 
     def named(self, text: str) -> str:
@@ -95,7 +96,7 @@ class Hub:
         with self._lock:
             self._reports.append(Report(self.now_us, kind, node, data))
 
-    def take(self, is_final: bool = False) -> tuple[list[Report], int]:
+    def take(self, *, is_final: bool = False) -> tuple[list[Report], int]:
         """Remove the reports up to a recent time, and return them in order with that time."""
         with self._lock:
             until_us = max(0, self.now_us - (0 if is_final else _REORDER_US))

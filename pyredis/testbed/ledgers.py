@@ -19,17 +19,21 @@ from pyredis.testbed.servers import Servers
 
 def lost_writes(servers: Servers, client: SimClient) -> list[LostWrites] | None:
     """Return a client's lost writes, or None if no primary can be queried."""
-    marks = dict(client.acknowledged)  # the client keeps writing during the queries
-    if not marks:
+    acknowledged = dict(client.acknowledged)  # the client keeps writing during the queries
+    if not acknowledged:
         return []
     key = client.ledger.decode()
     ledgers = _read_on_primaries(servers, key)
-    last = next(reversed(marks.values())).node
-    choices = () if servers.scenario.is_cluster else ({last}, set(client.load.targets))
-    responsible = next(filter(None, (ledgers.keys() & each for each in choices)), set(ledgers))
+    last = next(reversed(acknowledged.values())).node
+    responsible = set(ledgers)
+    if not servers.scenario.is_cluster:
+        if last in ledgers:
+            responsible = {last}
+        elif targets := responsible.intersection(client.load.targets):
+            responsible = targets
     if not responsible:
         return None
-    missing = list(marks)
+    missing = list(acknowledged)
     for name in responsible:
         missing = missing_writes(ledgers[name], missing)
     why = f"not on {' or '.join(sorted(responsible))}"

@@ -12,6 +12,7 @@ Clients are not affected, and neither is MIGRATE, which connects as a client.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -68,7 +69,7 @@ class FaultyLinks:
         self._delays = delays
         self._links: dict[int, _Link] = {}
         self._timer: asyncio.TimerHandle | None = None
-        self._timer_s = BLOCKED
+        self._timer_s = math.inf
 
     def perform(self, actions: Iterable[Action]) -> None:
         """Pass the state machine's actions to the driver, each as soon as its route allows."""
@@ -98,22 +99,26 @@ class FaultyLinks:
             return
         link.incoming.append((self._loop.time(), event))
         self._receive(event.link, link)
-        if link.incoming and isinstance(event, Received) and self._delays(link.peer)[1] == BLOCKED:
+        if link.incoming and isinstance(event, Received) and self._inbound_delay_s(link) == BLOCKED:
             self._perform([Hold(event.link)])  # the rest piles up at the sender, as it would in TCP
 
     def flush(self) -> None:
         """Pass on whatever is due. Call it outside of a batch, whenever the delays have changed."""
-        self._timer_s = BLOCKED
+        self._timer_s = math.inf
         for number, link in list(self._links.items()):
             self._send(number, link)
             is_wanted = link.incoming and not link.is_held and not link.is_closed
-            if is_wanted and self._delays(link.peer)[1] != BLOCKED:
+            if is_wanted and self._inbound_delay_s(link) != BLOCKED:
                 self._perform([Resume(number)])
                 self._receive(number, link)
 
     def numbers(self, peer: str) -> list[int]:
         """Return the numbers of the links to a peer."""
         return [number for number, link in self._links.items() if link.peer == peer]
+
+    def _inbound_delay_s(self, link: _Link) -> float:
+        _, back_s = self._delays(link.peer)
+        return back_s
 
     def _send(self, number: int, link: _Link) -> None:
         there_s, back_s = self._delays(link.peer)
@@ -130,7 +135,7 @@ class FaultyLinks:
     def _receive(self, number: int, link: _Link) -> None:
         while link.incoming and not link.is_closed and not link.is_held:
             queued_s, event = link.incoming[0]
-            if not self._is_due(queued_s, self._delays(link.peer)[1]):
+            if not self._is_due(queued_s, self._inbound_delay_s(link)):
                 return
             link.incoming.popleft()
             if isinstance(event, Lost):
@@ -145,5 +150,6 @@ class FaultyLinks:
         if due_s < self._timer_s:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer, self._timer_s = self._loop.call_at(due_s, self.flush), due_s
+            self._timer = self._loop.call_at(due_s, self.flush)
+            self._timer_s = due_s
         return False

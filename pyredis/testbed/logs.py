@@ -103,7 +103,8 @@ class LogReader:
         """Yield the kind and the data of each report that follows from a line."""
         if (match := _LINE.match(line)) is None:  # a banner, or a line of a child process
             return
-        role, text = _ROLES[match[1]], match[2]
+        role = _ROLES[match[1]]
+        text = match[2]
         yield "state", self._state(role, text)
         for pattern, rule, sentence in _DECISIONS:
             if found := re.match(pattern, text):
@@ -124,12 +125,15 @@ class LogReader:
         state: dict[str, Any] = {"role": role}
         if match := _MONITORS.match(text):  # the Sentinel has started
             self._groups[match["group"]] = str(self._value(match["member"]))
-            self._suspects, self._failed = set(), set()
+            self._suspects = set()
+            self._failed = set()
             state |= self._view("", {})
         elif match := _FOLLOWS.match(text):
             state |= {"primary": self._names.named(match[1]), "link": False}
-        elif _LINK_UP.search(text) or _LINK_DOWN.match(text):
-            state["link"] = not _LINK_DOWN.match(text)
+        elif _LINK_DOWN.match(text):
+            state["link"] = False
+        elif _LINK_UP.search(text):
+            state["link"] = True
         return state
 
     def _view(self, rule: str, numbers: dict[str, Any]) -> dict[str, Any]:
@@ -139,12 +143,16 @@ class LogReader:
             self._suspects.add(subject)
         elif rule in ("MarkedOdown", "MarkedFail", "FailReceived"):
             self._failed.add(subject)
-        elif rule in ("ClearedSdown", "ClearedOdown", "FailCleared"):
-            (self._suspects if rule == "ClearedSdown" else self._failed).discard(subject)
+        elif rule == "ClearedSdown":
+            self._suspects.discard(subject)
+        elif rule in ("ClearedOdown", "FailCleared"):
+            self._failed.discard(subject)
         elif rule == "PrimarySwitched":
             self._groups[numbers["group"]] = numbers["new"]
             self._failed.discard(numbers["old"])
         view: dict[str, Any] = {"suspects": sorted(self._suspects), "failed": sorted(self._failed)}
         if self._groups:
             view |= {"groups": {**self._groups}, "primary": next(iter(self._groups.values()))}
-        return view | {key: numbers[key] for key in numbers.keys() & {"epoch"}}
+        if "epoch" in numbers:
+            view["epoch"] = numbers["epoch"]
+        return view

@@ -67,6 +67,11 @@ class RealNetwork:
             self.unpowered.remove(name)
             self.refuse(name)
 
+    def is_blocked(self, source: str, target: str) -> bool:
+        """Return whether a route passes nothing, due to a partition or a host without power."""
+        route = source, target
+        return route in self.routes.blocked or not self.unpowered.isdisjoint(route)
+
     def transit_us(self, source: str, target: str, size: int) -> int:
         """Return the time that ``size`` bytes need on a route, as the ``settings`` have it."""
         if (source, target) not in self._paths:
@@ -114,9 +119,9 @@ class RealNetwork:
     def connect(self, client: Any, source: RealHost, target: str, port: int) -> RealEndpoint:
         """Connect a client to a node, given by name or by an address from a server's reply."""
         host = self.addresses.find(target)
-        return RealEndpoint(
-            self, client, source, host, PORT if host and host.name == target else port
-        )
+        if host is not None and host.name == target:
+            port = PORT  # The port that goes with a name is that of the simulator.
+        return RealEndpoint(self, client, source, host, port)
 
 
 class RealEndpoint(asyncio.Protocol):

@@ -9,7 +9,7 @@ its network are simulated.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from typing import Final
 
@@ -123,15 +123,20 @@ class _Rules:
             words = [decode(word) for word in split_args(encode(text))]
         except ValueError:
             return _UNLISTED
-        first, second, *_ = *map(str.lower, words), ""
-        if (name := first if first != "sentinel" else f"{first}|{second}") in _ADDRESS_AT:
+        first = words[0].lower()
+        second = _word_at(words, 1).lower()
+        name = f"{first}|{second}" if first == "sentinel" else first
+        if name in _ADDRESS_AT:
             return self._of_connection(name, words)
-        return self._of_option(*words[1:3]) if name != first else self._of_directive(*words[:2])
+        if first == "sentinel":
+            return self._of_option(second, _word_at(words, 2))
+        return self._of_directive(first, _word_at(words, 1))
 
     def of_command(self, argv: Sequence[str]) -> str:
         """Check a command."""
         words = [word for each in argv for word in self._pairs.get(each, [each])]
-        first, second, *_ = *map(str.lower, words), ""
+        first = words[0].lower()
+        second = _word_at(words, 1).lower()
         entry = self._table.find(list(map(encode, words)))
         name = f"{first}|{second}" if first in ("debug", "sentinel") or not entry else entry.name
         if "publish" in first and second.startswith("__sentinel__"):
@@ -146,26 +151,31 @@ class _Rules:
         # A server may write an argument to its configuration file, where it could begin a line.
         if not is_listed or not all(map(str.isprintable, words)):
             return _explained(name)
-        if name == "cluster|meet" and words[4:]:  # the port of the bus
+        return self._of_arguments(name, words)
+
+    def _of_arguments(self, name: str, words: Sequence[str]) -> str:
+        """Check the addresses and settings in a command that is allowed as such."""
+        if name == "cluster|meet" and len(words) > 4:  # the port of the bus
             return _CONNECTS
         if name in _ADDRESS_AT and (name == "migrate" or " ".join(words[1:]).lower() != "no one"):
             return self._of_connection(name, words)
         if name == "config|set":
-            return next(filter(None, map(self._of_directive, words[2::2], words[3::2])), "")
+            return _first_hazard(map(self._of_directive, words[2::2], words[3::2]))
         if name in ("sentinel|set", "sentinel|config") and not _is_get(words):
-            return next(filter(None, map(self._of_option, words[3::2], [*words[4::2], ""])), "")
+            return _first_hazard(map(self._of_option, words[3::2], [*words[4::2], ""]))
         return ""
 
     def _of_connection(self, name: str, words: Sequence[str]) -> str:
         """Check a command or directive of ``_ADDRESS_AT``."""
         # Redis cuts off a long hello message, so a group's name could supply its last fields.
-        if name == "sentinel|monitor" and not _GROUP_NAME.fullmatch("".join(words[2:3])):
+        if name == "sentinel|monitor" and not _GROUP_NAME.fullmatch(_word_at(words, 2)):
             return _CONNECTS
         # The port counts too: a server of the user's may listen on all of 127.0.0.0/8.
-        host, port, *_ = *words[_ADDRESS_AT[name] :], "", ""
+        host = _word_at(words, _ADDRESS_AT[name])
+        port = _word_at(words, _ADDRESS_AT[name] + 1)
         return "" if host in self._hosts and port in self._ports else _CONNECTS
 
-    def _of_directive(self, name: str, value: str = "") -> str:
+    def _of_directive(self, name: str, value: str) -> str:
         row = BY_NAME.get(name.lower())
         name = row.name if row else name.lower()
         if name in _CREDENTIALS or self._announces_own_address(name, value):
@@ -173,7 +183,7 @@ class _Rules:
         is_plain = row and not isinstance(row.kind, Text) and not name.endswith("port")
         return "" if is_plain and _matches(name, _DIRECTIVES) else _explained(name)
 
-    def _of_option(self, name: str = "", value: str = "") -> str:
+    def _of_option(self, name: str, value: str) -> str:
         """Check an option of Sentinel."""
         name = name.lower()
         is_allowed = name in _SENTINEL_OPTIONS or self._announces_own_address(name, value)
@@ -183,6 +193,14 @@ class _Rules:
         return (name.endswith("announce-ip") and value in self._hosts) or (
             name.endswith("announce-port") and value in self._ports
         )
+
+
+def _word_at(words: Sequence[str], index: int) -> str:
+    return words[index] if index < len(words) else ""
+
+
+def _first_hazard(results: Iterable[str]) -> str:
+    return next((each for each in results if each), "")
 
 
 def _is_get(words: Sequence[str]) -> bool:

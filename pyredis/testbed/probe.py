@@ -19,7 +19,7 @@ import sys
 import time
 import traceback
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from pyredis.base.interfaces.machine import Action, Close, Connect, Decision
 from pyredis.base.system.console import ignore_locale
@@ -58,8 +58,12 @@ class Probe(asyncio.Protocol):
 
     def __init__(self, program: Program, name: str, narrator: Narrator) -> None:
         """Connect to the hub, and attach to a server that has not opened a link yet."""
-        self._program, self._name, self._narrator = program, name, narrator
-        self._names, self._routes, self._origin_us = Directory(), Routes(), 0
+        self._program = program
+        self._name = name
+        self._narrator = narrator
+        self._names = Directory()
+        self._routes = Routes()
+        self._origin_us = 0
         self._input = b""
         self._output: list[bytes] = []
         self._transport: asyncio.WriteTransport | None = None
@@ -74,7 +78,10 @@ class Probe(asyncio.Protocol):
         link = socket.create_connection(("127.0.0.1", int(port)))
         link.sendall(json.dumps([token, name, narrator.node_id(program.node)]).encode() + b"\n")
         while not self._origin_us:  # a partition must apply to the first link, too
-            self.data_received(link.recv(1 << 16) or sys.exit("The hub has refused this node"))
+            data = link.recv(1 << 16)
+            if not data:
+                sys.exit("The hub has refused this node")
+            self.data_received(data)
         self._state = self._narrator.state(program.node, self, self._names)
         self._report("state", **self._state, status="up")
         self._report("status", change="up")
@@ -94,7 +101,7 @@ class Probe(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Begin to send reports."""
-        self._transport = transport  # type: ignore[assignment]
+        self._transport = cast(asyncio.WriteTransport, transport)
         self._sample_periodically()
 
     def data_received(self, data: bytes) -> None:
@@ -125,7 +132,8 @@ class Probe(asyncio.Protocol):
             if any(isinstance(each, (Connect, Close)) for each in actions):
                 self._program.loop.call_soon(self._sample)  # a server's role may have changed
 
-        driver.perform, driver.deliver = perform, links.deliver  # type: ignore[method-assign]
+        driver.perform = perform  # type: ignore[method-assign]
+        driver.deliver = links.deliver
         self._filters.append((driver, links))
 
     # To the hub
@@ -145,16 +153,12 @@ class Probe(asyncio.Protocol):
         """Report what has changed in the node's state, and send all pending reports."""
         node = self._program.node
         state = self._narrator.state(node, self, self._names)
-        changed = {key: new for key, new in state.items() if self._state.get(key, ...) != new}
+        changed = {key: new for key, new in state.items() if (key, new) not in self._state.items()}
         self._state = state
         if changed:
             self._report("state", **changed)
-        if (
-            self._batch_us
-            or changed.keys() - {"offset"}
-            or state.get("suspects")
-            or state.get("failed")
-        ):
+        has_news = self._batch_us is not None or any(key != "offset" for key in changed)
+        if has_news or state.get("suspects") or state.get("failed"):
             for answer in self._narrator.answers(node, self, self._names):
                 self._report("why", **answer)
         self._batch_us = None
@@ -174,8 +178,9 @@ def load_rules(path: str) -> type[Raft]:
         found = runpy.run_path(path).get("Raft")
     except (Exception, SystemExit) as error:
         frames = traceback.extract_tb(error.__traceback__)
-        lines = [f", line {each.lineno}" for each in frames if each.filename == path]
-        raise ValueError(f"{path}{''.join(lines[-1:])}: {type(error).__name__}: {error}") from error
+        lines = [each.lineno for each in frames if each.filename == path]
+        place = f"{path}, line {lines[-1]}" if lines else path
+        raise ValueError(f"{place}: {type(error).__name__}: {error}") from error
     if not isinstance(found, type):
         raise ValueError(f"{path} defines no class Raft")
     called = [name for name in vars(Raft) if name.startswith("on_")] + _HELPERS
@@ -183,7 +188,8 @@ def load_rules(path: str) -> type[Raft]:
         raise ValueError(f"{path}: the class Raft lacks {', '.join(missing)}")
     # A copy of rules.py defines Role again, and the server would not recognize those members.
     for method in vars(found).values():
-        getattr(method, "__globals__", {})["Role"] = Role
+        if hasattr(method, "__globals__"):
+            method.__globals__["Role"] = Role
     return found
 
 
@@ -194,9 +200,13 @@ def main(name: str, *arguments: str) -> int:
     is_sentinel = "--sentinel" in arguments
 
     def choose(config: Config) -> type[Program]:
-        data = RaftServer if config.raft_nodes else DataServer
-        data = ClusterServer if config.cluster_enabled else data
-        base: Any = SentinelProcess if is_sentinel else data
+        base: Any = DataServer  # mypy cannot check a base class that is chosen at run time.
+        if is_sentinel:
+            base = SentinelProcess
+        elif config.cluster_enabled:
+            base = ClusterServer
+        elif config.raft_nodes:
+            base = RaftServer
 
         class Observed(base):  # type: ignore[misc]
             def prepare(self) -> None:

@@ -19,7 +19,7 @@ from pyredis.local import Member, NodeSpec
 
 
 class ServerProcess(Member):
-    """A server process that tells each line of its log, and has the faults of a scenario."""
+    """A server process that reports each line of its log, and has the faults of a scenario."""
 
     def __init__(
         self,
@@ -66,14 +66,17 @@ class ServerProcess(Member):
 
         soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
         if self.is_up:
-            limits = 0 if is_full else soft, hard
-            resource.prlimit(self.popen.pid, resource.RLIMIT_FSIZE, limits)
+            size_max = 0 if is_full else soft
+            resource.prlimit(self.popen.pid, resource.RLIMIT_FSIZE, (size_max, hard))
 
     def erase(self) -> None:
         """Leave only the log and the initial configuration file, unless the server is running."""
         if not self.is_up:
             for path in set(self.folder.iterdir()) - {self.log_path}:
-                (shutil.rmtree if path.is_dir() else os.remove)(path)
+                if path.is_dir():
+                    shutil.rmtree(path)
+                else:
+                    path.unlink()
             self.write_config()
 
     def read_log(self) -> str:

@@ -98,7 +98,8 @@ class ProxyLink:
             task.result()  # pass a bug in the lab to the loop's exception handler
 
     async def _serve(self, proxy: Proxy, address: str) -> None:
-        (downstream, upstream), (source, target) = self._sockets, self.ends
+        downstream, upstream = self._sockets
+        source, target = self.ends
         proxy.limit(upstream)
         upstream.bind((address, 0))
         try:
@@ -124,6 +125,7 @@ class ProxyLink:
         late: asyncio.Task[None] | None = None
 
         async def deliver(data: bytes) -> bool:
+            """Pass on data or EOF, and return whether more can follow."""
             if not data:
                 self._task.cancel()
                 return False
@@ -160,11 +162,10 @@ class ProxyLink:
         """Wait while ``size`` bytes cross a route, without its added delay. Raises TimeoutError."""
         network = self._network
         left_s = network.settings.give_up_us / US_PER_S
-        while (source, target) in network.routes.blocked or not network.unpowered.isdisjoint(
-            self.ends
-        ):
+        while network.is_blocked(source, target):
             if left_s <= 0:
                 raise TimeoutError
             await network.wait_to_resend(source, target, min(retry_s, left_s))
-            retry_s, left_s = 2 * retry_s, left_s - retry_s
+            left_s -= retry_s
+            retry_s *= 2
         await asyncio.sleep(network.transit_us(source, target, size) / US_PER_S)

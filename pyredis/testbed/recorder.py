@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from itertools import groupby
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from pyredis.lab.checks.losses import ranges
 from pyredis.lab.clients.outages import Gap
@@ -43,6 +43,7 @@ _ANSWERS: Final = {
 }
 """For a decision that reacts to a message: the sender's decision."""
 _SENDERS: Final = "candidate candidate_id voter voter_id sender_id claimant_id leader".split()
+_SUSPICIONS: Final = ("MarkedSdown", "MarkedPfail", "LeaderMissed")
 _HEARD_AGAIN: Final = ("ClearedSdown", "PfailCleared", "FailCleared", "LeaderAccepted")
 _SERIES_US: Final = 1000 * US_PER_MS  # equal errors that are closer form one series
 _SAMPLES_MAX: Final = 3000  # state changes; beyond that, old samples are thinned out
@@ -59,9 +60,21 @@ class _Streak:
     from_us: int
     until_us: int
 
+    def is_continued_by(self, server: str, number: int, now_us: int) -> bool:
+        is_steady = now_us - self.until_us < SHORTEST_US
+        return is_steady and server == self.server and number == self.last + 1
+
     def time_of(self, number: int) -> int:
+        """Estimate when a write of this streak was acknowledged."""
         share = (number - self.first) / max(1, self.last - self.first)
         return self.from_us + round(share * (self.until_us - self.from_us))
+
+
+class _LostWrite(NamedTuple):
+    number: int
+    time_us: int
+    acknowledged_by: str
+    missing_on: str
 
 
 @dataclass
@@ -74,6 +87,15 @@ class ClientHistory:
     lost: dict[int, str] = field(default_factory=dict)  # by number: the primary that lacked it
     outages: list[Outage] = field(default_factory=list)  # those that are over
     streaks: list[_Streak] = field(default_factory=list)
+
+    def lost_writes(self) -> Iterator[_LostWrite]:
+        """Yield the lost writes in order, each with its acknowledgement."""
+        streaks = iter(self.streaks)
+        streak = None
+        for number, missing_on in sorted(self.lost.items()):
+            while streak is None or streak.last < number:
+                streak = next(streaks)
+            yield _LostWrite(number, streak.time_of(number), streak.server, missing_on)
 
     def gap(self, now_us: int, after: str = "") -> Gap | None:
         """Return the time since its next write was due, if that counts as an outage."""
@@ -91,7 +113,8 @@ class LiveRecorder(StoryBuilder):
         self.now_us = 0
         self.events = self._journal.events
         self.clients: dict[str, ClientHistory] = {}
-        self._title, self._nodes = title, list(nodes)
+        self._title = title
+        self._nodes = list(nodes)
         self._samples_max = _SAMPLES_MAX
         self._refused_us: dict[tuple[str, str, str], int] = {}  # by client, server and error code
 
@@ -155,7 +178,8 @@ class LiveRecorder(StoryBuilder):
 
     def _thin_out(self) -> None:
         """In the older half of the states, merge every second sample into its node's next one."""
-        half, kept = len(self._changes) // 2, []
+        half = len(self._changes) // 2
+        kept = []
         samples: dict[str, StateChange] = {}  # by node: one that waits for the next change
         for change in self._changes[:half]:
             if earlier := samples.pop(change["node"], None):
@@ -172,7 +196,8 @@ class LiveRecorder(StoryBuilder):
     def _on_load(self, name: str, load: Load | None) -> None:
         if load is not None:
             client = self.clients.setdefault(name, ClientHistory(load, None))
-            client.load, client.due_us = load, client.due_us or self.now_us
+            client.load = load
+            client.due_us = client.due_us or self.now_us
         elif name in self.clients:
             client = self.clients[name]
             client.outages += self._outage(client, client.gap(self.now_us))
@@ -189,11 +214,11 @@ class LiveRecorder(StoryBuilder):
             self._journal.add("message", server, text, cause=None, major=True, **keys)
 
     def _on_ack(self, client: ClientHistory, number: int, server: str) -> None:
-        now_us, last = self.now_us, client.streaks[-1] if client.streaks else None
+        now_us = self.now_us
         client.outages += self._outage(client, client.gap(now_us, server))
-        is_steady = last is not None and now_us - last.until_us < SHORTEST_US
-        if last is not None and is_steady and (last.server, last.last + 1) == (server, number):
-            last.last, last.until_us = number, now_us
+        if client.streaks and client.streaks[-1].is_continued_by(server, number, now_us):
+            client.streaks[-1].last = number
+            client.streaks[-1].until_us = now_us
         else:
             client.streaks.append(_Streak(server, number, number, now_us, now_us))
         client.acknowledged += 1
@@ -209,21 +234,19 @@ class LiveRecorder(StoryBuilder):
     def _losses(self) -> Iterator[Loss]:
         """Yield the lost writes, in series that one server has acknowledged."""
         for name, client in self.clients.items():
-            streaks = iter(client.streaks)
-            found, streak = [], None
-            for number, lacking in sorted(client.lost.items()):
-                while streak is None or streak.last < number:
-                    streak = next(streaks)
-                found.append((streak.server, lacking, number, streak.time_of(number)))
-            for (server, _), group in groupby(found, lambda each: each[:2]):
-                *_, numbers, times = zip(*group, strict=True)
+            series = groupby(
+                client.lost_writes(), lambda each: (each.acknowledged_by, each.missing_on)
+            )
+            for (server, _), group in series:
+                writes = list(group)
+                numbers = [each.number for each in writes]
                 yield {
                     "client": name,
                     "count": len(numbers),
                     "ranges": [[*each] for each in ranges(numbers)],
                     "node": server,
-                    "from": times[0],
-                    "until": times[-1],
+                    "from": writes[0].time_us,
+                    "until": writes[-1].time_us,
                     "reached": None,
                 }
 
@@ -231,35 +254,29 @@ class LiveRecorder(StoryBuilder):
 
     def last_failover(self) -> list[str]:
         """Return lines on the phases of the last failover, and on the outages that include it."""
-
-        def last(rules: str, events: list[Event]) -> Event | None:
-            return next((each for each in events[::-1] if each.get("rule") in rules.split()), None)
-
         is_raft = self._kind == "raft"
-        promotions = "Elected" if is_raft else "ReplicaPromoted ElectionWon"
-        if (end := last(promotions, self.events)) is None:
+        promotions = {"Elected"} if is_raft else {"ReplicaPromoted", "ElectionWon"}
+        if (end := _last_decision(promotions, self.events)) is None:
             return []
         events = self.events[: end["id"] + 1]
         own = [each for each in events if each["node"] == end["node"]]
-        start = last("ElectionStarted", own) or end
+        start = _last_decision({"ElectionStarted"}, own) or end
         new = end["numbers"].get("replica", end["node"])
         old = start["numbers"].get("primary") or start["numbers"].get("primary_id")
-        if is_raft and (previous := last(promotions, events[:-1])):  # Its candidates name nobody.
+        # A candidate of Raft does not name the leader that it replaces.
+        if is_raft and (previous := _last_decision(promotions, events[:-1])):
             old = previous["node"]
         if old in (None, new):
             return []
         unit = "term" if is_raft else "epoch"
-        start_us, since = start["time"], "its election began"
-        for event in events[::-1]:
-            rule, numbers = event.get("rule"), event.get("numbers", {})
-            subject = numbers.get("member") or numbers.get("node_id") or numbers.get("leader")
-            if rule in _HEARD_AGAIN and subject == old:
-                break
-            if rule in ("MarkedSdown", "MarkedPfail", "LeaderMissed") and subject == old:
-                start_us = event["time"] - numbers["silence_ms"] * US_PER_MS
-                since = f"{old} stopped answering"
+        start_us = _silent_since_us(old, events)
+        since = f"{old} stopped answering"
+        if start_us is None:
+            start_us = start["time"]
+            since = "its election began"
         recent = [each for each in events if each["time"] >= start_us]
-        phases, from_us = [], start_us
+        phases = []
+        from_us = start_us
         for event in milestones(recent, old, end["numbers"].get("group", "")):
             phases.append(f"{event['phase']} {duration(event['time'] - from_us)}")
             from_us = event["time"]
@@ -305,3 +322,22 @@ class LiveRecorder(StoryBuilder):
         }
         story["summary"] = summarize(story)
         return story
+
+
+def _last_decision(rules: set[str], events: list[Event]) -> Event | None:
+    return next((each for each in reversed(events) if each.get("rule") in rules), None)
+
+
+def _silent_since_us(node: str, events: list[Event]) -> int | None:
+    """Return when a node's last silence began; None if no other node has noticed one."""
+    since_us = None
+    for event in reversed(events):
+        numbers = event.get("numbers", {})
+        subject = numbers.get("member") or numbers.get("node_id") or numbers.get("leader")
+        if subject != node:
+            continue
+        if event.get("rule") in _HEARD_AGAIN:
+            break
+        if event.get("rule") in _SUSPICIONS:
+            since_us = event["time"] - numbers["silence_ms"] * US_PER_MS
+    return since_us

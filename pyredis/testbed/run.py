@@ -53,7 +53,7 @@ from pyredis.testbed.actions import POLL_S, Operator
 from pyredis.testbed.addresses import HOSTS_MAX, PORT
 from pyredis.testbed.group import exit_reason
 from pyredis.testbed.ledgers import lost_writes
-from pyredis.testbed.servers import Servers
+from pyredis.testbed.servers import Servers, Stage
 from pyredis.testbed.world import RealWorld
 
 _SIMULATOR_COUNTERS: Final = ("unexplained-writes", "unavailable-writes", "split-writes")
@@ -145,7 +145,7 @@ class RealRun(Servers):
             )
         )
 
-    def run(self, has_probes: bool = False) -> Outcome:
+    def run(self, *, has_probes: bool = False) -> Outcome:
         """Run the scenario to its end, or to the first violation. Raises StartError, OSError."""
         with contextlib.closing(self):
             with self.world.stopped():
@@ -153,7 +153,7 @@ class RealRun(Servers):
                     configure_network(self.network.settings, setting)
                 for name in self.scenario.servers:
                     program = self._setup.programs.get(name)
-                    self.add_server(name, program, has_probes and not program)
+                    self.add_server(name, program, has_probe=has_probes and not program)
                 self._show_progress()
                 self.start(self._absent)
                 self._start_clients()
@@ -186,7 +186,7 @@ class RealRun(Servers):
         if members and not self._absent:
             if why := self._await(lambda: disagreement(self, members), START_S):
                 raise StartError(f"the cluster did not form: {why}")
-        elif self.scenario.sentinels and stage == 1:
+        elif self.scenario.sentinels and stage == Stage.REPLICAS:
             # A Sentinel looks for new replicas only every ten seconds.
             self._await(self._unconnected, _HANDSHAKE_S)
         elif self.scenario.is_raft and not self._absent:
@@ -207,7 +207,8 @@ class RealRun(Servers):
         return "unconnected" if listed < sum(map(self.is_up, self.scenario.replicas)) else ""
 
     def _start_clients(self) -> None:
-        world, network = cast(World, self.world), cast(SimNetwork, self.network)
+        world = cast(World, self.world)
+        network = cast(SimNetwork, self.network)
         for load in self.scenario.loads:
             make = KINDS[self.kind].client if load.uses_discovery else SimClient
             self.clients.append(make(world, network, self._trace, load, PORT, self, self.history))
@@ -218,6 +219,7 @@ class RealRun(Servers):
     def _run_timeline(self) -> None:
         """Advance through the scenario; at each time, run the steps, then check conditions."""
         end_us = self.scenario.end_us
+        # The run also halts where an expectation begins or ends, even if no step is due there.
         spans = [_span(each) for each in self._undecided if each.time_us is not None]
         steps: dict[int, list[Step]] = {at: [] for at in itertools.chain([end_us], *spans)}
         for step in self.scenario.steps:
@@ -231,12 +233,10 @@ class RealRun(Servers):
             self._run_steps(steps[time_us])
             self._check(time_us, next_us)
         self.world.next_step_us = NEVER_US
-        last, self._undecided = self._undecided, []
-        while last and self._outcome.succeeded:
-            each = last.pop(0)
+        while self._undecided and self._outcome.succeeded:
+            each = self._undecided.pop(0)
             self._await(partial(self._failure_reason, each), (each.within_us or 0) / US_PER_S)
             self._decide(each)
-        self._undecided = last
 
     def _advance_to(self, time_us: int) -> bool:
         """Wait until ``time_us`` while checking conditions. Return False if the run ends first."""
@@ -339,7 +339,8 @@ class RealRun(Servers):
         for each in list(self._undecided):
             if each.time_us is None or each.time_us > time_us or not self._outcome.succeeded:
                 continue
-            is_decided = time_us >= _span(each)[1]
+            _, deadline_us = _span(each)
+            is_decided = time_us >= deadline_us
             if each.until_us is not None:
                 if reason := self._failure_reason(each):
                     self._fail(each, reason)
@@ -355,22 +356,27 @@ class RealRun(Servers):
         return check_condition(each.condition, self)
 
     def _decide(self, each: Expectation, next_us: int = 0) -> None:
-        """Record whether an expectation has passed or failed, at its deadline plus a
-        grace period. The clock may run until ``next_us`` meanwhile.
+        """Decide an expectation whose deadline has come. One that fails gets a grace period.
+
+        With ``Setup.keeps_time``, the clock runs during that period until ``next_us``. For the rest
+        of the period it is stopped.
         """
-        due_s, reason = self.loop.time(), self._failure_reason(each)
+        due_s = self.loop.time()
+        reason = self._failure_reason(each)
         if not reason:
             return
-        patience_s, current = self._setup.patience_s, partial(self._failure_reason, each)
-        running_s = min(patience_s, (next_us - self.world.now_us) / US_PER_S)
-        if not self._setup.keeps_time or running_s <= 0:
-            running_s = 0
-        else:
+        current_reason = partial(self._failure_reason, each)
+        left_s = self._setup.patience_s
+        running_s = min(left_s, (next_us - self.world.now_us) / US_PER_S)
+        holds = False
+        if self._setup.keeps_time and running_s > 0:
             self.world.next_step_us = next_us
-        if not running_s or self._await(current, running_s):
+            holds = not self._await(current_reason, running_s)
+            left_s -= running_s
+        if not holds:
             with self.world.stopped():
                 stopped_s = self.loop.time()
-                if patience_s == running_s or self._await(current, patience_s - running_s):
+                if not left_s or self._await(current_reason, left_s):
                     self._fail(each, reason)
                 length_us = round((self.loop.time() - stopped_s) * US_PER_S)
                 self.stops.append((self.world.now_us, length_us))
@@ -401,9 +407,7 @@ class RealRun(Servers):
     # The ``Observer`` interface, used by clients
 
     def mark(self, endpoint: Any) -> ReplyPosition:
-        """Return the name of the replying server and the time; a real server's offset is
-        unknown.
-        """
+        """Return the replying server and the time. The offset of a real server is unknown."""
         return ReplyPosition(endpoint.host.name, self.world.now_us, "", 0)
 
     def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
@@ -436,15 +440,15 @@ class RealRun(Servers):
             for each in self._undecided
         )
         exempt = self.scenario.exempt_from_final_checks()
-        for client in self.clients if outcome.succeeded else ():
-            if client.problem() and client.name not in exempt:
-                self._report("client", client.problem())
+        if outcome.succeeded:
+            for client in self.clients:
+                if client.problem() and client.name not in exempt:
+                    self._report("client", client.problem())
         for name, process in self.processes.items():
             if process.has_failed and name not in exempt:
                 self._report("down", f"{name} exited unexpectedly: {exit_reason(process)}")
-            if defects := [
-                line for line in process.read_log().splitlines() if "BUG REPORT:" in line
-            ]:
+            defects = [line for line in process.read_log().splitlines() if "BUG REPORT:" in line]
+            if defects:
                 self._report("defect", f"{name}: {defects[0]}")
         self.world.end()
         self.network.disconnect_clients()  # no write is acknowledged while the others are counted

@@ -5,6 +5,7 @@ from __future__ import annotations
 import tempfile
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
+from enum import IntEnum
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -32,6 +33,14 @@ _AS_REDIS: Final = (REDIS_RULES, "startup-guard no")
 """Lines that ask for what Redis does anyway, and with which it would not start."""
 
 
+class Stage(IntEnum):
+    """The order in which servers start, so that none takes a late start for a failure."""
+
+    PRIMARIES = 0
+    REPLICAS = 1
+    SENTINELS = 2
+
+
 class Servers(ObservedGroup):
     """A scenario's real server processes, and the proxies between them."""
 
@@ -54,9 +63,10 @@ class Servers(ObservedGroup):
 
     # Starting
 
-    def add_server(self, name: str, program: Sequence[str] | None, has_probe: bool) -> None:
+    def add_server(self, name: str, program: Sequence[str] | None, *, has_probe: bool) -> None:
         """Write the files of a server, which runs ``program`` or else pyredis. Raises OSError."""
-        scenario, is_sentinel = self.scenario, name in self.scenario.sentinels
+        scenario = self.scenario
+        is_sentinel = name in self.scenario.sentinels
         is_redis = not any("pyredis" in Path(word).name for word in program or PYREDIS)
         node = NodeSpec(
             tuple(program or PYREDIS),
@@ -65,14 +75,19 @@ class Servers(ObservedGroup):
             tuple(each for each in self._directives(name) if not (is_redis and each in _AS_REDIS)),
             name=name,
             is_sentinel=is_sentinel,
-            stage=2 if is_sentinel else int(name in scenario.replicas),  # no start is a failure
+            stage=self._stage_of(name),
             # Redis 7.0 takes a shard ID for a host name.
             nodes_conf=initial_nodes_conf(
                 scenario.shards, name, self._seed, self.ip_and_port, with_shard_ids=not program
             ),
         )
         on_line = partial(self.network.note, "log", name)
-        self.add(node, has_probe, partial(ServerProcess, self.loop, on_line))
+        self.add(node, has_probe=has_probe, make=partial(ServerProcess, self.loop, on_line))
+
+    def _stage_of(self, name: str) -> Stage:
+        if name in self.scenario.sentinels:
+            return Stage.SENTINELS
+        return Stage.REPLICAS if name in self.scenario.replicas else Stage.PRIMARIES
 
     def _directives(self, name: str) -> list[str]:
         host = self.network.host(name)
@@ -149,7 +164,9 @@ class Servers(ObservedGroup):
         return found
 
     def _resolve(self, line: str) -> str:
-        for name in self.scenario.servers if "{" in line else ():
+        if "{" not in line:
+            return line
+        for name in self.scenario.servers:
             address = self.network.host(name).address
             line = line.replace(f"{{{name}}}", f"{address} {PORT}")
             line = line.replace(f"{{{name}.host}}", address).replace(f"{{{name}.ip}}", address)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import bisect
 from collections.abc import Iterator
+from typing import NamedTuple
 
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.story.phases import SHORTEST_US
@@ -25,34 +26,43 @@ from pyredis.testbed.recorder import LiveRecorder
 from pyredis.testbed.run import NO_PRIMARY, RealRun, Setup
 
 
+class _Mark(NamedTuple):
+    """Simultaneous readings of the hub's clock and the scenario's."""
+
+    hub_us: int
+    scenario_us: int
+
+
 def record_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace) -> Recording:
     """Run a scenario as ``run_real`` does, and record its story."""
     run = RealRun(scenario, seed, setup, trace)
-    marks = [(0, 0)]  # simultaneous readings of the hub's and the scenario's clock
+    marks = [_Mark(0, 0)]
 
     def mark(time_us: int) -> None:
-        marks.append((run.hub.now_us, max(time_us, marks[-1][1])))
+        marks.append(_Mark(run.hub.now_us, max(time_us, marks[-1].scenario_us)))
 
     readers = {name: LogReader(run.hub.names) for name in setup.programs}
 
     def observe(record: Record) -> None:
-        time_us, kind, *fields = record
-        if kind == "refused":
-            run.hub.report("refusal", fields[0], server=fields[1], error=fields[2])
-        elif kind == "log" and fields[0] in readers:
-            for what, data in readers[fields[0]].reports(fields[1]):
-                run.hub.report(what, fields[0], **data)
+        time_us, *fields = record
+        match fields:
+            case ["refused", client, server, error]:
+                run.hub.report("refusal", client, server=server, error=error)
+            case ["log", server, line] if server in readers:
+                for kind, data in readers[server].reports(line):
+                    run.hub.report(kind, server, **data)
         mark(time_us)
 
     trace.observers.append(observe)
     outcome = run.run(has_probes=True)
     mark(0)  # so that the last reports have a mark after them, too
-    reports = [*_in_scenario_time(run.hub.take(is_final=True)[0], marks)]
+    hub_reports, _ = run.hub.take(is_final=True)
+    reports = list(_in_scenario_time(hub_reports, marks))
     for client in run.clients:
         for each in client.served:
             reports.append(Report(each.time_us, "state", client.name, {"server": each.node}))
     recorder = LiveRecorder("", scenario.kind, ())
-    recorder.advance(sorted(reports, key=lambda each: each.time_us), marks[-1][1])
+    recorder.advance(sorted(reports, key=lambda each: each.time_us), marks[-1].scenario_us)
     for violation in outcome.violations:
         recorder.add_violation(violation.kind, violation.text)
     story = finished_story(recorder.story(), outcome, run.clients)
@@ -69,14 +79,16 @@ def record_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace) -> Re
     return Recording(outcome, story)
 
 
-def _in_scenario_time(reports: list[Report], marks: list[tuple[int, int]]) -> Iterator[Report]:
+def _in_scenario_time(reports: list[Report], marks: list[_Mark]) -> Iterator[Report]:
     """Yield the hub's reports up to the last mark, with the times of the scenario."""
     for report in reports:
-        at = bisect.bisect(marks, report.time_us, key=lambda mark: mark[0])
+        at = bisect.bisect(marks, report.time_us, key=lambda mark: mark.hub_us)
         if at == len(marks):
             return
-        (hub_us, own_us), (_, next_us) = marks[max(0, at - 1)], marks[at]
-        time_us, data = min(own_us + report.time_us - hub_us, next_us), report.data
+        before = marks[max(0, at - 1)]
+        elapsed_us = report.time_us - before.hub_us
+        time_us = min(before.scenario_us + elapsed_us, marks[at].scenario_us)
+        data = report.data
         if report.kind == "state" and (timer := data.get("deadline")):
             shift_us = time_us - report.time_us
             data["deadline"] = timer | {key: timer[key] + shift_us for key in ("since", "at")}

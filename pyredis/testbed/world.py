@@ -39,7 +39,8 @@ class RealWorld:
     @contextlib.contextmanager
     def stopped(self) -> Iterator[None]:
         """Stop the scenario's clock for the duration of a ``with`` block."""
-        before_us, now_us = self._stopped_us, self.now_us
+        before_us = self._stopped_us
+        now_us = self.now_us
         self._stopped_us = now_us
         try:
             yield
