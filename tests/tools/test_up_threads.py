@@ -122,11 +122,11 @@ def test_writer_of_a_cluster_follows_a_redirection_and_feels_the_network(rig: Ri
     ]
     node, writer._stopped = writer._server, SimpleNamespace(wait=rig.clock.sleep)
     rig.clock.elapsed_ms, rig.routes = 0, SimpleNamespace(delays=lambda *_: (0.5, 0.499))
-    writer._travel(node)
+    writer._await_round_trip(node)
     for back_s in (0.5, 9):
         rig.routes = SimpleNamespace(delays=lambda *_, back_s=back_s: (0.5, back_s))
         with pytest.raises(blocking.TransportError, match="node-3: timed out"):
-            writer._travel(node)
+            writer._await_round_trip(node)
     assert rig.clock.elapsed_ms == 2999
 
 

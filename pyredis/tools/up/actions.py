@@ -77,13 +77,15 @@ class Actions:
         """Call a function on the main thread, after the earlier ones."""
         if not self._group.is_ready:
             raise ToolError("The group is still starting")
-        self._queue.put((function, result := Future[str]()))
+        result = Future[str]()
+        self._queue.put((function, result))
         return result.result()
 
     # Parsing
 
     def _scope(self, source: str) -> Scope:
-        layout, scope = self._group.layout, Scope(source)
+        layout = self._group.layout
+        scope = Scope(source)
         scope.nodes = [node.name for node in layout.servers]
         scope.sentinels = [node.name for node in layout.sentinels]
         scope.loads = [Load(name, ()) for name in layout.clients]
@@ -96,7 +98,8 @@ class Actions:
 
     def _primary(self, slot: str | None) -> str:
         """Return the name of the running primary, or of the one that owns a slot."""
-        group, is_cluster = self._group, self._group.kind == "cluster"
+        group = self._group
+        is_cluster = self._group.kind == "cluster"
         if slot is not None and not is_cluster:
             raise ToolError("Only a cluster has slots")
         if slot is None and group.layout.shards > 1:
@@ -269,7 +272,7 @@ class Actions:
         for writer in writers:
             writer.start(rate)
         names = ", ".join(writer.name for writer in writers)
-        return f"{names} {'each write' if writers[1:] else 'writes'} {rate} times a second"
+        return f"{names} {'each write' if len(writers) > 1 else 'writes'} {rate} times a second"
 
 
 def _as_sets(words: list[str], names: Sequence[str]) -> list[str]:
@@ -278,7 +281,7 @@ def _as_sets(words: list[str], names: Sequence[str]) -> list[str]:
     for is_name, run in itertools.groupby(words, lambda word: word in names or "," in word):
         group = list(run)
         members = ",".join(group).strip("{}").replace(",", " ").split()
-        found += [f"{{{','.join(members)}}}"] if is_name and members[1:] else group
+        found += [f"{{{','.join(members)}}}"] if is_name and len(members) > 1 else group
     return found
 
 

@@ -20,7 +20,7 @@ def variables(layout: Layout) -> list[str]:
     login = layout.application_login
     values = {
         "REDIS_NODES": ",".join(node.endpoint for node in layout.servers),
-        "REDIS_SENTINELS": ",".join(node.endpoint for node in layout.guides),
+        "REDIS_SENTINELS": ",".join(node.endpoint for node in layout.discovery_nodes),
         "REDIS_USER": login.user,
         "REDIS_PASSWORD": login.password,
         "REDIS_CA": login.ca_file,
@@ -43,11 +43,11 @@ def _python(layout: Layout, primary: NodeSpec) -> Iterator[str]:
         yield f"    ssl=True, ssl_ca_certs={ca_file})"
     elif login.password:
         yield f"login = dict(password={login.password!r})"
-    if not layout.guides:
+    if not layout.discovery_nodes:
         name = "RedisCluster" if layout.kind == "cluster" else "redis.Redis"
         yield f'r = {name}("{primary.host}", {primary.port}, {options})'
         return
-    hosts = ", ".join(f'("{node.host}", {node.port})' for node in layout.guides)
+    hosts = ", ".join(f'("{node.host}", {node.port})' for node in layout.discovery_nodes)
     yield f"hosts = [{hosts}]"
     if login.password:
         yield "sentinel = Sentinel(hosts, sentinel_kwargs=login)"
@@ -57,38 +57,45 @@ def _python(layout: Layout, primary: NodeSpec) -> Iterator[str]:
 
 def _javascript(layout: Layout, primary: NodeSpec) -> Iterator[str]:
     login = layout.application_login
-    options = f", password: {json.dumps(login.password)}" if login.password else ""
     yield 'const Redis = require("ioredis")'
+    credentials = ""
     if login.tls:
-        options = ", username, password, tls: { ca }"
+        credentials = "username, password, tls: { ca }"
         yield f'const username = "{login.user}", password = "{login.password}"'
         yield f'const ca = require("fs").readFileSync({json.dumps(login.ca_file)})'
+    elif login.password:
+        credentials = f"password: {json.dumps(login.password)}"
     place = f'host: "{primary.host}", port: {primary.port}'
     if layout.kind == "node":
+        options = f", {credentials}" if credentials else ""
         yield f"const r = new Redis({{ {place}{options} }})"
     elif layout.kind == "cluster":
         gap = "\n  " if login.tls else " "
-        options = f",{gap}{{ redisOptions: {{{options[1:]} }} }}" if options else ""
+        options = f",{gap}{{ redisOptions: {{ {credentials} }} }}" if credentials else ""
         yield f"const r = new Redis.Cluster([{{ {place} }}]{options})"
     else:
-        yield from _sentinel_list(layout.guides)
+        yield from _sentinel_list(layout.discovery_nodes)
+        options = ""
         if login.tls:
             options = (
-                f",\n {options[1:]},\n  sentinelUsername: username, sentinelPassword: password,"
+                f",\n  {credentials},"
+                "\n  sentinelUsername: username, sentinelPassword: password,"
+                "\n  sentinelTLS: { ca }, enableTLSForSentinelMode: true"
             )
-            options += "\n  sentinelTLS: { ca }, enableTLSForSentinelMode: true"
         elif login.password:
-            options += f",\n  sentinelPassword: {json.dumps(login.password)}"
+            options = f", {credentials},\n  sentinelPassword: {json.dumps(login.password)}"
         yield f'const r = new Redis({{ sentinels, name: "{GROUP_NAME}"{options} }})'
 
 
 def _sentinel_list(sentinels: Sequence[NodeSpec]) -> Iterator[str]:
     first = sentinels[0]
     if all(node.port == first.port for node in sentinels):
-        name, values = "host", json.dumps([node.host for node in sentinels])
+        name = "host"
+        values = json.dumps([node.host for node in sentinels])
         place = f"host, port: {first.port}"
     else:
-        name, values = "port", json.dumps([node.port for node in sentinels])
+        name = "port"
+        values = json.dumps([node.port for node in sentinels])
         place = f'host: "{first.host}", port'
     yield f"const {name}s = {values}"
     yield f"const sentinels = {name}s.map({name} => ({{ {place} }}))"

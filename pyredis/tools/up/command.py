@@ -82,8 +82,8 @@ def main(arguments: Sequence[str], program: str) -> int:
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="replace")  # not every terminal has the marks
     words = list(arguments)
-    if words[:1] == ["--port"] and words[2:] and not words[2].startswith("-"):
-        words = [*words[2:], *words[:2]]
+    if words[:1] == ["--port"] and len(words) > 2 and not words[2].startswith("-"):
+        words = [*words[2:], *words[:2]]  # Move the option behind the verb.
     verb = words.pop(0) if words and not words[0].startswith("-") else ""
     if verb in KINDS:
         _start(f"{program} {verb}".rstrip(), verb, words)
@@ -114,7 +114,8 @@ def _control(program: str, verb: str, words: list[str]) -> None:
     if verb == "status":
         if words:
             raise ToolError(f"{program} status shows all nodes: remove {' '.join(words)}")
-        for home in [control.choose((), port)] if port else control.running():
+        homes = [control.choose((), port)] if port else control.running()
+        for home in homes:
             _print_status(home)
     elif verb == "env":
         if words:

@@ -18,7 +18,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import pyredis
 from pyredis.local import HOST, Process, StartError, free_port
@@ -31,7 +31,10 @@ from pyredis.tools.up.watch import SentinelStatus
 
 _PROGRAMS: Final = {"prometheus": "Prometheus", "haproxy": "HAProxy"}
 _USUAL_PORT: Final = Target().port
-_PROXY_PORT, _PROMETHEUS_PORT, _METRICS_PORT = 7379, 9090, 9121  # for a group on the usual port
+# These three are for a group on the usual port.
+_PROXY_PORT: Final = 7379
+_PROMETHEUS_PORT: Final = 9090
+_METRICS_PORT: Final = 9121
 _PERIOD_S: Final = 2  # of scrapes, and of the evaluation of rules
 _WAIT_S: Final = 20.0
 
@@ -43,12 +46,22 @@ def shipped(name: str) -> Path:
     return installed if installed.exists() else package.parent / "deploy" / name
 
 
+class _Alert(NamedTuple):
+    name: str
+    instance: str  # the node that it concerns, or ""
+
+    def __str__(self) -> str:
+        return f"{self.name} ({self.instance})" if self.instance else self.name
+
+
 class Companions:
     """The metrics ports of a group, and those of the two programs that are installed."""
 
     def __init__(self, group: WatchedGroup, home: Path, applications: Sequence[str]) -> None:
         """Prepare them before the group starts; ``applications`` get scraped. Raises OSError."""
-        self._group, self._home, self._applications = group, home, applications
+        self._group = group
+        self._home = home
+        self._applications = applications
         self._taken = {node.port for node in group.layout.nodes}
         self._metrics: dict[str, str] = {}  # the address for each node
         for index, node in enumerate(group.layout.nodes):
@@ -71,7 +84,7 @@ class Companions:
         """Start the programs once the group runs, and wait for them. Raises StartError."""
         if shutil.which("prometheus"):
             self._start_prometheus()
-        self._wait(self._is_whole)
+        self._wait(self._is_healthy)
         if shutil.which("haproxy"):
             self._start_proxy()
         for process in self.processes.values():
@@ -114,7 +127,7 @@ class Companions:
             return self._proxy_knows_roles()
         return is_listening(Target(HOST, self._prometheus_port))
 
-    def _is_whole(self) -> bool:
+    def _is_healthy(self) -> bool:
         """Return whether all replicas are connected, and primaries and Sentinels know it."""
         if any(isinstance(e, SentinelStatus) and e.down for e in self._group.seen.values()):
             return False
@@ -167,12 +180,14 @@ class Companions:
         text = re.sub(r"check inter \w+", f"check inter 1s {tls}", text)
         # This number of connections fits the smallest usual limit on open files.
         text = re.sub(r"maxconn \d+", "maxconn 400\n    stats socket unix@status", text)
-        options, secret = ("-db", "-f", "haproxy.cfg"), f"{login.user} {login.password}"
+        options = ("-db", "-f", "haproxy.cfg")
+        secret = f"{login.user} {login.password}"
         self._launch("haproxy", "haproxy.cfg", text, *options, REDISCLI_AUTH=secret)
 
     def _proxy_knows_roles(self) -> bool:
         """Return whether HAProxy's checks have found each role; at first it assumes all."""
-        layout, rows = self._group.layout, []
+        layout = self._group.layout
+        rows = []
         status = Target(unix_path=str(self.processes["haproxy"].folder / "status"))
         with contextlib.suppress(OSError), Connection(status) as connection:
             connection.socket.sendall(b"show stat\n")
@@ -203,8 +218,9 @@ class Companions:
 
     def _watch_forever(self) -> None:
         """Report the alerts that begin or end, and the programs that exit."""
-        group, running = self._group, dict(self.processes)
-        known: dict[tuple[str, str], str] = {}
+        group = self._group
+        running = dict(self.processes)
+        known: dict[_Alert, str] = {}
         while running:
             time.sleep(_PERIOD_S / 2)
             for name in [name for name, process in running.items() if not process.is_up]:
@@ -212,22 +228,24 @@ class Companions:
                 group.announce(Event(time.time(), name, "exited; its log ends:", details=details))
             with contextlib.suppress(OSError, ValueError, KeyError, http.client.HTTPException):
                 firing = self._firing() if "prometheus" in running else {}
-                for key in sorted(firing.keys() - known.keys()):
-                    group.announce(Event(time.time(), "alert", f"{key[0]} fires: {firing[key]}"))
-                for key in sorted(known.keys() - firing.keys()):
-                    group.announce(Event(time.time(), "alert", f"{_title(key)} has ended"))
-                known, group.alerts = firing, tuple(map(_title, sorted(firing)))
+                for alert in sorted(firing.keys() - known.keys()):
+                    group.announce(
+                        Event(time.time(), "alert", f"{alert.name} fires: {firing[alert]}")
+                    )
+                for alert in sorted(known.keys() - firing.keys()):
+                    group.announce(Event(time.time(), "alert", f"{alert} has ended"))
+                known = firing
+                group.alerts = tuple(map(str, sorted(firing)))
 
-    def _firing(self) -> dict[tuple[str, str], str]:
-        """Return the summary of each firing alert, by its name and the node that it concerns."""
+    def _firing(self) -> dict[_Alert, str]:
+        """Return the summary of each firing alert."""
         connection = http.client.HTTPConnection(HOST, self._prometheus_port, timeout=_PERIOD_S)
         with contextlib.closing(connection):
             connection.request("GET", "/api/v1/alerts")
             alerts = json.load(connection.getresponse())["data"]["alerts"]
-        firing = ((e["labels"], e["annotations"]) for e in alerts if e["state"] == "firing")
-        return {(at["alertname"], at.get("instance", "")): text["summary"] for at, text in firing}
-
-
-def _title(key: tuple[str, str]) -> str:
-    name, instance = key
-    return f"{name} ({instance})" if instance else name
+        summaries = {}
+        for each in alerts:
+            if each["state"] == "firing":
+                alert = _Alert(each["labels"]["alertname"], each["labels"].get("instance", ""))
+                summaries[alert] = each["annotations"]["summary"]
+        return summaries

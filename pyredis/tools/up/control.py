@@ -15,7 +15,7 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any, Final, TypedDict
+from typing import Any, Final, NamedTuple, TypedDict
 
 from pyredis.base.system import private_socket
 from pyredis.tools.console import ToolError, reason
@@ -31,6 +31,15 @@ class StoppedError(ToolError):
 
     def __init__(self) -> None:
         super().__init__("The group has stopped")
+
+
+class _NodeEntry(NamedTuple):
+    """An element of ``Description.nodes``, which JSON has turned into a list."""
+
+    name: str
+    host: str
+    port: int
+    run_id: str
 
 
 class Description(TypedDict):
@@ -127,18 +136,20 @@ def choose(words: Iterable[str], port: int = 0) -> Path:
     homes = running()
     if len(homes) == 1 and not port:
         return homes[0]
-    groups = {home: describe(home)["nodes"] for home in homes}
+    groups = {home: [_NodeEntry(*each) for each in describe(home)["nodes"]] for home in homes}
     named = set(re.split("[ ,{}]", " ".join(words)))
-    by_port = [home for home, nodes in groups.items() if any(port == each[2] for each in nodes)]
+
+    def groups_with(is_wanted: Callable[[_NodeEntry], bool]) -> list[Path]:
+        return [home for home, nodes in groups.items() if any(map(is_wanted, nodes))]
+
+    by_port = groups_with(lambda node: node.port == port)
     if port and not by_port:
         raise ToolError(f"No group is running on port {port}")
-    by_address = [
-        home for home, nodes in groups.items() if named & {f"{n[1]}:{n[2]}" for n in nodes}
-    ]
-    by_name = [home for home, nodes in groups.items() if named & {each[0] for each in nodes}]
+    by_address = groups_with(lambda node: f"{node.host}:{node.port}" in named)
+    by_name = groups_with(lambda node: node.name in named)
     found = by_port or by_address or by_name or homes
     if len(found) > 1:
-        ports = sorted(groups[home][0][2] for home in found)
+        ports = sorted(groups[home][0].port for home in found)
         choices = " or ".join(f"--port {each}" for each in ports)
         raise ToolError(f"Several groups are running; add {choices}")
     return found[0]

@@ -25,7 +25,10 @@ STEPS: Final = re.compile(
 _INSTANCE: Final = re.compile(r"(?:master|slave|sentinel) \S+ (\S+) (\d+)(?: @ \S+ \S+ \d+)? ?(.*)")
 _SWITCH: Final = re.compile(r"\S+ (\S+) (\d+) (\S+) (\d+)")
 _VOTE: Final = re.compile(r"([0-9a-f]{40}) (\d+)")
-_PFAIL, _FAIL, _BACK = "is suspected (PFAIL)", "has failed (FAIL)", "is back"
+_PFAIL: Final = "is suspected (PFAIL)"
+_FAIL: Final = "has failed (FAIL)"
+_BACK: Final = "is back"
+_SUMMARIZED_MIN: Final = 3  # Fewer similar events are shown one by one.
 _DECISIONS: Final = {
     "MarkedPfail": ("node_id", _PFAIL),
     "MarkedFail": ("node_id", _FAIL + ", quorum {reports}/{needed}"),
@@ -78,7 +81,9 @@ def of_sentinel(layout: Layout, at_s: float, by: str, channel: str, message: str
 
 def of_decision(at_s: float, decision: story.Event) -> Event | None:
     """Convert a cluster node's decision to an event; return None for an intermediate step."""
-    node, rule, numbers = decision["node"], decision.get("rule"), decision.get("numbers", {})
+    node = decision["node"]
+    rule = decision.get("rule")
+    numbers = decision.get("numbers", {})
     if rule == "ClusterStateChanged":
         return Event(at_s, "cluster", "is down" if numbers["reason"] else "is up", (node,))
     if rule not in _DECISIONS:
@@ -123,7 +128,9 @@ def of_flags(
     """
 
     def flag(member: ClusterStatus, address: str) -> str:
-        return _FAIL if address in member.failed else _PFAIL if address in member.down else _BACK
+        if address in member.failed:
+            return _FAIL
+        return _PFAIL if address in member.down else _BACK
 
     if old.member is not None and new.member is not None:
         for address in sorted({*old.member.down, *new.member.down}):
@@ -149,13 +156,15 @@ def merged(events: Iterable[Event]) -> list[Event]:
 def summarized(events: list[Event]) -> list[Event]:
     """Replace the events in which one node alone suspects, or reaches, many others by one event."""
     texts = {_PFAIL: "suspects {} nodes (PFAIL)", _BACK: "reaches {} nodes again"}
-    counts = Counter((e.text, e.by) for e in events if e.text in texts and not e.by[1:])
+    by_one = [each for each in events if each.text in texts and len(each.by) == 1]
+    counts = Counter((each.text, each.by) for each in by_one)
     found = []
+    done = set()
     for event in events:
         key = event.text, event.by
-        if counts.get(key, 1) in (1, 2):
+        if counts[key] < _SUMMARIZED_MIN:
             found.append(event)
-        elif counts[key]:
+        elif key not in done:
+            done.add(key)
             found.append(Event(event.at_s, event.by[0], texts[event.text].format(counts[key])))
-            counts[key] = 0
     return found

@@ -1,4 +1,4 @@
-"""The lab's group of real processes, with what the display needs: polled state, events, a story.
+"""A group of real processes, with what the display needs: polled state, events, a story.
 
 The main thread owns the group. The threads of requests only read its state and call ``step``.
 """
@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.scenario.actions.network import RouteChange
 from pyredis.lab.wording import counted, duration
+from pyredis.lab.world.world import US_PER_S
 from pyredis.local import NodeSpec, State
 from pyredis.testbed.group import ObservedGroup, exit_reason
 from pyredis.testbed.hub import RULES_VARIABLE, Report
@@ -59,9 +60,11 @@ class WatchedGroup(ObservedGroup):
         self._faults: list[tuple[str, RouteChange]] = []  # each with the user's own text
         self.alerts: tuple[str, ...] = ()  # those that Prometheus reports as firing
         self._ready_us: int | None = None
-        # A kept cluster may have been left incomplete, and must run so that it can be repaired.
-        # So must a group whose own rules elect no leader.
-        self._ready_limit_s = _RULES_READY_S if layout.rules else _KEPT_READY_S if keep else inf
+        self._ready_limit_s = inf
+        if layout.rules:  # They may elect no leader, and the user must be able to see why.
+            self._ready_limit_s = _RULES_READY_S
+        elif keep:  # A cluster may have been left incomplete, and must run to be repaired.
+            self._ready_limit_s = _KEPT_READY_S
         self._origin_s = 0.0  # the wall clock at time 0 of the story
         self._last_step: Event | None = None
         self._watch = Watch(layout, self._on_message)
@@ -109,8 +112,9 @@ class WatchedGroup(ObservedGroup):
             self._compare_clients()
         for report in reports:
             self._compare_roles(report)
-        for name in self.processes if self.layout.rules else ():
-            self._announce_defects(name)
+        if self.layout.rules:
+            for name in self.processes:
+                self._announce_defects(name)
 
     def take_events(self) -> list[Event]:
         """Return new events, after a short delay that lets several nodes' reports be merged."""
@@ -122,7 +126,8 @@ class WatchedGroup(ObservedGroup):
         if not ages_s or ages_s[0] < _REPORT_S + MERGE_S:
             return []
         count = sum(age_s >= _REPORT_S for age_s in ages_s)
-        found, self._new = self._new[:count], self._new[count:]
+        found = self._new[:count]
+        self._new = self._new[count:]
         return events.summarized(events.merged(found))
 
     def stop(self) -> None:
@@ -149,9 +154,15 @@ class WatchedGroup(ObservedGroup):
     def view(self) -> View:
         """The current state of all nodes, for display."""
         states = {name: process.state for name, process in self.processes.items()}
-        clients = dict(self._load)
-        notes = self.network, self._last_step, self.alerts
-        return View(self.layout, states, dict(self.seen), clients, *notes)
+        return View(
+            self.layout,
+            states,
+            seen=dict(self.seen),
+            clients=dict(self._load),
+            network=self.network,
+            last_step=self._last_step,
+            alerts=self.alerts,
+        )
 
     def primaries(self) -> list[NodeSpec]:
         """Return the running servers that are primaries."""
@@ -165,7 +176,8 @@ class WatchedGroup(ObservedGroup):
 
     def entry(self) -> NodeSpec:
         """Return the server to connect to: a primary if one runs, and the Sentinels' choice."""
-        view, primaries = self.view, self.primaries()
+        view = self.view
+        primaries = self.primaries()
         seen = map(view.now, self.layout.sentinels)
         named = [each.primary for each in seen if isinstance(each, SentinelStatus)]
         return max(
@@ -203,7 +215,8 @@ class WatchedGroup(ObservedGroup):
         assert self._last_step is not None
         self._faults.append((self._last_step.text, action))
         for fault in self._faults:
-            others, routes = [each for each in self._faults if each is not fault], Routes()
+            others = [each for each in self._faults if each is not fault]
+            routes = Routes()
             for _, other in others:
                 routes = routes.after(other)
             if routes == self.routes:  # it has been undone or replaced
@@ -216,11 +229,15 @@ class WatchedGroup(ObservedGroup):
 
     def cut(self, *names: str) -> None:
         """Reset the connections of one host, or those between two."""
-        one, others = names[0], names[1:] or (*self.processes, *self.layout.clients)
+        one = names[0]
+        others = names[1:] or (*self.processes, *self.layout.clients)
         self.hub.cut(one, others)
         for writer in self.writers:
-            for peer in others if writer.name == one else [one] if writer.name in others else []:
-                writer.cut(peer)
+            if writer.name == one:
+                for peer in others:
+                    writer.cut(peer)
+            elif writer.name in others:
+                writer.cut(one)
 
     def _on_exit(self, name: str, reason: str) -> None:
         super()._on_exit(name, reason)
@@ -274,7 +291,8 @@ class WatchedGroup(ObservedGroup):
 
     def _compare_polls(self, name: str, seen: ServerStatus) -> None:
         """Report the changes of a server without a probe."""
-        known, self._known[name] = self._known.get(name), seen
+        known = self._known.get(name)
+        self._known[name] = seen
         if known != seen:
             self.hub.report("state", name, **dict(_polled_state(self.layout, seen)))
         if known is not None and self.is_ready:
@@ -285,12 +303,13 @@ class WatchedGroup(ObservedGroup):
         if report.kind == "state" and report.node in self._servers:
             old = self._reported.setdefault(report.node, report.data)
             new = self._reported[report.node] = old | report.data
-            place = self._wall_s(report.time_us), report.node
+            at_s = self._wall_s(report.time_us)
             if self.layout.rules:  # They need not report any decision.
-                if (event := events.of_member(*place, new)) != events.of_member(*place, old):
+                event = events.of_member(at_s, report.node, new)
+                if event != events.of_member(at_s, report.node, old):
                     self._events.put(event)
             elif self.kind != "raft" and old["primary"] != new["primary"]:
-                self._events.put(events.of_role(*place, new))
+                self._events.put(events.of_role(at_s, report.node, new))
 
     def _compare_clients(self) -> None:
         now_us = self._recorder.now_us
@@ -299,14 +318,15 @@ class WatchedGroup(ObservedGroup):
                 continue
             gap = history.gap(now_us)
             new = ClientStatus(
-                0 if history.due_us is None else round(1e6 / history.load.interval_us),
-                history.acknowledged,
-                len(history.lost),
-                tuple(each["until"] - each["from"] for each in history.outages),
-                0 if gap is None else now_us - gap.start_us,
-                writer.error,
+                rate=0 if history.due_us is None else round(US_PER_S / history.load.interval_us),
+                acknowledged=history.acknowledged,
+                lost=len(history.lost),
+                outages_us=tuple(each["until"] - each["from"] for each in history.outages),
+                waiting_us=0 if gap is None else now_us - gap.start_us,
+                error=writer.error,
             )
-            old, self._load[writer.name] = self._load.get(writer.name, ClientStatus()), new
+            old = self._load.get(writer.name, ClientStatus())
+            self._load[writer.name] = new
             for outage in history.outages[len(old.outages_us) :]:
                 text = f"had no service for {duration(outage['until'] - outage['from'])}"
                 self._events.put(Event(self._wall_s(outage["until"]), writer.name, text))
@@ -330,12 +350,12 @@ class WatchedGroup(ObservedGroup):
 
     def _wall_s(self, time_us: int) -> float:
         """Convert a time of the story to one of the wall clock."""
-        origin_s = time.time() - self.hub.now_us / 1e6
+        origin_s = time.time() - self.hub.now_us / US_PER_S
         # The two clocks are not read at the same instant, and that jitter would reorder events. So
         # the origin moves only when the wall clock is set or the machine has slept.
         if abs(origin_s - self._origin_s) > CLOCK_STEP_S:
             self._origin_s = origin_s
-        return self._origin_s + time_us / 1e6
+        return self._origin_s + time_us / US_PER_S
 
 
 def _lacks_link(seen: Observation) -> bool:

@@ -50,7 +50,7 @@ class Layout(NamedTuple):
         return [node for node in self.nodes if node.is_sentinel]
 
     @property
-    def guides(self) -> list[NodeSpec]:
+    def discovery_nodes(self) -> list[NodeSpec]:
         """The nodes that clients ask for the primary with the commands of Sentinel, if any."""
         return self.servers if self.kind == "raft" else self.sentinels
 
@@ -163,7 +163,10 @@ def address_in_use(group: Layout) -> str:
     Raises ToolError if there is no permission to listen on one.
     """
     for node in group.nodes:
-        for port in (node.port, node.port + BUS_PORT_OFFSET) if node.nodes_conf else (node.port,):
+        ports = [node.port]
+        if node.nodes_conf:
+            ports.append(node.port + BUS_PORT_OFFSET)
+        for port in ports:
             if _is_in_use(node.host, port):
                 return f"{node.host}:{port}"
     return ""

@@ -44,7 +44,9 @@ class Writer:
         """Prepare a client. ``slot`` is that of its ledger in a cluster."""
         self.name = name
         self.error = ""  # why its last write has failed
-        self._layout, self._hub, self._slot = layout, hub, slot
+        self._layout = layout
+        self._hub = hub
+        self._slot = slot
         self._candidates = itertools.cycle(layout.sentinels or layout.servers)
         self._candidate = next(self._candidates)  # the node that it asks first
         self._client: Client | None = None
@@ -52,7 +54,7 @@ class Writer:
         self._ledger = ""
         self._number: int | None = None  # of the next write
         self._acknowledged = bytearray()  # in the format of the ledger
-        self._missing = 0
+        self._missing = 0  # the bits that the ledger lacked at the last comparison
         self._check_s = 0.0  # when the ledger is compared next
         self._is_cut = False
         self._stopped = threading.Event()
@@ -66,7 +68,8 @@ class Writer:
     def start(self, rate: int) -> None:
         """Begin to send ``rate`` writes a second, or change the rate."""
         self.stop()
-        layout, slot = self._layout, self._slot
+        layout = self._layout
+        slot = self._slot
         self._ledger = "ledger" if slot is None else f"ledger:{{{tag_of(slot).decode()}}}"
         load = Load(
             self.name,
@@ -112,14 +115,16 @@ class Writer:
             self._disconnect()
         if self._client is None:
             self._server = self._find_primary()
-            self._client, self._check_s = Client(self._server.target, TIMEOUT_S), 0.0
-        self._travel(self._server)
+            self._client = Client(self._server.target, TIMEOUT_S)
+            self._check_s = 0.0
+        self._await_round_trip(self._server)
         if self._number is None:  # with --keep, the ledger has the bits of earlier runs
             length = self._client.request("STRLEN", self._ledger)
             if isinstance(length, Failure):
                 return self._refused(length)
             self._number = 8 * length
-        number, self._number = self._number, self._number + 1
+        number = self._number
+        self._number += 1
         check = [("GET", self._ledger)] if time.monotonic() >= self._check_s else []
         reply, *found = self._client.pipeline([("SETBIT", self._ledger, number, 1), *check])
         if isinstance(reply, Failure):
@@ -141,8 +146,8 @@ class Writer:
 
     def _find_primary(self) -> NodeSpec:
         """Return the server to connect to. Raises ClientError."""
-        self._travel(self._candidate)
-        if not self._layout.guides:
+        self._await_round_trip(self._candidate)
+        if not self._layout.discovery_nodes:
             return self._candidate  # in a cluster, it redirects the client
         with Client(self._candidate.target, TIMEOUT_S) as sentinel:
             address = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP_NAME)
@@ -154,7 +159,7 @@ class Writer:
                 return node
         raise ClientError(f"{self._candidate.name} names no server of this group")
 
-    def _travel(self, node: NodeSpec) -> None:
+    def _await_round_trip(self, node: NodeSpec) -> None:
         """Wait as long as a round trip to a node takes. Raises TransportError if it times out."""
         delay_s = sum(self._hub.routes.delays(self.name, node.name))
         if delay_s:
@@ -170,11 +175,12 @@ class Writer:
         missing = int.from_bytes(self._acknowledged, "little") & ~int.from_bytes(ledger, "little")
         if missing != self._missing:
             self._missing = missing
-            bits = f"{int.from_bytes(missing.to_bytes(size, 'little')):0{8 * size}b}"
+            bits = "".join(f"{byte:08b}" for byte in missing.to_bytes(size, "little"))
             numbers = [match.start() for match in re.finditer("1", bits)]
             self._hub.report("lost", self.name, numbers=numbers, server=self._server.name)
 
     def _disconnect(self) -> None:
         if self._client is not None:
             self._client.close()
-        self._client, self._is_cut = None, False
+        self._client = None
+        self._is_cut = False

@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import difflib
 import os
 import re
 import shlex
 import shutil
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, NoReturn
 
 from pyredis.config.config import Config
 from pyredis.config.kinds import ConfigError, quoted
 from pyredis.config.table import BY_NAME
 from pyredis.lab.scenario.tokenizer import parse_time
+from pyredis.lab.world.world import US_PER_MS
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.tools.console import ToolError
 from pyredis.tools.up.layout import PORT_MAX, Layout, clustered, monitored, raft, single
@@ -52,11 +54,13 @@ class Option(NamedTuple):
 
     def parse(self, text: str) -> int:
         """Return the value of an argument. Raises ArgumentTypeError."""
-        try:
-            value = parse_time(text) // 1000 if self.is_time else int(_NUMBER.findall(text)[0])
-        except (ValueError, IndexError):
-            value = -1
-        if self.low <= value <= self.high and (self.is_time or _NUMBER.fullmatch(text)):
+        value = None
+        if self.is_time:
+            with contextlib.suppress(ValueError):
+                value = parse_time(text) // US_PER_MS
+        elif _NUMBER.fullmatch(text):
+            value = int(text)
+        if value is not None and self.low <= value <= self.high:
             return value
         number = f"a number from {self.low} to {self.high}"
         expected = "a time such as 2s or 500ms" if self.is_time else number
@@ -92,6 +96,7 @@ KINDS: Final[dict[str, dict[str, Option]]] = {
         "election-timeout": _time(1000, "least time without a leader until an election"),
     },
 }
+"""The numeric options of each kind of group. The kind "" is a standalone node."""
 
 
 class Arguments(argparse.ArgumentParser):
@@ -102,52 +107,74 @@ class Arguments(argparse.ArgumentParser):
         raise ToolError(f"{self.prog}: {message}")
 
 
+class Directive(NamedTuple):
+    """A line of redis.conf, given as ``--NAME VALUE ...``."""
+
+    name: str
+    values: list[str]
+
+
 class Description(NamedTuple):
     """Everything that determines the nodes of a group and their files."""
 
     kind: str  # a key of ``KINDS``
-    numbers: Mapping[str, int]
-    directives: tuple[tuple[str, ...], ...]  # each is a name with its arguments
+    numbers: Mapping[str, int]  # by option; without those that have no value
+    directives: Sequence[Directive]
     server: str  # the program of the data servers; "" for pyredis
     is_production: bool = False
 
     def layout(self) -> Layout:
         """Return the group's layout. Raises ToolError."""
-        numbers = self.numbers
-        lines = [" ".join([name, *map(quoted, words)]) for name, *words in self.directives]
-        password = {name: words[0] for name, *words in self.directives}.get("requirepass", "")
-        if not self.kind:
-            layout = single(numbers["port"])
-        elif self.kind == "cluster":
-            layout = clustered(*numbers.values())
-        elif self.kind == "raft":
-            layout = raft(*numbers.values())
+        layout = self._default_layout()
+        if self.kind == "raft":
             _check_member(layout.nodes[0].directives, self.directives)
-        else:
-            count = numbers["sentinels"]
-            quorum = numbers.get("quorum", count // 2 + 1)
-            if quorum > count:
-                raise ToolError(f"A quorum of {quorum} needs --sentinels {quorum} or more")
-            rest = [
-                numbers.get(name, 0)
-                for name in ("down-after", "failover-timeout", "parallel-syncs")
-            ]
-            layout = monitored(numbers["port"], numbers["replicas"], count, quorum, *rest)
         if self.server:
             if (path := shutil.which(self.server)) is None:
                 raise ToolError(f"Program not found: {self.server}")
             layout = layout.served_by((os.path.abspath(path),))
-        return layout.configured(lines, password)
+        lines = [" ".join([name, *map(quoted, values)]) for name, values in self.directives]
+        return layout.configured(lines, password=self.value_of("requirepass") or "")
+
+    def _default_layout(self) -> Layout:
+        """Return the layout that the numbers alone describe."""
+        numbers = self.numbers
+        port = numbers["port"]
+        if not self.kind:
+            return single(port)
+        if self.kind == "cluster":
+            return clustered(port, numbers["shards"], numbers["replicas"], numbers["node-timeout"])
+        if self.kind == "raft":
+            return raft(port, numbers["members"], numbers["election-timeout"])
+        sentinels = numbers["sentinels"]
+        quorum = numbers.get("quorum", sentinels // 2 + 1)
+        if quorum > sentinels:
+            raise ToolError(f"A quorum of {quorum} needs --sentinels {quorum} or more")
+        return monitored(
+            port,
+            replicas=numbers["replicas"],
+            sentinels=sentinels,
+            quorum=quorum,
+            down_after_ms=numbers["down-after"],
+            timeout_ms=numbers.get("failover-timeout", 0),
+            parallel_syncs=numbers.get("parallel-syncs", 0),
+        )
+
+    def value_of(self, name: str) -> str | None:
+        """Return the first value of the last directive with this name, if there is one."""
+        values = dict(self.directives).get(name)
+        return values[0] if values else None
 
     def command_line(self, program: str) -> str:
         """Return the command that starts this group, without the options that have defaults."""
         words = ["--server", self.server] if self.server else []
-        words += ["--production"] * self.is_production
+        if self.is_production:
+            words.append("--production")
         for name, value in self.numbers.items():
-            if value != (option := KINDS[self.kind][name]).default:
-                words += f"--{name}", option.show(value)
-        for name, *arguments in self.directives:
-            words += f"--{name}", *arguments
+            option = KINDS[self.kind][name]
+            if value != option.default:
+                words += [f"--{name}", option.show(value)]
+        for name, values in self.directives:
+            words += [f"--{name}", *values]
         return f"{program} {shlex.join(words)}".rstrip()
 
 
@@ -155,6 +182,21 @@ def parse(
     program: str, kind: str, words: Sequence[str], epilog: str
 ) -> tuple[Description, argparse.Namespace]:
     """Parse the arguments that start a group. Raises ToolError."""
+    parser = _make_parser(program, kind, epilog)
+    options, rest = parser.parse_known_args(list(_without_set(words)))
+    values = {name: getattr(options, name.replace("-", "_")) for name in KINDS[kind]}
+    numbers = {name: value for name, value in values.items() if value is not None}
+    directives = _directives(parser, rest)
+    for directive in directives:
+        _check_directive(parser, kind, directive, is_pyredis=not options.server)
+        if options.production and directive.name in _PRODUCTION_DIRECTIVES:
+            parser.error(f"--{directive.name} cannot be set here, since --production sets it")
+    group = Description(kind, numbers, directives, options.server, is_production=options.production)
+    _check_combination(parser, group, options)
+    return group, options
+
+
+def _make_parser(program: str, kind: str, epilog: str) -> Arguments:
     parser = Arguments(
         prog=program,
         usage="%(prog)s [OPTION ...] [--DIRECTIVE VALUE ...]",
@@ -162,11 +204,10 @@ def parse(
         formatter_class=argparse.RawDescriptionHelpFormatter,
         epilog=epilog,
     )
-    add: Callable[..., object] = parser.add_argument
     for name, option in KINDS[kind].items():
-        aliases = ["--primary-port"] if (kind, name) == ("sentinel", "port") else []
+        aliases = ["--primary-port"] if kind == "sentinel" and name == "port" else []
         default = "" if option.default is None else f" ({option.show(option.default)})"
-        add(
+        parser.add_argument(
             f"--{name}",
             *aliases,
             metavar="TIME" if option.is_time else "N",
@@ -174,42 +215,62 @@ def parse(
             default=option.default,
             help=option.help + default,
         )
-    text = f"{LOAD.help} ({LOAD.default})"
-    add("--load", metavar="RATE", nargs="?", type=LOAD.parse, const=LOAD.default, help=text)
+    parser.add_argument(
+        "--load",
+        metavar="RATE",
+        nargs="?",
+        type=LOAD.parse,
+        const=LOAD.default,
+        help=f"{LOAD.help} ({LOAD.default})",
+    )
     if kind:
-        text = "add TLS, users, maxmemory and metrics; run Prometheus and HAProxy if installed"
-        add("--production", action="store_true", help=text)
-        text = "with --production: let Prometheus also scrape an application"
-        add("--scrape", metavar="HOST:PORT", action="append", type=_address, help=text)
+        parser.add_argument(
+            "--production",
+            action="store_true",
+            help="add TLS, users, maxmemory and metrics; run Prometheus and HAProxy if installed",
+        )
+        parser.add_argument(
+            "--scrape",
+            metavar="HOST:PORT",
+            action="append",
+            type=_address,
+            help="with --production: let Prometheus also scrape an application",
+        )
     if kind == "raft":
-        text = "run the class Raft of this Python file in place of pyredis/raft/rules.py"
-        add("--rules", metavar="FILE", type=_rules, help=text)
+        parser.add_argument(
+            "--rules",
+            metavar="FILE",
+            type=_rules,
+            help="run the class Raft of this Python file in place of pyredis/raft/rules.py",
+        )
     parser.set_defaults(production=False, scrape=[], rules=None)
-    add("--web", action="store_true", help="also show the group in a browser")
-    add("-d", "--detach", action="store_true", help="run in the background")
-    add("--server", metavar="PROGRAM", default="", help="run another server, such as redis-server")
-    add("--keep", metavar="DIR", help="keep all files in DIR, and reuse them next time")
-    add("--home", help=argparse.SUPPRESS)  # the control directory of a background process
-    options, rest = parser.parse_known_args([*_without_set(words)])
-    values = {name: getattr(options, name.replace("-", "_")) for name in KINDS[kind]}
-    numbers = {name: value for name, value in values.items() if value is not None}
-    directives = _directives(parser, rest)
-    for name, *arguments in directives:
-        _check_directive(parser, kind, name, arguments, is_pyredis=not options.server)
-        if options.production and name in _PRODUCTION_DIRECTIVES:
-            parser.error(f"--{name} cannot be set here, since --production sets it")
-    last = {name: arguments[0].lower() for name, *arguments in directives if arguments}
-    if options.keep and last.get("appendonly") == "no" and "save" not in last:
+    parser.add_argument("--web", action="store_true", help="also show the group in a browser")
+    parser.add_argument("-d", "--detach", action="store_true", help="run in the background")
+    parser.add_argument(
+        "--server", metavar="PROGRAM", default="", help="run another server, such as redis-server"
+    )
+    parser.add_argument(
+        "--keep", metavar="DIR", help="keep all files in DIR, and reuse them next time"
+    )
+    parser.add_argument(
+        "--home", help=argparse.SUPPRESS
+    )  # the control directory of a background process
+    return parser
+
+
+def _check_combination(parser: Arguments, group: Description, options: argparse.Namespace) -> None:
+    """Refuse options that are valid alone, but not together."""
+    has_aof = (group.value_of("appendonly") or "yes").lower() != "no"
+    if options.keep and not has_aof and group.value_of("save") is None:
         parser.error(
             "--keep with --appendonly no needs --save, as in --save 60 1, to keep any data"
         )
-    if kind == "raft" and options.server:
+    if group.kind == "raft" and options.server:
         parser.error("no other program can be a member of a Raft group; remove --server")
     if options.production and options.server:
         parser.error("--production needs the metrics of pyredis, so it excludes --server")
     if options.scrape and not options.production:
         parser.error("--scrape needs --production")
-    return Description(kind, numbers, directives, options.server, options.production), options
 
 
 def _address(text: str) -> str:
@@ -229,40 +290,48 @@ def _rules(text: str) -> str:
     return os.path.abspath(text)
 
 
-def _check_member(lines: Sequence[str], directives: Sequence[Sequence[str]]) -> None:
+def _check_member(lines: Sequence[str], directives: Sequence[Directive]) -> None:
     """Raise ToolError if a member of a Raft group would refuse these settings."""
-    config, name = Config(), ""
-    try:
-        for name, *words in (*map(shlex.split, lines), *directives):
-            if name in BY_NAME:
-                config.load(name, words)
+    config = Config()
+    defaults = [Directive(name, values) for name, *values in map(shlex.split, lines)]
+    for name, values in (*defaults, *directives):
+        if name in BY_NAME:
+            try:
+                config.load(name, values)
                 config.check_mode()
-    except ConfigError as error:
-        raise ToolError(f"The members would refuse {name}: {error}") from error
+            except ConfigError as error:
+                raise ToolError(f"The members would refuse {name}: {error}") from error
 
 
 def _without_set(words: Sequence[str]) -> Iterator[str]:
     """Translate the lab's ``--set NAME=VALUE`` to ``--NAME=VALUE``."""
     rest = iter(words)
-    return (f"--{next(rest, 'set')}" if word == "--set" else word for word in rest)
+    for word in rest:
+        if word == "--set" and (assignment := next(rest, None)) is not None:
+            yield f"--{assignment}"
+        else:
+            yield word
 
 
-def _directives(parser: Arguments, words: Sequence[str]) -> tuple[tuple[str, ...], ...]:
-    found: list[list[str]] = []
+def _directives(parser: Arguments, words: Sequence[str]) -> list[Directive]:
+    """Read the words that are not options as directives."""
+    found: list[Directive] = []
     for word in words:
         if word.startswith("--"):
             name, *value = word[2:].split("=", 1)
-            found.append([name.lower(), *value])
+            found.append(Directive(name.lower(), value))
         elif found:
-            found[-1].append(word)
+            found[-1].values.append(word)
         else:
             parser.error(f"unrecognized argument: {word}")
-    return tuple(map(tuple, found))
+    return found
 
 
 def _check_directive(
-    parser: Arguments, kind: str, name: str, words: list[str], is_pyredis: bool
+    parser: Arguments, kind: str, directive: Directive, *, is_pyredis: bool
 ) -> None:
+    """Refuse a directive that cannot work. Those of other servers are not known here."""
+    name, values = directive
     if _OWN_DIRECTIVES.fullmatch(BY_NAME[name].name if name in BY_NAME else name):
         parser.error(f"--{name} cannot be set here; start servers with your own files instead")
     if name in ("production", "scrape"):
@@ -272,13 +341,13 @@ def _check_directive(
     if owner := next((each for each in KINDS if name in KINDS[each]), None):
         parser.error(f"--{name} is an option of: pyredis up {owner}")
     if is_pyredis and name not in BY_NAME and name not in _UNCHECKED_DIRECTIVES:
-        similar = difflib.get_close_matches(name, [*KINDS[kind], *BY_NAME], 1, 0.8)
+        similar = difflib.get_close_matches(name, [*KINDS[kind], *BY_NAME], n=1, cutoff=0.8)
         hint = f"; did you mean --{similar[0]}?" if similar else ""
         parser.error(f"--{name} is neither an option nor a directive{hint}")
-    if not words:
+    if not values:
         parser.error(f"--{name} needs a value")
     if is_pyredis and name in BY_NAME:
         try:
-            Config().load(name, words)
+            Config().load(name, values)
         except ConfigError as error:
             parser.error(f"--{name}: {error}")

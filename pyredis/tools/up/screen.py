@@ -60,7 +60,9 @@ def status(view: View) -> RenderableType:
         notes.append(Text(f"Network: {'; '.join(view.network)}", "yellow"))
     if view.alerts:
         notes.append(Text(f"Alerts: {', '.join(view.alerts)}", "bold red"))
-    return Group(*tables, *([""] if notes else []), *notes)
+    if notes:
+        tables.append("")
+    return Group(*tables, *notes)
 
 
 def panel(view: View) -> RenderableType:
@@ -95,9 +97,11 @@ def _load(clients: Mapping[str, ClientStatus]) -> Iterator[Text]:
     """Yield a line with the totals of all clients, and one if some have no service."""
     if not clients:
         return
-    each, lost = clients.values(), sum(client.lost for client in clients.values())
-    rate, acknowledged = sum(c.rate for c in each), sum(c.acknowledged for c in each)
-    longest_us = max(length for client in each for length in (0, *client.outages_us))
+    statuses = clients.values()
+    rate = sum(each.rate for each in statuses)
+    acknowledged = sum(each.acknowledged for each in statuses)
+    lost = sum(each.lost for each in statuses)
+    longest_us = max((length for each in statuses for length in each.outages_us), default=0)
     yield Text.assemble(
         f"Load: {f'{rate} writes/s' if rate else 'stopped'}, {acknowledged:,} acknowledged, ",
         (f"{lost:,} lost", "bold red" if lost else ""),
@@ -112,13 +116,15 @@ def _load(clients: Mapping[str, ClientStatus]) -> Iterator[Text]:
 
 def _offset(view: View, node: NodeSpec, seen: ServerStatus) -> int:
     """Return a server's offset. Its replicas may have been polled later, and show a newer one."""
-    others = (view.now(each) for each in view.layout.servers)
-    return max(
-        each.offset
-        for each in (seen, *others)
-        if isinstance(each, ServerStatus)
-        and (each is seen or (each.primary, each.link) == (node.endpoint, "up"))
-    )
+    offsets = [seen.offset]
+    for other in map(view.now, view.layout.servers):
+        if (
+            isinstance(other, ServerStatus)
+            and other.primary == node.endpoint
+            and other.link == "up"
+        ):
+            offsets.append(other.offset)
+    return max(offsets)
 
 
 def _servers(view: View) -> Table:
@@ -129,11 +135,12 @@ def _servers(view: View) -> Table:
         if isinstance(seen, ServerStatus):
             role = f"replica of {view.layout.name_of(seen.primary)}" if seen.primary else "primary"
             lag = "" if seen.lag is None else f"{seen.lag:,}"
-            cells = [role, f"{seen.keys:,}", f"{_offset(view, node, seen):,}", lag, seen.link]
+            cells = [f"{seen.keys:,}", f"{_offset(view, node, seen):,}", lag, seen.link]
             if seen.member is not None:
-                slots = "" if seen.primary else f" {_slots(seen.member)}"
-                cells[:1] = [role + slots, str(seen.member.epoch)]
-            _add(table, node, cells)
+                cells.insert(0, str(seen.member.epoch))
+                if not seen.primary:
+                    role += f" {_slots(seen.member)}"
+            _add(table, node, [role, *cells])
         else:
             _add_absent(table, view, node)
     return table
@@ -224,10 +231,9 @@ def _add(table: Table, node: NodeSpec, cells: Iterable[str]) -> None:
 def _add_absent(table: Table, view: View, node: NodeSpec) -> None:
     """Add a row for a node that has no status to show, with the reason."""
     state = view.states[node.name]
-    mark, colour = ("○", "red") if state in DOWN_STATES else ("●", "yellow")
+    mark, color = ("○", "red") if state in DOWN_STATES else ("●", "yellow")
     why = {
         State.NEW: "starting",
         State.RUNNING: str(view.now(node)) or "no answer",
-        State.EXITED: "exited",
     }.get(state, str(state))
-    table.add_row(Text(mark, colour), node.name, node.endpoint, Text(why, colour))
+    table.add_row(Text(mark, color), node.name, node.endpoint, Text(why, color))

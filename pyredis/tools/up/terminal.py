@@ -86,7 +86,10 @@ class Session:
     def __init__(
         self, group: WatchedGroup, keep: Path | None, url: str, companions: Companions | None = None
     ) -> None:
-        self._group, self._keep, self._url, self._companions = group, keep, url, companions
+        self._group = group
+        self._keep = keep
+        self._url = url
+        self._companions = companions
         self._actions = Actions(group)
         self._is_ready = False
         self._stopping = threading.Event()
@@ -105,10 +108,12 @@ class Session:
 
         A request to stop raises KeyboardInterrupt, as Ctrl-C does.
         """
-        group, console = self._group, Console(highlight=False)
+        group = self._group
+        console = Console(highlight=False)
         is_live = console.is_terminal and not console.is_dumb_terminal
         live = Live(console=console, auto_refresh=False, transient=True)
-        numbers, shown = itertools.count(1), None
+        numbers = itertools.count(1)
+        shown = None
 
         def refresh() -> None:
             nonlocal shown
@@ -117,9 +122,10 @@ class Session:
             for event in group.take_events():
                 self._history.append((next(numbers), event))
                 console.print(screen.event_line(group.layout, event), soft_wrap=True)
-            seen = (group.view, console.size)
+            view = group.view
+            seen = (view, console.size)
             if is_live and seen != shown:
-                live.update(screen.panel(seen[0]), refresh=True)
+                live.update(screen.panel(view), refresh=True)
                 shown = seen
 
         group.on_poll = refresh
@@ -127,8 +133,9 @@ class Session:
             group.start()
             if self._companions is not None:
                 self._companions.start()
-            for writer in group.writers if rate else ():
-                writer.start(rate or 0)
+            if rate:
+                for writer in group.writers:
+                    writer.start(rate)
             self._is_ready = True
             if not is_live:
                 console.print(screen.status(group.view))
@@ -148,11 +155,15 @@ class Session:
 
     def _welcome(self) -> Text:
         """Return the text that says how to connect."""
-        group, layout = self._group, self._group.layout
+        group = self._group
+        layout = self._group.layout
         parts = clients.lines(layout, group.entry())
-        parts += [[*self._companions.lines()]] if self._companions and self._is_ready else []
-        parts += [[f"The members run the rules in {layout.rules}"]] if layout.rules else []
-        parts += [[f"In a browser: {self._url}"]] if self._url else []
+        if self._companions and self._is_ready:
+            parts.append([*self._companions.lines()])
+        if layout.rules:
+            parts.append([f"The members run the rules in {layout.rules}"])
+        if self._url:
+            parts.append([f"In a browser: {self._url}"])
         return Text("".join("\n" + "\n".join(lines) + "\n" for lines in parts))
 
     def _describe(self) -> control.Description:
@@ -168,8 +179,10 @@ class Session:
         }
 
     def _status(self, width: int, has_colors: bool) -> str:
-        tables = _rendered([screen.status(self._group.view)], width, has_colors, wrap=True)
-        return tables + _rendered([self._welcome()], width, has_colors)
+        tables = _rendered(
+            [screen.status(self._group.view)], width, has_colors=has_colors, wrap=True
+        )
+        return tables + _rendered([self._welcome()], width, has_colors=has_colors)
 
     def _log(self, name: str, position: int, width: int, has_colors: bool) -> tuple[str, str, int]:
         """Return a node's log or else the events from ``position`` on, its name, and the end."""
@@ -179,13 +192,13 @@ class Session:
             with process.log_path.open("rb") as file:
                 file.seek(position)
                 return file.read().decode(errors="replace"), process.name, file.tell()
-        new = [each for each in self._history.copy() if each[0] > position]
-        lines = (screen.event_line(self._group.layout, event) for _, event in new)
-        return _rendered(lines, width, has_colors), "", new[-1][0] if new else position
+        new = {number: event for number, event in self._history.copy() if number > position}
+        lines = (screen.event_line(self._group.layout, event) for event in new.values())
+        return _rendered(lines, width, has_colors=has_colors), "", max(new, default=position)
 
 
 def _rendered(
-    parts: Iterable[RenderableType], width: int, has_colors: bool, wrap: bool = False
+    parts: Iterable[RenderableType], width: int, *, has_colors: bool, wrap: bool = False
 ) -> str:
     text = io.StringIO()
     console = Console(file=text, width=width, force_terminal=has_colors, highlight=False)

@@ -85,9 +85,7 @@ class Watch:
     """The threads that poll all nodes of a group and subscribe to its Sentinels' events."""
 
     def __init__(self, layout: Layout, on_message: Callable[[NodeSpec, str, str], None]) -> None:
-        """Set up the watch. ``on_message`` is called with (Sentinel, channel, message) for each
-        event.
-        """
+        """``on_message`` is called with the Sentinel, the channel and the text of each event."""
         self.seen: dict[str, Observation] = {node.name: "" for node in layout.nodes}
         self._layout = layout
         self._on_message = on_message
@@ -136,7 +134,8 @@ class Watch:
         }
         seen = parse_server(client.info("replication"), client.info("keyspace"), offsets)
         if self._layout.kind == "cluster":
-            nodes, info = client.call("CLUSTER", "NODES"), client.call("CLUSTER", "INFO")
+            nodes = client.call("CLUSTER", "NODES")
+            info = client.call("CLUSTER", "INFO")
             seen = seen._replace(member=parse_member(nodes.decode(), info.decode()))
         elif self._layout.kind == "raft":
             seen = seen._replace(raft=parse_raft(client.info("raft")))
@@ -163,24 +162,30 @@ def parse_server(
     """
     keys = sum(int(value.split(",")[0].removeprefix("keys=")) for value in keyspace.values())
     if replication["role"] == "master":
-        return ServerStatus("", int(replication["master_repl_offset"]), None, "", keys)
+        offset = int(replication["master_repl_offset"])
+        return ServerStatus(primary="", offset=offset, lag=None, link="", keys=keys)
     primary = f"{replication['master_host']}:{replication['master_port']}"
     offset = int(replication["slave_repl_offset"])
     lag = max(0, offsets[primary] - offset) if primary in offsets else None
-    link = "sync" if replication["master_sync_in_progress"] == "1" else ""
-    return ServerStatus(primary, offset, lag, link or replication["master_link_status"], keys)
+    is_syncing = replication["master_sync_in_progress"] == "1"
+    link = "sync" if is_syncing else replication["master_link_status"]
+    return ServerStatus(primary, offset, lag, link, keys)
 
 
 def parse_member(nodes: str, info: str) -> ClusterStatus:
     """Build a cluster node's view from its replies to CLUSTER NODES and CLUSTER INFO."""
     slots: tuple[str, ...] = ()
-    epoch, down, failed = 0, [], []
+    epoch = 0
+    down = []
+    failed = []
     for line in map(read_line, nodes.splitlines()):
         if "myself" in line.flags:
-            slots, epoch = line.ranges, line.config_epoch
+            slots = line.ranges
+            epoch = line.config_epoch
         elif line.flags & {"fail", "fail?"}:
             down.append(line.address)
-            failed += [line.address] if "fail" in line.flags else []
+            if "fail" in line.flags:
+                failed.append(line.address)
     is_ok = parse_info(info).get("cluster_state") == "ok"
     return ClusterStatus(slots, epoch, is_ok, tuple(sorted(down)), tuple(sorted(failed)))
 
@@ -188,8 +193,13 @@ def parse_member(nodes: str, info: str) -> ClusterStatus:
 def parse_raft(info: dict[str, str]) -> RaftStatus:
     """Build a member's view from its reply to INFO raft."""
     role = info["raft_role"] if info["raft_may_vote"] == "1" else "recovering"
-    indexes = int(info["raft_last_index"]), int(info["raft_commit_index"])
-    return RaftStatus(role, int(info["raft_term"]), info["raft_leader"], *indexes)
+    return RaftStatus(
+        role,
+        term=int(info["raft_term"]),
+        leader=info["raft_leader"],
+        last_index=int(info["raft_last_index"]),
+        commit_index=int(info["raft_commit_index"]),
+    )
 
 
 def parse_sentinel(
