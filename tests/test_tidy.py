@@ -86,6 +86,7 @@ LISTED_PATH = re.compile(r"(?m)^ +([\w/]+(?:\.py|/))  ")  # in the list of a pac
 PLACEHOLDER = re.compile(r"\b(NAME|STUDENT)\b")
 # By document: the paths in it that are not those of this repository.
 FOREIGN_PATHS = {
+    "README.md": {"test_orders.py"},
     "compat/release/dist.py": {"dist/"},
     "docs/evidence.md": {"nemesis.py"},
     "docs/lecturers.md": {"lessons/", "pitfalls/", "exercises/"},
