@@ -28,6 +28,8 @@ _INHERITING = (
     "server.Server",
     "sentinel.SentinelGroup",
     "raft.RaftGroup",
+    "redis_clients.FakeRedis",
+    "redis_clients.FakeRedisConnection",
     "cluster.Cluster",
 )
 
