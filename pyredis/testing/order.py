@@ -140,7 +140,10 @@ class Order:
         if getattr(value, "index", False) is None:
             value.index = KeyIndex(sorted(value._keys(), key=self._rank))
         cursor, page = handler(ctx, key, *args)
-        width = 2 if no_values and parse_scan(args[1:], False, no_values).values else 1
+        has_values = (
+            no_values and parse_scan(args[1:], allow_type=False, no_values=no_values).values
+        )
+        width = 2 if has_values else 1
         items = [page[at : at + width] for at in range(0, len(page), width)]
         items.sort(key=lambda item: self._rank(item[0]))
         return [cursor, [word for item in items for word in item]]

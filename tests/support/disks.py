@@ -13,7 +13,7 @@ from pyredis.server.inmemory.disk import SimDisk
 
 def safe_bytes(disk: SimDisk, name: str) -> bytes:
     """Return the part of a file that is guaranteed to be durable."""
-    return disk._find(name).safe
+    return disk._find(name).durable
 
 
 class ManualChildren(InlineChildren):

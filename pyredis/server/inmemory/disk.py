@@ -35,14 +35,14 @@ class PowerCut(BaseException):
 
 
 class _File:
-    """A file's content: ``data`` as programs see it, and ``safe`` as of the last sync."""
+    """A file's content: ``data`` as programs see it, and ``durable`` as of the last sync."""
 
-    __slots__ = ("data", "safe", "stale")
+    __slots__ = ("data", "durable", "is_truncated")
 
     def __init__(self, data: bytes = b"") -> None:
         self.data = bytearray(data)
-        self.safe = data
-        self.stale = False  # truncated since the last sync: ``safe`` is no prefix of ``data``
+        self.durable = data
+        self.is_truncated = False  # since the last sync: ``durable`` is no prefix of ``data``
 
     def sync(self) -> None:
         """Make the current content durable."""
@@ -50,22 +50,22 @@ class _File:
 
     def synced(self, data: bytes) -> None:
         """Complete a sync that started when the file contained ``data``."""
-        if not self.stale and len(data) < len(self.safe):
+        if not self.is_truncated and len(data) < len(self.durable):
             return  # a sync that began later has ended before
-        self.safe = data
-        self.stale = not self.data.startswith(data)
+        self.durable = data
+        self.is_truncated = not self.data.startswith(data)
 
     def after_power_cut(self, rng: Rng) -> bytes:
         """Return a random content that a power cut could leave."""
         data = bytes(self.data)
-        safe = self.safe
-        if self.stale:
+        durable = self.durable
+        if self.is_truncated:
             if rng.random() < 0.5:
-                return safe
-            safe = b""
-        if len(data) <= len(safe):
-            return safe
-        kept = rng.randint(len(safe), len(data))
+                return durable
+            durable = b""
+        if len(data) <= len(durable):
+            return durable
+        kept = rng.randint(len(durable), len(data))
         zeros = rng.randint(0, len(data) - kept) if rng.random() < 0.3 else 0
         return data[:kept] + bytes(zeros)
 
@@ -136,7 +136,7 @@ class SimOutput:
         if self._disk.room_bytes is not None:
             self._disk.room_bytes += len(file.data) - size
         del file.data[size:]
-        file.stale = file.stale or size < len(file.safe)
+        file.is_truncated = file.is_truncated or size < len(file.durable)
 
     def close(self) -> None:
         """Close the file without syncing it."""
@@ -172,11 +172,11 @@ class SimDisk:
         self.cut_in: int | None = None
         self.actions = 0  # the number of modifying operations so far
         self.pending: list[Callable[[], None]] = []
-        self._dead = False
+        self._is_off = False
         self._names: _Names = {}
-        self._safe_names: _Names = {}
+        self._durable_names: _Names = {}
         self._folders: set[str] = set()
-        self._safe_folders: set[str] = set()
+        self._durable_folders: set[str] = set()
         # The changes that are not durable yet, each with the directories that it affects.
         self._journal: list[tuple[tuple[str, ...], Callable[[_Names, set[str]], None]]] = []
 
@@ -184,11 +184,11 @@ class SimDisk:
 
     def act(self, action: str) -> None:
         """Apply the injected faults before a change to the disk. Raises OSError or PowerCut."""
-        if self._dead:
+        if self._is_off:
             raise PowerCut
         if self.cut_in is not None:
             if self.cut_in <= 0:
-                self._dead = True
+                self._is_off = True
                 raise PowerCut
             self.cut_in -= 1
         self.actions += 1
@@ -199,15 +199,15 @@ class SimDisk:
         """Lose a random part of the unsynced changes, invalidate open files, restore power."""
         kept = rng.randint(0, len(self._journal))
         for _, change in self._journal[:kept]:
-            change(self._safe_names, self._safe_folders)
+            change(self._durable_names, self._durable_folders)
         self._journal.clear()
         remains: dict[_File, _File] = {}
-        for name, file in self._safe_names.items():
+        for name, file in self._durable_names.items():
             if file not in remains:
                 remains[file] = _File(file.after_power_cut(rng))
-            self._safe_names[name] = remains[file]
-        self._names = dict(self._safe_names)
-        self._folders = set(self._safe_folders)
+            self._durable_names[name] = remains[file]
+        self._names = dict(self._durable_names)
+        self._folders = set(self._durable_folders)
         self.kill()
 
     def kill(self) -> None:
@@ -215,7 +215,7 @@ class SimDisk:
         self.pending.clear()
         self.lives += 1
         self.cut_in = None
-        self._dead = False
+        self._is_off = False
 
     def finish_syncs(self) -> None:
         """Complete all syncs that ``sync_in_background`` has started."""
@@ -272,7 +272,7 @@ class SimDisk:
             file = self._new(name)
         else:
             file.data.clear()
-            file.stale = bool(file.safe)
+            file.is_truncated = bool(file.durable)
         return SimOutput(self, file)
 
     def append(self, name: str) -> SimOutput:
@@ -283,7 +283,7 @@ class SimDisk:
 
     def open(self, name: str) -> SimInput:
         """Open a file for reading. Later writes are not visible to the reader."""
-        if self._dead:
+        if self._is_off:
             raise PowerCut
         if "open" in self.faults:
             raise _failure(self.faults["open"])
@@ -315,7 +315,7 @@ class SimDisk:
         self.act("sync_directory")
         last = max((at for at, (where, _) in enumerate(self._journal) if name in where), default=-1)
         for _, change in self._journal[: last + 1]:
-            change(self._safe_names, self._safe_folders)
+            change(self._durable_names, self._durable_folders)
         del self._journal[: last + 1]
 
     def _change(self, where: tuple[str, ...], change: Callable[[_Names, set[str]], None]) -> None:
