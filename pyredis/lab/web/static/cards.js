@@ -169,7 +169,8 @@ export function consoleCard(run, actor, time, event, box) {
   const isOwn = (each) => run.consoles().length === 1 || each.actor === actor;
   const sent = run.commands.filter((each) => isOwn(each) && isPast(each.event));
   const isAbout = (each) => [`pause ${actor}`, `resume ${actor}`].includes(each.action);
-  const isPaused = run.story.events.findLast((e) => isAbout(e) && isPast(e))?.action[0] === "p";
+  const lastChange = run.story.events.findLast((e) => isAbout(e) && isPast(e));
+  const isPaused = lastChange?.action === `pause ${actor}`;
   const grant = sent.findLast(
     (each) => / NX PX \d+$/.test(each.text) && each.answer?.reply === "OK",
   );

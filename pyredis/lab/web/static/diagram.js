@@ -8,7 +8,10 @@ import { arrow, pill, pillWidth, SYMBOLS, TEXT, translate } from "./shapes.js";
 
 const EVENTS_MAX = 60;
 const BOOKKEEPING = ["EpochAdvanced", "FailoverStateChanged"];
-const [TOP, ROW, ARRIVAL_ROW, LEFT] = [58, 23, 11, 92];
+const TOP = 58;
+const ROW = 23;
+const ARRIVAL_ROW = 11;
+const LEFT = 92;
 const NARROWEST = 760; // a narrower window scrolls
 
 export class Diagram {
@@ -60,11 +63,15 @@ export class Diagram {
     let bottom = TOP - ROW;
     // An arrival precedes the reaction to it, which has the same time and a later place in the list.
     for (const stop of stops.sort((a, b) => a.time - b.time)) {
-      stop.y = bottom += stop.isArrival ? ARRIVAL_ROW : ROW;
+      bottom += stop.isArrival ? ARRIVAL_ROW : ROW;
+      stop.y = bottom;
     }
     bottom += ROW;
     const row = ({ event, y }) => {
-      const onclick = () => this.onEvent((this.clicked = event));
+      const onclick = () => {
+        this.clicked = event;
+        this.onEvent(event);
+      };
       const sentence = fit(event.text, width - right - 10, TEXT, event.major ? 600 : 400);
       const look = `${event.type} ${event.major ? "major" : ""} ${event === selected ? "current" : ""}`;
       return svg(

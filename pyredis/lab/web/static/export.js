@@ -113,7 +113,8 @@ export function svgFile(frames, title) {
     frames.forEach((frame, index) => merge(merged, frame[key], index));
     return merged.map((shape) => write(shape, frames.length)).join("");
   };
-  const [right, bottom] = [Math.round(width), Math.round(top + height)];
+  const right = Math.round(width);
+  const bottom = Math.round(top + height);
   return (
     `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${right} ${bottom}" width="${right}" ` +
     `height="${bottom}" font-family="${escape(fontFamily)}" font-size="14">\n` +
@@ -127,7 +128,10 @@ function merge(merged, shapes, index) {
   let next = 0;
   for (const { open, close, children } of shapes) {
     let at = merged.findIndex((each, place) => place >= next && each.open === open);
-    if (at < 0) merged.splice((at = next), 0, { open, close, children: [], shownIn: new Set() });
+    if (at < 0) {
+      at = next;
+      merged.splice(at, 0, { open, close, children: [], shownIn: new Set() });
+    }
     merged[at].shownIn.add(index);
     merge(merged[at].children, children, index);
     next = at + 1;

@@ -210,7 +210,8 @@ function arrange(bars, neighbors, faults) {
 /** Return the bars to draw, and the runs of bars that are far from all marked ones. */
 function fold(bars, neighbors) {
   if (neighbors === Infinity || !bars.some((bar) => bar.marked)) return [bars, []];
-  const [shown, folds] = [[], []];
+  const shown = [];
+  const folds = [];
   let run = [];
   const endRun = () => {
     if (run.length > 1) folds.push(run);
@@ -244,7 +245,8 @@ function place(bars, folds, faults) {
     const text = fit(sentence(fault), 320, FONT, 600);
     points.splice(at < 0 ? points.length : at, 0, { fault, time: fault.time, text });
   }
-  let [x, labelEnd] = [0, 0];
+  let x = 0;
+  let labelEnd = 0;
   for (const point of points) {
     const { bar, fault, text } = point;
     x += GAP;
@@ -267,7 +269,8 @@ function assignRows(bars, clients) {
     for (const bar of bars.filter((each) => !client || each.client === client)) {
       const free = ends.findIndex((end) => end < bar.x);
       const row = free < 0 ? ends.length : free;
-      [ends[row], bar.row] = [bar.until, names.length + row];
+      ends[row] = bar.until;
+      bar.row = names.length + row;
     }
     names.push(...ends.map(() => fit(client, 140, FONT, 600)));
   }
@@ -291,7 +294,8 @@ const verdictText = ({ headline, culprits }) => [headline, ...culprits].join("\n
 
 /** Show a history without a run, with the whole text of its verdicts. */
 export function showHistory(root, { title, history }) {
-  const operations = new Operations({ story: { history } }, Boolean, Boolean);
+  const ignoreClick = () => {};
+  const operations = new Operations({ story: { history } }, ignoreClick, ignoreClick);
   const text = html("pre", {}, history.verdicts.map(verdictText).join("\n"));
   const pane = html("section.pane", {}, operations.element);
   fill(root, html("div.history-page", {}, html("h1", {}, title), pane, text));

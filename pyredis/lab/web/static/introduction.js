@@ -80,7 +80,8 @@ export class Introduction {
     const shown = past.flatMap((each) => each.nodes);
     this.run.hidden = new Set([...this.run.nodes.keys()].filter((name) => !shown.includes(name)));
     this.run.parts = past.flatMap((each) => each.parts);
-    const [from, startMs] = [this.time, performance.now()];
+    const from = this.time;
+    const startMs = performance.now();
     const travelMs = this.isCalm ? 0 : clamp((scene.time - from) / 1000, 0, TRAVEL_MS);
     const advance = () => {
       const share = travelMs ? Math.min(1, (performance.now() - startMs) / travelMs) : 1;

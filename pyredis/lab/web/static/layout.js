@@ -158,7 +158,8 @@ export class Layout {
 
   /** Return the line that the tiles of two nodes share, as two points, if they are neighbors. */
   border(one, other) {
-    const [a, b] = [this.tiles.get(one), this.tiles.get(other)];
+    const a = this.tiles.get(one);
+    const b = this.tiles.get(other);
     if (!a || !b) return undefined;
     const from = { x: Math.max(a.left, b.left), y: Math.max(a.top, b.top) };
     const to = { x: Math.min(a.right, b.right), y: Math.min(a.bottom, b.bottom) };
@@ -192,7 +193,8 @@ export class Layout {
   }
 
   #findRoute(from, to, minLength, shift) {
-    const [start, end] = [this.boxes.get(from), this.boxes.get(to)];
+    const start = this.boxes.get(from);
+    const end = this.boxes.get(to);
     if (!start || !end || start === end) return [];
     const { names = [], aside } = this.members ?? {};
     if (names.includes(from) && names.includes(to)) {
@@ -203,15 +205,18 @@ export class Layout {
     const isHidden = (point) =>
       !(point.x > 2 && point.x < this.width - 2 && point.y > 2 && point.y < this.height - 2) ||
       boxes.some((box) => contains(box, point));
-    const [near, far] = [this.tiles.get(from), this.tiles.get(to)];
+    const near = this.tiles.get(from);
+    const far = this.tiles.get(to);
     let best = { points: [], cost: Infinity };
     for (const out of SIDES) {
       for (const into of SIDES) {
-        const [a, b] = [port(start, out, shift), port(end, into, shift)];
+        const a = port(start, out, shift);
+        const b = port(end, into, shift);
         const candidates = [curve(a, b)];
         // In a crowd, the only free way is along the edges of the tiles.
         if (out.y && into.y) {
-          const [y1, y2] = [out.y < 0 ? near.top : near.bottom, into.y < 0 ? far.top : far.bottom];
+          const y1 = out.y < 0 ? near.top : near.bottom;
+          const y2 = into.y < 0 ? far.top : far.bottom;
           const x = Math.abs(y1 - y2) < 1 ? b.x : a.x < b.x ? far.left : far.right;
           const corners = [
             [a.x, y1],
@@ -271,7 +276,9 @@ function port(box, side, shift) {
 /** Sample half an ellipse on the right of two cards that are in one column. */
 function arc(start, end, reach) {
   const inset = Math.sign(end.y - start.y) * 6;
-  const [x, from, to] = [start.x + start.width / 2 + 3, start.y + inset, end.y - inset];
+  const x = start.x + start.width / 2 + 3;
+  const from = start.y + inset;
+  const to = end.y - inset;
   return Array.from({ length: SAMPLES + 1 }, (_, step) => {
     const angle = (Math.PI * step) / SAMPLES;
     return { x: x + reach * Math.sin(angle), y: from + ((to - from) * (1 - Math.cos(angle))) / 2 };
@@ -288,7 +295,8 @@ function curve(start, end) {
   const handle = ({ x, y, side }) => ({ x: x + side.x * reach, y: y + side.y * reach });
   const controls = [start, handle(start), handle(end), end];
   return Array.from({ length: SAMPLES + 1 }, (_, step) => {
-    const [t, u] = [step / SAMPLES, 1 - step / SAMPLES];
+    const t = step / SAMPLES;
+    const u = 1 - step / SAMPLES;
     const weights = [u ** 3, 3 * u * u * t, 3 * u * t * t, t ** 3];
     const mix = (axis) => sum(controls.map((point, at) => point[axis] * weights[at]));
     return { x: mix("x"), y: mix("y") };

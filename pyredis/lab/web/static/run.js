@@ -7,7 +7,8 @@ export const CONSOLE = ">";
 
 /** Return the index of the last item whose key is at most `value`, or -1. */
 export function lastAtMost(items, value, key = (item) => item) {
-  let [low, high] = [0, items.length];
+  let low = 0;
+  let high = items.length;
   while (low < high) {
     const middle = (low + high) >> 1;
     if (key(items[middle]) <= value) low = middle + 1;

@@ -125,7 +125,8 @@ function flow(lines, rows, right, isDense) {
       chosen = room > 20 && { row, content: fit(line.short ?? line.text, room, TEXT, weight) };
     }
     if (!chosen) return null;
-    const [x, { y }] = [ends[chosen.row], rows[chosen.row]];
+    const x = ends[chosen.row];
+    const { y } = rows[chosen.row];
     ends[chosen.row] += line.isOwnRow ? Infinity : widthOf(chosen.content) + 16;
     const look = line.alert ? "alert" : line.timed ? "timed" : line.marks ? "strong" : line.look;
     return [
@@ -194,7 +195,8 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
   const { cell, cells, size, forks } = streams.scale(name, time, Math.floor(width / CELL.pitch));
   const pitch = Math.min(CELL.most, width / cells);
   const cellsOf = (writes) => new Set(writes.map((write) => cell.get(write)));
-  const [held, gone] = [cellsOf(found.held), cellsOf(found.gone)];
+  const held = cellsOf(found.held);
+  const gone = cellsOf(found.gone);
   const span = (writes) => [cell.get(writes[0]) * pitch, (cell.get(writes.at(-1)) + 1) * pitch - 2];
   // A cell with writes of both kinds is split: what the server has is above what it has discarded.
   const lane = (index, isGone) => {

@@ -227,7 +227,8 @@ export class Stage {
         b.members.length > a.members.length ? b : a,
       );
       const name = members[0][end];
-      const [card, room] = [cards.get(name), this.layout.boxes.get(name)?.width - 20];
+      const card = cards.get(name);
+      const room = this.layout.boxes.get(name)?.width - 20;
       if (card) card.tag = fit(card.tag ? "faulty links" : describe(end, members), room, TEXT, 600);
       routes = routes.filter((each) => !members.includes(each));
     }
@@ -345,7 +346,8 @@ export class Stage {
     const { layout } = this;
     const { look, width, shapes } = packet(this.run, message, layout.width < ROOMY_PACKETS);
     const card = layout.boxes.get(message.node);
-    const [left, right] = [card.x + (card.width + width) / 2 + 2, layout.width - width / 2 - 2];
+    const left = card.x + (card.width + width) / 2 + 2;
+    const right = layout.width - width / 2 - 2;
     const place = [0, 1, -1, 2, -2, 3, -3, 4, -4]
       .map((step) => points[Math.round(clamp(share + step / 10, 0, 1) * (points.length - 1))])
       .map(({ x, y }) => ({ x: Math.min(Math.max(x, left), right), y }))
@@ -364,7 +366,8 @@ export class Stage {
     const before = this.keys;
     const isCalm = matchMedia("(prefers-reduced-motion)").matches;
     this.keys = [...this.drawing.querySelectorAll(".key")].map((chip) => {
-      const [{ key }, { node }] = [chip.dataset, chip.parentNode.dataset];
+      const { key } = chip.dataset;
+      const { node } = chip.parentNode.dataset;
       const [inner, outer] = [chip, chip.parentNode].map((g) => g.transform.baseVal[0].matrix);
       const place = { key, node, x: inner.e + outer.e, y: inner.f + outer.f };
       const twins = before.filter((each) => each.key === key);

@@ -90,7 +90,8 @@ export class Streams {
     for (let depth = 0; replid !== write.replid; depth++) {
       const fork = this.forks.get(replid);
       if (!fork || depth > this.forks.size) return false;
-      [replid, offset] = [fork.parent, Math.min(offset, fork.offset)];
+      replid = fork.parent;
+      offset = Math.min(offset, fork.offset);
     }
     return write.offset <= offset;
   }
@@ -170,12 +171,14 @@ export class Streams {
       .filter((fork) => fork.last);
     const size = Math.max(1, Math.ceil(shown.length / Math.max(most / 2, most - forks.length)));
     const cell = new Map();
-    let [index, filled] = [0, 0];
+    let index = 0;
+    let filled = 0;
     for (const write of shown) {
       cell.set(write, index);
       // A fork point lies between two cells.
       if (++filled === size || forks.some((fork) => fork.last === write)) {
-        [index, filled] = [index + 1, 0];
+        index += 1;
+        filled = 0;
       }
     }
     const past = forks.filter((fork) => fork.time <= time);

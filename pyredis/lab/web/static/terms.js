@@ -59,7 +59,8 @@ export class Glossary {
   /** Return a pattern for all terms, with the longer ones first. Plurals match, too. */
   #pattern(own) {
     if (own !== this.own) {
-      [this.own, this.terms] = [own, { ...TERMS, ...own }];
+      this.own = own;
+      this.terms = { ...TERMS, ...own };
       const words = Object.keys(this.terms).sort((a, b) => b.length - a.length);
       const escaped = words.map((word) => word.replace(/[^\w ]/g, "\\$&"));
       this.pattern = new RegExp(`(?<![\\w-])(${escaped.join("|")})s?(?![\\w-])`, "g");
@@ -102,7 +103,8 @@ export class Glossary {
     const words = this.#termsIn(term.textContent, this.ownTerms(term));
     document.body.append(fill(this.tip, words.map(entry)));
     this.tip.showPopover();
-    const [box, own] = [term.getBoundingClientRect(), this.tip.getBoundingClientRect()];
+    const box = term.getBoundingClientRect();
+    const own = this.tip.getBoundingClientRect();
     const fitsBelow = box.bottom + own.height + 2 * MARGIN < innerHeight;
     this.tip.style.top = `${fitsBelow ? box.bottom + MARGIN : box.top - own.height - MARGIN}px`;
     this.tip.style.left = `${clamp(box.left, MARGIN, innerWidth - own.width - MARGIN)}px`;

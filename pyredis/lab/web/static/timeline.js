@@ -114,7 +114,8 @@ export class Timeline {
   }
 
   draw({ time }) {
-    const [top, x] = [this.uniformX(time), this.x(time)];
+    const top = this.uniformX(time);
+    const x = this.x(time);
     const head = `M${top - 3} ${RULER_Y - 6}h6l-3 5Z`;
     const shaft = `M${top} ${RULER_Y}${fan(top, x)}M${x} ${FAULTS_Y + 15}V${this.bottom + 4}`;
     this.cursor.setAttribute("d", this.axis.has(time) ? head + shaft : head);
@@ -239,7 +240,8 @@ export class Timeline {
       return { start, room, text };
     };
     // If there is room, the text also avoids the cursor's first position, which is seen the most.
-    const [anywhere, aside] = [place(marks), place([...marks, this.openingX])];
+    const anywhere = place(marks);
+    const aside = place([...marks, this.openingX]);
     const { start, room, text } = aside.text === anywhere.text ? aside : anywhere;
     return svg(
       "g.band",

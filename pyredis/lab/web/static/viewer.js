@@ -240,13 +240,15 @@ export class Viewer {
       this.update({ time, event, messages: false });
       frames.push({ ...this.#capture(), seconds });
     };
-    let [time, rule] = [from, undefined];
+    let time = from;
+    let rule = undefined;
     for (const event of [...stops, undefined]) {
       const gap = (event?.time ?? until) - time;
       const steps = Math.min(FILM.stepsMax, Math.floor(gap / FILM.stepUs));
       for (let step = 1; step < steps; step++) shoot(time + (gap * step) / steps, undefined, 0.22);
       const isBrief = event && (!event.major || (event.rule && event.rule === rule));
-      [time, rule] = [time + gap, event?.rule];
+      time += gap;
+      rule = event?.rule;
       shoot(time, event, isBrief ? FILM.briefSeconds : FILM.eventSeconds * (event ? 1 : 2));
     }
     return svgFile(frames, run.story.title);
