@@ -28,14 +28,7 @@ from pyredis.base.interfaces.machine import Accepted, Connected, Event, Lost, Pe
 from pyredis.base.quorum import epoch_limit
 from pyredis.base.timers import NEVER, SHORTEST_MS
 from pyredis.cluster import configuration
-from pyredis.cluster.extensions.addresses import Addresses
-from pyredis.cluster.extensions.best_copy import BestCopy
-from pyredis.cluster.extensions.fast_detection import FastDetection
-from pyredis.cluster.extensions.fast_election import FastElection
-from pyredis.cluster.extensions.fencing import Fencing
-from pyredis.cluster.extensions.full_disk import FullDisk
-from pyredis.cluster.extensions.keep_keys import KeepKeys
-from pyredis.cluster.extensions.open_slots import OpenSlots
+from pyredis.cluster.extensions import EXTENSIONS
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import OVERFLOW, Action
 from pyredis.cluster.model.events import FailoverMode
@@ -45,21 +38,8 @@ from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS, Cluster, Se
 from pyredis.cluster.rules import availability, cron, dispatch, epochs, heartbeats, manual_failover
 
 if TYPE_CHECKING:
-    from pyredis.cluster.model.attachment import Extension
     from pyredis.cluster.model.bus import Link
     from pyredis.config.config import Config
-
-EXTENSIONS: Final[dict[str, type[Extension]]] = {
-    "addresses": Addresses,
-    "full-disk": FullDisk,
-    "keep-keys": KeepKeys,
-    "open-slots": OpenSlots,
-    "fast-detection": FastDetection,
-    "best-copy": BestCopy,
-    "fast-election": FastElection,
-    "fencing": Fencing,
-}
-"""The extensions by name, in the order in which they are called."""
 
 _ROUNDS_MAX: Final = 100
 
@@ -82,7 +62,7 @@ class Machine:
         """Apply ``ha-extensions``. Those that stay selected keep their state."""
         cluster, names = self.cluster, self.cluster.settings.ha_extensions
         old = {type(extension): extension for extension in cluster.extensions}
-        kinds = [kind for name, kind in EXTENSIONS.items() if name in names]
+        kinds = [kind for kind in EXTENSIONS if kind.name in names]
         cluster.extensions = [old.pop(kind) if kind in old else kind(cluster) for kind in kinds]
         for extension in old.values():
             extension.stop()

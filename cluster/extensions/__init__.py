@@ -2,3 +2,29 @@
 
 ``ha-extensions`` selects them by name, and ``model/attachment.py`` defines where they attach.
 """
+
+from typing import Final
+
+from pyredis.cluster.extensions.addresses import Addresses
+from pyredis.cluster.extensions.best_copy import BestCopy
+from pyredis.cluster.extensions.fast_detection import FastDetection
+from pyredis.cluster.extensions.fast_election import FastElection
+from pyredis.cluster.extensions.fencing import Fencing
+from pyredis.cluster.extensions.full_disk import FullDisk
+from pyredis.cluster.extensions.keep_keys import KeepKeys
+from pyredis.cluster.extensions.open_slots import OpenSlots
+from pyredis.cluster.model.attachment import Extension
+from pyredis.config import ha_extensions
+
+EXTENSIONS: Final[tuple[type[Extension], ...]] = (
+    # The order is that of the calls.
+    Addresses,
+    FullDisk,
+    KeepKeys,
+    OpenSlots,
+    FastDetection,
+    BestCopy,
+    FastElection,
+    Fencing,
+)
+ha_extensions.check_registered("cluster", ha_extensions.CLUSTER, [each.name for each in EXTENSIONS])

@@ -32,6 +32,8 @@ LOOKUP_PERIOD_MS: Final = 1000
 class Addresses(Extension):
     """Treats a node without an address as failing, and tries host names."""
 
+    name = "addresses"
+
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self._looked_up_ms: dict[str, int] = {}  # by host name

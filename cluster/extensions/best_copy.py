@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 class BestCopy(Extension):
     """Postpones the election of a replica that has not synchronized since it started."""
 
+    name = "best-copy"
+
     def revise_offset(self, offset: int) -> int:
         """Show whether a restarted replica has keys of its shard, while its primary is away."""
         server, primary = self.cluster.server, self.cluster.myself.primary

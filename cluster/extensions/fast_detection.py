@@ -33,6 +33,8 @@ BACKOFF_PER_NODE_MS: Final = 10  # per node, so that a witness' load is independ
 class FastDetection(Extension):
     """Starts the node timeout early, and collects failure reports instead of awaiting them."""
 
+    name = "fast-detection"
+
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self._polled_ms = 0  # when the witnesses were last asked

@@ -50,6 +50,8 @@ class _LastVote(NamedTuple):
 class FastElection(Extension):
     """Moves the start of the plain election, and schedules another when it is not won."""
 
+    name = "fast-election"
+
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self._attempts: list[Election] = []  # to replace the present primary

@@ -34,6 +34,8 @@ STALL_MIN_MS: Final = 200  # two runs of the cron; a shorter gap is not a stall
 class Fencing(Extension):
     """Prolongs the delay after the start, and holds back writes after a stall."""
 
+    name = "fencing"
+
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self._is_starting = not cluster.cron_runs

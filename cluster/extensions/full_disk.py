@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 class FullDisk(Extension):
     """Repairs the view of a node that has started from an outdated file."""
 
+    name = "full-disk"
+
     def intercept(self, link: Link, sender: KnownNode | None, message: Message) -> bool:
         """Resume a claim of ours that a replica knows and we do not."""
         cluster = self.cluster

@@ -38,6 +38,8 @@ QUIET_MS: Final = 1000
 class KeepKeys(Extension):
     """Stands between the loss of a slot and the deletion of its keys."""
 
+    name = "keep-keys"
+
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self.unconfirmed = 0  # the slots that we have lost only according to an UPDATE

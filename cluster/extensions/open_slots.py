@@ -46,6 +46,8 @@ class OpenSlot(NamedTuple):
 class OpenSlots(Extension):
     """Passes the marks of a migration on to the replicas, and follows the other end's failover."""
 
+    name = "open-slots"
+
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self._announced_slots: int | None = None  # our slots, as last sent to our replicas

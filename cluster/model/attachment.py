@@ -6,7 +6,7 @@ empty with ``none``. An extension overrides some of these methods, whose default
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, ClassVar
 
 from pyredis.base.timers import NEVER
 
@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 class Extension:
     """The base class of the extensions."""
+
+    name: ClassVar[str]  # as in ``ha-extensions``
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster

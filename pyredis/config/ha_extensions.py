@@ -5,7 +5,7 @@ changes them for one situation in which Redis loses data or stays down. Every pr
 name and uses those of its own kind, so that one value serves a whole group.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from pyredis.config.kinds import ConfigError, Kind
@@ -37,6 +37,22 @@ CLUSTER: Final[tuple[str, ...]] = (
 """The modules in ``cluster/extensions/``."""
 
 ALL: Final = frozenset((*REPLICATION, *SENTINEL, *CLUSTER))
+
+
+def check_registered(package: str, names: Iterable[str], implemented: Iterable[str]) -> None:
+    """Raise ImportError unless a package implements exactly the ``names`` that it has here.
+
+    Both lists are needed: every process accepts all names, but imports only its own package. An
+    extension that is in only one of them would never be called.
+    """
+    known, attached = set(names), set(implemented)
+    if missing := attached - known:
+        place = f"its name to {package.upper()} in pyredis/config/ha_extensions.py"
+    elif missing := known - attached:
+        place = f"its class to EXTENSIONS in {package}/extensions/__init__.py"
+    else:
+        return
+    raise ImportError(f"the extension '{min(missing)}' is not registered: add {place}")
 
 
 def parse(text: str) -> frozenset[str]:

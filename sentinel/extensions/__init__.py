@@ -6,6 +6,7 @@ scenario that shows it. ``model/attachment.py`` has the points at which they are
 
 from typing import Final
 
+from pyredis.config import ha_extensions
 from pyredis.sentinel.coordinated import CoordinatedFailover, PlannedSwitch
 from pyredis.sentinel.extensions.addresses import Addresses
 from pyredis.sentinel.extensions.best_copy import BestCopy
@@ -26,6 +27,9 @@ EXTENSIONS: Final[tuple[type[Extension], ...]] = (
     LosslessSwitch,
     EarlyDemotion,
     FastFailover,  # last: its election delay begins when no other wait is left
+)
+ha_extensions.check_registered(
+    "sentinel", ha_extensions.SENTINEL, [each.name for each in EXTENSIONS]
 )
 
 

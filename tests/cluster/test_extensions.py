@@ -15,7 +15,7 @@ from pyredis.cluster.extensions.addresses import Addresses
 from pyredis.cluster.extensions.fast_detection import FastDetection
 from pyredis.cluster.extensions.fast_election import NO_DATA_MS, FastElection
 from pyredis.cluster.extensions.fencing import Fencing
-from pyredis.cluster.machine import EXTENSIONS, Machine
+from pyredis.cluster.machine import Machine
 from pyredis.cluster.model import events
 from pyredis.cluster.model.actions import AWAIT_ADDRESS, DeferWrites, ReplicateFrom
 from pyredis.cluster.model.events import FailoverMode, Ineligibility
@@ -51,18 +51,12 @@ from tests.cluster.world import formed
 ROOT = Path(cluster.__file__).parent
 
 
-def test_each_extension_has_a_name_and_a_module() -> None:
-    modules = {path.stem.replace("_", "-") for path in ROOT.glob("extensions/[a-z]*.py")}
-    assert modules == set(EXTENSIONS) == set(ha_extensions.CLUSTER)
-    assert len(modules) <= 8
-
-
 def test_the_plain_rules_know_no_extension() -> None:
     for path in ROOT.glob("rules/*.py"):
         text = path.read_text()
         for word in ("ha_extensions", "pyredis.cluster.extensions", "Differs from Redis"):
             assert word not in text, path.name
-        assert not [name for name in EXTENSIONS if f"``{name}``" in text], path.name
+        assert not [name for name in ha_extensions.CLUSTER if f"``{name}``" in text], path.name
 
 
 @pytest.mark.sample(1)

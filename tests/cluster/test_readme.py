@@ -42,7 +42,8 @@ def test_the_reading_order_lists_exactly_the_existing_files() -> None:
     folder = Path(cluster.__file__).parent
     paths = [*folder.glob("*.py"), *folder.glob("*/*.py")]
     names = {path.relative_to(folder).as_posix() for path in paths if path.name != "__init__.py"}
-    assert not {name for name in names if f"`{name}`" not in README}
+    missing = {name for name in names if f"`{name}`" not in README}
+    assert not missing, "add these to cluster/README.md"
     assert set(re.findall(r"`((?:model|rules|extensions|server)/\w+\.py)`", README)) <= names
 
 
@@ -69,11 +70,11 @@ def figures(name: str, selected: frozenset[str]) -> tuple[int, float]:
 @pytest.mark.parametrize("name", CLUSTER)
 def test_each_extension_gains_what_the_table_says(name: str) -> None:
     without, with_all = figures(name, ALL - {name}), figures(name, ALL)
-    assert with_all < without
+    assert with_all < without, f"in its scenario, {name} must save writes, or time"
     cells = " | ".join(f"{lost} | {outage_s:.1f} s" for lost, outage_s in (without, with_all))
-    row = re.search(rf"(?m)^(\| `{name}` [^|]+\|[^|]+\|) (.*) \|$", PATH.read_text())
+    row = re.search(rf"(?m)^(\| `{name}` [^|]+\|[^|]+\|)(.*)$", PATH.read_text())
     assert row is not None
     if os.environ.get("REWRITE"):
         PATH.write_text(PATH.read_text().replace(row[0], f"{row[1]} {cells} |"))
     else:
-        assert row[2] == cells, "REWRITE=1 updates the table"
+        assert row[2] == f" {cells} |", "REWRITE=1 updates the table"

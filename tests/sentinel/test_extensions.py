@@ -39,13 +39,17 @@ def test_an_extension_has_the_gain_that_the_readme_states(name: str) -> None:
     others = ha_extensions.show(ha_extensions.ALL - {name})
     found = [figures(name, extensions) for extensions in ("none", others, "all")]
     text = README.read_text()
-    (row,) = re.findall(rf"(?m)^\| `{name}` \|[^|]*\|((?:{CELL.replace('(', '(?:')}){{3}})$", text)
+    (row,) = re.findall(rf"(?m)^\| `{name}` \|[^|]*\|(.*)$", text)
     if os.environ.get("REWRITE"):
         cells = "".join(f" {n}, {s} s{'' if ends else '+'} |" for n, s, ends in found)
         README.write_text(re.sub(rf"(?m)^(\| `{name}` \|[^|]*\|).*$", rf"\g<1>{cells}", text))
         row = cells
-    for (lost, seconds, _), stated in zip(found, re.findall(CELL, row), strict=True):
+    table = re.findall(CELL, row)
+    assert len(table) == len(found), "REWRITE=1 writes the figures into sentinel/README.md"
+    for (lost, seconds, _), stated in zip(found, table, strict=True):
         assert lost == pytest.approx(int(stated[0]), rel=0.15, abs=1)
         assert seconds == pytest.approx(float(stated[1]), rel=0.15, abs=0.3)
     _, (lost_without, down_without, _), (lost, down, _) = found
-    assert lost < lost_without or (lost == lost_without and down < down_without - 0.5)
+    assert lost < lost_without or (lost == lost_without and down < down_without - 0.5), (
+        f"in its scenario, {name} must save writes, or more than half a second of outage"
+    )

@@ -12,7 +12,6 @@ import re
 import pytest
 
 from pyredis.config import ha_extensions
-from pyredis.sentinel.extensions import EXTENSIONS
 from tests.support import ROOT
 
 PACKAGE = ROOT / "sentinel"
@@ -56,18 +55,14 @@ def test_the_rules_know_only_the_attachment_points() -> None:
     assert not re.search("|".join([*ha_extensions.SENTINEL, "COORDINATED", "toolkit"]), text)
 
 
-def test_each_extension_is_one_module_with_the_name_that_selects_it() -> None:
-    modules = {path.stem.replace("_", "-") for path in (PACKAGE / "extensions").glob("[a-z]*.py")}
-    assert modules == {each.name for each in EXTENSIONS} == set(ha_extensions.SENTINEL)
-    assert len(modules) <= 8
-
-
 def test_the_reading_order_lists_every_module() -> None:
     text = (PACKAGE / "README.md").read_text()
     section = text[text.index("## Reading order") :].split("\n## ")[0]
     listed = set(re.findall(r"`((?!pyredis/)[\w/]+\.py)`", section))
     modules = {path.relative_to(PACKAGE).as_posix() for path in PACKAGE.rglob("[a-z]*.py")}
-    assert listed == modules
+    # The extensions have a table of their own, which tests/config/test_ha_extensions.py checks.
+    modules = {name for name in modules if not name.startswith("extensions/")}
+    assert listed == modules, "update the reading order in sentinel/README.md"
 
 
 def test_the_readme_names_rules_that_exist() -> None:
