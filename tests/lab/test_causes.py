@@ -80,7 +80,9 @@ def test_a_manual_failover_must_lose_nothing(monkeypatch: pytest.MonkeyPatch) ->
     text += "at 4000001us cut a b\nat 4001ms heal\nend 8s"
     assert not causes(run(text))
     monkeypatch.setattr(
-        Failover, "_synced_replica", lambda self: next(iter(self._node.primary.replicas.values()))
+        Failover,
+        "_synced_replica",
+        lambda self: next(iter(self._replication.primary.replicas.values())),
     )
     assert "although a had them" in violation(run(text))
 
