@@ -35,7 +35,7 @@ class FamilyCommands(CommandGroup):
     argument of a command is its only key. ``is_module`` is False if Redis has them in its core.
     """
 
-    def __init__(self, name: str, since: str, is_module: bool = True) -> None:
+    def __init__(self, name: str, since: str, *, is_module: bool = True) -> None:
         super().__init__(name, acl=name)
         self._since = since
         self._flags = "module" if is_module else ""

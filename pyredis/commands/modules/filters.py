@@ -97,7 +97,7 @@ def existing(ctx: Context, key: bytes, kind: type[F]) -> F:
 
 
 def parse_options(
-    name: str, words: Sequence[bytes], takes_value: Mapping[bytes, bool], has_items: bool = False
+    name: str, words: Sequence[bytes], takes_value: Mapping[bytes, bool], *, has_items: bool = False
 ) -> tuple[dict[bytes, bytes], list[bytes]]:
     """Return the options of the command ``name``, and the arguments after ``ITEMS``."""
     options: dict[bytes, bytes] = {}

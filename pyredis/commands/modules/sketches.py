@@ -36,15 +36,15 @@ MIX_64: Final = 0xC6A4A7935BD1E995
 def murmur64(item: bytes, seed: int) -> int:
     """Return the MurmurHash64A of an item."""
     size = len(item)
-    state = seed ^ size * MIX_64 & UINT64_MAX
+    state = seed ^ (size * MIX_64 & UINT64_MAX)
     if size >= 8:
         for word in struct.unpack_from(f"<{size >> 3}Q", item):
             word = word * MIX_64 & UINT64_MAX
-            state = (state ^ (word ^ word >> 47) * MIX_64) * MIX_64 & UINT64_MAX
+            state = (state ^ (word ^ (word >> 47)) * MIX_64) * MIX_64 & UINT64_MAX
     if size & 7:
         state = (state ^ int.from_bytes(item[size & ~7 :], "little")) * MIX_64 & UINT64_MAX
-    state = (state ^ state >> 47) * MIX_64 & UINT64_MAX
-    return state ^ state >> 47
+    state = (state ^ (state >> 47)) * MIX_64 & UINT64_MAX
+    return state ^ (state >> 47)
 
 
 @lru_cache(maxsize=64)
@@ -64,11 +64,12 @@ def murmur32(seeds: Sequence[int]) -> Callable[[bytes], tuple[int, ...]]:
         state = start ^ size * ones
         for word in struct.unpack_from(f"<{size >> 2}I", item):
             word = word * MIX_32 & UINT32_MAX
-            state = state * MIX_32 & mask ^ ((word ^ word >> 24) * MIX_32 & UINT32_MAX) * ones
+            word = (word ^ (word >> 24)) * MIX_32 & UINT32_MAX
+            state = (state * MIX_32 & mask) ^ (word * ones)
         if size & 3:
             state = (state ^ int.from_bytes(item[size & ~3 :], "little") * ones) * MIX_32 & mask
-        state = ((state ^ state >> 13) & mask) * MIX_32 & mask
-        return lanes.unpack((state ^ state >> 15).to_bytes(lanes.size, "little"))
+        state = ((state ^ (state >> 13)) & mask) * MIX_32 & mask
+        return lanes.unpack((state ^ (state >> 15)).to_bytes(lanes.size, "little"))
 
     return hashes
 

@@ -33,6 +33,13 @@ def _index(word: bytes, highest: int = INDEX_MAX) -> int:
     return index
 
 
+def _bound(word: bytes) -> int | None:
+    """Parse a bound of ARGREP. Return None for ``+``, the index of the last element."""
+    if word == b"+":
+        return None
+    return 0 if word == b"-" else _index(word)
+
+
 def _unsigned(number: int) -> Reply:
     """Return an index or a length, which may be too large for an integer reply."""
     return number if number <= INT64_MAX else BigNumber(number)
@@ -93,20 +100,25 @@ def armset(ctx: Context, key: bytes, *pairs: bytes) -> Reply:
 @command.read("ARGET", 3, "key index", "O(1)", flags="fast")
 def arget(ctx: Context, key: bytes, index: bytes) -> Reply:
     """Returns the element of an array at an index."""
-    array, at = ctx.db.read_as(key, SparseArray), _index(index)
+    array = ctx.db.read_as(key, SparseArray)
+    at = _index(index)
     return None if array is None else array.get(at)
 
 
 @command.read("ARMGET", -3, "key index [index ...]", _PER_INDEX, flags="fast")
 def armget(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Returns the elements of an array at several indices."""
-    array, indexes = ctx.db.read_as(key, SparseArray), list(map(_index, words))
+    array = ctx.db.read_as(key, SparseArray)
+    indexes = list(map(_index, words))
     return [None] * len(indexes) if array is None else list(map(array.get, indexes))
 
 
 def _delete(ctx: Context, key: bytes, starts: list[int], ends: list[int], event: str) -> int:
     array = ctx.db.write_as(key, SparseArray)
-    if array is None or not (deleted := sum(map(array.delete, starts, ends))):
+    if array is None:
+        return 0
+    deleted = sum(map(array.delete, starts, ends))
+    if not deleted:
         return 0
     ctx.db.changed(key, event, deleted)
     if not array.count:
@@ -158,13 +170,15 @@ def arcount(ctx: Context, key: bytes) -> Reply:
 @command.read("ARGETRANGE", 4, "key start end", "O(N) for a range of N positions")
 def argetrange(ctx: Context, key: bytes, start: bytes, end: bytes) -> Reply:
     """Returns every position of an array in a range, with nil for the empty ones."""
-    ends = _index(start), _index(end)
-    array, (low, high) = ctx.db.read_as(key, SparseArray), sorted(ends)
+    start_index = _index(start)
+    low, high = sorted((start_index, _index(end)))
+    array = ctx.db.read_as(key, SparseArray)
     if high - low >= _RANGE_MAX:
         raise Error(f"ERR range exceeds maximum of {_RANGE_MAX} items")
     if array is None:
         return [None] * (high - low + 1)
-    return array.window(low, high)[:: 1 if ends[0] == low else -1]
+    positions = array.window(low, high)
+    return positions if start_index == low else positions[::-1]
 
 
 @command.read("ARSCAN", -4, "key start end [LIMIT limit]", _PER_ELEMENT)
@@ -190,8 +204,9 @@ def arscan(ctx: Context, key: bytes, start: bytes, end: bytes, *options: bytes) 
 )
 def argrep(ctx: Context, key: bytes, start: bytes, end: bytes, *words: bytes) -> Reply:
     """Returns the indices of the elements of an array in a range that match text predicates."""
-    ends = [0 if word == b"-" else None if word == b"+" else _index(word) for word in (start, end)]
-    search, array = Search(words), ctx.db.read_as(key, SparseArray)
+    ends = _bound(start), _bound(end)
+    search = Search(words)
+    array = ctx.db.read_as(key, SparseArray)
     if array is None:
         return []
     since, until = (array.length - 1 if index is None else index for index in ends)
@@ -207,7 +222,8 @@ def argrep(ctx: Context, key: bytes, start: bytes, end: bytes, *words: bytes) ->
 )
 def arop(ctx: Context, key: bytes, start: bytes, end: bytes, name: bytes, *rest: bytes) -> Reply:
     """Returns an aggregate of the elements of an array in a range."""
-    ends, name = (_index(start), _index(end)), name.upper()
+    ends = (_index(start), _index(end))
+    name = name.upper()
     if name not in (b"SUM", b"MIN", b"MAX", b"MATCH", b"USED", *numbers.BITWISE):
         raise Error("ERR unknown operation")
     if name == b"MATCH" and len(rest) != 1:
@@ -215,11 +231,15 @@ def arop(ctx: Context, key: bytes, start: bytes, end: bytes, name: bytes, *rest:
     if name != b"MATCH" and rest:
         raise arity_error("AROP")
     values = [value for _, value in _items(ctx, key, *ends)]
-    if name in (b"MATCH", b"USED"):
-        return values.count(rest[0]) if rest else len(values)
+    if name == b"MATCH":
+        return values.count(rest[0])
+    if name == b"USED":
+        return len(values)
     if name in numbers.BITWISE:
         return numbers.bitwise(values, name)
-    return numbers.total(values) if name == b"SUM" else numbers.extreme(values, name == b"MAX")
+    if name == b"SUM":
+        return numbers.total(values)
+    return numbers.extreme(values, is_max=name == b"MAX")
 
 
 # The cursor
@@ -289,7 +309,8 @@ def arnext(ctx: Context, key: bytes) -> Reply:
 @command.write("ARSEEK", 3, "key index", "O(1)", flags="fast", keys=_UPDATE)
 def arseek(ctx: Context, key: bytes, index: bytes) -> Reply:
     """Sets the cursor of an array, and returns whether the array exists."""
-    cursor, array = _index(index, INDEX_MAX + 1), ctx.db.write_as(key, SparseArray)
+    cursor = _index(index, INDEX_MAX + 1)
+    array = ctx.db.write_as(key, SparseArray)
     if array is None:
         return 0
     array.cursor = cursor
@@ -311,7 +332,8 @@ def arlastitems(ctx: Context, key: bytes, count: bytes, *options: bytes) -> Repl
     if array is None:
         return []
     positions = array.backwards_from((array.cursor or array.length) - 1)
-    return list(islice(positions, min(wanted, array.count)))[:: 1 if options else -1]
+    newest_first = list(islice(positions, min(wanted, array.count)))
+    return newest_first if options else newest_first[::-1]
 
 
 @command.read("ARINFO", -2, "key [FULL]", "O(1)")

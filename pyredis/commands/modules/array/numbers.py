@@ -65,7 +65,7 @@ def _exact(x: LongDouble) -> int | Fraction | float:
     return x.mantissa << x.exponent if x.exponent >= 0 else Fraction(x.mantissa, 1 << -x.exponent)
 
 
-def _format(number: int | Fraction | float, has_minus: bool) -> bytes:
+def _format(number: int | Fraction | float, *, has_minus: bool) -> bytes:
     """Format a number as C's ``%.17Lg`` does. ``has_minus`` is the sign if the number is zero."""
     if isinstance(number, float):
         return b"%f" % number  # inf or nan
@@ -81,9 +81,13 @@ def _format(number: int | Fraction | float, has_minus: bool) -> bytes:
 
 def total(texts: Iterable[bytes]) -> bytes | None:
     """Return the sum of the numeric elements, rounded after each addition; None without any."""
-    result, infinity, signs = LongDouble(0, 0), 0.0, set()
+    result = LongDouble(0, 0)
+    infinity = 0.0  # the sum once it is infinite or NaN
+    has_numbers = False
+    all_negative = True
     for number, text in _numbers(texts):
-        signs.add(text.startswith(b"-"))
+        has_numbers = True
+        all_negative &= text.startswith(b"-")
         if not number.finite:
             infinity += math.inf * number.mantissa
         elif not infinity:
@@ -91,16 +95,18 @@ def total(texts: Iterable[bytes]) -> bytes | None:
                 result = add_long_doubles(result, number)
             except OverflowError:
                 infinity = math.inf * number.mantissa
-    return _format(infinity or _exact(result), all(signs)) if signs else None
+    return _format(infinity or _exact(result), has_minus=all_negative) if has_numbers else None
 
 
-def extreme(texts: Iterable[bytes], is_max: bool) -> bytes | None:
+def extreme(texts: Iterable[bytes], *, is_max: bool) -> bytes | None:
     """Return the smallest or the largest numeric element; None without any."""
-    best: tuple[LongDouble, bytes] | None = None
+    best: LongDouble | None = None
+    has_minus = False
     for number, text in _numbers(texts):
-        if best is None or (number.exceeds(best[0]) if is_max else best[0].exceeds(number)):
-            best = number, text
-    return None if best is None else _format(_exact(best[0]), best[1].startswith(b"-"))
+        if best is None or (number.exceeds(best) if is_max else best.exceeds(number)):
+            best = number
+            has_minus = text.startswith(b"-")
+    return None if best is None else _format(_exact(best), has_minus=has_minus)
 
 
 def bitwise(texts: Iterable[bytes], name: bytes) -> int | None:

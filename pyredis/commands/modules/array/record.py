@@ -39,11 +39,14 @@ _DIGEST_HOLES_PER_ELEMENT: Final = 16
 def _encode_element(index: int, text: bytes, encoder: Encoder) -> bytes:
     number = inline_number(text)
     if number is None:
-        tag, body = _SHORT_STRING if len(text) <= _SHORT_MAX else _STRING, encoder.string(text)
+        tag = _SHORT_STRING if len(text) <= _SHORT_MAX else _STRING
+        body = encoder.string(text)
     elif isinstance(number, int):
-        tag, body = _INTEGER, number.to_bytes(8, "little", signed=True)
+        tag = _INTEGER
+        body = number.to_bytes(8, "little", signed=True)
     else:
-        tag, body = _FLOAT, encode_double(number)
+        tag = _FLOAT
+        body = encode_double(number)
     return b"%b%c%b" % (encode_length(index), tag, body)
 
 
@@ -66,11 +69,9 @@ def _decode_index(source: Source) -> int:
 
 
 def _decode(source: Source, limits: Limits) -> SparseArray | None:
-    value, count, has_cursor = (
-        SparseArray(limits.array_slice_size),
-        source.count(3),
-        source.length(),
-    )
+    value = SparseArray(limits.array_slice_size)
+    count = source.count(3)
+    has_cursor = source.length()
     if has_cursor > 1:
         raise ValueError("an invalid array cursor")
     if has_cursor:

@@ -42,7 +42,7 @@ _UNFINISHED: Final = {
 }
 
 
-def compile_regex(pattern: bytes, nocase: bool) -> Any:
+def compile_regex(pattern: bytes, *, nocase: bool) -> Any:
     """Return an RE2 pattern. Raises Error if it is invalid, or if RE2 is not installed."""
     if not pattern:
         raise Error("ERR regular expression is empty")
@@ -58,7 +58,8 @@ def compile_regex(pattern: bytes, nocase: bool) -> Any:
     options.encoding = re2.Options.Encoding.LATIN1
     options.dot_nl = options.never_capture = True
     options.case_sensitive = not nocase
-    options.log_errors, options.max_mem = False, _MEMORY_BYTES
+    options.log_errors = False
+    options.max_mem = _MEMORY_BYTES
     try:
         return re2.compile(translated, options)
     except re2.error:
@@ -79,31 +80,19 @@ def _translate(pattern: bytes) -> bytes:
     depth = groups = reference = 0
     follows_repeat = False
     for token in _TOKEN.finditer(pattern):
-        text, escaped = token[0], token["escaped"]
+        text = token[0]
+        escaped = token["escaped"]
         if token["repeat"]:
-            if follows_repeat and not text.startswith(b"{"):
-                _invalid("Invalid use of repetition operators")
-            operator = _bounds(text) if text.startswith(b"{") else text[:1]
-            # With nothing before it, an operator repeats the empty string. RE2 accepts a second
-            # operator only after a flag group.
-            is_first = not parts or parts[-1] in (b"(", b"(?:", b"(?i:", b"(?i)", b"|")
-            text = (b"(?:)" if is_first else b"(?s)" if follows_repeat else b"") + operator
+            text = _repetition(text, parts, follows_repeat=follows_repeat)
         elif token["open"]:
-            depth, groups = depth + 1, groups + 1
+            depth += 1
+            groups += 1
         elif text == b")" and depth:
             depth -= 1
-        elif token["set"] is not None:
-            text = b"[%b%b]" % (token["negated"], _members(token["set"]))
-        elif token["hex"]:
-            text = _literal(int(token["hex"], 16))
         elif escaped and escaped.isdigit():
             reference = max(reference, int(escaped) or 1)
-        elif escaped:
-            text = _ESCAPES.get(escaped) or _literal(escaped[0])
-        elif text in _UNFINISHED:
-            _invalid(_UNFINISHED[text])
-        elif text not in (b".", b"^", b"$", b"|", b"(?i)"):
-            text = _literal(text[0])
+        else:
+            text = _atom(token)
         follows_repeat = bool(token["repeat"])
         parts.append(text)
     if depth:
@@ -115,15 +104,47 @@ def _translate(pattern: bytes) -> bytes:
     return b"".join(parts)
 
 
+def _repetition(text: bytes, preceding: list[bytes], *, follows_repeat: bool) -> bytes:
+    """Translate a repetition operator, which comes after the translated tokens ``preceding``."""
+    has_bounds = text.startswith(b"{")
+    if follows_repeat and not has_bounds:
+        _invalid("Invalid use of repetition operators")
+    operator = _bounds(text) if has_bounds else text[:1]
+    if not preceding or preceding[-1] in (b"(", b"(?:", b"(?i:", b"(?i)", b"|"):
+        return b"(?:)" + operator  # With nothing before it, it repeats the empty string.
+    if follows_repeat:
+        return b"(?s)" + operator  # RE2 accepts a second operator only after a flag group.
+    return operator
+
+
+def _atom(token: re.Match[bytes]) -> bytes:
+    """Translate a token whose meaning does not depend on its context."""
+    text = token[0]
+    if token["set"] is not None:
+        return b"[%b%b]" % (token["negated"], _members(token["set"]))
+    if token["hex"]:
+        return _literal(int(token["hex"], 16))
+    if escaped := token["escaped"]:
+        return _ESCAPES.get(escaped) or _literal(escaped[0])
+    if text in _UNFINISHED:
+        _invalid(_UNFINISHED[text])
+    if text in (b".", b"^", b"$", b"|", b"(?i)"):
+        return text
+    return _literal(text[0])
+
+
 def _bounds(text: bytes) -> bytes:
     """Translate ``{n}``, ``{n,}``, ``{,m}`` or ``{n,m}``."""
     found = _BOUNDS.fullmatch(text)
-    if found is None or (found[1] and found[3] and int(found[1]) > int(found[3])):
+    if found is None:
         _invalid("Invalid contents of {}")
-    low, high = int(found[1] or 0), int(found[3] or 0)
+    low_text, comma, high_text = found.groups()
+    low, high = int(low_text or 0), int(high_text or 0)
+    if high_text and low > high:
+        _invalid("Invalid contents of {}")
     if max(low, high) > _REPEAT_MAX:
         _invalid(f"Maximum repetition in {{}} larger than {_REPEAT_MAX}")
-    return b"{%d%b%b}" % (low, found[2], found[3] and b"%d" % high)
+    return b"{%d%b%b}" % (low, comma, b"%d" % high if high_text else b"")
 
 
 def _members(text: bytes) -> bytes:

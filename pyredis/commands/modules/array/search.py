@@ -68,7 +68,7 @@ class Search:
     def _predicate(self, kind: bytes, pattern: bytes) -> Callable[[bytes], object]:
         self._cost += 1
         if kind == b"RE":
-            regex = compile_regex(pattern, self._nocase)
+            regex = compile_regex(pattern, nocase=self._nocase)
             self._spend(4 * len(pattern) + regex.programsize)
             self._cost += 1 + regex.programsize // _STATES_PER_STEP
             search: Callable[[bytes], object] = regex.search

@@ -49,7 +49,9 @@ class SparseArray:
     def copy(self) -> SparseArray:
         """Return an independent copy."""
         twin = SparseArray(self.slice_size)
-        twin.count, twin.payload, twin.cursor = self.count, self.payload, self.cursor
+        twin.count = self.count
+        twin.payload = self.payload
+        twin.cursor = self.cursor
         twin.slices.update(
             {number: Slice(each.offsets[:], each.values[:]) for number, each in self.slices.items()}
         )
@@ -115,9 +117,12 @@ class SparseArray:
 
     def _parts(self, start: int, end: int) -> Iterator[tuple[int, Slice, slice]]:
         """Yield each slice that a range touches, with its first index and its part in the range."""
-        low, high, size = min(start, end), max(start, end), self.slice_size
+        low = min(start, end)
+        high = max(start, end)
+        size = self.slice_size
         for number in self.slices.irange(low // size, high // size, reverse=start > end):
-            each, base = self.slices[number], number * size
+            each = self.slices[number]
+            base = number * size
             yield base, each, each.between(low - base, high - base)
 
     def backwards_from(self, index: int) -> Iterator[bytes | None]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyredis.commands.args import double
 from pyredis.commands.modules import filters
@@ -25,11 +25,27 @@ command = FamilyCommands("bloom", since="1.0.0")
 _ONE: Final = "O(K) per table, with K hash functions"
 _MANY: Final = "O(K * N) per table, for N items and K hash functions"
 _SCALING: Final = {b"EXPANSION": True, b"NONSCALING": False}
-_INFO_FIELDS: Final = (b"CAPACITY", b"SIZE", b"FILTERS", b"ITEMS", b"EXPANSION")
+_INFO_FIELDS: Final = {
+    b"CAPACITY": b"Capacity",
+    b"SIZE": b"Size",
+    b"FILTERS": b"Number of filters",
+    b"ITEMS": b"Number of items inserted",
+    b"EXPANSION": b"Expansion rate",
+}
+"""The field that each argument of BF.INFO selects."""
 
 
-Parameters = tuple[float, int, int, bool]
-"""The arguments of ``BloomFilter.create``."""
+class Parameters(NamedTuple):
+    """The settings of a new filter."""
+
+    error: float
+    capacity: int
+    expansion: int
+    scales: bool
+
+    def new_filter(self) -> BloomFilter:
+        """Return an empty filter. Raises Error if it would exceed a limit."""
+        return BloomFilter.create(self.error, self.capacity, self.expansion, scales=self.scales)
 
 
 def _parameters(options: Mapping[bytes, bytes]) -> Parameters:
@@ -41,7 +57,8 @@ def _parameters(options: Mapping[bytes, bytes]) -> Parameters:
     expansion = bounded(options.get(b"EXPANSION", b"2"), "expansion", 0, EXPANSION_MAX)
     if expansion and b"NONSCALING" in options and b"EXPANSION" in options:
         raise Error("Nonscaling filters cannot expand")
-    return error, capacity, expansion, expansion > 0 and b"NONSCALING" not in options
+    scales = expansion > 0 and b"NONSCALING" not in options
+    return Parameters(error, capacity, expansion, scales)
 
 
 _DEFAULTS: Final = _parameters({})
@@ -52,7 +69,7 @@ def _add(
 ) -> list[bool | Error]:
     """Add items until the filter is full; then the last result is an error."""
     found = ctx.db.write_as(key, BloomFilter)
-    value = BloomFilter.create(*parameters) if found is None else found
+    value = parameters.new_filter() if found is None else found
     if len(items) > 1:
         check_work(ctx, value.steps(list(set(items)), adds=True))
     if found is None:
@@ -82,7 +99,7 @@ def bf_reserve(ctx: Context, key: bytes, error: bytes, capacity: bytes, *words: 
     parameters = _parameters({**options, b"ERROR": error, b"CAPACITY": capacity})
     if ctx.db.write_as(key, BloomFilter) is not None:
         raise Error(filters.EXISTS)
-    ctx.db.put(key, BloomFilter.create(*parameters))
+    ctx.db.put(key, parameters.new_filter())
     ctx.db.changed(key, "bf.reserve")
     return OK
 
@@ -161,7 +178,8 @@ def bf_info(ctx: Context, key: bytes, *field: bytes) -> Reply:
         return info_reply(fields)
     if field[0].upper() not in _INFO_FIELDS:
         raise Error("Invalid information value")
-    name, number = list(fields.items())[_INFO_FIELDS.index(field[0].upper())]
+    name = _INFO_FIELDS[field[0].upper()]
+    number = fields[name]
     return info_reply({name: number}) if ctx.resp3 else [number]
 
 
@@ -170,12 +188,13 @@ def bf_debug(ctx: Context, key: bytes) -> Reply:
     """Describes each table of a Bloom filter."""
     value = existing(ctx, key, BloomFilter)
     width = 64 if value.options & HASH_64 else 32
-    line = b"bytes:%d bits:%d hashes:%d hashwidth:%d capacity:%d size:%d ratio:%g"
-    return [b"size:%d" % len(value)] + [
-        line
-        % (each.size_bytes, each.bits, each.hashes, width, each.capacity, each.count, each.error)
-        for each in value.layers
-    ]
+    lines = [f"size:{len(value)}"]
+    for layer in value.layers:
+        lines.append(
+            f"bytes:{layer.size_bytes} bits:{layer.bits} hashes:{layer.hashes} hashwidth:{width} "
+            f"capacity:{layer.capacity} size:{layer.count} ratio:{layer.error:g}"
+        )
+    return [line.encode() for line in lines]
 
 
 @command.read("BF.SCANDUMP", 3, "key iterator:integer", "O(M) for a chunk of M bytes")

@@ -61,12 +61,13 @@ class Layer:
     log2_bits: int
 
     @classmethod
-    def sized(cls, capacity: int, error: float, is_rounded: bool) -> Layer:
+    def sized(cls, capacity: int, error: float, *, is_rounded: bool) -> Layer:
         """Return a layer that has the error rate when full. Raises Error."""
         if error < 2.0**-HASHES_MAX:
             raise Error(f"ERR the filter would need more than {HASHES_MAX} hash functions")
         per_item = -math.log(error) / _LN2_SQUARED
-        bits, log2_bits = max(1, int(capacity * per_item)), 0
+        bits = max(1, int(capacity * per_item))
+        log2_bits = 0
         if is_rounded:
             log2_bits = bits.bit_length()
             bits = 1 << log2_bits
@@ -91,11 +92,12 @@ class BloomFilter(Filter):
 
     def __init__(self, options: int, growth: int) -> None:
         super().__init__()
-        self.options, self.growth = options, growth
+        self.options = options
+        self.growth = growth
         self.layers: list[Layer] = []
 
     @classmethod
-    def create(cls, error: float, capacity: int, growth: int, scales: bool) -> BloomFilter:
+    def create(cls, error: float, capacity: int, growth: int, *, scales: bool) -> BloomFilter:
         """Return an empty filter. Raises Error if it would exceed a limit."""
         value = cls(_UNROUNDED | HASH_64 | (0 if scales else _NONSCALING), growth)
         value._grow(capacity, error / 2 if scales else error)
@@ -108,7 +110,7 @@ class BloomFilter(Filter):
 
     def _grow(self, capacity: int, error: float) -> None:
         """Add a table. Raises Error, and changes nothing, if that would exceed a limit."""
-        layer = Layer.sized(capacity, error, not self.options & _UNROUNDED)
+        layer = Layer.sized(capacity, error, is_rounded=not self.options & _UNROUNDED)
         check_size(self.table_bytes + layer.size_bytes)
         self.tables.append(bytearray(layer.size_bytes))
         self.layers.append(layer)
@@ -124,17 +126,20 @@ class BloomFilter(Filter):
         if self.options & HASH_64:
             first = murmur64(item, MIX_64)
             return first, murmur64(item, first)
-        [first] = seeds = murmur32((_SEED_32,))(item)
-        return first, murmur32(seeds)(item)[0]
+        [first] = murmur32((_SEED_32,))(item)
+        [second] = murmur32((first,))(item)
+        return first, second
 
     def _has(self, first: int, step: int) -> bool:
         for layer, table in zip(self.layers, self.tables, strict=True):
-            state, left = first, layer.hashes
+            state = first
+            left = layer.hashes
             bits = 1 << layer.log2_bits if layer.log2_bits else layer.bits
             while table[(bit := state % bits) >> 3] >> (bit & 7) & 1:
-                if not (left := left - 1):
+                left -= 1
+                if not left:
                     return True
-                state = state + step & UINT64_MAX
+                state = (state + step) & UINT64_MAX
         return False
 
     def add(self, item: bytes) -> bool:
@@ -148,22 +153,28 @@ class BloomFilter(Filter):
                 raise Error("ERR non scaling filter is full")
             self._grow(layer.capacity * self.growth, layer.error / 2)
             layer = self.layers[-1]
-        table, bits = self.tables[-1], 1 << layer.log2_bits if layer.log2_bits else layer.bits
+        table = self.tables[-1]
+        bits = 1 << layer.log2_bits if layer.log2_bits else layer.bits
         for _ in range(layer.hashes):
             bit = state % bits
             table[bit >> 3] |= 1 << (bit & 7)
-            state = state + step & UINT64_MAX
+            state = (state + step) & UINT64_MAX
         layer.count += 1
         return True
 
-    def steps(self, items: Sequence[bytes], adds: bool) -> float:
+    def steps(self, items: Sequence[bytes], *, adds: bool) -> float:
         """Estimate the work of looking up or adding different items, with the tables they add."""
-        newest, added = self.layers[-1], 0
-        capacity, room = newest.capacity, newest.capacity - newest.count
+        newest = self.layers[-1]
+        added = 0
+        capacity = newest.capacity
+        room = newest.capacity - newest.count
         while adds and self.expansion and room < len(items) and added < HASHES_MAX:
             capacity *= self.growth
-            room, added = room + capacity, added + 1
-        per_item = 4 + 0.8 * (len(self.layers) + added) + 0.45 * (newest.hashes + added) * adds
+            room += capacity
+            added += 1
+        per_item = 4 + 0.8 * (len(self.layers) + added)
+        if adds:
+            per_item += 0.45 * (newest.hashes + added)
         return hashing_steps(items, per_item, 0.18)
 
     def info(self) -> dict[bytes, int | None]:
@@ -212,13 +223,19 @@ class BloomType(FilterType[BloomFilter]):
     def load(self, fields: FieldReader, version: int) -> BloomFilter:
         if version == 0:
             raise Unsupported("version 0 of the type MBbloom-- cannot be read")
-        count, tables = fields.unsigned(), fields.unsigned()
+        count = fields.unsigned()
+        tables = fields.unsigned()
         options = fields.unsigned() if version >= 2 else 0
         value = BloomFilter(options, fields.unsigned() if version >= 4 else 2)
         for _ in range(tables):
-            capacity, error, hashes = fields.unsigned(), fields.double(), fields.unsigned()
-            per_item, bits, log2_bits = fields.double(), fields.unsigned(), fields.unsigned()
-            table, items = bytearray(fields.string()), fields.unsigned()
+            capacity = fields.unsigned()
+            error = fields.double()
+            hashes = fields.unsigned()
+            per_item = fields.double()
+            bits = fields.unsigned()
+            log2_bits = fields.unsigned()
+            table = bytearray(fields.string())
+            items = fields.unsigned()
             layer = Layer(len(table), bits, items, error, per_item, hashes, capacity, log2_bits)
             value.tables.append(table)
             value.layers.append(layer)

@@ -102,7 +102,8 @@ def cms_merge(ctx: Context, key: bytes, numkeys: bytes, *words: bytes) -> Reply:
     """Replaces a count-min sketch with the weighted sum of sketches of the same dimensions."""
     # A request with a wrong count has no keys for the ACL check, so no lookup may come first.
     count = integer_in(numkeys, 1, INT64_MAX, "CMS: Number of keys must be positive")
-    names, rest = words[:count], words[count:]
+    names = words[:count]
+    rest = words[count:]
     if len(names) < count or (rest and (rest[0].upper() != b"WEIGHTS" or len(rest) != count + 1)):
         raise Error("CMS: wrong number of keys/weights")
     target = _existing(ctx.db.write_as(key, CountMin))

@@ -33,16 +33,21 @@ class CountMin:
     __slots__ = ("count", "counters", "depth", "width")
 
     def __init__(self, width: int, depth: int, counters: array[int], count: int = 0) -> None:
-        self.width, self.depth, self.counters, self.count = width, depth, counters, count
+        self.width = width
+        self.depth = depth
+        self.counters = counters
+        self.count = count
 
     def _cells(self, item: bytes) -> list[int]:
         """Return the index of the item's counter in each row. The seed of a row is its number."""
-        width, hashes = self.width, murmur32(range(self.depth))(item)
+        width = self.width
+        hashes = murmur32(range(self.depth))(item)
         return [row * width + number % width for row, number in enumerate(hashes)]
 
     def add(self, item: bytes, increment: int) -> int:
         """Count an item, and return its new estimate."""
-        counters, estimate = self.counters, UINT32_MAX
+        counters = self.counters
+        estimate = UINT32_MAX
         for cell in self._cells(item):
             count = counters[cell] + increment
             counters[cell] = count if count < UINT32_MAX else UINT32_MAX
@@ -68,14 +73,16 @@ class CountMin:
         if not 0 <= count <= COUNT_MAX or sum(map(abs, weights.values())) > UINT32_MAX:
             raise OverflowError
         # As digits of one long integer in base 2^64, all counters are added in a single operation.
-        digits, total = array("I", [0, 0]) * len(self.counters), 0
+        digits = array("I", [0, 0]) * len(self.counters)
+        total = 0
         for each, weight in weights.items():
             digits[::2] = each.counters
             total += weight * int.from_bytes(to_bytes(digits), "little")
         digits = from_bytes("I", total.to_bytes(COUNTER_BYTES * len(digits), "little"))
         if digits[1::2].tobytes().strip(b"\0"):  # a carry or a borrow
             raise OverflowError
-        self.count, self.counters = count, digits[::2]
+        self.count = count
+        self.counters = digits[::2]
 
     def info(self) -> dict[bytes, int]:
         """Return the fields of CMS.INFO."""
@@ -99,7 +106,9 @@ class CountMinType(OpaqueType[CountMin]):
         yield from (value.width, value.depth, value.count, to_bytes(value.counters))
 
     def load(self, fields: FieldReader, version: int) -> CountMin:
-        width, depth, count = fields.unsigned(), fields.unsigned(), fields.unsigned()
+        width = fields.unsigned()
+        depth = fields.unsigned()
+        count = fields.unsigned()
         counters = from_bytes("I", fields.string())
         require(0 < width * depth == len(counters) and depth < 1 << 16, "dimensions of a sketch")
         require(count <= COUNT_MAX, "total count of a sketch")

@@ -25,6 +25,8 @@ command = FamilyCommands("cuckoo", since="1.0.0")
 _LOOKUP: Final = "O(K) for each item, where K is the number of tables"
 _INSERTION: Final = "O(K + I) for each item, with K tables and at most I iterations"
 _INSERT_USAGE: Final = "key [CAPACITY capacity:integer] [NOCREATE] ITEMS item [item ...]"
+_ADDED: Final = 1
+_NOT_NEW: Final = 0
 _FULL: Final = -1
 _MOVES_BASE: Final = 20_000
 _MOVES_PER_ITEM: Final = 1
@@ -41,24 +43,37 @@ def _empty(options: Mapping[bytes, bytes]) -> CuckooFilter:
     return CuckooFilter(buckets, bucket_size, max_moves, power_of_two(expansion))
 
 
-def _steps(value: CuckooFilter, items: Sequence[bytes], if_new: bool) -> float:
+def _steps(value: CuckooFilter, items: Sequence[bytes], *, if_new: bool) -> float:
     """Estimate the work of adding items, with the tables that they add."""
-    copies, slots = Counter(items), 2 * value.bucket_size  # the slots for one item in a table
+    copies = Counter(items)
+    slots = 2 * value.bucket_size  # the slots for one item in a table
     added = 3 * len(copies) // (2 * len(value.tables[-1]))  # a table fills to about two thirds
-    if value.expansion != 1:
-        added = added.bit_length() * bool(value.expansion)
-    added += 0 if if_new else max(copies.values()) // slots
+    if value.expansion == 0:
+        added = 0
+    elif value.expansion > 1:
+        added = added.bit_length()  # Each table is at least twice as large as the last.
+    if not if_new:
+        added += max(copies.values()) // slots
     tables = min(len(value.tables) + added, TABLES_MAX)
     # Most items fit into the newest table. In a full filter each searches all of them.
-    per_item = 5 + tables * (1.2 if tables == TABLES_MAX else 0.2) + if_new * (2 + 0.4 * tables)
+    per_item = 5 + tables * (1.2 if tables == TABLES_MAX else 0.2)
+    per_byte = 0.1
+    if if_new:  # Each item is looked up first.
+        per_item += 2 + 0.4 * tables
+        per_byte += 0.1
     tries = [item for item, count in copies.items() for _ in range(min(count, slots * tables + 1))]
-    return hashing_steps(tries, per_item, 0.1 + 0.1 * if_new)
+    return hashing_steps(tries, per_item, per_byte)
 
 
 def _add(
-    ctx: Context, key: bytes, items: Sequence[bytes], if_new: bool, options: Mapping[bytes, bytes]
+    ctx: Context,
+    key: bytes,
+    items: Sequence[bytes],
+    options: Mapping[bytes, bytes],
+    *,
+    if_new: bool,
 ) -> list[int]:
-    """Return for each item 1 if it was added, 0 if it was not new, and -1 if there was no room."""
+    """Add items, and return _ADDED, _NOT_NEW or _FULL for each."""
     value = found = ctx.db.write_as(key, CuckooFilter)
     if value is None:
         if b"NOCREATE" in options:
@@ -68,37 +83,40 @@ def _add(
     if len(value.tables) >= TABLES_MAX:
         raise Error("Maximum expansions reached")
     if len(items) > 1:
-        check_work(ctx, _steps(value, items, if_new))
+        check_work(ctx, _steps(value, items, if_new=if_new))
     if found is None:
         ctx.db.put(key, value)
     # In a full filter every item uses all of MAXITERATIONS, so the items share an allowance.
-    moves_left, results = max(_MOVES_BASE, value.max_moves), []
+    moves_left = max(_MOVES_BASE, value.max_moves)
+    results = []
     refused: dict[bytes, int] = {}  # the result for each item that is not worth another try
     for item in items:
         if item not in refused and if_new and value.occurrences(item):
-            refused[item] = 0
+            refused[item] = _NOT_NEW
         if item not in refused:
             is_added, moves = value.add(item, moves_left)
             moves_left += _MOVES_PER_ITEM - moves
             if not is_added:
                 refused[item] = _FULL
-        results.append(refused.get(item, 1))
-    if added := results.count(1):
+        results.append(refused.get(item, _ADDED))
+    if added := results.count(_ADDED):
         ctx.db.changed(key, "cf.add", added)
     return results
 
 
-def _add_one(ctx: Context, key: bytes, item: bytes, if_new: bool) -> bool:
-    [result] = _add(ctx, key, [item], if_new, {})
+def _add_one(ctx: Context, key: bytes, item: bytes, *, if_new: bool) -> bool:
+    [result] = _add(ctx, key, [item], {}, if_new=if_new)
     if result == _FULL:
         raise Error("Filter is full")
-    return bool(result)
+    return result == _ADDED
 
 
-def _insert(ctx: Context, name: str, key: bytes, words: Sequence[bytes], if_new: bool) -> list[int]:
+def _insert(
+    ctx: Context, name: str, key: bytes, words: Sequence[bytes], *, if_new: bool
+) -> list[int]:
     known = {b"CAPACITY": True, b"NOCREATE": False}
     options, items = parse_options(name, words, known, has_items=True)
-    return _add(ctx, key, items, if_new, options)
+    return _add(ctx, key, items, options, if_new=if_new)
 
 
 @command.write(
@@ -137,7 +155,7 @@ def cf_addnx(ctx: Context, key: bytes, item: bytes) -> Reply:
 def cf_insert(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Adds items to a Cuckoo filter; the result for an item is -1 if the filter is full."""
     results = _insert(ctx, "CF.INSERT", key, words, if_new=False)
-    return [True if result == 1 else result for result in results]
+    return [True if result == _ADDED else result for result in results]
 
 
 @command.write("CF.INSERTNX", -4, _INSERT_USAGE, _INSERTION)

@@ -52,8 +52,10 @@ class CuckooFilter(Filter):
 
     def __init__(self, buckets: int, bucket_size: int, max_moves: int, expansion: int) -> None:
         super().__init__()
-        self.buckets, self.bucket_size = buckets, bucket_size
-        self.max_moves, self.expansion = max_moves, expansion
+        self.buckets = buckets
+        self.bucket_size = bucket_size
+        self.max_moves = max_moves
+        self.expansion = expansion
         self.count = self.deleted = 0
 
     def _table_size(self, number: int) -> int:
@@ -93,7 +95,8 @@ class CuckooFilter(Filter):
         As in Redis, a bucket counts twice if it is both buckets of the item.
         """
         bucket, fingerprint = _split(item)
-        size, total = self.bucket_size, 0
+        size = self.bucket_size
+        total = 0
         one, other = bucket * size, _other(bucket, fingerprint) * size
         for table in self.tables:
             for start in one % len(table), other % len(table):
@@ -120,12 +123,14 @@ class CuckooFilter(Filter):
             is_added, moves = self._displace(bucket, fingerprint, min(moves_max, self.max_moves))
         if not is_added and self.grow():
             is_added = self._replace(self.tables[-1:], bucket, fingerprint, _EMPTY, fingerprint)
-        self.count = min(self.count + is_added, COUNT_MAX)
+        if is_added:
+            self.count = min(self.count + 1, COUNT_MAX)
         return is_added, moves
 
     def _displace(self, bucket: int, fingerprint: int, moves_max: int) -> tuple[bool, int]:
         """Make room in the newest table by moving fingerprints; if that fails, undo it."""
-        table, size = self.tables[-1], self.bucket_size
+        table = self.tables[-1]
+        size = self.bucket_size
         start = bucket * size % len(table)
         trail: list[int] = []
         for move in range(moves_max):
@@ -142,16 +147,20 @@ class CuckooFilter(Filter):
             fingerprint, table[at] = table[at], fingerprint
         return False, len(trail)
 
-    def compact(self, is_thorough: bool) -> None:
+    def compact(self, *, is_thorough: bool) -> None:
         """Move fingerprints to older tables, and drop the newest table as long as it empties.
 
         Unless ``is_thorough``, stop after a table that does not. The work is bounded.
         """
-        self.deleted, probes = 0, 0
+        self.deleted = 0
+        probes = 0
         for number in range(len(self.tables) - 1, 0, -1):
-            table, older, is_empty = self.tables[number], self.tables[:number], True
+            table = self.tables[number]
+            older = self.tables[:number]
+            is_empty = True
             for at in _occupied(table):
-                if (probes := probes + number) > max(_PROBES_MAX, number):
+                probes += number
+                if probes > max(_PROBES_MAX, number):
                     return
                 if self._replace(older, at // self.bucket_size, table[at], _EMPTY, table[at]):
                     table[at] = _EMPTY
@@ -176,14 +185,22 @@ class CuckooFilter(Filter):
         }
 
     def header(self) -> bytes:
-        counts = self.count, self.buckets, self.deleted, len(self.tables)
-        return _HEADER.pack(*counts, self.bucket_size, self.max_moves, self.expansion)
+        return _HEADER.pack(
+            self.count,
+            self.buckets,
+            self.deleted,
+            len(self.tables),
+            self.bucket_size,
+            self.max_moves,
+            self.expansion,
+        )
 
     @classmethod
     def from_header(cls, header: bytes) -> tuple[Self, list[int]]:
-        count, buckets, deleted, tables, *parameters = _HEADER.unpack(header)
-        value = cls(buckets, *parameters)
-        value.count, value.deleted = count, deleted
+        count, buckets, deleted, tables, bucket_size, max_moves, expansion = _HEADER.unpack(header)
+        value = cls(buckets, bucket_size, max_moves, expansion)
+        value.count = count
+        value.deleted = deleted
         return value, value.checked_sizes(tables)
 
     def checked_sizes(self, tables: int) -> list[int]:
@@ -200,7 +217,8 @@ def _occupied(table: bytearray) -> Iterator[int]:
     """Yield the offset of each fingerprint. A large table may be almost empty."""
     for start in range(0, len(table), len(_EMPTY_BLOCK)):
         if not table.startswith(_EMPTY_BLOCK, start):
-            marks, at = table[start : start + len(_EMPTY_BLOCK)].translate(_MARKS), -1
+            marks = table[start : start + len(_EMPTY_BLOCK)].translate(_MARKS)
+            at = -1
             while (at := marks.find(1, at + 1)) >= 0:
                 yield start + at
 
@@ -224,9 +242,16 @@ class CuckooType(FilterType[CuckooFilter]):
 
     def load(self, fields: FieldReader, version: int) -> CuckooFilter:
         tables, buckets, count = fields.unsigneds(3)
-        deleted, *parameters = fields.unsigneds(4) if version >= 4 else (0, 2, 20, 1)
-        value = CuckooFilter(buckets, *parameters)
-        value.count, value.deleted = count, deleted
+        if version >= 4:
+            deleted, bucket_size, max_moves, expansion = fields.unsigneds(4)
+        else:
+            deleted = 0
+            bucket_size = 2
+            max_moves = 20
+            expansion = 1
+        value = CuckooFilter(buckets, bucket_size, max_moves, expansion)
+        value.count = count
+        value.deleted = deleted
         for size in value.checked_sizes(tables):
             if version >= 4:
                 require(fields.unsigned() * value.bucket_size == size, "number of buckets")

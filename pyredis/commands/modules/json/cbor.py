@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import struct
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import cache, partial
 from io import SEEK_CUR, BytesIO
 from typing import Final
@@ -53,19 +53,18 @@ def _head(stream: BytesIO) -> tuple[int, int, int | None]:
     if info == _INDEFINITE and _BYTES <= major <= _MAP:
         return major, info, None
     require(info < 28, "item in a JSON document")
-    return major, info, info if info < 24 else int.from_bytes(_take(stream, 1 << info - 24))
+    return major, info, info if info < 24 else int.from_bytes(_take(stream, 1 << (info - 24)))
 
 
 def _each(stream: BytesIO, count: int | None) -> Iterable[object]:
     """Iterate once for each element: ``count`` times, or else up to the break code."""
+    return _until_break(stream) if count is None else range(count)
 
-    def has_more() -> bool:
-        if _take(stream, 1) == _BREAK:
-            return False
+
+def _until_break(stream: BytesIO) -> Iterator[None]:
+    while _take(stream, 1) != _BREAK:
         stream.seek(-1, SEEK_CUR)
-        return True
-
-    return iter(has_more, False) if count is None else range(count)
+        yield
 
 
 def _string(stream: BytesIO, major: int) -> bytes:
@@ -98,12 +97,14 @@ def _value(stream: BytesIO, levels: int) -> Json:
         raise ValueError("a JSON document has a byte string")
     if major == _TAG:
         return _typed_array(number, _string(stream, _BYTES))
-    if major == _UNSIGNED or (major == _NEGATIVE and number < 1 << 63):
-        return ~number if major == _NEGATIVE else number
+    if major == _UNSIGNED:
+        return number
+    if major == _NEGATIVE and number < 1 << 63:
+        return -1 - number
     require(major == _SIMPLE and (info in _CONSTANTS or info in _FLOATS), "JSON value")
     if info in _CONSTANTS:
         return _CONSTANTS[info]
-    value: float = struct.unpack(_FLOATS[info], number.to_bytes(1 << info - 24))[0]
+    value: float = struct.unpack(_FLOATS[info], number.to_bytes(1 << (info - 24)))[0]
     require(math.isfinite(value), "JSON number")
     return value
 

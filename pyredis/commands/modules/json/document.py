@@ -68,7 +68,8 @@ class Document:
     def put(self, node: Location, value: Json) -> None:
         """Replace the value at a position, or add it if that is a new member of an object."""
         if node.parent is None:
-            self.root, self.size = value, size_of(value)
+            self.size = size_of(value)
+            self.root = value
         else:
             container = node.parent.value
             if isinstance(node.key, str) and node.key not in container:

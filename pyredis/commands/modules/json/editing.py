@@ -38,8 +38,11 @@ class Edit:
     def __init__(
         self, ctx: Context, key: bytes, document: Document, path: Path, budget: Budget
     ) -> None:
-        self._ctx, self._key = ctx, key
-        self.document, self.path, self.budget = document, path, budget
+        self._ctx = ctx
+        self._key = key
+        self.document = document
+        self.path = path
+        self.budget = budget
         self.matches = path.select(document, budget)
         if len(self.matches) > 1:
             self.matches = list({node.identity: node for node in self.matches}.values())
@@ -71,12 +74,13 @@ class Edit:
             self.budget.spend(sum(node.depth for node in self.targets) // 4)
             self.targets = [node for node in self.targets if not _is_inside(node, chosen)]
 
-    def check_room(self, added: Parsed, replaces: bool = False) -> None:
+    def check_room(self, added: Parsed, *, replaces: bool = False) -> None:
         """Raise Error unless a value fits at every target, in its place or in addition to it."""
         if not self.targets:
             return
         size_of(added.value, DEPTH_MAX - max(node.depth for node in self.targets))
-        count, first = len(self.targets), self.targets[0]
+        count = len(self.targets)
+        first = self.targets[0]
         self.budget.spend((count - 1) * (added.size // VALUE_BYTES))
         growth = count * added.size
         if not self.matches:

@@ -61,7 +61,8 @@ class Path(NamedTuple):
         """
         if not self.steps:
             raise Error("ERR wrong static path")
-        parent, key = _follow(document, self.steps[:-1]), self.steps[-1]
+        parent = _follow(document, self.steps[:-1])
+        key = self.steps[-1]
         if isinstance(key, int):
             raise Error("ERR array index out of range")
         return Location(None, parent, key) if parent and type(parent.value) is dict else None
@@ -80,8 +81,10 @@ def _parse(argument: bytes) -> Path:
     try:
         text = argument.decode()
         is_legacy = text[:2] not in ("$", "$.", "$[")
-        if is_legacy:
-            text = "$" if text == "." else ("$" if text[:1] in (".", "[") else "$.") + text
+        if text == ".":
+            text = "$"
+        elif is_legacy:
+            text = f"${text}" if text.startswith((".", "[")) else f"$.{text}"
         steps: list[str | int] = []
         at = 1
         while found := _STEP.match(text, at):

@@ -46,9 +46,13 @@ class _Parser(Parser):
 class _Environment(JSONPathEnvironment):
     parser_class = _Parser
     # No path contains NUL, so these extensions cannot be written.
-    pseudo_root_token, filter_context_token, key_token = "\0a", "\0b", "\0c"
-    keys_selector_token, keys_filter_token = "\0d", "\0e"
-    union_token, intersection_token = "\0f", "\0g"
+    pseudo_root_token = "\0a"
+    filter_context_token = "\0b"
+    key_token = "\0c"
+    keys_selector_token = "\0d"
+    keys_filter_token = "\0e"
+    union_token = "\0f"
+    intersection_token = "\0g"
 
     def setup_function_extensions(self) -> None:
         pass
@@ -76,7 +80,10 @@ def _standard_syntax(text: str) -> str:
         token = found[0]
         if token[0] in "'\"":
             return token
-        depth += (token[-1] in "[(") - (token in "])")
+        if token[-1] in "[(":
+            depth += 1
+        elif token in "])":
+            depth -= 1
         if depth > _NESTING_MAX:
             raise Error("ERR the path is nested too deeply")
         if token == ".[":

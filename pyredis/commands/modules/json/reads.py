@@ -31,7 +31,10 @@ _TYPE_NAMES: Final = {
 }
 PER_MATCH: Final = "O(1) for each match, plus O(N) for a query on a document of size N"
 BY_SIZE: Final = "O(M) for values of size M, plus O(N) for a query on a document of size N"
-_OPEN_OBJECT, _OPEN_ARRAY, _TRUE, _FALSE = map(Simple, (b"{", b"[", b"true", b"false"))
+_OPEN_OBJECT: Final = Simple(b"{")
+_OPEN_ARRAY: Final = Simple(b"[")
+_TRUE: Final = Simple(b"true")
+_FALSE: Final = Simple(b"false")
 
 
 def optional_path(name: str, rest: Sequence[bytes]) -> Path:
@@ -43,24 +46,25 @@ def optional_path(name: str, rest: Sequence[bytes]) -> Path:
 
 def wrong_type(kind: type, value: Json) -> Error:
     """Return the error for a value that should be of the Python type ``kind``."""
-    expected, found = _TYPE_NAMES[kind], _TYPE_NAMES[type(value)]
+    expected = _TYPE_NAMES[kind]
+    found = _TYPE_NAMES[type(value)]
     return Error(f"WRONGTYPE wrong type of path value - expected {expected} but found {found}")
 
 
-def _selected(document: Document, path: Path, budget: Budget, is_legacy: bool) -> list[Location]:
+def _selected(document: Document, path: Path, budget: Budget, *, is_legacy: bool) -> list[Location]:
     nodes = path.select(document, budget)
     if is_legacy and not nodes:
         raise path.missing()
     return nodes[:1] if is_legacy else nodes
 
 
-def _values(nodes: list[Location], budget: Budget, is_legacy: bool) -> Json:
+def _values(nodes: list[Location], budget: Budget, *, is_legacy: bool) -> Json:
     values = [budget.read(node.value) for node in nodes]
     return values[0] if is_legacy else values
 
 
-def _text(nodes: list[Location], budget: Budget, is_legacy: bool) -> bytes:
-    return serialize(_values(nodes, budget, is_legacy))
+def _text(nodes: list[Location], budget: Budget, *, is_legacy: bool) -> bytes:
+    return serialize(_values(nodes, budget, is_legacy=is_legacy))
 
 
 def _laid_out(value: Json, layout: Layout, budget: Budget) -> bytes:
@@ -130,34 +134,44 @@ def json_get(ctx: Context, key: bytes, *words: bytes) -> Reply:
     budget = Budget()
     paths = paths or [(_ROOT, parse_path(_ROOT))]
     if convert is not None:  # a list of matches for each path, also for a legacy path
-        matches = (_values(path.select(document, budget), budget, False) for _, path in paths)
+        matches = (
+            _values(path.select(document, budget), budget, is_legacy=False) for _, path in paths
+        )
         return [list(map(convert, values)) for values in matches]
     is_legacy = all(path.is_legacy for _, path in paths)
-    found = {word.decode(): _selected(document, path, budget, is_legacy) for word, path in paths}
+    found = {
+        word.decode(): _selected(document, path, budget, is_legacy=is_legacy)
+        for word, path in paths
+    }
     if any(options.values()):
-        values = {word: _values(nodes, budget, is_legacy) for word, nodes in found.items()}
+        values = {
+            word: _values(nodes, budget, is_legacy=is_legacy) for word, nodes in found.items()
+        }
         whole = values if len(paths) > 1 else values.popitem()[1]
         return _laid_out(whole, Layout(**options), budget)
     if len(paths) == 1:
-        return _text(found.popitem()[1], budget, is_legacy)
-    members = (serialize(word) + b":" + _text(found[word], budget, is_legacy) for word in found)
+        return _text(found.popitem()[1], budget, is_legacy=is_legacy)
+    members = (
+        serialize(word) + b":" + _text(found[word], budget, is_legacy=is_legacy) for word in found
+    )
     return b"{%b}" % b",".join(members)
 
 
 @command.read("JSON.MGET", -3, "key [key ...] path", BY_SIZE, keys=span("RO access", last=-2))
 def json_mget(ctx: Context, *words: bytes) -> Reply:
     """Returns the values at a path in several documents; null for a key without a document."""
-    path, budget = parse_path(words[-1]), Budget()
+    path = parse_path(words[-1])
+    budget = Budget()
     replies: list[bytes | None] = []
     for key in words[:-1]:
         document = ctx.db.read(key)
         if type(document) is not Document:
             replies.append(None)
         elif not path.is_legacy:
-            replies.append(_text(path.select(document, budget), budget, False))
+            replies.append(_text(path.select(document, budget), budget, is_legacy=False))
         else:
             nodes = path.select(document, budget)
-            replies.append(_text(nodes[:1], budget, True) if nodes else None)
+            replies.append(_text(nodes[:1], budget, is_legacy=True) if nodes else None)
     return replies
 
 
@@ -190,7 +204,11 @@ def _as_resp(value: Json) -> Reply:
 def _convert(document: Document, path: Path, convert: Callable[[Json], Reply]) -> Reply:
     """Reply with a function of each match, which takes time in proportion to its size."""
     budget = Budget()
-    values = _values(_selected(document, path, budget, path.is_legacy), budget, path.is_legacy)
+    values = _values(
+        _selected(document, path, budget, is_legacy=path.is_legacy),
+        budget,
+        is_legacy=path.is_legacy,
+    )
     return convert(values) if path.is_legacy else list(map(convert, values))
 
 
@@ -232,7 +250,8 @@ def _inspect(
     ctx: Context, key: bytes, path: Path, kind: type, result: Callable[[Any, Budget], Reply]
 ) -> Reply:
     """Reply with a function of each match of the Python type ``kind``."""
-    document, budget = ctx.db.read_as(key, Document), Budget()
+    document = ctx.db.read_as(key, Document)
+    budget = Budget()
     if document is None:
         if path.is_legacy:
             return None
@@ -298,8 +317,10 @@ def json_arrindex(ctx: Context, key: bytes, where: bytes, text: bytes, *bounds: 
     """Returns the first index of a value in the arrays at a path, or -1."""
     if len(bounds) > 2:
         raise arity_error("JSON.ARRINDEX")
-    path, wanted = parse_path(where), parse(text).value
-    start, stop, *_ = (*map(integer, bounds), 0, 0)
+    path = parse_path(where)
+    wanted = parse(text).value
+    start = integer(bounds[0]) if bounds else 0
+    stop = integer(bounds[1]) if len(bounds) == 2 else 0
 
     def index(array: list[Json], budget: Budget) -> int:
         budget.read(array)

@@ -182,7 +182,8 @@ def _test(parsed: syntax.BaseExpression) -> Expression:
 
 
 def _matches(query: syntax.FilterQuery) -> Expression:
-    select, is_relative = translate(query.path), isinstance(query, syntax.RelativeFilterQuery)
+    select = translate(query.path)
+    is_relative = isinstance(query, syntax.RelativeFilterQuery)
 
     def matches(value: Json, scope: Scope) -> list[Location]:
         scope.budget.spend(2)

@@ -28,7 +28,10 @@ VALUE_BYTES: Final = 40
 TOO_DEEP: Final = f"ERR recursion limit exceeded: a document can have {DEPTH_MAX} levels"
 TOO_LARGE: Final = f"ERR a document cannot take more than {SIZE_MAX >> 20} MB of memory"
 
-_STRING_BYTES, _ARRAY_BYTES, _OBJECT_BYTES, _NAME_BYTES = 64, 80, 128, 88
+_STRING_BYTES: Final = 64
+_ARRAY_BYTES: Final = 80
+_OBJECT_BYTES: Final = 128
+_NAME_BYTES: Final = 88
 _VALUES_MAX: Final = SIZE_MAX // VALUE_BYTES
 _SHAPES: Final = bytes.maketrans(b"123456789E+", b"000000000ee")
 _STRING: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
@@ -122,7 +125,7 @@ class Parsed(NamedTuple):
     size: int
 
 
-def parse(text: bytes, is_limited: bool = True) -> Parsed:
+def parse(text: bytes, *, is_limited: bool = True) -> Parsed:
     """Parse JSON text in UTF-8. Raises Error if it is invalid, too deep or too large.
 
     Without ``is_limited``, it may have any size.
@@ -195,7 +198,7 @@ def shortest(number: float, kind: str) -> float:
 def _rounded(number: float, kind: str) -> float:
     if kind == "BF16":  # the upper half of a 32-bit float; ties go to the even neighbor
         bits = int.from_bytes(struct.pack("<f", number), "little")
-        bits = bits + 0x7FFF + (bits >> 16 & 1) & 0xFFFF0000
+        bits = (bits + 0x7FFF + (bits >> 16 & 1)) & 0xFFFF0000
         number = float(struct.unpack("<f", bits.to_bytes(4, "little"))[0])
         if math.isinf(number):
             raise OverflowError

@@ -59,7 +59,8 @@ def _store(ctx: Context, key: bytes, document: Document, event: str) -> None:
 
 def _set_options(words: Sequence[bytes]) -> tuple[bytes, str]:
     """Return the condition (NX or XX) and the type for arrays of numbers; each may be empty."""
-    condition, float_type = b"", ""
+    condition = b""
+    float_type = ""
     left = map(bytes.upper, words)
     for word in left:
         if word in (b"NX", b"XX") and not condition:
@@ -84,7 +85,8 @@ def _set_options(words: Sequence[bytes]) -> tuple[bytes, str]:
 def json_set(ctx: Context, key: bytes, where: bytes, text: bytes, *options: bytes) -> Reply:
     """Replaces the values at a path, adds a member to an object, or creates a document."""
     condition, float_type = _set_options(options) if options else (b"", "")
-    path, parsed = parse_path(where), parse(text)
+    path = parse_path(where)
+    parsed = parse(text)
     if float_type:
         try:
             parsed = Parsed(
@@ -133,7 +135,8 @@ def json_mset(ctx: Context, *words: bytes) -> Reply:
     undo: list[Callable[[], None]] = []
     try:
         for key, where, text in zip(words[::3], words[1::3], words[2::3], strict=True):
-            path, parsed = parse_path(where), parse(text)
+            path = parse_path(where)
+            parsed = parse(text)
             document = documents.get(key) or ctx.db.write_as(key, Document)
             if document is None and not path.is_root:
                 raise Error(_NOT_AT_ROOT)
@@ -165,7 +168,8 @@ def json_mset(ctx: Context, *words: bytes) -> Reply:
 @command.write("JSON.MERGE", 4, "key path value", BY_SIZE, since="2.6.0")
 def json_merge(ctx: Context, key: bytes, where: bytes, text: bytes) -> Reply:
     """Merges a value into the values at a path, as a JSON Merge Patch."""
-    path, parsed = parse_path(where), parse(text)
+    path = parse_path(where)
+    parsed = parse(text)
     document = ctx.db.write_as(key, Document)
     if document is None:
         if not path.is_root:
@@ -268,7 +272,8 @@ def _arithmetic(
     ctx: Context, name: bytes, operation: Operation, key: bytes, where: bytes, text: bytes
 ) -> Reply:
     """Reply with the new numbers: as JSON text in RESP2, as an array in RESP3."""
-    path, operand = parse_path(where), parse(text).value
+    path = parse_path(where)
+    operand = parse(text).value
     if type(operand) not in (int, float):
         raise Error("ERR bad input number")
     # In RESP3 a legacy path gets the reply of a JSONPath.
@@ -301,7 +306,8 @@ def json_numpowby(ctx: Context, key: bytes, where: bytes, text: bytes) -> Reply:
 @command.write("JSON.STRAPPEND", -3, "key [path] value", BY_SIZE)
 def json_strappend(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Appends a JSON string to the strings at a path; returns their new lengths in bytes."""
-    path, suffix = optional_path("JSON.STRAPPEND", words[:-1]), parse(words[-1]).value
+    path = optional_path("JSON.STRAPPEND", words[:-1])
+    suffix = parse(words[-1]).value
     edit = Edit.of(ctx, key, path)
     edit.restrict([str], "or not a string")
     if type(suffix) is not str:
@@ -342,7 +348,8 @@ def _elements(texts: Sequence[bytes]) -> Parsed:
 @command.write("JSON.ARRAPPEND", -4, "key path value [value ...]", BY_SIZE)
 def json_arrappend(ctx: Context, key: bytes, where: bytes, *texts: bytes) -> Reply:
     """Appends values to the arrays at a path, and returns their new lengths."""
-    added, edit = _elements(texts), _arrays(ctx, key, parse_path(where))
+    added = _elements(texts)
+    edit = _arrays(ctx, key, parse_path(where))
     edit.check_room(added)
 
     def append(node: Location) -> int:
@@ -355,7 +362,9 @@ def json_arrappend(ctx: Context, key: bytes, where: bytes, *texts: bytes) -> Rep
 @command.write("JSON.ARRINSERT", -5, "key path index value [value ...]", BY_SIZE)
 def json_arrinsert(ctx: Context, key: bytes, where: bytes, position: bytes, *texts: bytes) -> Reply:
     """Inserts values before an index of the arrays at a path; returns their new lengths."""
-    index, added, edit = integer(position), _elements(texts), _arrays(ctx, key, parse_path(where))
+    index = integer(position)
+    added = _elements(texts)
+    edit = _arrays(ctx, key, parse_path(where))
     if any(abs(index) > len(node.value) for node in edit.targets):
         raise Error("ERR index out of bounds")
     edit.check_room(added)
@@ -378,7 +387,8 @@ def json_arrpop(ctx: Context, key: bytes, *rest: bytes) -> Reply:
     """Removes an element, by default the last, of the arrays at a path; returns it as JSON text."""
     convert: Callable[[Json], Reply] = serialize
     if len(rest) > 1 and rest[0].upper() == b"FORMAT":
-        convert, rest = reply_format(ctx, rest[1], b"STRINGS") or serialize, rest[2:]
+        convert = reply_format(ctx, rest[1], b"STRINGS") or serialize
+        rest = rest[2:]
     if len(rest) > 2:
         raise arity_error("JSON.ARRPOP")
     index = integer(rest[1]) if len(rest) == 2 else -1

@@ -95,7 +95,8 @@ def tdigest_merge(ctx: Context, key: bytes, numkeys: bytes, *words: bytes) -> Re
     count = integer_in(numkeys, 1, INT64_MAX, "ERR T-Digest: numkeys needs to be positive")
     if count > len(words):
         raise arity_error("TDIGEST.MERGE")
-    target, compression = ctx.db.write_as(key, TDigest), 0
+    target = ctx.db.write_as(key, TDigest)
+    compression = 0
     options = iter(words[count:])
     for option in map(bytes.upper, options):
         if option == b"COMPRESSION":
@@ -135,7 +136,8 @@ def tdigest_max(ctx: Context, key: bytes) -> Reply:
 @command.read("TDIGEST.QUANTILE", -3, "key quantile:double [quantile:double ...]", _QUERY)
 def tdigest_quantile(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Estimates the values below which these fractions of the observations lie."""
-    digest, shares = _read(ctx, key), _numbers(words, "quantile")
+    digest = _read(ctx, key)
+    shares = _numbers(words, "quantile")
     if not 0 <= min(shares) <= max(shares) <= 1:
         raise Error("ERR T-Digest: quantile should be in [0,1]")
     count = digest.count
@@ -145,15 +147,17 @@ def tdigest_quantile(ctx: Context, key: bytes, *words: bytes) -> Reply:
 @command.read("TDIGEST.CDF", -3, _VALUES, _QUERY)
 def tdigest_cdf(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Estimates the fractions of the observations below these values; equal ones count half."""
-    digest, values = _read(ctx, key), _numbers(words, "cdf")
+    digest = _read(ctx, key)
+    values = _numbers(words, "cdf")
     count = digest.count
     return [digest.position_of(value) / count if count else math.nan for value in values]
 
 
-def _rank(digest: TDigest, value: float, is_reversed: bool) -> int:
+def _rank(digest: TDigest, value: float, *, is_reversed: bool) -> int:
     if not digest.count:
         return -2
-    if value > digest.high if is_reversed else value < digest.low:
+    is_before_first = value > digest.high if is_reversed else value < digest.low
+    if is_before_first:
         return -1
     position = digest.position_of(value)
     return math.ceil((digest.count - position if is_reversed else position) - 0.5)
@@ -173,7 +177,7 @@ def tdigest_revrank(ctx: Context, key: bytes, *words: bytes) -> Reply:
     return [_rank(digest, value, is_reversed=True) for value in _numbers(words, "value")]
 
 
-def _by_rank(digest: TDigest, word: bytes, is_reversed: bool) -> float:
+def _by_rank(digest: TDigest, word: bytes, *, is_reversed: bool) -> float:
     rank = integer(word, "ERR T-Digest: error parsing rank")
     if rank < 0:
         raise Error("ERR T-Digest: rank needs to be non negative")
@@ -210,7 +214,8 @@ def tdigest_byrevrank(ctx: Context, key: bytes, *words: bytes) -> Reply:
 )
 def tdigest_trimmed_mean(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Estimates the mean of the observations between two quantiles."""
-    digest, (low, high) = _read(ctx, key), _numbers(words, "cut percentile")
+    digest = _read(ctx, key)
+    low, high = _numbers(words, "cut percentile")
     if not (0 <= low <= 1 and 0 <= high <= 1):
         raise Error("ERR T-Digest: low_cut_percentile and high_cut_percentile should be in [0,1]")
     if low >= high:

@@ -50,8 +50,11 @@ class TDigest:
 
     def __init__(self, compression: int) -> None:
         self.compression = compression
-        self.means, self.weights, self.buffer = array("d"), array("Q"), array("d")
-        self.low, self.high = math.inf, -math.inf
+        self.means = array("d")
+        self.weights = array("Q")
+        self.buffer = array("d")
+        self.low = math.inf
+        self.high = -math.inf
         self.count = self.merges = 0
         self._curve: tuple[array[float], array[float]] | None = None
 
@@ -68,7 +71,8 @@ class TDigest:
     def add(self, values: Sequence[float]) -> None:
         """Add observations."""
         self._curve = None
-        self.low, self.high = min(self.low, min(values)), max(self.high, max(values))
+        self.low = min(self.low, min(values))
+        self.high = max(self.high, max(values))
         at = 0
         while at < len(values):
             room = max(1, self.capacity - 1 - len(self.means) - len(self.buffer))
@@ -96,8 +100,11 @@ class TDigest:
 
     def _merge(self, centroids: Iterable[Centroid]) -> None:
         """Replace the content with sorted centroids, joining neighbors while the bound allows."""
-        means, weights = array("d"), array("Q")
-        scale, total, before = math.pi / self.compression, self.count, 0
+        means = array("d")
+        weights = array("Q")
+        scale = math.pi / self.compression
+        total = self.count
+        before = 0
         for mean, weight in centroids:
             if weights:
                 joined = weights[-1] + weight
@@ -105,18 +112,23 @@ class TDigest:
                 # The bound is tightest at the end that is nearer to a tail.
                 product = min(before * (total - before), after * (total - after))
                 if joined <= scale * math.sqrt(product):
-                    means[-1], weights[-1] = _between(means[-1], mean, weight / joined), joined
+                    means[-1] = _between(means[-1], mean, weight / joined)
+                    weights[-1] = joined
                     continue
                 before += weights[-1]
             means.append(mean)
             weights.append(weight)
-        self.means, self.weights, self.buffer = means, weights, array("d")
+        self.means = means
+        self.weights = weights
+        self.buffer = array("d")
         self.merges = min(self.merges + 1, COUNT_MAX)  # ``load`` accepts no more
 
     def _points(self) -> tuple[array[float], array[float]]:
         """Return the positions and values of the points of the quantile function, both sorted."""
         if self._curve is None:
-            positions, values, before = array("d", [0]), array("d", [self.low]), 0
+            positions = array("d", [0])
+            values = array("d", [self.low])
+            before = 0
             for mean, weight in self.centroids():
                 # A single observation is exact, so it is a step, and is not interpolated.
                 ends = (before, before + 1) if weight == 1 else (before + weight / 2,)
@@ -142,7 +154,8 @@ class TDigest:
         if not self.low <= value <= self.high:
             return 0 if value < self.low else self.count
         positions, values = self._points()
-        at, end = bisect_left(values, value), bisect_right(values, value)
+        at = bisect_left(values, value)
+        end = bisect_right(values, value)
         if at < end:
             return (positions[at] + positions[end - 1]) / 2
         # Halves cannot overflow when subtracted, but those of the smallest floats may be equal.
@@ -152,7 +165,9 @@ class TDigest:
 
     def mean_between(self, start: int, stop: int) -> float:
         """Estimate the mean of the observations between two different positions."""
-        result, seen, before = 0.0, 0, 0
+        result = 0.0
+        seen = 0
+        before = 0
         for mean, weight in self.centroids():
             inside = min(stop, before + weight) - max(start, before)
             before += weight
@@ -197,30 +212,36 @@ class TDigestType(OpaqueType[TDigest]):
         return value.memory_bytes
 
     def save(self, value: TDigest) -> Iterator[Field]:
-        nodes, largest = value.centroids(), sys.float_info.max
+        nodes = value.centroids()
+        largest = sys.float_info.max
         yield from (float(value.compression), min(value.low, largest), max(value.high, -largest))
         yield from (value.capacity, len(nodes), 0, value.merges, float(value.count), 0.0)
         yield from (mean for mean, _ in nodes)
         yield from (float(weight) for _, weight in nodes)
 
     def load(self, fields: FieldReader, version: int) -> TDigest:
-        compression, low, high = fields.double(), fields.double(), fields.double()
+        compression = fields.double()
+        low = fields.double()
+        high = fields.double()
         require(1 <= compression < 1 << 31 and compression.is_integer(), "compression")
         value = TDigest(int(compression))
         capacity, nodes, unmerged, value.merges = fields.unsigneds(4)
         # With a compression of 1 or 2, a merge of very many values may exceed the capacity.
         require(capacity == value.capacity and nodes <= capacity + 100, "size of a t-digest")
-        count, unmerged_count = fields.double(), fields.double()
+        count = fields.double()
+        unmerged_count = fields.double()
         value.means = array("d", [fields.double() for _ in range(nodes)])
         weights = [fields.double() for _ in range(nodes)]
         require(all(weight >= 1 and weight.is_integer() for weight in weights), "weight of a node")
         require(sum(weights) == count <= COUNT_MAX, "weight of a t-digest")
         require(unmerged == unmerged_count == 0 and value.merges <= COUNT_MAX, "t-digest")
-        value.weights, value.count = array("Q", map(int, weights)), int(count)
+        value.weights = array("Q", map(int, weights))
+        value.count = int(count)
         if nodes:
             require(math.isfinite(low) and math.isfinite(high), "extremes of a t-digest")
             require(all(low <= mean <= high for mean in value.means), "mean of a node")
-            value.low, value.high = low, high
+            value.low = low
+            value.high = high
         return value
 
     def to_json(self, value: TDigest, text: Text) -> Any:

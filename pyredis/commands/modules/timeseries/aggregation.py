@@ -87,7 +87,8 @@ class Aggregation(NamedTuple):
 
     def all_starts(self) -> range:
         """Return the starts of all buckets in the range, from the first to the last sample."""
-        times, buckets = self.run.times, self.buckets
+        times = self.run.times
+        buckets = self.buckets
         if not times:
             return range(0)
         low_ms, high_ms = max(self.low_ms, times[0]), min(self.high_ms, times[-1])
@@ -97,25 +98,31 @@ class Aggregation(NamedTuple):
 
     def occupied_starts(self) -> list[int]:
         """Return the starts of the buckets that have samples."""
-        starts, run = [], self.run
+        starts = []
+        run = self.run
         at, end = run.indexes(self.low_ms, self.high_ms)
         while at < end:
-            starts.append(start_ms := self.buckets.start(run.times[at]))
-            at = run.indexes(start_ms, start_ms + self.buckets.duration_ms - 1)[1]
+            start_ms = self.buckets.start(run.times[at])
+            starts.append(start_ms)
+            _, at = run.indexes(start_ms, start_ms + self.buckets.duration_ms - 1)
         return starts
 
     def rows(
-        self, starts: Iterable[int], names: Sequence[bytes], with_empty: bool = False
+        self, starts: Iterable[int], names: Sequence[bytes], *, with_empty: bool = False
     ) -> Iterator[Row]:
         """Yield the start and the aggregates of each of these buckets.
 
         Without ``with_empty``, a bucket is skipped if it has nothing that an aggregator counts.
         """
-        run, low_ms, high_ms, (duration_ms, _) = self
+        run = self.run
+        low_ms, high_ms = self.low_ms, self.high_ms
+        duration_ms = self.buckets.duration_ms
         keeps_all = with_empty or b"countall" in names
-        counts_nan, counts_numbers = b"countnan" in names, set(names) != {b"countnan"}
+        counts_nan = b"countnan" in names
+        counts_numbers = set(names) != {b"countnan"}
         for start_ms in starts:
-            from_ms, end_ms = max(start_ms, low_ms), start_ms + duration_ms
+            from_ms = max(start_ms, low_ms)
+            end_ms = start_ms + duration_ms
             begin, end = run.indexes(from_ms, min(end_ms - 1, high_ms))
             numbers = numbers_in(run.values[begin:end]) if begin < end else []
             has_nan = len(numbers) < end - begin
@@ -136,8 +143,10 @@ class Aggregation(NamedTuple):
 
 def interpolate(left: Sample, right: Sample, time_ms: int) -> Sample:
     """Return the point at a time on the line through two samples."""
-    span_ms = right[0] - left[0] or 1  # the loaded state of a rule may have any time
-    return time_ms, left[1] + (right[1] - left[1]) * (time_ms - left[0]) / span_ms
+    left_ms, left_value = left
+    right_ms, right_value = right
+    span_ms = (right_ms - left_ms) or 1  # The loaded state of a rule may have any time.
+    return time_ms, left_value + (right_value - left_value) * (time_ms - left_ms) / span_ms
 
 
 def _weighted_average(run: Run, begin: int, end: int, from_ms: int, to_ms: int) -> float:
@@ -148,7 +157,7 @@ def _weighted_average(run: Run, begin: int, end: int, from_ms: int, to_ms: int) 
     times, values = run
     before = begin > 0 and not isnan(values[begin - 1])
     after = end < len(times) and not isnan(values[end])
-    indexes = range(begin - before, end + after)
+    indexes = range(begin - 1 if before else begin, end + 1 if after else end)
     points = [(times[at], values[at]) for at in indexes if not isnan(values[at])]
     if not points or (len(points) == 1 and (before or after)):
         return nan
@@ -156,8 +165,9 @@ def _weighted_average(run: Run, begin: int, end: int, from_ms: int, to_ms: int) 
     last = interpolate(points[-2], points[-1], to_ms) if after else points[-1]
     if first[0] == last[0]:
         return first[1]
-    points[0], points[-1] = first, last
+    points[0] = first
+    points[-1] = last
     area = 0.0
-    for (t, v), (u, w) in pairwise(points):
-        area += (v + w) * (u - t) / 2
+    for (left_ms, left_value), (right_ms, right_value) in pairwise(points):
+        area += (left_value + right_value) * (right_ms - left_ms) / 2
     return area / (last[0] - first[0])

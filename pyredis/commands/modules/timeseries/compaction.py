@@ -17,6 +17,7 @@ Compaction depends only on the data. Replicas therefore repeat it, and are sent 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from pyredis.commands.modules.timeseries.rules import Rule
 from pyredis.commands.modules.timeseries.samples import TIME_MAX, Run, Sample
@@ -32,6 +33,14 @@ class Changes:
     """Each new newest sample, after the one that it followed."""
     edits: list[tuple[int, int]] = field(default_factory=list)
     """The first and last timestamp of each range with inserted, changed or deleted samples."""
+
+
+class _Write(NamedTuple):
+    """The results that replace a destination's samples from ``start_ms`` up to ``end_ms``."""
+
+    start_ms: int
+    end_ms: int
+    results: Run
 
 
 def compact(db: Database, key: bytes, series: Series, changes: Changes) -> None:
@@ -56,7 +65,8 @@ def preview(db: Database, key: bytes, destination: Series) -> Sample | None:
     if source is None:
         return None
     destination.was_previewed = True
-    latest, stored = source.rules[key].result(), destination.samples.last()
+    latest = source.rules[key].result()
+    stored = destination.samples.last()
     return latest if latest and (stored is None or stored[0] < latest[0]) else None
 
 
@@ -65,17 +75,18 @@ def update(source: Series, rule: Rule, destination: Series | None, changes: Chan
     closed = Run.of()
     for previous, sample in changes.appended:
         rule.add(previous, sample, closed)
-    writes = [(closed.times[0], closed.times[-1] + 1, closed)] if closed.times else []
+    writes = [_Write(closed.times[0], closed.times[-1] + 1, closed)] if closed.times else []
     edits = changes.edits
     if destination is not None and rule.missed_ms is not None:
         edits = [*edits, (max(rule.missed_ms, source.floor_ms), TIME_MAX)]
         rule.missed_ms = None
-    for start_ms, end_ms in _edited_buckets(source, rule, edits) if edits else ():
-        writes.append((start_ms, end_ms, rule.replay(source.samples, start_ms, end_ms)))
+    if edits:
+        for start_ms, end_ms in _edited_buckets(source, rule, edits):
+            writes.append(_Write(start_ms, end_ms, rule.replay(source.samples, start_ms, end_ms)))
     if not writes and rule.missed_ms is None:
         return False
     if destination is None:
-        starts = rule.missed_ms, rule.start_ms, *(start_ms for start_ms, _, _ in writes)
+        starts = [rule.missed_ms, rule.start_ms, *(write.start_ms for write in writes)]
         rule.missed_ms = rule.buckets.start(min(each for each in starts if each is not None))
         return False
     is_changed = False
@@ -89,7 +100,8 @@ def _edited_buckets(
     source: Series, rule: Rule, edits: list[tuple[int, int]]
 ) -> list[tuple[int, int]]:
     """Return the buckets that depend on the edited ranges, as disjoint (start, end) pairs."""
-    buckets, newest = rule.buckets, source.samples.last()
+    buckets = rule.buckets
+    newest = source.samples.last()
     merged: list[tuple[int, int]] = []
     for low_ms, high_ms in sorted(edits):
         if newest is not None:
@@ -100,10 +112,12 @@ def _edited_buckets(
             if before_ms is not None and before_ms >= buckets.start(source.floor_ms):
                 low_ms = before_ms
             high_ms = after_ms or high_ms
-        start_ms, end_ms = buckets.start(low_ms), buckets.start(high_ms) + buckets.duration_ms
+        start_ms = buckets.start(low_ms)
+        end_ms = buckets.start(high_ms) + buckets.duration_ms
         if merged and start_ms <= merged[-1][1]:
-            earlier = merged.pop()
-            start_ms, end_ms = min(start_ms, earlier[0]), max(end_ms, earlier[1])
+            earlier_start_ms, earlier_end_ms = merged.pop()
+            start_ms = min(start_ms, earlier_start_ms)
+            end_ms = max(end_ms, earlier_end_ms)
         merged.append((start_ms, end_ms))
     return merged
 

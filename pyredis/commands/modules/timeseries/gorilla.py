@@ -28,8 +28,11 @@ def decode(data: bytes, size_bits: int, count: int, time_ms: int, word: int) -> 
     Raises ValueError unless they take exactly ``size_bits``.
     """
     require(2 * (count - 1) <= size_bits <= 8 * len(data) and time_ms <= TIME_MAX, "chunk")
-    times, words = array("q", [time_ms]), array("Q", [word])
-    at = interval = length = shift = 0
+    times = array("q", [time_ms])
+    words = array("Q", [word])
+    at = 0  # the position in ``data``, in bits
+    interval = 0
+    length = shift = 0  # of the last block
     while len(times) < count:
         bits = int.from_bytes(data[at >> 3 : (at >> 3) + _SAMPLE_BYTES_MAX], "little") >> (at & 7)
         if not bits & 0xFFFF and interval > 0 and time_ms + 64 * interval <= TIME_MAX:
@@ -38,14 +41,19 @@ def decode(data: bytes, size_bits: int, count: int, time_ms: int, word: int) -> 
             repeats = min(repeats, count - len(times))
             times.extend(range(time_ms + interval, time_ms + repeats * interval + 1, interval))
             words.extend(words[-1:] * repeats)
-            time_ms, at = times[-1], at + 2 * repeats
+            time_ms = times[-1]
+            at = at + 2 * repeats
             continue
         used = 1
         if bits & 1:
-            ones = min((~bits & bits + 1).bit_length() - 1, 6)
-            used, width = min(ones + 1, 6), _WIDTHS[ones]
-            change = bits >> used & (1 << width) - 1
-            interval += change - (change >> width - 1 << width)  # two's complement
+            lowest_zero = ~bits & (bits + 1)
+            ones = min(lowest_zero.bit_length() - 1, 6)
+            used = min(ones + 1, 6)
+            width = _WIDTHS[ones]
+            change = (bits >> used) & ((1 << width) - 1)
+            if change >> (width - 1):  # It is negative, in two's complement.
+                change -= 1 << width
+            interval += change
             used += width
         time_ms += interval
         bits >>= used
@@ -55,8 +63,9 @@ def decode(data: bytes, size_bits: int, count: int, time_ms: int, word: int) -> 
                 length = (bits >> 7 & 63) + 1
                 shift = 64 - (bits >> 2 & 31) - length
                 require(shift >= 0, "block of a value")
-                bits, at = bits >> 11, at + 11
-            word ^= (bits >> 2 & (1 << length) - 1) << shift
+                bits >>= 11
+                at += 11
+            word ^= ((bits >> 2) & ((1 << length) - 1)) << shift
             at += 1 + length
         if interval <= 0 or time_ms > TIME_MAX:
             raise ValueError("invalid order of samples")

@@ -7,6 +7,7 @@ here. From then on the database reports the keys that it stores and removes.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from itertools import chain
 from typing import Final, NamedTuple
 
 from pyredis.commands.modules.timeseries.series import LABELS_MAX, Series, tsdb_error
@@ -39,13 +40,14 @@ def parse_filter(expressions: Sequence[bytes]) -> list[Matcher]:
     matchers = []
     for expression in expressions:
         left, equals, right = expression.partition(b"=")
-        name, is_list = left.removesuffix(b"!"), right.startswith(b"(")
+        name = left.removesuffix(b"!")
+        is_list = right.startswith(b"(")
         values = right[1:-1].split(b",") if is_list else [right]
         if right == b"()":
             values = []
         if not (name and equals) or (is_list and not (right.endswith(b")") and all(values))):
             raise tsdb_error("failed parsing labels")
-        matchers.append(Matcher(name, frozenset(values), name != left))
+        matchers.append(Matcher(name, frozenset(values), is_negated=name != left))
     if not any(matcher.is_selective for matcher in matchers):
         raise tsdb_error("please provide at least one matcher")
     return matchers
@@ -86,10 +88,10 @@ class LabelIndex:
             for matcher in matchers
             if matcher.is_selective
         )
+        smallest = min(choices, key=lambda sets: sum(map(len, sets)))
         return [
             key
-            for keys in min(choices, key=lambda sets: sum(map(len, sets)))
-            for key in keys
+            for key in chain.from_iterable(smallest)
             if all(matcher.matches(self._labels[key]) for matcher in matchers)
         ]
 

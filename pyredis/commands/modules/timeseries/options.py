@@ -45,7 +45,8 @@ def split_options(words: Sequence[bytes], grammar: Grammar) -> Options:
     at = 0
     while at < len(words):
         name = words[at].upper()
-        begin = at = at + 1
+        at += 1
+        begin = at
         if b"LABELS" in options and (name not in grammar or name == b"LABELS"):
             labels += words[at - 1 : at + 1]
             at += 1
@@ -90,7 +91,8 @@ def sample_value(word: bytes) -> float:
 
 def finite(word: bytes, error: str) -> float:
     """Parse a finite number."""
-    if isinf(number := double(word, f"ERR TSDB: {error}")):
+    number = double(word, f"ERR TSDB: {error}")
+    if isinf(number):
         raise tsdb_error(error)
     return number
 
@@ -166,6 +168,7 @@ def alter(series: Series, options: Options) -> None:
     if b"DUPLICATE_POLICY" in options:
         series.policy = new.policy
     if b"IGNORE" in options:
-        series.ignore_ms, series.ignore_value = new.ignore_ms, new.ignore_value
+        series.ignore_ms = new.ignore_ms
+        series.ignore_value = new.ignore_value
     if b"LABELS" in options:
         series.labels = new.labels

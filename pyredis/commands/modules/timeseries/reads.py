@@ -91,10 +91,10 @@ def ts_get(ctx: Context, key: bytes, *words: bytes) -> Reply:
     return _newest(ctx, key, existing(ctx.db.read_as(key, Series)), options)
 
 
-def _range(ctx: Context, key: bytes, words: Sequence[bytes], is_reversed: bool) -> Reply:
+def _range(ctx: Context, key: bytes, words: Sequence[bytes], *, is_reversed: bool) -> Reply:
     series = existing(ctx.db.read_as(key, Series))
     options = split_options(words[2:], RANGE_OPTIONS)
-    query = Query(words[0], words[1], options, is_reversed)
+    query = Query(words[0], words[1], options, is_reversed=is_reversed)
     return _rows(ctx, query.rows(series, _latest(ctx, key, series, options)))
 
 
@@ -111,13 +111,25 @@ def ts_revrange(ctx: Context, key: bytes, *words: bytes) -> Reply:
 
 
 def _chunks(samples: Samples) -> list[Reply]:
-    chunks = [(*chunk[:3], len(chunk.data)) for chunk in samples.chunks]
-    if times := samples.tail.times:
-        chunks.append((times[0], times[-1], len(times), SAMPLE_BYTES * len(times)))
-    names = b"startTimestamp endTimestamp samples size bytesPerSample".split()
-    return [
-        info_reply(dict(zip(names, (*chunk, chunk[3] / chunk[2]), strict=True))) for chunk in chunks
+    chunks = [
+        _chunk_info(chunk.first_ms, chunk.last_ms, chunk.length, len(chunk.data))
+        for chunk in samples.chunks
     ]
+    times = samples.tail.times
+    if times:
+        chunks.append(_chunk_info(times[0], times[-1], len(times), SAMPLE_BYTES * len(times)))
+    return chunks
+
+
+def _chunk_info(first_ms: int, last_ms: int, length: int, size_bytes: int) -> Reply:
+    fields = {
+        b"startTimestamp": first_ms,
+        b"endTimestamp": last_ms,
+        b"samples": length,
+        b"size": size_bytes,
+        b"bytesPerSample": size_bytes / length,
+    }
+    return info_reply(fields)
 
 
 @command.read("TS.INFO", -2, "key [DEBUG]", "O(1); with DEBUG, O(N) for N chunks")
@@ -134,7 +146,7 @@ def ts_info(ctx: Context, key: bytes, *words: bytes) -> Reply:
         b"totalSamples": len(samples) - samples.rank(series.floor_ms),
         b"memoryUsage": SeriesType().memory_bytes(series),
         b"firstTimestamp": samples.first_from(series.floor_ms) or 0,
-        b"lastTimestamp": (samples.last() or (0,))[0],
+        b"lastTimestamp": samples.tail.times[-1] if samples else 0,
         b"retentionTime": series.retention_ms,
         b"chunkCount": len(samples.chunks) + 1,
         b"chunkSize": samples.chunk_size,
@@ -202,9 +214,9 @@ def ts_mget(ctx: NodeContext, *words: bytes) -> Reply:
     return _by_name(ctx, entries)
 
 
-def _mrange(ctx: NodeContext, words: Sequence[bytes], is_reversed: bool) -> Reply:
+def _mrange(ctx: NodeContext, words: Sequence[bytes], *, is_reversed: bool) -> Reply:
     options = split_options(words[2:], _BY_LABEL_OPTIONS)
-    query = Query(words[0], words[1], options, is_reversed)
+    query = Query(words[0], words[1], options, is_reversed=is_reversed)
     if b"GROUPBY" in options:
         return _grouped(ctx, query, options)
     details = [{b"aggregators": query.aggregators}] if ctx.resp3 else []
@@ -229,7 +241,8 @@ def _grouped(ctx: NodeContext, query: Query, options: Options) -> Reply:
             groups.setdefault(series.labels[label], {})[key] = rows
     entries = {}
     for value, results in sorted(groups.items()):
-        labels, details = {label: value}, []
+        labels = {label: value}
+        details = []
         if ctx.resp3:
             details = [{b"reducers": [reducer]}, {b"sources": list(results)}]
         else:

@@ -69,48 +69,65 @@ def _number(fields: FieldReader, limit: int = TIME_MAX) -> int:
 
 
 def _save_state(rule: Rule) -> tuple[Field, ...]:
-    name, of = rule.aggregator, rule.summary
+    name = rule.aggregator
+    summary = rule.summary
     if name in (b"min", b"max", b"range"):
-        return of.high, of.low
+        return summary.high, summary.low
     if name == b"avg":
-        return of.total, float(of.count), 0
+        return summary.total, float(summary.count), 0
     if name == b"first":
-        return of.first, int(not of.count)
+        return summary.first, int(not summary.count)
     if name.startswith((b"std", b"var")):
-        return of.total, of.squares, of.count
+        return summary.total, summary.squares, summary.count
     if name == b"twa":
-        start_ms, last = rule.start_ms or 0, rule.before or (of.last_ms, of.last)
-        edges = max(0, start_ms), start_ms + rule.buckets.duration_ms, of.first_ms, of.last_ms
-        return of.area, *last, *edges, int(rule.before is None), of.count, 0
-    return ((rule.result() or (0, 0.0))[1],)
+        start_ms = rule.start_ms or 0
+        last = rule.before or (summary.last_ms, summary.last)
+        edges = (
+            max(0, start_ms),
+            start_ms + rule.buckets.duration_ms,
+            summary.first_ms,
+            summary.last_ms,
+        )
+        return summary.area, *last, *edges, int(rule.before is None), summary.count, 0
+    _, value = rule.result() or (0, 0.0)
+    return (value,)
 
 
-def _load_state(fields: FieldReader, version: int, rule: Rule, has_samples: bool) -> None:
-    name, of = rule.aggregator, rule.summary
-    of.count = int(has_samples)  # the true number is saved where it matters
+def _load_state(fields: FieldReader, version: int, rule: Rule, *, has_samples: bool) -> None:
+    name = rule.aggregator
+    summary = rule.summary
+    summary.count = int(has_samples)  # the true number is saved where it matters
     if name in (b"min", b"max", b"range"):
-        of.high, of.low = fields.double(), fields.double()
+        summary.high = fields.double()
+        summary.low = fields.double()
         if version < 6:
             fields.string()  # whether the bucket is empty
     elif name.startswith((b"std", b"var")):
-        of.total, of.squares, of.count = fields.double(), fields.double(), fields.unsigned()
+        summary.total = fields.double()
+        summary.squares = fields.double()
+        summary.count = fields.unsigned()
     elif name == b"avg":
-        of.total, of.count = fields.double(), _whole(fields.double())
+        summary.total = fields.double()
+        summary.count = _whole(fields.double())
         if version >= 4 and fields.unsigned():  # the sum has overflowed, so this is the average
-            of.total *= of.count
+            summary.total *= summary.count
     elif name == b"twa":
-        of.area, of.last_ms, of.last = fields.double(), _number(fields), fields.double()
-        _, _, of.first_ms, _, is_first, of.count, _ = fields.unsigneds(7)
-        if not of.count:
-            rule.before = None if is_first or isnan(of.last) else (of.last_ms, of.last)
+        summary.area = fields.double()
+        summary.last_ms = _number(fields)
+        summary.last = fields.double()
+        _, _, summary.first_ms, _, is_first, summary.count, _ = fields.unsigneds(7)
+        if not summary.count:
+            rule.before = (
+                None if is_first or isnan(summary.last) else (summary.last_ms, summary.last)
+            )
             rule.summary = Summary()
     else:
-        of.total = of.first = of.last = number = fields.double()
+        summary.total = summary.first = summary.last = number = fields.double()
         if version >= 3 and (version < 7 or name == b"first") and fields.unsigned():
-            of.count = 0  # the bucket is empty
+            summary.count = 0  # the bucket is empty
         if name.startswith(b"count"):
-            of.length = _whole(number)
-            of.count = of.length if name == b"count" else 0
+            summary.length = _whole(number)
+            summary.count = summary.length if name == b"count" else 0
 
 
 def _whole(number: float) -> int:
@@ -137,7 +154,8 @@ def _load_rule(fields: FieldReader, version: int) -> Rule:
     aggregator, start_ms = fields.unsigneds(2)
     require(aggregator in NUMBERED and buckets.duration_ms > 0, "rule")
     rule = Rule(NUMBERED[aggregator], buckets)
-    _load_state(fields, version, rule, version < 9 or bool(_number(fields, 1)))
+    has_samples = version < 9 or bool(_number(fields, 1))
+    _load_state(fields, version, rule, has_samples=has_samples)
     if start_ms == _NO_BUCKET:
         return Rule(rule.aggregator, buckets)
     rule.start_ms = buckets.start(start_ms)
@@ -160,12 +178,14 @@ def _resume(rule: Rule, samples: Samples) -> None:
 
 def _save_chunk(run: Run) -> tuple[Field, ...]:
     words = array("q", [0, 0]) * len(run.times)
-    words[::2], words[1::2] = run.times, array("q", run.values.tobytes())
+    words[::2] = run.times
+    words[1::2] = array("q", run.values.tobytes())
     return run.times[0], len(run.times), SAMPLE_BYTES * len(run.times), to_bytes(words)
 
 
 def _load_plain(fields: FieldReader) -> Run:
-    (_, count, size), data = fields.unsigneds(3), fields.string()
+    _, count, size = fields.unsigneds(3)
+    data = fields.string()
     require(SAMPLE_BYTES * count <= size == len(data), "size of a chunk")
     data = data[: SAMPLE_BYTES * count]
     return Run(from_bytes("q", data)[::2], from_bytes("d", data)[1::2])
@@ -257,9 +277,11 @@ class SeriesType(OpaqueType[Series]):
 
     def save(self, value: Series) -> Iterator[Field]:
         """Yield the fields after the key, which is no part of the value or its digest."""
-        samples, version = value.samples, self._version_for(value)
-        options = _UNCOMPRESSED | _COMPRESSED * samples.is_compressed
-        yield from (value.retention_ms, samples.chunk_size, options, *(samples.last() or (0, 0.0)))
+        samples = value.samples
+        version = self._version_for(value)
+        options = (_UNCOMPRESSED | _COMPRESSED) if samples.is_compressed else _UNCOMPRESSED
+        newest_ms, newest_value = samples.last() or (0, 0.0)
+        yield from (value.retention_ms, samples.chunk_size, options, newest_ms, newest_value)
         yield from (len(samples), _POLICIES.index(value.policy, 1))
         yield from (0,) if value.source is None else (1, value.source)
         yield from (value.ignore_ms, value.ignore_value, len(value.labels))
@@ -274,18 +296,23 @@ class SeriesType(OpaqueType[Series]):
 
     def load(self, fields: FieldReader, version: int) -> Series:
         fields.string()  # the key
-        retention_ms, size = _number(fields), _number(fields) * (SAMPLE_BYTES if version < 2 else 1)
+        retention_ms = _number(fields)
+        size = _number(fields) * (SAMPLE_BYTES if version < 2 else 1)
         options = _number(fields, _UNCOMPRESSED | _COMPRESSED) if version >= 1 else _UNCOMPRESSED
         require(size > 0, "chunk size")
         size = min(max(size, CHUNK_SIZES[0]), CHUNK_SIZES[-1])  # early versions had no limits
-        series, count = Series(size, options != _UNCOMPRESSED), None
+        series = Series(size, is_compressed=options != _UNCOMPRESSED)
+        count = None
         series.retention_ms = retention_ms
         if version >= 2:
-            _, _, count = fields.unsigned(), fields.double(), fields.unsigned()
+            fields.unsigned()  # The newest timestamp and value are also in the last chunk.
+            fields.double()
+            count = fields.unsigned()
             series.policy = _POLICIES[_number(fields, len(_POLICIES) - 1) if version >= 3 else 0]
             series.source = fields.string() if _number(fields, 1) else None
         if version >= 8:
-            series.ignore_ms, series.ignore_value = _number(fields), fields.double()
+            series.ignore_ms = _number(fields)
+            series.ignore_value = fields.double()
             require(series.ignore_value >= 0, "IGNORE setting")
         labels = {fields.string(): fields.string() for _ in range(fields.unsigned())}
         require(all(is_label(*label) for label in labels.items()), "label")

@@ -13,27 +13,34 @@ from pyredis.commands.modules.timeseries.samples import Run, Sample, Samples
 from pyredis.commands.modules.timeseries.summary import Summary
 
 
-def _variance(of: Summary, correction: int) -> float:
+def _variance(summary: Summary, correction: int) -> float:
     # Rounding can make the difference negative.
-    return max(0.0, of.squares - of.total * of.total / of.count) / max(1, of.count - correction)
+    return max(0.0, summary.squares - summary.total * summary.total / summary.count) / max(
+        1, summary.count - correction
+    )
+
+
+def _time_weighted_average(summary: Summary) -> float:
+    span_ms = summary.last_ms - summary.first_ms
+    return summary.area / span_ms if span_ms else summary.last
 
 
 _RESULTS: Final[dict[bytes, Callable[[Summary], float]]] = {
-    b"min": lambda of: of.low,
-    b"max": lambda of: of.high,
-    b"sum": lambda of: of.total,
-    b"avg": lambda of: of.total / of.count,
-    b"count": lambda of: of.count,
-    b"first": lambda of: of.first,
-    b"last": lambda of: of.last,
-    b"range": lambda of: of.high - of.low,
-    b"std.p": lambda of: sqrt(_variance(of, 0)),
-    b"std.s": lambda of: sqrt(_variance(of, 1)),
-    b"var.p": lambda of: _variance(of, 0),
-    b"var.s": lambda of: _variance(of, 1),
-    b"twa": lambda of: of.area / span if (span := of.last_ms - of.first_ms) else of.last,
-    b"countnan": lambda of: of.length - of.count,
-    b"countall": lambda of: of.length,
+    b"min": lambda summary: summary.low,
+    b"max": lambda summary: summary.high,
+    b"sum": lambda summary: summary.total,
+    b"avg": lambda summary: summary.total / summary.count,
+    b"count": lambda summary: summary.count,
+    b"first": lambda summary: summary.first,
+    b"last": lambda summary: summary.last,
+    b"range": lambda summary: summary.high - summary.low,
+    b"std.p": lambda summary: sqrt(_variance(summary, 0)),
+    b"std.s": lambda summary: sqrt(_variance(summary, 1)),
+    b"var.p": lambda summary: _variance(summary, 0),
+    b"var.s": lambda summary: _variance(summary, 1),
+    b"twa": _time_weighted_average,
+    b"countnan": lambda summary: summary.length - summary.count,
+    b"countall": lambda summary: summary.length,
 }
 NUMBERED: Final = dict(enumerate(_RESULTS, 1))
 """The aggregators by their number in Redis' files."""
@@ -80,13 +87,15 @@ class Rule:
         if self.start_ms is None:
             self.start_ms = self.buckets.start(time_ms)
         elif not 0 <= time_ms - self.start_ms < self.buckets.duration_ms:
-            is_weighted, summary = self.aggregator == b"twa", self.summary
+            is_weighted = self.aggregator == b"twa"
+            summary = self.summary
             if is_weighted and summary.count and not isnan(value):
                 end_ms = self.start_ms + self.buckets.duration_ms
                 summary.add(*interpolate((summary.last_ms, summary.last), sample, end_ms))
             if result := self.result():
                 closed.append(*result)
-            self.start_ms, self.summary = self.buckets.start(time_ms), Summary()
+            self.start_ms = self.buckets.start(time_ms)
+            self.summary = Summary()
             self.before = previous if is_weighted and previous and not isnan(previous[1]) else None
         if self.before is not None and not isnan(value):
             self._begin_line(sample)
@@ -110,7 +119,8 @@ class Rule:
 
         If no later sample exists, the last is the open one, and replaces the running state.
         """
-        fresh, closed = Rule(self.aggregator, self.buckets), Run.of()
+        fresh = Rule(self.aggregator, self.buckets)
+        closed = Run.of()
         previous = None
         for piece in samples.pieces(start_ms, end_ms - 1, self.buckets.start):
             if isinstance(piece, tuple):
@@ -119,5 +129,7 @@ class Rule:
             else:
                 fresh._extend(Summary.unpacked(piece))
         if previous is None or previous[0] < end_ms:
-            self.start_ms, self.summary, self.before = fresh.start_ms, fresh.summary, fresh.before
+            self.start_ms = fresh.start_ms
+            self.summary = fresh.summary
+            self.before = fresh.before
         return closed.part(*closed.indexes(start_ms, end_ms - 1))

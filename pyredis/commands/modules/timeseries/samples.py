@@ -95,7 +95,8 @@ def _compress(run: Run) -> bytes:
 
 def _decompress(data: bytes) -> Run:
     shuffled = zlib.decompress(data)
-    words, count = bytearray(len(shuffled)), len(shuffled) // _WORD_BYTES
+    words = bytearray(len(shuffled))
+    count = len(shuffled) // _WORD_BYTES
     for at in range(_WORD_BYTES):
         words[at::_WORD_BYTES] = shuffled[at * count : (at + 1) * count]
     half = len(words) // 2
@@ -113,9 +114,10 @@ class Samples:
         "is_summarized", "tail",
     )  # fmt: skip
 
-    def __init__(self, chunk_size: int, is_compressed: bool) -> None:
+    def __init__(self, chunk_size: int, *, is_compressed: bool) -> None:
         """``chunk_size`` is in bytes before compression."""
-        self.chunk_size, self.is_compressed = chunk_size, is_compressed
+        self.chunk_size = chunk_size
+        self.is_compressed = is_compressed
         self.is_summarized = False  # whether new chunks get a summary, which only rules need
         self.chunks: list[Chunk] = []
         self.tail = Run.of()
@@ -128,12 +130,13 @@ class Samples:
     def copy(self) -> Samples:
         """Return an independent copy."""
         twin = copy(self)
-        twin.chunks, twin.tail = self.chunks[:], self.tail.part(0)
+        twin.chunks = self.chunks[:]
+        twin.tail = self.tail.part(0)
         return twin
 
     def memory_bytes(self) -> int:
         """Return the memory of all samples. O(1)."""
-        summaries = _SUMMARY_BYTES * len(self.chunks) * self.is_summarized
+        summaries = _SUMMARY_BYTES * len(self.chunks) if self.is_summarized else 0
         return self._chunks_bytes + summaries + SAMPLE_BYTES * len(self.tail.times)
 
     # Reading
@@ -151,25 +154,20 @@ class Samples:
 
     def runs(self) -> Iterator[Run]:
         """Yield all samples, chunk by chunk."""
-        return map(self._run, range(len(self.chunks) + bool(self.tail.times)))
+        count = len(self.chunks) + 1 if self.tail.times else len(self.chunks)
+        return map(self._run, range(count))
 
-    def window(self, low_ms: int, high_ms: int, wanted: int = 0) -> Run:
+    def window(
+        self, low_ms: int, high_ms: int, limit: int | None = None, *, from_end: bool = False
+    ) -> Run:
         """Return the samples of a range, plus the nearest one on each side of it.
 
-        If only the first ``wanted`` samples are needed, or the last ``-wanted``, others may be
-        missing.
+        With a ``limit``, only the first that many samples of the range are sure to be included, or
+        the last if ``from_end``.
         """
-        chunks, numbers = self.chunks, self._covering(low_ms, high_ms)
-        first = numbers[0]
-        if wanted:
-            # The two outermost runs may have no sample in the range, so they do not count.
-            inner = numbers[2:-1] if wanted > 0 else numbers[-3::-1]
-            for number, total in zip(
-                inner, accumulate(chunks[at].length for at in inner), strict=True
-            ):
-                if total >= abs(wanted):
-                    numbers = range(first, number + 1) if wanted > 0 else numbers[number - first :]
-                    break
+        numbers = self._covering(low_ms, high_ms)
+        if limit is not None:
+            numbers = self._enough_runs(numbers, limit, from_end=from_end)
         run = Run.of()
         for number in numbers:
             run.extend(self._run(number))
@@ -183,10 +181,12 @@ class Samples:
 
         The samples on both sides of a summary are in the same bucket as it is.
         """
-        chunks, numbers = self.chunks, self._covering(low_ms, high_ms)
+        chunks = self.chunks
+        numbers = self._covering(low_ms, high_ms)
         for number in numbers:
             if number in numbers[1:-1]:
-                before_ms, after_ms = chunks[number - 1].last_ms, self._first_ms(number + 1)
+                before_ms = chunks[number - 1].last_ms
+                after_ms = self._first_ms(number + 1)
                 if bucket_of(before_ms) == bucket_of(after_ms):
                     yield chunks[number].summary or _summarize(self._run(number))
                     continue
@@ -228,7 +228,8 @@ class Samples:
 
     def replace(self, low_ms: int, high_ms: int, new: Run) -> int:
         """Replace the samples of a range with others in that range; return the number removed."""
-        before, first = len(self), self._locate(low_ms)
+        before = len(self)
+        first = self._locate(low_ms)
         last = max(first, bisect_right(self.chunks, high_ms, key=_FIRST) - 1)
         if self.tail.times and self.tail.times[0] <= high_ms:
             last = len(self.chunks)
@@ -266,7 +267,9 @@ class Samples:
         """Drop the chunks that are not needed for a ``window`` that starts at ``time_ms``."""
         if self.chunks and self._first_ms(1) < time_ms:
             number = self._locate(time_ms)
-            self._set_chunks(0, number - (self._first_ms(number) >= time_ms), [])
+            if self._first_ms(number) >= time_ms:
+                number -= 1  # The previous chunk has the nearest earlier sample.
+            self._set_chunks(0, number, [])
 
     def _capacity(self) -> int:
         return min(self.chunk_size // SAMPLE_BYTES, CHUNK_SAMPLES_MAX)
@@ -282,22 +285,35 @@ class Samples:
             first -= 1
         return range(first, self._locate(high_ms + 1) + 1)
 
+    def _enough_runs(self, numbers: range, count: int, *, from_end: bool) -> range:
+        """Cut a result of ``_covering`` to the runs with the first or last ``count`` samples."""
+        # The two outermost runs may have no sample in the range, so they do not count.
+        inner = reversed(numbers[:-2]) if from_end else numbers[2:-1]
+        total = 0
+        for number in inner:
+            total += self.chunks[number].length
+            if total >= count:
+                return range(number, numbers.stop) if from_end else range(numbers.start, number + 1)
+        return numbers
+
     def _first_ms(self, number: int) -> int:
         return self.chunks[number].first_ms if number < len(self.chunks) else self.tail.times[0]
 
     def _run(self, number: int) -> Run:
         if number == len(self.chunks):
             return self.tail
-        first_ms, _, _, data, _ = self.chunks[number]
+        chunk = self.chunks[number]
+        data = chunk.data
         if self._unpacked and not data:
-            return self._unpacked[first_ms]
+            return self._unpacked[chunk.first_ms]
         if self.is_compressed:
             return _decompress(data)
         return Run(array("q", data[: len(data) // 2]), array("d", data[len(data) // 2 :]))
 
     def _pack(self, run: Run) -> Chunk:
         if self._unpacked is not None:
-            self._unpacked[run.times[0]], data = run, b""
+            self._unpacked[run.times[0]] = run
+            data = b""
         elif self.is_compressed:
             data = _compress(run)
         else:
@@ -307,8 +323,10 @@ class Samples:
 
     def _set_chunks(self, begin: int, end: int, runs: list[Run]) -> None:
         new = list(map(self._pack, runs))
-        for sign, chunks in (-1, self.chunks[begin:end]), (1, new):
-            for chunk in chunks:
-                self._chunks_length += sign * chunk.length
-                self._chunks_bytes += sign * (_CHUNK_BYTES + len(chunk.data))
+        for chunk in self.chunks[begin:end]:
+            self._chunks_length -= chunk.length
+            self._chunks_bytes -= _CHUNK_BYTES + len(chunk.data)
+        for chunk in new:
+            self._chunks_length += chunk.length
+            self._chunks_bytes += _CHUNK_BYTES + len(chunk.data)
         self.chunks[begin:end] = new

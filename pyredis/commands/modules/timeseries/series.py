@@ -61,11 +61,12 @@ class Series:
         "was_previewed",
     )
 
-    def __init__(self, chunk_size: int = 4096, is_compressed: bool = True) -> None:
-        self.samples = Samples(chunk_size, is_compressed)
+    def __init__(self, chunk_size: int = 4096, *, is_compressed: bool = True) -> None:
+        self.samples = Samples(chunk_size, is_compressed=is_compressed)
         self.retention_ms = 0
         self.policy = b"block"
-        self.ignore_ms, self.ignore_value = 0, 0.0
+        self.ignore_ms = 0
+        self.ignore_value = 0.0
         # Copies and the label index share the labels, so not even lazy freeing may empty them.
         self.labels: MappingProxyType[bytes, bytes] = MappingProxyType({})
         self.rules: dict[bytes, Rule] = {}  # by destination
@@ -76,12 +77,12 @@ class Series:
 
     def is_close_to_newest(self, time_ms: int, value: float) -> bool:
         """Return whether a sample is within the IGNORE thresholds of the newest one."""
-        last = self.samples.last()
-        return (
-            last is not None
-            and 0 <= time_ms - last[0] <= self.ignore_ms
-            and abs(value - last[1]) <= self.ignore_value
-        )
+        newest = self.samples.last()
+        if newest is None:
+            return False
+        newest_ms, newest_value = newest
+        is_soon_after = 0 <= time_ms - newest_ms <= self.ignore_ms
+        return is_soon_after and abs(value - newest_value) <= self.ignore_value
 
     @property
     def floor_ms(self) -> int:
@@ -91,8 +92,9 @@ class Series:
 
     def set_retention(self, retention_ms: int) -> None:
         """Change the retention period. Samples that have expired do not return."""
-        floor_ms, self.retention_ms = self.floor_ms, retention_ms
-        self._keep_expired(floor_ms)
+        floor_ms = self.floor_ms
+        self.retention_ms = retention_ms
+        self._drop_expired(floor_ms)
 
     def add(self, time_ms: int, value: float, policy: bytes) -> bool:
         """Store a sample; return whether it was appended. Raises Error, and changes nothing."""
@@ -112,33 +114,37 @@ class Series:
         floor_ms = self.floor_ms
         low_ms = max(low_ms, floor_ms)
         removed = self.samples.replace(low_ms, high_ms, new) if low_ms <= high_ms else 0
-        self._keep_expired(floor_ms)
+        self._drop_expired(floor_ms)
         return removed
 
-    def _keep_expired(self, floor_ms: int) -> None:
+    def _drop_expired(self, floor_ms: int) -> None:
         """Drop the samples before an earlier ``floor_ms``, if they would become visible again."""
         if self.floor_ms < floor_ms:
             self.samples.replace(0, floor_ms - 1, Run.of())
 
-    def window(self, low_ms: int, high_ms: int, wanted: int = 0) -> Run:
+    def window(
+        self, low_ms: int, high_ms: int, limit: int | None = None, *, from_end: bool = False
+    ) -> Run:
         """Return ``Samples.window`` without the expired samples."""
         low_ms = max(low_ms, self.floor_ms)
-        run = self.samples.window(low_ms, max(high_ms, low_ms - 1), wanted)
+        run = self.samples.window(low_ms, max(high_ms, low_ms - 1), limit, from_end=from_end)
         return run.part(1) if run.times and run.times[0] < self.floor_ms else run
 
     # Rules
 
     def set_rules(self, rules: dict[bytes, Rule]) -> None:
         """Replace the rules."""
-        self.rules, self.samples.is_summarized = rules, bool(rules)
+        self.rules = rules
+        self.samples.is_summarized = bool(rules)
 
     def destinations(self, key: bytes, lookup: Lookup) -> dict[bytes, Series]:
         """Return the destination of each active rule, given that this series is at ``key``."""
-        return {
-            name: other
-            for name in self.rules
-            if type(other := lookup(name)) is Series and other is not self and other.source == key
-        }
+        active = {}
+        for name in self.rules:
+            other = lookup(name)
+            if type(other) is Series and other is not self and other.source == key:
+                active[name] = other
+        return active
 
     def active_source(self, key: bytes, lookup: Lookup) -> Series | None:
         """Return the series with an active rule for this one, which is at ``key``, or None."""
@@ -153,6 +159,7 @@ def _resolve(policy: bytes, old: float, new: float) -> float:
             "Error at upsert, update is not supported when DUPLICATE_POLICY is set to BLOCK mode, "
             "or either current or new value is NaN and DUPLICATE_POLICY is MAX/MIN/SUM"
         )
-    if isinf(value := combine(old, new)):
+    value = combine(old, new)
+    if isinf(value):
         raise tsdb_error("the result is too large")
     return value

@@ -49,16 +49,21 @@ class Summary:
             self.count += later.count
             self.total += later.total
             self.squares += later.squares
-            self.low, self.high = min(self.low, later.low), max(self.high, later.high)
-            self.last_ms, self.last, self.area = later.last_ms, later.last, self.area + later.area
+            self.low = min(self.low, later.low)
+            self.high = max(self.high, later.high)
+            self.last_ms = later.last_ms
+            self.last = later.last
+            self.area = self.area + later.area
 
     def _reach(self, time_ms: int, value: float) -> None:
         """Continue the line to a point."""
         if self.count:
             self.area += (self.last + value) * (time_ms - self.last_ms) / 2
         else:
-            self.first_ms, self.first = time_ms, value
-        self.last_ms, self.last = time_ms, value
+            self.first_ms = time_ms
+            self.first = value
+        self.last_ms = time_ms
+        self.last = value
 
     def packed(self) -> bytes:
         """Return the fields in little memory."""

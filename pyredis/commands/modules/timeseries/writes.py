@@ -110,7 +110,8 @@ def _steps(series: Series, times: list[int]) -> float:
     for rule in series.rules.values():
         buckets = min(len(times), span_ms // rule.buckets.duration_ms + 1)
         steps += 7 * buckets + 400 * min(late, buckets) + 200 * chunks
-        steps += 100 * late if rule.aggregator == b"twa" else 0
+        if rule.aggregator == b"twa":
+            steps += 100 * late
     return steps
 
 
@@ -157,12 +158,14 @@ def ts_madd(ctx: Context, *words: bytes) -> Reply:
     """Adds samples to existing time series, and returns a timestamp or an error for each."""
     if len(words) % 3:
         raise arity_error("TS.MADD")
-    keys, samples = words[::3], list(map(_parsed, words[1::3], words[2::3], repeat(ctx.now_ms)))
+    keys = words[::3]
+    samples = list(map(_parsed, words[1::3], words[2::3], repeat(ctx.now_ms)))
     times: dict[bytes, list[int]] = {}
     for key, sample in zip(keys, samples, strict=True):
         if not isinstance(sample, Error):
             times.setdefault(key, []).append(sample[0])
-    found = {key: value for key in times if type(value := ctx.db.write(key)) is Series}
+    values = {key: ctx.db.write(key) for key in times}
+    found = {key: value for key, value in values.items() if type(value) is Series}
     check_work(ctx, sum(_steps(series, times[key]) for key, series in found.items()))
     replies: list[Reply] = []
     stored: list[bytes] = []
@@ -279,12 +282,14 @@ def ts_createrule(ctx: Context, key: bytes, destkey: bytes, *words: bytes) -> Re
         raise arity_error("TS.CREATERULE")
     if words[0].upper() != b"AGGREGATION":
         raise tsdb_error("Couldn't parse AGGREGATION")
-    aggregator, duration_ms = parse.aggregator(words[1]), parse.bucket_duration(words[2])
+    aggregator = parse.aggregator(words[1])
+    duration_ms = parse.bucket_duration(words[2])
     align_ms = parse.natural(words[3], "Couldn't parse alignTimestamp") if words[3:] else 0
     if key == destkey:
         raise tsdb_error("the source key and destination key should be different")
     db = ctx.db
-    source, destination = existing(db.write_as(key, Series)), existing(db.write_as(destkey, Series))
+    source = existing(db.write_as(key, Series))
+    destination = existing(db.write_as(destkey, Series))
     if source.active_source(key, db.peek) is not None:
         raise tsdb_error("the source key already has a source rule")
     if destination.active_source(destkey, db.peek) is not None:
@@ -298,7 +303,8 @@ def ts_createrule(ctx: Context, key: bytes, destkey: bytes, *words: bytes) -> Re
     # Inactive links are dropped here, so that they can neither accumulate nor form a chain later.
     source.set_rules(rules)
     destination.set_rules({})
-    source.source, destination.source = None, key
+    source.source = None
+    destination.source = key
     db.changed(key, "ts.createrule:src")
     db.changed(destkey, "ts.createrule:dest", 0)
     return OK

@@ -72,13 +72,16 @@ class _Addition:
     def __init__(self, words: Sequence[bytes]) -> None:
         self.reduce = 0
         if words[0].upper() == b"REDUCE":
-            self.reduce, words = integer_in(words[1], 1, INT64_MAX, _INVALID_VECTOR), words[2:]
+            self.reduce = integer_in(words[1], 1, INT64_MAX, _INVALID_VECTOR)
+            words = words[2:]
         self.values, words = _vector(words)
         if self.reduce > len(self.values):
             raise Error(_INVALID_VECTOR)
         if not words:
             raise arity_error("VADD")
-        self.name, self.quantization, self.m = words[0], _QUANTIZATIONS[b"Q8"], M_DEFAULT
+        self.name = words[0]
+        self.quantization = _QUANTIZATIONS[b"Q8"]
+        self.m = M_DEFAULT
         self.attributes: bytes | None = None
         rest = iter(words[1:])
         for word in map(bytes.upper, rest):
@@ -126,12 +129,14 @@ class _Addition:
 )
 def vadd(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Adds an element to a vector set or replaces its vector, and returns whether it is new."""
-    addition, existing = _Addition(words), ctx.db.write_as(key, VectorSet)
+    addition = _Addition(words)
+    existing = ctx.db.write_as(key, VectorSet)
     if existing is not None:
         addition.check(existing)
     vectors = existing or addition.new_set()
     values = vectors.projection.apply(addition.values) if vectors.projection else addition.values
-    old, attributes = vectors.find(addition.name), addition.attributes
+    old = vectors.find(addition.name)
+    attributes = addition.attributes
     if old is not None:
         attributes = old.attributes if attributes is None else attributes
         vectors.remove(addition.name)
@@ -173,7 +178,8 @@ class _Search:
     """The options of VSIM. EF, which tunes the approximation of Redis, is only validated."""
 
     def __init__(self, words: Sequence[bytes]) -> None:
-        self.count, self.epsilon = 10, 1.0
+        self.count = 10
+        self.epsilon = 1.0
         self.filter: Filter | None = None
         self.filter_effort: int | None = None  # how many elements the filter may examine
         self.flags: set[bytes] = set()
@@ -207,7 +213,8 @@ class _Search:
 
     def run(self, graph: Graph, values: array[float]) -> list[tuple[GraphNode, float]]:
         """Return the nearest elements with their scores, from 1 (equal) to 0 (opposite)."""
-        query, nodes = graph.quantization.encode(values), [*graph.nodes.values()]
+        query = graph.quantization.encode(values)
+        nodes = [*graph.nodes.values()]
         if self.filter:
             if self.filter_effort is not None and b"TRUTH" not in self.flags:
                 # Redis walks outward from the query, and gives up after this many elements.
@@ -284,17 +291,20 @@ def vemb(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
     graph, node = found
     if not options:
         return graph.quantization.decode(node.vector, graph.dimensions).tolist()
-    return [
-        Simple(graph.quantization.name),
-        *node.vector[: 3 if graph.quantization is BYTES else 2],
-    ]
+    raw: list[Reply] = [Simple(graph.quantization.name), node.vector.data, node.vector.norm]
+    if graph.quantization is BYTES:
+        raw.append(node.vector.peak)
+    return raw
 
 
 @command.read("VGETATTR", 3, "key element", "O(1)", flags="fast")
 def vgetattr(ctx: Context, key: bytes, name: bytes) -> Reply:
     """Returns the JSON attributes of an element of a vector set."""
     found = _find(ctx, key, name)
-    return found[1].attributes or None if found else None
+    if found is None:
+        return None
+    _, node = found
+    return node.attributes or None
 
 
 @command.read("VISMEMBER", 3, "key element", "O(1)", since="8.2.0")
@@ -311,7 +321,8 @@ def vlinks(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
     found = _find(ctx, key, name)
     if found is None:
         return None
-    (graph, node), layers = found, list[Reply]()
+    graph, node = found
+    layers: list[Reply] = []
     for links in reversed(node.links):
         names = [graph.nodes[uid].name for uid in links]
         if options:
@@ -336,7 +347,8 @@ def vrandmember(ctx: Context, key: bytes, *words: bytes) -> Reply:
         return [] if words else None
     if count < -_REPEATS_MAX:
         raise Error(f"ERR a negative COUNT cannot be less than -{_REPEATS_MAX}")
-    names, size = vectors.uids.keys(), len(vectors.uids)
+    names = vectors.uids.keys()
+    size = len(vectors.uids)
     if count < 0:
         return ctx.rng.choices(list(names) if -count > size // 16 else names, k=-count)
     chosen = [names[at] for at in ctx.rng.sample(range(size), min(count, size))]

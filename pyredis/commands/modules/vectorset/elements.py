@@ -55,12 +55,13 @@ class VectorSet:
     __slots__ = ("graph", "payload", "projection", "uids", "with_attributes")
 
     def __init__(self, graph: Graph, projection: Projection | None) -> None:
-        self.graph, self.projection = graph, projection
+        self.graph = graph
+        self.projection = projection
         self.uids = SortedDict({node.name: uid for uid, node in graph.nodes.items()})
         self.payload = 0  # the memory of all byte strings
         self.with_attributes = 0  # the number of elements that have attributes
         for node in graph.nodes.values():
-            self._count(node, 1)
+            self._add_to_totals(node)
 
     def find(self, name: bytes) -> GraphNode | None:
         """Return the element with this name, or None."""
@@ -69,22 +70,32 @@ class VectorSet:
     def add(self, name: bytes, vector: Vector, attributes: bytes) -> None:
         """Add an element whose name is new."""
         uid = self.uids[name] = self.graph.insert(name, vector, attributes)
-        self._count(self.graph.nodes[uid], 1)
+        self._add_to_totals(self.graph.nodes[uid])
 
     def remove(self, name: bytes) -> None:
         """Remove an element. Raises KeyError if there is none."""
-        self._count(self.graph.remove(self.uids.pop(name)), -1)
+        node = self.graph.remove(self.uids.pop(name))
+        self._subtract_from_totals(node)
 
     def set_attributes(self, node: GraphNode, attributes: bytes) -> None:
         """Replace the attributes of an element."""
-        self._count(node, -1)
+        self._subtract_from_totals(node)
         node.attributes = attributes
-        self._count(node, 1)
+        self._add_to_totals(node)
 
-    def _count(self, node: GraphNode, sign: int) -> None:
-        strings = weight(node.name) + weight(node.attributes) + weight(node.vector.data)
-        self.payload += sign * strings
-        self.with_attributes += sign * bool(node.attributes)
+    def _add_to_totals(self, node: GraphNode) -> None:
+        self.payload += _strings_bytes(node)
+        if node.attributes:
+            self.with_attributes += 1
+
+    def _subtract_from_totals(self, node: GraphNode) -> None:
+        self.payload -= _strings_bytes(node)
+        if node.attributes:
+            self.with_attributes -= 1
+
+
+def _strings_bytes(node: GraphNode) -> int:
+    return weight(node.name) + weight(node.attributes) + weight(node.vector.data)
 
 
 def _integers(uid: int, node: GraphNode, m: int) -> list[int]:
@@ -95,22 +106,28 @@ def _integers(uid: int, node: GraphNode, m: int) -> list[int]:
     return [*numbers, int.from_bytes(factors, "little")]
 
 
-def _load_node(fields: FieldReader, graph: Graph, has_attributes: int) -> tuple[int, GraphNode]:
-    name, attributes = fields.string(), fields.string() if has_attributes else b""
-    data, count = fields.string(), fields.unsigned()
+def _load_node(fields: FieldReader, graph: Graph, *, has_attributes: bool) -> tuple[int, GraphNode]:
+    name = fields.string()
+    attributes = fields.string() if has_attributes else b""
+    data = fields.string()
+    count = fields.unsigned()
     require(
         len(data) == graph.quantization.size_bytes(graph.dimensions) and count > 2,
         "size of a vector",
     )
     uid, header, *middle, factors = fields.unsigneds(count)
-    level, version = header & 0xFF, header >> 24
+    level = header & 0xFF
+    version = header >> 24
     require(0 < uid <= UID_MAX and level <= LEVEL_MAX and version <= 1, "node of a graph")
-    numbers, layers = iter(middle), []
+    ignored = 1 if version == 1 else 0  # the integer that describes the farthest neighbor
+    numbers = iter(middle)
+    layers = []
     for _ in range(level + 1):
-        length, capacity = next(numbers, 0), next(numbers, -1)
+        length = next(numbers, 0)
+        capacity = next(numbers, -1)
         require(length <= capacity <= 4 * M_MAX, "number of links")
-        layers.append(list(islice(numbers, length + version))[:length])
-    used = sum(2 + len(links) + version for links in layers)
+        layers.append(list(islice(numbers, length + ignored))[:length])
+    used = sum(2 + len(links) + ignored for links in layers)
     require(used == len(middle), "number of links")
     norm, peak = _FACTORS.unpack(factors.to_bytes(8, "little"))
     vector = Vector(data, norm, peak if graph.quantization is BYTES else 0.0)  # else uninitialized
@@ -141,7 +158,8 @@ class VectorSetType(OpaqueType[VectorSet]):
     def copy(self, value: VectorSet) -> VectorSet:
         old = value.graph
         graph = Graph(old.dimensions, old.quantization, old.m)
-        graph.entry, graph.last_uid = old.entry, old.last_uid
+        graph.entry = old.entry
+        graph.last_uid = old.last_uid
         for uid, node in old.nodes.items():
             links = [each[:] for each in node.links]
             graph.nodes[uid] = GraphNode(node.name, node.vector, node.attributes, links)
@@ -152,7 +170,9 @@ class VectorSetType(OpaqueType[VectorSet]):
         """Add the elements in any order, and not the graph, as Redis does."""
         nodes = value.graph.nodes.values()
         sequences = [[b"%d" % len(nodes), b"%d" % value.graph.dimensions]]
-        sequences += ([n.vector.data, n.name, *filter(None, [n.attributes])] for n in nodes)
+        for node in nodes:
+            attributes = [node.attributes] if node.attributes else []
+            sequences.append([node.vector.data, node.name, *attributes])
         unordered = Digest()
         for sequence in sequences:
             ordered = Digest()
@@ -162,7 +182,8 @@ class VectorSetType(OpaqueType[VectorSet]):
         digest.xor(unordered.value)
 
     def undigested_state(self, value: VectorSet) -> tuple[object, ...]:
-        factors = [_FACTORS.pack(*value.graph.nodes[uid].vector[1:]) for uid in value.uids.values()]
+        vectors = [value.graph.nodes[uid].vector for uid in value.uids.values()]
+        factors = [_FACTORS.pack(vector.norm, vector.peak) for vector in vectors]
         return (value.graph.m, value.projection, *factors)
 
     def memory_bytes(self, value: VectorSet, samples: int = 0) -> int:
@@ -174,10 +195,14 @@ class VectorSetType(OpaqueType[VectorSet]):
         return len(value.uids)
 
     def save(self, value: VectorSet) -> Iterator[Field]:
-        graph, projection = value.graph, value.projection
+        graph = value.graph
+        projection = value.projection
         yield from (graph.dimensions, len(graph.nodes))
         yield graph.m << 8 | QUANTIZATIONS.index(graph.quantization)
-        yield _HAS_PROJECTION * bool(projection) | _HAS_ATTRIBUTES * bool(value.with_attributes)
+        flags = 0 if projection is None else _HAS_PROJECTION
+        if value.with_attributes:
+            flags |= _HAS_ATTRIBUTES
+        yield flags
         if projection is not None:
             yield projection.inputs
             yield projection.matrix
@@ -191,7 +216,8 @@ class VectorSetType(OpaqueType[VectorSet]):
 
     def load(self, fields: FieldReader, version: int) -> VectorSet:
         dimensions, count, settings, flags = (fields.unsigned() for _ in range(4))
-        m, kind = settings >> 8 or M_DEFAULT, settings & 0xFF  # the first versions stored no M
+        m = (settings >> 8) or M_DEFAULT  # The first versions stored no M.
+        kind = settings & 0xFF
         require(0 < dimensions <= DIMENSIONS_MAX and count > 0, "size of a vector set")
         require(M_MIN <= m <= M_MAX and kind < len(QUANTIZATIONS), "settings of a vector set")
         projection = None
@@ -199,7 +225,8 @@ class VectorSetType(OpaqueType[VectorSet]):
             projection = Projection(fields.unsigned(), fields.string())
             require(0 < 4 * projection.inputs * dimensions == len(projection.matrix), "projection")
         graph = Graph(dimensions, QUANTIZATIONS[kind], m)
-        nodes = dict(_load_node(fields, graph, flags & _HAS_ATTRIBUTES) for _ in range(count))
+        has_attributes = bool(flags & _HAS_ATTRIBUTES)
+        nodes = dict(_load_node(fields, graph, has_attributes=has_attributes) for _ in range(count))
         graph.adopt({uid: nodes[uid] for uid in sorted(nodes)})
         _check_links(graph.nodes)
         value = VectorSet(graph, projection)
@@ -207,7 +234,8 @@ class VectorSetType(OpaqueType[VectorSet]):
         return value
 
     def to_json(self, value: VectorSet, text: Text) -> Any:
-        graph, content = value.graph, {}
+        graph = value.graph
+        content = {}
         for node in map(graph.nodes.__getitem__, value.uids.values()):
             values = graph.quantization.decode(node.vector, graph.dimensions)
             content[text(node.name)] = {

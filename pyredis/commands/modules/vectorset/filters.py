@@ -164,7 +164,8 @@ class Filter:
         raise Error(b"ERR syntax error in FILTER expression near: " + near)
 
     def _postfix(self) -> Iterator[Any]:
-        text, at = self._text, 0
+        text = self._text
+        at = 0
         waiting: list[_Operator] = []
         follows_value = False
         while (at := _SPACE.match(text, at).end()) < len(text):  # type: ignore[union-attr]
@@ -181,13 +182,16 @@ class Filter:
                 waiting.append(_OPEN)
             else:
                 lowest = 0 if word == ")" else _OPERATORS[word].precedence
-                while waiting and waiting[-1].precedence >= lowest + (word in _RIGHT_ASSOCIATIVE):
+                if word in _RIGHT_ASSOCIATIVE:
+                    lowest += 1
+                while waiting and waiting[-1].precedence >= lowest:
                     yield waiting.pop()
                 if word != ")":
                     waiting.append(_OPERATORS[word])
                 elif not waiting or waiting.pop() is not _OPEN:
                     self._fail()
-            at, follows_value = token.end(), bool(token.lastgroup) or word == ")"
+            at = token.end()
+            follows_value = bool(token.lastgroup) or word == ")"
         yield from reversed(waiting)
 
     def select(self, nodes: Iterable[GraphNode]) -> list[GraphNode]:

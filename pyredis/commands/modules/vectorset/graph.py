@@ -40,7 +40,10 @@ class GraphNode:
     def __init__(
         self, name: bytes, vector: Vector, attributes: bytes, links: list[list[int]]
     ) -> None:
-        self.name, self.vector, self.attributes, self.links = name, vector, attributes, links
+        self.name = name
+        self.vector = vector
+        self.attributes = attributes
+        self.links = links
         self.sketch: array[float] | None = None  # computed on first use
 
 
@@ -61,7 +64,8 @@ class _Distances(dict[int, float]):
     """The distances of nodes from one point, by ID. Each is computed on first use."""
 
     def __init__(self, point: array[float], sketch_of: Callable[[int], array[float]]) -> None:
-        self._point, self._sketch_of = tuple(point), sketch_of
+        self._point = tuple(point)
+        self._sketch_of = sketch_of
 
     def __missing__(self, uid: int) -> float:
         distance = self[uid] = math.dist(self._point, self._sketch_of(uid))
@@ -74,7 +78,9 @@ class Graph:
     __slots__ = ("dimensions", "entry", "last_uid", "m", "nodes", "quantization")
 
     def __init__(self, dimensions: int, quantization: Quantization, m: int) -> None:
-        self.dimensions, self.quantization, self.m = dimensions, quantization, m
+        self.dimensions = dimensions
+        self.quantization = quantization
+        self.m = m
         self.nodes: dict[int, GraphNode] = {}
         self.last_uid = 0
         self.entry = 0  # the ID of the oldest node in the top layer
@@ -86,15 +92,18 @@ class Graph:
 
     def adopt(self, nodes: dict[int, GraphNode]) -> None:
         """Take nodes that are already linked, in the order of their IDs."""
-        self.nodes, self.last_uid = nodes, max(nodes)
+        self.nodes = nodes
+        self.last_uid = max(nodes)
         self._choose_entry()
 
     def insert(self, name: bytes, vector: Vector, attributes: bytes) -> int:
         """Add a node, link it to its neighbors, and return its ID."""
-        uid = self.last_uid = self.last_uid + 1
+        self.last_uid += 1
+        uid = self.last_uid
         # Two leading zero bits of a hash have the probability 1/4, and are equal on replicas.
         level = min((64 - (uid * _GOLDEN % (1 << 64)).bit_length()) // 2, LEVEL_MAX)
-        top_level, nearest = self.top_level, [self.entry]
+        top_level = self.top_level
+        nearest = [self.entry]
         self.nodes[uid] = GraphNode(name, vector, attributes, [[] for _ in range(level + 1)])
         distances = self._distances_from(uid)
         for layer in range(top_level, -1, -1):
@@ -137,22 +146,30 @@ class Graph:
         """Return up to ``beam`` nodes of a layer, nearest first (algorithm 2 of the paper)."""
         seen = set(starts)
         frontier = sorted((distances[uid], uid) for uid in starts)[:beam]
-        best = sorted((-distance, uid) for distance, uid in frontier)  # the farthest is on top
+        # heapq has only min-heaps, so negated distances put the farthest node at the root.
+        best = sorted((-distance, uid) for distance, uid in frontier)
         for _ in range(4 * _BEAM):  # rarely reached, except in a graph from a hostile payload
             if not frontier or frontier[0][0] > -best[0][0]:
                 break
-            for uid in self.nodes[heappop(frontier)[1]].links[layer]:
-                if uid not in seen:
-                    seen.add(uid)
-                    distance = distances[uid]
-                    if len(best) < beam or distance < -best[0][0]:
-                        (heappush if len(best) < beam else heappushpop)(best, (-distance, uid))
-                        heappush(frontier, (distance, uid))
+            _, closest = heappop(frontier)
+            for uid in self.nodes[closest].links[layer]:
+                if uid in seen:
+                    continue
+                seen.add(uid)
+                distance = distances[uid]
+                if len(best) < beam:
+                    heappush(best, (-distance, uid))
+                elif distance < -best[0][0]:
+                    heappushpop(best, (-distance, uid))
+                else:
+                    continue
+                heappush(frontier, (distance, uid))
         return [uid for _, uid in sorted(best, reverse=True)]
 
     def _attach(self, uid: int, nearest: list[int], layer: int, distances: _Distances) -> None:
         """Link a new node to the nearest ones, until about half of its capacity is used."""
-        own, capacity = self.nodes[uid].links[layer], self._capacity(layer)
+        own = self.nodes[uid].links[layer]
+        capacity = self._capacity(layer)
         for other in nearest:
             if len(own) >= capacity // 2:
                 break

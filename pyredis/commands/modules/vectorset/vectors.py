@@ -50,7 +50,8 @@ class Vector(NamedTuple):
 
 def _normalized(values: array[float]) -> tuple[array[float], float]:
     """Return the unit vector and the norm. A zero vector stays as it is, with the norm 1."""
-    squares, whole = singles(map(mul, values, values)), len(values) // 4 * 4
+    squares = singles(map(mul, values, values))
+    whole = len(values) // 4 * 4
     quads = squares[0:whole:4]
     for offset in (1, 2, 3):
         quads = singles(map(add, quads, squares[offset:whole:4]))
@@ -190,12 +191,15 @@ class Projection(NamedTuple):
         An entry is negative if its row and column numbers share an odd number of set bits.
         """
         _check_weights(inputs * outputs)
-        scale, rows = 1 / math.sqrt(inputs), []
+        scale = 1 / math.sqrt(inputs)
+        rows = []
         for number in range(outputs):
-            row, negated = to_bytes(singles((scale,))), to_bytes(singles((-scale,)))
+            row = to_bytes(singles((scale,)))
+            negated = to_bytes(singles((-scale,)))
             for bit in range((inputs - 1).bit_length()):
                 tails = (negated, row) if number >> bit & 1 else (row, negated)
-                row, negated = row + tails[0], negated + tails[1]
+                row = row + tails[0]
+                negated = negated + tails[1]
             rows.append(row[: 4 * inputs])
         return cls(inputs, b"".join(rows))
 
