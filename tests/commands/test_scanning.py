@@ -49,12 +49,16 @@ def test_other_cursors_are_invalid(twin: Twin, arg: bytes) -> None:
 
 
 def test_the_last_option_of_a_kind_counts() -> None:
-    options = parse_scan([b"match", b"a*", b"COUNT", b"5", b"Match", b"b?", b"count", b"7"], False)
+    options = parse_scan(
+        [b"match", b"a*", b"COUNT", b"5", b"Match", b"b?", b"count", b"7"], allow_type=False
+    )
     assert options.count == 7
     assert options.pick([b"ab", b"bc", b"b"]) == [b"bc"]
     assert options.type is None
-    assert parse_scan([], True) == parse_scan([b"MATCH", b"*", b"COUNT", b"10"], True)
-    assert parse_scan([b"type", b"ZSet"], True).type == b"zset"
+    assert parse_scan([], allow_type=True) == parse_scan(
+        [b"MATCH", b"*", b"COUNT", b"10"], allow_type=True
+    )
+    assert parse_scan([b"type", b"ZSet"], allow_type=True).type == b"zset"
 
 
 @pytest.mark.parametrize(

@@ -50,7 +50,7 @@ def has_filter(args: Sequence[bytes]) -> bool:
     return not _NAMES.isdisjoint(map(bytes.upper, args))
 
 
-def matching(ctx: NodeContext, args: Sequence[bytes], skips_me: bool) -> list[Session]:
+def matching(ctx: NodeContext, args: Sequence[bytes], *, skips_me: bool) -> list[Session]:
     """Return the sessions that match all filters. If a filter is repeated, the last one counts.
 
     ``skips_me`` is the default of SKIPME. Raises Error for an invalid filter.
@@ -60,7 +60,8 @@ def matching(ctx: NodeContext, args: Sequence[bytes], skips_me: bool) -> list[Se
     tests: dict[bytes, Test] = {}
     at = 0
     while at < len(args):
-        word, end = args[at].upper(), at + 2
+        word = args[at].upper()
+        end = at + 2
         if word not in _NAMES or end > len(args):
             syntax_error()
         name = word.removeprefix(b"NOT-")

@@ -181,7 +181,8 @@ def client_no_touch(ctx: Context, enabled: bytes) -> Reply:
 def client_reply(ctx: Context, mode: bytes) -> Reply:
     """Turns replies on or off, or skips the next one. Only ON is answered."""
     session = ctx.session
-    word, before = mode.upper(), session.reply_mode
+    word = mode.upper()
+    before = session.reply_mode
     if word == b"ON":
         session.reply_mode = REPLY_ON
     elif word == b"OFF":
@@ -359,7 +360,8 @@ def client_help(ctx: Context) -> Reply:
 )
 def monitor(ctx: Context) -> Reply:
     """Streams every command that the server processes to this client."""
-    session, engine = ctx.session, ctx.engine
+    session = ctx.session
+    engine = ctx.engine
     if ctx.ks.unit.depth:
         raise Error("ERR MONITOR isn't allowed for DENY BLOCKING client")
     if session.receives_stream:

@@ -56,7 +56,7 @@ def ping(ctx: Context, *message: bytes) -> Reply:
         raise Error("ERR wrong number of arguments for 'ping' command")
     session = ctx.session
     if not session.resp3 and session.kind == "pubsub":
-        return [b"pong", *(message or (b"",))]
+        return [b"pong", message[0] if message else b""]
     return message[0] if message else PONG
 
 
@@ -124,7 +124,8 @@ def hello(ctx: NodeContext, protover: bytes | None = None, *options: bytes) -> R
     name: bytes | None = None
     at = 0
     while at < len(options):
-        option, left = options[at].upper(), len(options) - at - 1
+        option = options[at].upper()
+        left = len(options) - at - 1
         if option == b"AUTH" and left >= 2:
             user = options[at + 1 : at + 3]
             at += 3
@@ -200,7 +201,8 @@ def quit_(ctx: Context, *ignored: bytes) -> Reply:
 )
 def reset(ctx: NodeContext) -> Reply:
     """Resets the connection to the state of a new one."""
-    session, engine = ctx.session, ctx.engine
+    session = ctx.session
+    engine = ctx.engine
     if session.monitor:
         session.monitor = False
         del engine.monitors[session]

@@ -31,7 +31,9 @@ Change = Callable[[Session, bytes], bool]
 def _change(ctx: Context, word: bytes, change: Change, names: tuple[bytes, ...]) -> Reply:
     """Subscribe to or unsubscribe from each name, and return the confirmation messages."""
     session = ctx.session
-    channels, patterns, shards = session.channels, session.patterns, session.shard_channels
+    channels = session.channels
+    patterns = session.patterns
+    shards = session.shard_channels
     had_none = not (channels or patterns or shards)
     counted, also_counted = (shards, ()) if word in _SHARDED else (channels, patterns)
     if not names:  # an unsubscribe command is answered even if it ends nothing

@@ -36,7 +36,8 @@ def client_tracking(ctx: Context, status: bytes, *options: bytes) -> Reply:
 
     The options are parsed and validated before the ON or OFF argument.
     """
-    redirect, noloop = 0, False
+    redirect = 0
+    noloop = False
     modes: set[Mode] = set()
     prefixes: list[bytes] = []
     at = 0
@@ -60,7 +61,8 @@ def client_tracking(ctx: Context, status: bytes, *options: bytes) -> Reply:
             modes.add(_MODES[word])
         else:
             syntax_error()
-    session, engine = ctx.session, ctx.engine
+    session = ctx.session
+    engine = ctx.engine
     if status.upper() == b"OFF":
         engine.untrack(session)
         return OK
@@ -107,7 +109,8 @@ def _check_prefixes(prefixes: list[bytes], existing: Prefixes) -> None:
     """Raise Error if a client's prefixes overlap: a key would be reported twice. O(n log n)."""
     overlapping = _overlapping(prefixes)
     for at, prefix in enumerate(prefixes):
-        kind, other = b"an existing", existing.overlap(prefix)
+        kind = b"an existing"
+        other = existing.overlap(prefix)
         if other is None and prefix in overlapping:
             kind = b"another provided"
             later = (each for each in prefixes[at + 1 :] if _overlap(prefix, each))

@@ -55,7 +55,9 @@ def multi(ctx: Context) -> Reply:
 )
 def exec_(ctx: NodeContext) -> Reply:
     """Runs the queued commands and returns their replies, or null if a watched key changed."""
-    session, engine, unit = ctx.session, ctx.engine, ctx.ks.unit
+    session = ctx.session
+    engine = ctx.engine
+    unit = ctx.ks.unit
     queue = session.multi
     if queue is None:
         raise Error("ERR EXEC without MULTI")

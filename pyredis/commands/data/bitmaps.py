@@ -81,7 +81,7 @@ def _editable_to(ctx: Context, key: bytes, bit_last: int) -> tuple[bytearray, bo
     return buffer, True
 
 
-def _bit_range(start: int, end: int, by_bits: bool, size: int) -> tuple[int, int]:
+def _bit_range(start: int, end: int, size: int, *, by_bits: bool) -> tuple[int, int]:
     """Return the first and last bit of ``start end [BYTE|BIT]`` in a string of ``size`` bytes.
 
     Negative positions count from the end. The range is clamped to the string, and is empty if the
@@ -158,7 +158,8 @@ def setbit(ctx: Context, key: bytes, offset: bytes, value: bytes) -> Reply:
     if value not in (b"0", b"1"):
         raise Error(_BAD_BIT)
     buffer, grown = _editable_to(ctx, key, position)
-    at, mask = position >> 3, 0x80 >> (position & 7)
+    at = position >> 3
+    mask = 0x80 >> (position & 7)
     old = 1 if buffer[at] & mask else 0
     if old != (value == b"1"):
         buffer[at] ^= mask
@@ -209,17 +210,21 @@ def bitcount(
     *rest: bytes,
 ) -> Reply:
     """Counts the set bits in a string or in a range of it."""
-    low, high, by_bits = 0, -1, False
+    low = 0
+    high = -1
+    by_bits = False
     if start is not None:
         if end is None or rest:
             syntax_error()
-        low, high, by_bits = integer(start), integer(end), _is_bit(unit)
+        low = integer(start)
+        high = integer(end)
+        by_bits = _is_bit(unit)
     value = ctx.db.read_string(key)
     if value is None or high < low < 0:
         return 0
     if start is None and len(value) <= _PIECE_BYTES:
         return int.from_bytes(value).bit_count()
-    low, high = _bit_range(low, high, by_bits, len(value))
+    low, high = _bit_range(low, high, len(value), by_bits=by_bits)
     return _count(value, low, high) if low <= high else 0
 
 
@@ -251,14 +256,17 @@ def bitpos(
         raise Error("ERR The bit argument must be 1 or 0.")
     if rest:
         syntax_error()
-    low, high, by_bits = 0, -1, False
+    low = 0
+    high = -1
+    by_bits = False
     if start is not None:
-        low, by_bits = integer(start), _is_bit(unit)  # the unit is validated before the end
+        low = integer(start)
+        by_bits = _is_bit(unit)  # the unit is validated before the end
         high = -1 if end is None else integer(end)
     value = ctx.db.read_string(key)
     if value is None:
         return -1 if wanted else 0
-    low, high = _bit_range(low, high, by_bits, len(value))
+    low, high = _bit_range(low, high, len(value), by_bits=by_bits)
     if low > high:
         return -1
     found = _find(value, wanted, low, high)
@@ -328,7 +336,8 @@ def bitop(ctx: Context, operation: bytes, destination: bytes, *keys: bytes) -> R
     if name in _WITH_OTHERS and len(keys) < 2:
         raise Error(b"ERR BITOP %b must be called with at least two source keys." % name)
     db = ctx.db
-    values, size = [], 0
+    values = []
+    size = 0
     for key in keys:
         value = db.read_string(key) or b""
         values.append(value)
@@ -439,7 +448,8 @@ def _parse_steps(ctx: Context, words: tuple[bytes, ...]) -> tuple[list[_Step], i
     """
     steps = []
     overflow = b"WRAP"
-    at, last_written = 0, -1
+    at = 0
+    last_written = -1
     while at < len(words):
         operation = words[at].upper()
         count = _ARGUMENTS.get(operation)

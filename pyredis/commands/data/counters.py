@@ -214,7 +214,8 @@ class _IncrexOptions:
         elif word in (b"LBOUND", b"UBOUND") and word not in self.bounds:
             self.bounds[word] = _value(rest)
         elif word in _EXPIRIES and not self.lifetime:
-            self.lifetime, self.amount = word, _value(rest)
+            self.lifetime = word
+            self.amount = _value(rest)
         elif word == b"PERSIST" and not (self.lifetime or self.keeps_ttl):
             self.lifetime = word
         elif word == b"ENX" and not self.keeps_ttl and self.lifetime != b"PERSIST":
@@ -312,7 +313,7 @@ def _store_number(
     """Store the result of INCREX, with the expiry time ``when_ms`` unless that is 0."""
     db = ctx.db
     if when_ms and is_past(ctx, when_ms):
-        delete_instead(ctx, key, ctx.config.lazyfree_lazy_expire)
+        delete_instead(ctx, key, is_lazy=ctx.config.lazyfree_lazy_expire)
         return
     if options.is_float:
         db.put(key, text if canonical_integer(text) is None else RawInteger(text))

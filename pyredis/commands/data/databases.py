@@ -91,7 +91,8 @@ def _lazy(ctx: Context, mode: tuple[bytes, ...]) -> bool:
 def _flush(ctx: Context, dbs: Iterable[Database], mode: tuple[bytes, ...]) -> Reply | Block:
     """Empty databases. Return OK, or a Block if a SYNC client must wait for the freeing."""
     lazy = _lazy(ctx, mode)
-    session, lazyfree = ctx.session, ctx.engine.lazyfree
+    session = ctx.session
+    lazyfree = ctx.engine.lazyfree
     waits = not (lazy or ctx.ks.unit.depth or session.trusted)
     flush(ctx, dbs, lazy=lazy or waits)
     if not waits:

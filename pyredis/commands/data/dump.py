@@ -7,10 +7,11 @@ before anything changes, so a corrupt or malicious one only causes an error.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
 from pyredis.commands.data.keys import announce_arrival
+from pyredis.data.keyspace.database import Value
 from pyredis.engine.context import Context
 from pyredis.node.context import NodeContext
 from pyredis.persistence.rdb import payload as payloads
@@ -74,8 +75,17 @@ def restore(ctx: NodeContext, key: bytes, ttl: bytes, payload: bytes, *options: 
     return _restore(ctx, b"RESTORE", key, ttl, payload, options)
 
 
-def _parse(options: tuple[bytes, ...]) -> tuple[bool, bool, int | None, int | None]:
-    """Return RESTORE's REPLACE, ABSTTL, IDLETIME and FREQ. Raises Error for an invalid option."""
+class _Options(NamedTuple):
+    """RESTORE's REPLACE, ABSTTL, IDLETIME and FREQ."""
+
+    replace: bool
+    absolute: bool
+    idle_s: int | None
+    frequency: int | None
+
+
+def _parse(options: tuple[bytes, ...]) -> _Options:
+    """Parse the options of RESTORE. Raises Error for an invalid one."""
     replace = absolute = False
     idle_s = frequency = None
     words = iter(options)
@@ -95,7 +105,7 @@ def _parse(options: tuple[bytes, ...]) -> tuple[bool, bool, int | None, int | No
                 raise Error("ERR Invalid FREQ value, must be >= 0 and <= 255")
         else:
             syntax_error()
-    return replace, absolute, idle_s, frequency
+    return _Options(replace, absolute, idle_s, frequency)
 
 
 def _restore(
@@ -104,29 +114,21 @@ def _restore(
     key: bytes,
     ttl: bytes,
     payload: bytes,
-    options: tuple[bytes, ...],
+    words: tuple[bytes, ...],
 ) -> Reply:
-    replace, absolute, idle_s, frequency = _parse(options)
+    options = _parse(words)
     db = ctx.db
-    if not replace and db.write(key) is not None:
+    if not options.replace and db.write(key) is not None:
         raise Error(_BUSY_KEY)
     expiry_ms = integer(ttl)
     if expiry_ms < 0:
         raise Error("ERR Invalid TTL value, must be >= 0")
-    if not payloads.is_valid_payload(payload, checks=not ctx.engine.switches.checksums_ignored):
-        raise Error(_INVALID_PAYLOAD)
-    try:
-        value = payloads.restore(payload, ctx.config, strict=_is_strict(ctx))
-    except RdbError as error:
-        ctx.engine.log("warning", f"RESTORE: {error}")
-        raise Error(_BAD_FORMAT) from None
-    if value is None:
-        raise Error(_BAD_FORMAT)
+    value = _decode(ctx, payload)
 
-    old = db.remove(key) if replace else None
+    old = db.remove(key) if options.replace else None
     if old is not None and ctx.config.lazyfree_lazy_server_del:
         ctx.ks.free(old)
-    if expiry_ms and not absolute:
+    if expiry_ms and not options.absolute:
         expiry_ms += ctx.now_ms
         if expiry_ms > INT64_MAX:  # Redis' sum overflows, and so lies in the past.
             expiry_ms -= 1 << 64
@@ -140,19 +142,38 @@ def _restore(
     db.track_field_expiry(key, value)
     if expiry_ms:
         db.set_expiry(key, expiry_ms)
-        if not absolute:
+        if not options.absolute:
             at_ms = b"%d" % expiry_ms
-            ctx.propagate(name, key, at_ms, payload, *options, b"ABSTTL")
-    if ctx.ks.access_policy == "lfu":
-        if frequency is not None:
-            db.access.set_frequency(key, frequency)
-    elif idle_s is not None:
-        db.access.set_idle_seconds(key, idle_s)
+            ctx.propagate(name, key, at_ms, payload, *words, b"ABSTTL")
+    _set_access_data(ctx, key, options)
     db.changed(key, "restore")
     if old is not None:
         db.overwritten(key, old, value)
     announce_arrival(db, key)
     return OK
+
+
+def _decode(ctx: NodeContext, payload: bytes) -> Value:
+    """Return the value in a payload. Raises Error if the payload is invalid."""
+    if not payloads.is_valid_payload(payload, checks=not ctx.engine.switches.checksums_ignored):
+        raise Error(_INVALID_PAYLOAD)
+    try:
+        value = payloads.restore(payload, ctx.config, strict=_is_strict(ctx))
+    except RdbError as error:
+        ctx.engine.log("warning", f"RESTORE: {error}")
+        raise Error(_BAD_FORMAT) from None
+    if value is None:
+        raise Error(_BAD_FORMAT)
+    return value
+
+
+def _set_access_data(ctx: Context, key: bytes, options: _Options) -> None:
+    """Apply FREQ or IDLETIME, whichever the eviction policy uses."""
+    if ctx.ks.access_policy == "lfu":
+        if options.frequency is not None:
+            ctx.db.access.set_frequency(key, options.frequency)
+    elif options.idle_s is not None:
+        ctx.db.access.set_idle_seconds(key, options.idle_s)
 
 
 def _is_strict(ctx: NodeContext) -> bool:

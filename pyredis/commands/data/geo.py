@@ -202,7 +202,7 @@ _GEOSEARCHSTORE: Final = _Dialect("GEOSEARCHSTORE", search=True, storedist=True)
 _GEORADIUS: Final = _Dialect("STORE option in GEORADIUS", stores=True)
 _GEORADIUS_RO: Final = _Dialect("GEORADIUS_RO")
 
-_MARKS: Final = frozenset((b"WITHDIST", b"WITHHASH", b"WITHCOORD", b"ANY"))
+_FLAGS: Final = frozenset((b"WITHDIST", b"WITHHASH", b"WITHCOORD", b"ANY"))
 _AREA_OPTIONS: Final = {b"FROMMEMBER": 1, b"FROMLONLAT": 2, b"BYRADIUS": 2, b"BYBOX": 3}
 """The options of GEOSEARCH that describe the area, with the number of their values."""
 _NO_STORE: Final = frozenset((b"WITHDIST", b"WITHHASH", b"WITHCOORD"))
@@ -221,7 +221,7 @@ class _Query:
     polygon: Polygon | None = None  # takes the place of the center and the lengths
     shape_by: bytes = b""
     unit_m: float = 1.0
-    marks: set[bytes] = field(default_factory=set)
+    flags: set[bytes] = field(default_factory=set)
     order: bytes = b""
     count: int = 0
     store: bytes | None = None
@@ -256,12 +256,13 @@ class _Query:
 
     def read_options(self, dialect: _Dialect, zset: ZSet | None, args: tuple[bytes, ...]) -> None:
         """Parse the search options into this query. Raises Error for invalid ones."""
-        at, end = 0, len(args)
+        at = 0
+        end = len(args)
         while at < end:
             word = args[at].upper()
             at += 1
-            if word in _MARKS:
-                self.marks.add(word)
+            if word in _FLAGS:
+                self.flags.add(word)
             elif word in (b"ASC", b"DESC"):
                 self.order = word
             elif word == b"COUNT" and at < end:
@@ -273,7 +274,8 @@ class _Query:
                 self._read_area(word, zset, args[at : at + _AREA_OPTIONS[word]])
                 at += _AREA_OPTIONS[word]
             elif word in (b"STORE", b"STOREDIST") and at < end and dialect.stores:
-                self.store, self.store_distances = args[at], word == b"STOREDIST"
+                self.store = args[at]
+                self.store_distances = word == b"STOREDIST"
                 at += 1
             elif word == b"STOREDIST" and dialect.storedist:
                 self.store_distances = True
@@ -297,9 +299,11 @@ class _Query:
     def _read_area(self, word: bytes, zset: ZSet | None, values: tuple[bytes, ...]) -> None:
         """Parse FROMMEMBER, FROMLONLAT, BYRADIUS or BYBOX. Each may be repeated, but not mixed."""
         if word in (b"FROMMEMBER", b"FROMLONLAT"):
-            before, self.center_from = self.center_from, word
+            before = self.center_from
+            self.center_from = word
         else:
-            before, self.shape_by = self.shape_by, word
+            before = self.shape_by
+            self.shape_by = word
         if before and before != word:
             syntax_error()
         if word == b"FROMLONLAT":
@@ -312,7 +316,7 @@ class _Query:
             self.center = _position_of_member(zset, values[0])
 
     def _check(self, dialect: _Dialect) -> None:
-        if self.store is not None and self.marks & _NO_STORE:
+        if self.store is not None and self.flags & _NO_STORE:
             raise Error(
                 f"ERR {dialect.name} is not compatible with WITHDIST, WITHHASH and WITHCOORD "
                 "options"
@@ -325,7 +329,7 @@ class _Query:
             raise Error(
                 f"ERR exactly one of BYRADIUS and BYBOX can be specified for {dialect.name}"
             )
-        if b"ANY" in self.marks and not self.count:
+        if b"ANY" in self.flags and not self.count:
             raise Error("ERR the ANY argument requires COUNT argument")
 
 
@@ -336,7 +340,7 @@ def _all_inside(zset: ZSet, shape: Shape) -> list[Found]:
     """Return the members inside a shape, unsorted. O(log n) plus the members of the cells read."""
     entries = []
     for low, high in shape.cells():
-        start, stop = zset.score_bounds(low, False, high, True)
+        start, stop = zset.score_bounds(low, excludes_low=False, high=high, excludes_high=True)
         if start < stop:
             entries += zset.range_by_rank(start, stop)
     return geohash.inside(shape, entries)
@@ -347,7 +351,7 @@ def _first_inside(zset: ZSet, shape: Shape, count: int) -> list[Found]:
     found: list[Found] = []
     page = max(count, _PAGE_MIN)
     for low, high in shape.cells():
-        start, stop = zset.score_bounds(low, False, high, True)
+        start, stop = zset.score_bounds(low, excludes_low=False, high=high, excludes_high=True)
         while start < stop:
             found += geohash.inside(shape, zset.range_by_rank(start, min(start + page, stop)))
             if len(found) >= count:
@@ -359,7 +363,8 @@ def _first_inside(zset: ZSet, shape: Shape, count: int) -> list[Found]:
 
 def _search(zset: ZSet, shape: Shape, query: _Query) -> list[Found]:
     """Return the members inside a shape, sorted and limited by ASC, DESC, COUNT and ANY."""
-    count, is_any = query.count, b"ANY" in query.marks
+    count = query.count
+    is_any = b"ANY" in query.flags
     try:
         found = _first_inside(zset, shape, count) if is_any else _all_inside(zset, shape)
     except geohash.TooComplex:
@@ -371,20 +376,21 @@ def _search(zset: ZSet, shape: Shape, query: _Query) -> list[Found]:
 
 def _run_search(ctx: Context, zset: ZSet | None, query: _Query) -> Reply:
     """Run a search. Return the results, or their number if the query stores them."""
-    shape, marks = query.shape(), query.marks
+    shape = query.shape()
+    flags = query.flags
     found = [] if zset is None or shape is None else _search(zset, shape, query)
     if query.store is not None:
         return _store(ctx, query.store, found, query)
-    if marks.isdisjoint(_NO_STORE):
+    if flags.isdisjoint(_NO_STORE):
         return [member for _, _, member, _ in found]
     replies = []
     for distance_m, score, member, place in found:
         reply: list[Reply] = [member]
-        if b"WITHDIST" in marks:
+        if b"WITHDIST" in flags:
             reply.append(_distance_text(distance_m / query.unit_m))
-        if b"WITHHASH" in marks:
+        if b"WITHHASH" in flags:
             reply.append(int(score))
-        if b"WITHCOORD" in marks:
+        if b"WITHCOORD" in flags:
             reply.append(list(place))
         replies.append(reply)
     return replies
@@ -392,14 +398,15 @@ def _run_search(ctx: Context, zset: ZSet | None, query: _Query) -> Reply:
 
 def _store(ctx: Context, key: bytes, found: list[Found], query: _Query) -> int:
     """Replace the key with a sorted set of the results, or delete it if none. Return the count."""
-    db, config = ctx.db, ctx.config
+    db = ctx.db
+    config = ctx.config
     if found:
         pairs = {
             member: distance_m / query.unit_m if query.store_distances else score
             for distance_m, score, member, _ in found
         }
-        limits = config.zset_max_listpack_entries, config.zset_max_listpack_value
-        db.replace(key, ZSet.of(pairs, *limits))
+        zset = ZSet.of(pairs, config.zset_max_listpack_entries, config.zset_max_listpack_value)
+        db.replace(key, zset)
         db.changed(key, "geosearchstore" if query.center_from else "georadiusstore", len(found))
     elif db.remove(key) is not None:  # even if expired: the event is "del"
         db.changed(key, "del")

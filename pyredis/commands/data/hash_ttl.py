@@ -74,13 +74,14 @@ class _Outcome:
         self.updated.append(field)
         return DONE
 
-    def notify(self, event: str, counts: bool = True) -> None:
+    def notify(self, event: str, *, counts: bool = True) -> None:
         """Send the keyspace events: "hdel" for deleted fields, ``event`` for updated ones.
 
         Deletes the hash if it is now empty. Pass ``counts=False`` if the caller has already counted
         these fields as changes.
         """
-        db, key = self.ctx.db, self.key
+        db = self.ctx.db
+        key = self.key
         if self.deleted:
             db.changed(key, "hdel", len(self.deleted) if counts else 0, self.deleted)
             if not self.value.fields:
@@ -179,7 +180,7 @@ def _expire(
     if outcome.updated and ctx.ks.has_feeds:
         count = b"%d" % len(outcome.updated)
         at_ms = b"%d" % when_ms
-        conditions = (condition,) * bool(condition)
+        conditions = [condition] if condition else []
         ctx.propagate(b"HPEXPIREAT", key, at_ms, *conditions, b"FIELDS", count, *outcome.updated)
     outcome.notify("hexpire")
     return replies
@@ -326,8 +327,10 @@ def hgetex(ctx: Context, key: bytes, *args: bytes) -> Reply:
     """Returns the values of fields and sets or removes their TTLs."""
     db = ctx.db
     value = db.write_as(key, Hash)
-    wanted = Request(ctx, "hgetex", args)
-    option, when_ms, fields = wanted.lifetime, wanted.when_ms, wanted.items
+    request = Request(ctx, "hgetex", args)
+    option = request.lifetime
+    when_ms = request.when_ms
+    fields = request.items
     if value is None:
         return [None] * len(fields)
     past = remove_expired(db, key, value, fields)
@@ -402,38 +405,38 @@ def hsetex(ctx: Context, key: bytes, *args: bytes) -> Reply:
 
     FNX requires that none of the fields exists, FXX that all of them do.
     """
-    wanted = Request(ctx, "hsetex", args)
+    request = Request(ctx, "hsetex", args)
     db = ctx.db
     value = db.write_as(key, Hash)
-    if wanted.key_condition == (b"XX" if value is None else b"NX"):
+    if request.key_condition == (b"XX" if value is None else b"NX"):
         return 0
-    fields, contents = wanted.items[::2], wanted.items[1::2]
+    fields, contents = request.items[::2], request.items[1::2]
     past: frozenset[bytes] = frozenset()
-    if value is not None and (wanted.condition or wanted.lifetime == b"KEEPTTL"):
+    if value is not None and (request.condition or request.lifetime == b"KEEPTTL"):
         past = remove_expired(db, key, value, fields)
-    if wanted.condition:
+    if request.condition:
         found = 0
         if value is not None:
             found = sum(field in value.fields and field not in past for field in fields)
-        if found != (len(fields) if wanted.condition == b"FXX" else 0):
+        if found != (len(fields) if request.condition == b"FXX" else 0):
             return 0
     value = db.write_or_create(key, Hash, value)
-    keeps = wanted.lifetime != b""  # KEEPTTL, or a new TTL will overwrite the old one anyway
+    keeps = request.lifetime != b""  # KEEPTTL, or a new TTL will overwrite the old one anyway
     for field, content in zip(fields, contents, strict=True):
         value.set(field, content, ctx.config, keep_deadline=keeps)
     db.changed(key, "hset", len(fields), fields)
-    if wanted.when_ms is None:
+    if request.when_ms is None:
         # The fixed order of the arguments is the only one that Redis 8.0 and 8.2 accept.
-        keeping = (b"KEEPTTL",) * keeps
-        ctx.propagate(b"HSETEX", key, *keeping, b"FIELDS", b"%d" % len(fields), *wanted.items)
+        keeping = [b"KEEPTTL"] if keeps else []
+        ctx.propagate(b"HSETEX", key, *keeping, b"FIELDS", b"%d" % len(fields), *request.items)
         return 1
     value.expect_deadlines()
     outcome = _Outcome(ctx, key, value)
     for field in fields:
-        outcome.set(field, wanted.when_ms)
+        outcome.set(field, request.when_ms)
     if outcome.updated:
-        at_ms = b"%d" % wanted.when_ms
-        named = (b"FIELDS", b"%d" % len(fields), *wanted.items)
+        at_ms = b"%d" % request.when_ms
+        named = (b"FIELDS", b"%d" % len(fields), *request.items)
         ctx.propagate(b"HSETEX", key, b"PXAT", at_ms, *named)
     outcome.notify("hexpire", counts=False)
     return 1

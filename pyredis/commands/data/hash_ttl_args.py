@@ -116,7 +116,7 @@ class Request:
             return 1 + len(self.items)
         if word in _TIMED or word == self._untimed:
             self._read_lifetime(ctx, word, args[at + 1 : at + 2])
-            return int(word in _TIMED)
+            return 1 if word in _TIMED else 0
         if self._sets and word in (b"FNX", b"FXX"):
             if self.condition:
                 raise Error("ERR Only one of FXX or FNX arguments can be specified")
@@ -138,6 +138,5 @@ class Request:
             if not following:
                 raise Error("ERR missing expire time")
             base_ms = 0 if word.endswith(b"AT") else ctx.now_ms
-            self.when_ms = time_ms(
-                following[0], base_ms, 1 if word[:1] == b"P" else 1000, self._name
-            )
+            unit_ms = 1 if word.startswith(b"P") else 1000
+            self.when_ms = time_ms(following[0], base_ms, unit_ms, self._name)

@@ -227,7 +227,8 @@ def pfselftest(ctx: Context) -> Reply:
     """
     seed = ctx.rng.getrandbits(64)
     plain = bytearray(hll.REGISTERS)
-    sparse, dense = hll.empty(), hll.empty()
+    sparse = hll.empty()
+    dense = hll.empty()
     hll.make_dense(dense)
     for number in range(1, _TEST_ELEMENTS + 1):
         element = b"%d:%d" % (seed, number)

@@ -124,8 +124,10 @@ def type_(ctx: Context, key: bytes) -> Reply:
 )
 def touch(ctx: Context, *keys: bytes) -> Reply:
     """Updates the last access time of keys; returns how many of them exist."""
-    ks, found = ctx.ks, 0
-    no_touch, ks.no_touch = ks.no_touch, False  # TOUCH overrides CLIENT NO-TOUCH
+    ks = ctx.ks
+    found = 0
+    no_touch = ks.no_touch
+    ks.no_touch = False  # TOUCH overrides CLIENT NO-TOUCH
     for key in keys:
         if ctx.db.read(key) is not None:
             found += 1
@@ -287,7 +289,8 @@ def copy(ctx: Context, source: bytes, destination: bytes, *options: bytes) -> Re
         if not replace:
             return 0
         _remove_overwritten(ctx, target, destination)
-    target.put(destination, twin := type_of(value).copy(value))
+    twin = type_of(value).copy(value)
+    target.put(destination, twin)
     target.track_field_expiry(destination, twin)
     if expiry_ms is not None:
         target.set_expiry(destination, expiry_ms)

@@ -155,7 +155,7 @@ def rpushx(ctx: Context, key: bytes, *values: bytes) -> Reply:
 def lpop(ctx: Context, key: bytes, *count: bytes) -> Reply:
     """Removes and returns the first element of a list, or the first count elements."""
     if count:
-        return _pop_count(ctx, key, count, True)
+        return _pop_count(ctx, key, count, left=True)
     db = ctx.db
     found = db.write(key)
     if type(found) is not List:
@@ -183,7 +183,7 @@ def lpop(ctx: Context, key: bytes, *count: bytes) -> Reply:
 def rpop(ctx: Context, key: bytes, *count: bytes) -> Reply:
     """Removes and returns the last element of a list, or the last count elements."""
     if count:
-        return _pop_count(ctx, key, count, False)
+        return _pop_count(ctx, key, count, left=False)
     db = ctx.db
     found = db.write(key)
     if type(found) is not List:
@@ -210,7 +210,7 @@ def rpop(ctx: Context, key: bytes, *count: bytes) -> Reply:
 def lmpop(ctx: Context, *args: bytes) -> Reply:
     """Removes and returns elements from the first non-empty list among the keys."""
     keys, left, count = multi_pop(args, _IS_LEFT)
-    return _pop_first(ctx, keys, left, count) or NULL_ARRAY
+    return _pop_first(ctx, keys, count, left=left) or NULL_ARRAY
 
 
 # Read
@@ -281,7 +281,9 @@ def lrange(ctx: Context, key: bytes, start: bytes, stop: bytes) -> Reply:
 )
 def lpos(ctx: Context, key: bytes, element: bytes, *options: bytes) -> Reply:
     """Returns the index of a matching element in a list, or with COUNT several indexes."""
-    rank, count, compared_max = 1, -1, 0
+    rank = 1
+    count: int | None = None
+    compared_max = 0
     for at in range(0, len(options), 2):
         name = options[at].upper()
         if at + 1 == len(options):
@@ -299,9 +301,9 @@ def lpos(ctx: Context, key: bytes, element: bytes, *options: bytes) -> Reply:
             syntax_error()
     found = ctx.db.read_as(key, List)
     if found is None:
-        return None if count == -1 else []
-    places = found.positions(element, rank, 1 if count == -1 else count, compared_max)
-    if count == -1:
+        return None if count is None else []
+    places = found.positions(element, rank, 1 if count is None else count, compared_max)
+    if count is None:
         return places[0] if places else None
     return places
 
@@ -358,7 +360,7 @@ def linsert(ctx: Context, key: bytes, where: bytes, pivot: bytes, element: bytes
         at = found.items.index(pivot)
     except ValueError:
         return -1
-    found.insert(at + (side == b"AFTER"), element, fill)
+    found.insert(at + 1 if side == b"AFTER" else at, element, fill)
     db.changed(key, "linsert", 1)
     return len(found.items)
 
@@ -428,7 +430,7 @@ def lmove(
     ctx: Context, source: bytes, destination: bytes, wherefrom: bytes, whereto: bytes
 ) -> Reply:
     """Takes an element from an end of a list, adds it to an end of another and returns it."""
-    return _move(ctx, source, destination, _is_left(wherefrom), _is_left(whereto))
+    return _move(ctx, source, destination, from_left=_is_left(wherefrom), to_left=_is_left(whereto))
 
 
 @command(
@@ -444,7 +446,7 @@ def lmove(
 )
 def rpoplpush(ctx: Context, source: bytes, destination: bytes) -> Reply:
     """Takes the last element of a list, adds it at the head of another and returns it."""
-    return _move(ctx, source, destination, False, True)
+    return _move(ctx, source, destination, from_left=False, to_left=True)
 
 
 # Blocking commands
@@ -462,7 +464,7 @@ def rpoplpush(ctx: Context, source: bytes, destination: bytes) -> Reply:
 )
 def blpop(ctx: Context, *args: bytes) -> Reply | Block:
     """Removes and returns the head of the first non-empty list; blocks while all are empty."""
-    return _blocking_pop(ctx, args[:-1], args[-1], True)
+    return _blocking_pop(ctx, args[:-1], args[-1], left=True)
 
 
 @command(
@@ -477,7 +479,7 @@ def blpop(ctx: Context, *args: bytes) -> Reply | Block:
 )
 def brpop(ctx: Context, *args: bytes) -> Reply | Block:
     """Removes and returns the tail of the first non-empty list; blocks while all are empty."""
-    return _blocking_pop(ctx, args[:-1], args[-1], False)
+    return _blocking_pop(ctx, args[:-1], args[-1], left=False)
 
 
 @command(
@@ -493,7 +495,7 @@ def blmpop(ctx: Context, timeout: bytes, *args: bytes) -> Reply | Block:
     """Removes and returns elements from the first non-empty list; blocks while all are empty."""
     keys, left, count = multi_pop(args, _IS_LEFT)
     deadline_ms = timeout_deadline_ms(ctx, timeout)
-    popped = _pop_first(ctx, keys, left, count)
+    popped = _pop_first(ctx, keys, count, left=left)
     return popped or Block(keys, deadline_ms, NULL_ARRAY, List)
 
 
@@ -515,11 +517,11 @@ def blmove(
     timeout: bytes,
 ) -> Reply | Block:
     """Moves an element from one list to another; blocks while the source is empty."""
-    left_from, left_to = _is_left(wherefrom), _is_left(whereto)
+    from_left, to_left = _is_left(wherefrom), _is_left(whereto)
     deadline_ms = timeout_deadline_ms(ctx, timeout)
     if ctx.db.write(source) is None:
         return _block_move(ctx, source, deadline_ms)
-    value = _move(ctx, source, destination, left_from, left_to)
+    value = _move(ctx, source, destination, from_left=from_left, to_left=to_left)
     ctx.propagate(b"LMOVE", source, destination, wherefrom, whereto)
     return value
 
@@ -541,7 +543,7 @@ def brpoplpush(ctx: Context, source: bytes, destination: bytes, timeout: bytes) 
     deadline_ms = timeout_deadline_ms(ctx, timeout)
     if ctx.db.write(source) is None:
         return _block_move(ctx, source, deadline_ms)
-    value = _move(ctx, source, destination, False, True)
+    value = _move(ctx, source, destination, from_left=False, to_left=True)
     ctx.propagate(b"RPOPLPUSH", source, destination)
     return value
 
@@ -581,7 +583,7 @@ def _is_left(word: bytes) -> bool:
     return left
 
 
-def _take(ctx: Context, key: bytes, found: List, left: bool, count: int) -> list[bytes]:
+def _take(ctx: Context, key: bytes, found: List, count: int, *, left: bool) -> list[bytes]:
     """Pop up to ``count`` elements, record the change, and delete the key if it is now empty."""
     fill = ctx.config.list_max_listpack_size
     taken = found.take_left(count, fill) if left else found.take_right(count, fill)
@@ -589,7 +591,7 @@ def _take(ctx: Context, key: bytes, found: List, left: bool, count: int) -> list
     return taken
 
 
-def _pop_count(ctx: Context, key: bytes, args: Sequence[bytes], left: bool) -> Reply:
+def _pop_count(ctx: Context, key: bytes, args: Sequence[bytes], *, left: bool) -> Reply:
     if len(args) > 1:
         name = _POPPED[left]
         raise Error(f"ERR wrong number of arguments for '{name}' command")
@@ -597,15 +599,15 @@ def _pop_count(ctx: Context, key: bytes, args: Sequence[bytes], left: bool) -> R
     found = ctx.db.write_as(key, List)
     if found is None:
         return NULL_ARRAY
-    return _take(ctx, key, found, left, count) if count else []
+    return _take(ctx, key, found, count, left=left) if count else []
 
 
-def _pop_first(ctx: Context, keys: Sequence[bytes], left: bool, count: int) -> Reply:
+def _pop_first(ctx: Context, keys: Sequence[bytes], count: int, *, left: bool) -> Reply:
     """Pop from the first list that exists and return [key, elements]; None if none exists."""
     for key in keys:
         found = ctx.db.write_as(key, List)
         if found is not None:
-            taken = _take(ctx, key, found, left, count)
+            taken = _take(ctx, key, found, count, left=left)
             if ctx.ks.has_feeds:
                 ctx.propagate(_POP[left], key, b"%d" % len(taken))
             return [key, taken]
@@ -613,7 +615,7 @@ def _pop_first(ctx: Context, keys: Sequence[bytes], left: bool, count: int) -> R
 
 
 def _blocking_pop(
-    ctx: Context, keys: tuple[bytes, ...], timeout: bytes, left: bool
+    ctx: Context, keys: tuple[bytes, ...], timeout: bytes, *, left: bool
 ) -> Reply | Block:
     deadline_ms = timeout_deadline_ms(ctx, timeout)
     for key in keys:
@@ -633,7 +635,9 @@ def _block_move(ctx: Context, source: bytes, deadline_ms: int) -> Block:
     return Block((source,), deadline_ms, on_timeout, List)
 
 
-def _move(ctx: Context, source: bytes, destination: bytes, left_from: bool, left_to: bool) -> Reply:
+def _move(
+    ctx: Context, source: bytes, destination: bytes, *, from_left: bool, to_left: bool
+) -> Reply:
     """Move one element and return it; None if the source is missing. The keys may be equal."""
     db = ctx.db
     source_list = db.write_as(source, List)
@@ -641,13 +645,13 @@ def _move(ctx: Context, source: bytes, destination: bytes, left_from: bool, left
         return None
     target_list = db.write_as(destination, List)
     fill = ctx.config.list_max_listpack_size
-    value = source_list.pop_left(fill) if left_from else source_list.pop_right(fill)
+    value = source_list.pop_left(fill) if from_left else source_list.pop_right(fill)
     if target_list is None:
         target_list = _create(db, destination, None)
-    if left_to:
+    if to_left:
         target_list.push_left((value,), fill)
     else:
         target_list.push_right((value,), fill)
-    db.changed(destination, _PUSHED[left_to], 0)
-    _removed(db, source, source_list, _POPPED[left_from], 1)
+    db.changed(destination, _PUSHED[to_left], 0)
+    _removed(db, source, source_list, _POPPED[from_left], 1)
     return value

@@ -13,6 +13,7 @@ Differs from Redis: each MIGRATE opens its own connection; Redis caches it for t
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
 from pyredis.commands.args import integer, syntax_error
@@ -61,40 +62,20 @@ def migrate(
     key: bytes,
     destination_db: bytes,
     timeout: bytes,
-    *options: bytes,
+    *words: bytes,
 ) -> Reply:
     """Moves keys to another server."""
-    copies, replaces = False, False
-    keys: list[bytes] = [key]
-    login: list[bytes] = []
-    at = 0
-    while at < len(options):
-        word, left = options[at].upper(), len(options) - at - 1
-        if word == b"COPY":
-            copies = True
-        elif word == b"REPLACE":
-            replaces = True
-        elif word in (b"AUTH", b"AUTH2") and left >= (count := 1 + (word == b"AUTH2")):
-            login = list(options[at + 1 : at + 1 + count])
-            at += count
-        elif word == b"KEYS":
-            if key:
-                raise Error(_ONE_KEY_ONLY)
-            keys = list(options[at + 1 :])
-            break
-        else:
-            syntax_error()
-        at += 1
+    options = _parse(key, words)
     timeout_ms = integer(timeout)
     db_number = integer(destination_db)
-    found = [(name, value) for name in keys if (value := ctx.db.read(name)) is not None]
+    found = [(name, value) for name in options.keys if (value := ctx.db.read(name)) is not None]
     if not found:
         return Simple(b"NOKEY")
 
-    requests = [[b"AUTH", *login]] if login else []
+    requests = [[b"AUTH", *options.credentials]] if options.credentials else []
     requests.append([b"SELECT", b"%d" % db_number])
-    before = len(requests)
-    ending = [b"REPLACE"] if replaces else []
+    setup_count = len(requests)
+    ending = [b"REPLACE"] if options.replaces else []
     restore = b"RESTORE-ASKING" if ctx.config.cluster_enabled else b"RESTORE"
     for name, value in found:
         expiry_ms = ctx.db.expiry(name)
@@ -107,10 +88,10 @@ def migrate(
     answers = _send_requests(
         ctx, host, port, requests, timeout_ms if timeout_ms > 0 else _TIMEOUT_DEFAULT_MS
     )
-    denied = next((line for line in answers[:before] if line.startswith(b"-")), None)
-    lines = answers[before:]
+    denied = next((line for line in answers[:setup_count] if line.startswith(b"-")), None)
+    lines = answers[setup_count:]
     refused = denied or next((line for line in lines if line.startswith(b"-")), None)
-    if not copies and denied is None:
+    if not options.copies and denied is None:
         pairs = zip(found, lines, strict=False)
         _delete(ctx, [name for (name, _), line in pairs if not line.startswith(b"-")])
     if refused is not None:
@@ -118,6 +99,42 @@ def migrate(
     if len(answers) < len(requests):
         raise Error("IOERR error or timeout reading to target instance")
     return OK
+
+
+@dataclass(slots=True)
+class _Options:
+    """The parsed options of MIGRATE."""
+
+    keys: tuple[bytes, ...]
+    copies: bool = False
+    replaces: bool = False
+    credentials: tuple[bytes, ...] = ()  # the arguments of AUTH on the target
+
+
+def _parse(key: bytes, words: tuple[bytes, ...]) -> _Options:
+    options = _Options(keys=(key,))
+    at = 0
+    while at < len(words):
+        word = words[at].upper()
+        at += 1
+        if word == b"COPY":
+            options.copies = True
+        elif word == b"REPLACE":
+            options.replaces = True
+        elif word in (b"AUTH", b"AUTH2"):
+            count = 2 if word == b"AUTH2" else 1
+            if at + count > len(words):
+                syntax_error()
+            options.credentials = words[at : at + count]
+            at += count
+        elif word == b"KEYS":
+            if key:
+                raise Error(_ONE_KEY_ONLY)
+            options.keys = words[at:]
+            break
+        else:
+            syntax_error()
+    return options
 
 
 def _send_requests(
@@ -131,7 +148,7 @@ def _send_requests(
     name = host.decode("utf-8", "surrogateescape")
     lines: list[bytes] = []
     try:
-        line = ctx.engine.host.dial(
+        connection = ctx.engine.host.dial(
             name, leading_integer(port), timeout_ms, tls=ctx.config.tls_cluster
         )
     except LookupError:
@@ -139,17 +156,17 @@ def _send_requests(
     except (OSError, OverflowError):
         raise Error("IOERR error or timeout writing to target instance") from None
     try:
-        line.send(b"".join(map(encode_command, requests)))
+        connection.send(b"".join(map(encode_command, requests)))
     except OSError:
-        line.close()
+        connection.close()
         raise Error("IOERR error or timeout writing to target instance") from None
     try:
         while len(lines) < len(requests):
-            lines.append(line.read_line())
+            lines.append(connection.read_line())
     except OSError:
         pass
     finally:
-        line.close()
+        connection.close()
     return lines
 
 

@@ -46,7 +46,7 @@ def parse_cursor(arg: bytes) -> int:
 
 
 def parse_scan(
-    args: Sequence[bytes], allow_type: bool, no_values: bytes | None = None
+    args: Sequence[bytes], no_values: bytes | None = None, *, allow_type: bool
 ) -> ScanOptions:
     """Parse the options after the cursor: MATCH, COUNT and, if allowed, TYPE and ``no_values``.
 

@@ -73,11 +73,11 @@ def srem(ctx: Context, key: bytes, *members: bytes) -> Reply:
         return 0
     removed = sum(map(value.remove, members))
     if removed:
-        _left(ctx, key, value, "srem", removed)
+        _removed(ctx, key, value, "srem", removed)
     return removed
 
 
-def _left(ctx: Context, key: bytes, value: Set, event: str, count: int) -> None:
+def _removed(ctx: Context, key: bytes, value: Set, event: str, count: int) -> None:
     """Record the removal of ``count`` members, and delete the key if the set is now empty."""
     ctx.db.changed(key, event, count)
     if not value.members:
@@ -170,7 +170,7 @@ def smove(ctx: Context, source: bytes, destination: bytes, member: bytes) -> Rep
         return 1 if member in source_set.members else 0
     if not source_set.remove(member):
         return 0
-    _left(ctx, source, source_set, "srem", 1)
+    _removed(ctx, source, source_set, "srem", 1)
     if db.write_or_create(destination, Set, target_set).add((member,), ctx.config):
         db.changed(destination, "sadd")
     return 1

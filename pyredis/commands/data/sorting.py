@@ -120,7 +120,8 @@ def sort_ro(ctx: DataContext, key: bytes, *args: bytes) -> Reply:
 def _parse(ctx: NodeContext, args: tuple[bytes, ...], *, may_store: bool) -> Options:
     """Parse SORT's options. Raises Error for bad syntax, a bad LIMIT or a missing permission."""
     options = Options()
-    at, end = 0, len(args)
+    at = 0
+    end = len(args)
     while at < end:
         word = args[at].upper()
         left = end - at - 1
@@ -131,7 +132,8 @@ def _parse(ctx: NodeContext, args: tuple[bytes, ...], *, may_store: bool) -> Opt
         elif word == b"ALPHA":
             options.alpha = True
         elif word == b"LIMIT" and left >= 2:
-            options.offset, options.count = integer(args[at + 1]), integer(args[at + 2])
+            options.offset = integer(args[at + 1])
+            options.count = integer(args[at + 2])
             at += 2
         elif word == b"STORE" and left and may_store:
             options.store = args[at + 1]
@@ -155,7 +157,8 @@ def _parse(ctx: NodeContext, args: tuple[bytes, ...], *, may_store: bool) -> Opt
 
 def _check_permissions(ctx: NodeContext, option: str) -> None:
     """Raise Error unless the user may read all keys: BY and GET can refer to any key."""
-    session, engine = ctx.session, ctx.engine
+    session = ctx.session
+    engine = ctx.engine
     if session.restricted:
         entry = engine.table.find(ctx.argv)
         assert entry is not None
@@ -174,13 +177,15 @@ def _run(ctx: DataContext, key: bytes, options: Options) -> list[bytes | None]:
         raise Error(WRONGTYPE)
     fixed = options.store is not None or ctx.node.scripting.run is not None
     if kind is Set and not options.sorts and fixed:
-        options.sorts, options.alpha, options.by = True, True, None
+        options.sorts = True
+        options.alpha = True
+        options.by = None
     if kind is ZSet:
         value.skiplist = True
     start, stop = _bounds(options, len(value))
     elements: Sequence[bytes]
     if not options.sorts:
-        elements = _unsorted(value, start, stop, options.desc)
+        elements = _unsorted(value, start, stop, desc=options.desc)
     else:
         elements = _elements(value)
         if kind is Set and ctx.ks.replays_exactly:
@@ -207,7 +212,7 @@ def _elements(value: Value) -> list[bytes]:
     return list(value)
 
 
-def _unsorted(value: Value, start: int, stop: int, desc: bool) -> list[bytes]:
+def _unsorted(value: Value, start: int, stop: int, *, desc: bool) -> list[bytes]:
     """Return a slice of the value in its stored order, counted from the end if ``desc``."""
     if type(value) is Set:
         return value.listing()[start:stop]
@@ -259,7 +264,8 @@ def _pattern(ctx: Context, pattern: bytes) -> Callable[[bytes], bytes | None]:
         return lambda element: None
     name, arrow, hash_field = suffix.partition(b"->")
     if not hash_field:
-        name, arrow = suffix, b""
+        name = suffix
+        arrow = b""
     read = ctx.db.read
 
     def look_up(element: bytes) -> bytes | None:

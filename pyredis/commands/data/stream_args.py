@@ -173,7 +173,8 @@ def propagate_claim(
 def propagate_group_position(ctx: Context, key: bytes, name: bytes, group: ConsumerGroup) -> None:
     """Propagate a group's last delivered ID and entries-read counter as an XGROUP SETID."""
     if ctx.ks.has_feeds:
-        last_id, count = format_id(group.last_id), b"%d" % group.entries_read
+        last_id = format_id(group.last_id)
+        count = b"%d" % group.entries_read
         ctx.propagate(b"XGROUP", b"SETID", key, name, last_id, b"ENTRIESREAD", count)
 
 

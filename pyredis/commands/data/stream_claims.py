@@ -105,7 +105,9 @@ def xnack(ctx: Context, key: bytes, name: bytes, mode: bytes, *args: bytes) -> R
         nack = group.pending.get(entry_id)
         if nack is None and not (force and entry_id in stream):
             continue
-        delivered = 0 if nack is None else max(0, nack.delivered - times * (mode == b"SILENT"))
+        delivered = 0 if nack is None else nack.delivered
+        if mode == b"SILENT":
+            delivered = max(0, delivered - times)
         group.release(entry_id, delivered if retry_count is None else retry_count)
         released += times
     if released:
@@ -117,10 +119,12 @@ def xnack(ctx: Context, key: bytes, name: bytes, mode: bytes, *args: bytes) -> R
 def _nack_options(args: Sequence[bytes]) -> tuple[list[int], int | None, bool]:
     """Return the IDs, the RETRYCOUNT or None, and whether FORCE is given."""
     ids: Sequence[bytes] = ()
-    retry_count, force = None, False
+    retry_count = None
+    force = False
     at = 0
     while at < len(args):
-        word, left = args[at].upper(), len(args) - at - 1
+        word = args[at].upper()
+        left = len(args) - at - 1
         if word == b"IDS" and left:
             count = integer_in(args[at + 1], 1, INT32_MAX, "ERR numids must be a positive integer")
             if count > left - 1:
@@ -253,7 +257,7 @@ class _Claim:
         self.consumer.active_ms = self.ctx.now_ms
         self._record_change(entry_id, nack, written)
 
-    def reply_for(self, entry_id: int, only_id: bool) -> Reply:
+    def reply_for(self, entry_id: int, *, only_id: bool) -> Reply:
         """Return the reply for a claimed entry: [ID, fields], or only the ID for JUSTID."""
         shown = format_id(entry_id)
         return shown if only_id else [shown, self.stream.get(entry_id)]
@@ -304,7 +308,7 @@ def xclaim(
         if delivered is None:
             delivered = nack.delivered if options.just_id else saturating_increment(nack.delivered)
         claim.take(entry_id, nack, options.time_ms, delivered, written)
-        claimed.append(claim.reply_for(entry_id, options.just_id))
+        claimed.append(claim.reply_for(entry_id, only_id=options.just_id))
     if position_changed and not claim.is_propagated:
         ctx.db.changed_silently(key)
         propagate_group_position(ctx, key, name, group)
@@ -407,12 +411,13 @@ def xautoclaim(
         elif _is_claimable(nack, idle_ms, ctx.now_ms):
             delivered = nack.delivered if just_id else saturating_increment(nack.delivered)
             claim.take(entry_id, nack, ctx.now_ms, delivered)
-            claimed.append(claim.reply_for(entry_id, just_id))
+            claimed.append(claim.reply_for(entry_id, only_id=just_id))
     return [cursor, claimed, deleted]
 
 
 def _autoclaim_options(options: Sequence[bytes]) -> tuple[int, bool]:
-    count, just_id = _AUTOCLAIM_COUNT, False
+    count = _AUTOCLAIM_COUNT
+    just_id = False
     at = 0
     while at < len(options):
         word = options[at].upper()

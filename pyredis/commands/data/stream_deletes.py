@@ -92,7 +92,8 @@ def xackdel(ctx: Context, key: bytes, name: bytes, *args: bytes) -> Reply:
     affects_others = policy == DELETE_REFERENCES and len(stream.groups) > 1
     for entry_id in exact_ids(ids):
         pending = group.forget(entry_id)
-        acknowledged += pending
+        if pending:
+            acknowledged += 1
         if affects_others and (pending or entry_id not in stream):
             forgotten += stream.forget(entry_id)
         replies.append(_delete(stream, entry_id, policy) if pending else _NOTHING)
@@ -133,7 +134,7 @@ def _delete(stream: Stream, entry_id: int, policy: bytes) -> int:
     return _DELETED
 
 
-def _record_changes(ctx: Context, key: bytes, count: int, has_deleted: bool) -> None:
+def _record_changes(ctx: Context, key: bytes, count: int, *, has_deleted: bool) -> None:
     """Record the changes. Deletions send the "xdel" event; removals from a PEL send no event."""
     if has_deleted:
         ctx.db.changed(key, "xdel", count)

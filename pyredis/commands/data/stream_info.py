@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import islice
-from typing import Any, Final
+from typing import Final
 
 from pyredis.commands.args import NO_SUCH_KEY, integer, subcommand_error
 from pyredis.commands.data.stream_args import entries_reply, no_such_group
 from pyredis.commands.data.stream_producers import producers_of
 from pyredis.commands.help import help_reply
-from pyredis.data.structures.stream_groups import UNKNOWN, Consumer, ConsumerGroup, Pending
+from pyredis.data.structures.stream_groups import UNKNOWN, Consumer, ConsumerGroup, Nack, Pending
 from pyredis.data.structures.stream_ids import format_id
 from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
@@ -157,7 +157,7 @@ def _full_consumer(consumer: Consumer, count: int) -> Reply:
     }
 
 
-def _first(pending: Pending, count: int) -> list[tuple[int, Any]]:
+def _first(pending: Pending, count: int) -> list[tuple[int, Nack]]:
     """Return the first ``count`` pending entries, or all of them if ``count`` is 0."""
     return list(islice(pending.items(), count or None))
 

@@ -121,10 +121,10 @@ def xcfgset(ctx: Context, key: bytes, *args: bytes) -> Reply:
     if not given:
         raise Error("ERR At least one parameter must be specified")
     producers = stream.producers = producers_of(ctx, stream)
-    old = producers.duration_s, producers.max_size
-    new = given.get(b"IDMP-DURATION", old[0]), given.get(b"IDMP-MAXSIZE", old[1])
-    if new != old:
-        producers.configure(*new)
+    duration_s = given.get(b"IDMP-DURATION", producers.duration_s)
+    max_size = given.get(b"IDMP-MAXSIZE", producers.max_size)
+    if duration_s != producers.duration_s or max_size != producers.max_size:
+        producers.configure(duration_s, max_size)
         ctx.db.changed_silently(key)
     return OK
 

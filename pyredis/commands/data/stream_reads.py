@@ -149,7 +149,8 @@ class _Reading:
 
     def run(self, ctx: Context) -> list[Reply] | None:
         """Read the stream for the consumer. Return the entries, or None if ``>`` finds nothing."""
-        request, group = self.request, self.group
+        request = self.request
+        group = self.group
         ctx.propagate_nothing()
         consumer, is_new = touch_consumer(ctx, self.key, group, request.consumer)
         entries: list[Reply] | None
@@ -200,13 +201,17 @@ class _Reading:
 
     def _claim(self, ctx: Context, consumer: Consumer) -> list[Any]:
         """Claim idle pending entries for the consumer, first those that were released."""
-        request, group, now_ms = self.request, self.group, ctx.now_ms
+        request = self.request
+        group = self.group
+        now_ms = ctx.now_ms
         assert request.min_idle_ms is not None
         idle_since_ms = now_ms - request.min_idle_ms
-        idle = [(entry_id, nack) for nack, entry_id in group.released.items()]
-        idle += [pair for pair in group.pending.items() if pair[1].consumer is not None]
-        idle = [pair for pair in idle if pair[1].time_ms <= idle_since_ms]
-        idle.sort(key=lambda pair: pair[1].time_ms)  # equal times stay in this order
+        candidates = [(entry_id, nack) for nack, entry_id in group.released.items()]
+        for entry_id, nack in group.pending.items():
+            if nack.consumer is not None:
+                candidates.append((entry_id, nack))
+        idle = [(entry_id, nack) for entry_id, nack in candidates if nack.time_ms <= idle_since_ms]
+        idle.sort(key=lambda pair: pair[1].time_ms)  # Equal times stay in this order.
         claimed: list[list[Reply]] = []
         for entry_id, nack in idle:
             time_ms = nack.time_ms
@@ -232,13 +237,17 @@ class _Reading:
         min_idle_ms = self.request.min_idle_ms
         if min_idle_ms is None or self.start != _NEW:
             return _NEVER_MS
-        pending, stream = self.group.pending.items(), self.stream
+        pending = self.group.pending.items()
+        stream = self.stream
         times = [nack.time_ms for entry_id, nack in pending if entry_id in stream]
         return min_idle_ms + min(times) if times else _NEVER_MS
 
     def _deliver(self, ctx: Context, consumer: Consumer, count: int) -> list[Any]:
         """Deliver up to ``count`` new entries (0: all), advancing the group's last ID."""
-        request, group, stream, now_ms = self.request, self.group, self.stream, ctx.now_ms
+        request = self.request
+        group = self.group
+        stream = self.stream
+        now_ms = ctx.now_ms
         entries = stream.range(group.last_id + 1, count=count)
         for entry_id, _ in entries:
             group.advance(stream, entry_id)
@@ -372,6 +381,6 @@ def _reply(ctx: Context, found: _Found) -> Reply:
         return by_key
     wire = Wire((b"%%%d\r\n" % len(found),))  # a stream was named twice, and is shown twice
     for key, entries in found:
-        encode_into(wire, key, True)
-        encode_into(wire, entries, True)
+        encode_into(wire, key, resp3=True)
+        encode_into(wire, entries, resp3=True)
     return wire

@@ -14,8 +14,8 @@ combine LIMIT with an exact threshold, because Redis leaves the LIMIT in when it
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
-from functools import lru_cache
+from dataclasses import dataclass, replace
+from functools import lru_cache, partial
 from typing import Final
 
 from pyredis.commands.args import NO_SUCH_KEY, integer, syntax_error
@@ -34,7 +34,7 @@ from pyredis.commands.data.stream_args import (
 from pyredis.commands.data.stream_producers import Message, find_original, record_message
 from pyredis.data.keyspace.database import WRONGTYPE
 from pyredis.data.structures.stream_ids import ID_MAX, SEQ_MAX, format_id, split_id
-from pyredis.data.structures.streams import Stream
+from pyredis.data.structures.streams import Fields, Stream
 from pyredis.engine.context import Context
 from pyredis.protocol.integers import parse_unsigned
 from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply
@@ -80,42 +80,68 @@ def xadd(ctx: Context, key: bytes, *args: bytes) -> Reply:
     """Appends an entry to a stream, optionally trims the stream, and returns the entry's ID."""
     if args[0] == b"*":
         options = _NO_OPTIONS
-    elif args[0] in _MAXLEN and (words := args[: 4 if args[1] == b"~" else 3])[-1] == b"*":
-        options = _cached_options(words)
     else:
-        options = _Options(args, True, ctx.ks.ignore_expiry)
+        up_to_id = args[:4] if args[1] == b"~" else args[:3]
+        if args[0] in _MAXLEN and up_to_id[-1] == b"*":
+            options = _cached_xadd_options(up_to_id)
+        else:
+            options = _Options(args, is_xadd=True, is_replay=ctx.ks.ignore_expiry)
     fields = args[options.end + 1 :]
-    if not fields or len(fields) & 1:
+    if not fields or len(fields) % 2:
         raise Error("ERR wrong number of arguments for 'xadd' command")
-    given, message = options.given, options.message
-    if given is not None and given == (0, True):
+    given_id = options.given_id
+    if given_id is not None and given_id.has_sequence and given_id.entry_id == 0:
         raise Error("ERR The ID specified in XADD must be greater than 0-0")
-    db, ks, config = ctx.db, ctx.ks, ctx.config
-    stream = found = db.write(key)
-    if type(stream) is not Stream:
-        if found is not None:
-            raise Error(WRONGTYPE)
+    stream = ctx.db.write(key)
+    if stream is None:
         if options.no_mkstream:
             return None
-        stream = Stream()
-    if message is not None:
-        message = message.named(fields)
-        if given is None:
-            original = find_original(ctx, stream, message)
-            if original is not None:
-                return format_id(original)
-            if ctx.session.trusted:
-                return None  # the primary found a duplicate; see stream_producers.py
+    elif type(stream) is not Stream:
+        raise Error(WRONGTYPE)
+    if options.message is not None:
+        return _add_once(ctx, key, stream, fields, options, options.message.named(fields))
+    return _add(ctx, key, stream, fields, options)
 
+
+def _add_once(
+    ctx: Context,
+    key: bytes,
+    existing: Stream | None,
+    fields: Fields,
+    options: _Options,
+    message: Message,
+) -> Reply:
+    """Run XADD with IDMP or IDMPAUTO. For a duplicate, return the ID of the original."""
+    if options.given_id is None:
+        original = None if existing is None else find_original(ctx, existing, message)
+        if original is not None:
+            return format_id(original)
+        if ctx.session.trusted:
+            return None  # The primary found a duplicate; see stream_producers.py.
+    return _add(ctx, key, existing, fields, options, message)
+
+
+def _add(
+    ctx: Context,
+    key: bytes,
+    existing: Stream | None,
+    fields: Fields,
+    options: _Options,
+    message: Message | None = None,
+) -> bytes:
+    """Append an entry to the existing stream or to a new one, trim it, and return the ID."""
+    stream = Stream() if existing is None else existing
     last_id = stream.last_id
     if last_id == ID_MAX:
         raise Error("ERR The stream has exhausted the last possible ID, unable to add more items")
-    if given is not None:
-        entry_id = _given_id(last_id, given[0], given[1])
-    elif ks.now_ms > last_id >> 64:
-        entry_id = ks.now_ms << 64
+    given_id = options.given_id
+    if given_id is not None:
+        entry_id = given_id.after(last_id)
+    elif ctx.ks.now_ms > last_id >> 64:
+        entry_id = ctx.ks.now_ms << 64
     else:
         entry_id = last_id + 1
+    config = ctx.config
     try:
         stream.append(
             entry_id, fields, config.stream_node_max_entries, config.stream_node_max_bytes
@@ -124,40 +150,51 @@ def xadd(ctx: Context, key: bytes, *args: bytes) -> Reply:
         raise Error("ERR Elements are too large to be stored") from None
     if message is not None:
         record_message(ctx, stream, message, entry_id)
-    if found is None:
+
+    db = ctx.db
+    if existing is None:
         db.put(key, stream)
     elif db.waiting:
         db.signal(key)
     db.changed(key, "xadd")
-    if options.by is not None and options.trim(ctx, stream):
+    if options.strategy is not None and options.trim(ctx, stream):
         db.changed(key, "xtrim", 0)
     reply = format_id(entry_id)
-    if ks.has_feeds:
-        shown_id = args[options.end] if given is not None and given[1] else reply
-        ctx.propagate(b"XADD", key, *options.exact_argv(stream), shown_id, *fields)
+    if ctx.ks.has_feeds:
+        is_complete = given_id is not None and given_id.has_sequence
+        id_argument = options.args[options.end] if is_complete else reply
+        ctx.propagate(b"XADD", key, *options.exact_argv(stream), id_argument, *fields)
     return reply
 
 
-def _given_id(last_id: int, entry_id: int, is_exact: bool) -> int:
-    """Return the ID of a new entry, given what `_new_id` returned. Raises Error if too small."""
-    if not is_exact and entry_id >> 64 == last_id >> 64:
-        entry_id = last_id + 1 if last_id & SEQ_MAX < SEQ_MAX else 0
-    if entry_id <= last_id:
-        raise Error(
-            "ERR The ID specified in XADD is equal or smaller than the target stream top item"
-        )
-    return entry_id
+@dataclass(slots=True)
+class _GivenId:
+    """An ID argument of XADD other than ``*``. Only ``ms-*`` lacks a sequence number."""
 
+    entry_id: int
+    has_sequence: bool
 
-def _new_id(arg: bytes) -> tuple[int, bool]:
-    """Parse XADD's ID: return (ID, True), or (ID with sequence number 0, False) for ``ms-*``."""
-    parts = split_id(arg)
-    if parts is not None and parts[1] == b"*":
+    @classmethod
+    def parse(cls, arg: bytes) -> _GivenId:
+        """Parse the argument. Raises Error if it is invalid."""
+        parts = split_id(arg)
+        if parts is None or parts[1] != b"*":
+            return cls(exact_id(arg), has_sequence=True)
         ms = parse_unsigned(parts[0])
-        if ms is not None:
-            return ms << 64, False
-        raise Error(INVALID_ID)
-    return exact_id(arg), True
+        if ms is None:
+            raise Error(INVALID_ID)
+        return cls(ms << 64, has_sequence=False)
+
+    def after(self, last_id: int) -> int:
+        """Return the ID of the entry that follows ``last_id``. Raises Error if it is too small."""
+        is_same_ms = self.entry_id >> 64 == last_id >> 64
+        if not self.has_sequence and is_same_ms and last_id & SEQ_MAX < SEQ_MAX:
+            return last_id + 1
+        if self.entry_id <= last_id:
+            raise Error(
+                "ERR The ID specified in XADD is equal or smaller than the target stream top item"
+            )
+        return self.entry_id
 
 
 # Trimming
@@ -181,9 +218,9 @@ def _new_id(arg: bytes) -> tuple[int, bool]:
 def xtrim(ctx: Context, key: bytes, *args: bytes) -> Reply:
     """Trims a stream to a maximum length or a minimum ID; returns the number of entries deleted."""
     if args[0] in _MAXLEN and len(args) <= 3:
-        options = _cached_options(args, False)
+        options = _cached_xtrim_options(args)
     else:
-        options = _Options(args, False, ctx.ks.ignore_expiry)
+        options = _Options(args, is_xadd=False, is_replay=ctx.ks.ignore_expiry)
     stream = ctx.db.write_as(key, Stream)
     if stream is None:
         return 0
@@ -198,81 +235,89 @@ def xtrim(ctx: Context, key: bytes, *args: bytes) -> Reply:
 class _Options:
     """The parsed options of XTRIM, or of XADD up to its ID.
 
-    ``by`` is MAXLEN, MINID, or None for no trimming. ``given`` is XADD's ID as `_new_id` returns
-    it, or None for ``*``. ``whole_nodes`` is set by ``~``, which asks for approximate trimming.
+    They do not change after parsing, so requests may share them.
     """
 
-    def __init__(self, args: Sequence[bytes], adding: bool = True, is_replay: bool = False) -> None:
-        """Parse the options, those of XADD if ``adding``. Raises Error for invalid ones.
+    def __init__(self, args: Sequence[bytes], *, is_xadd: bool, is_replay: bool = False) -> None:
+        """Parse the options. Raises Error for invalid ones.
 
         ``is_replay`` marks a command from the primary or the AOF, which may combine more options.
         """
         self.args = args
-        self.by: bytes | None = None
-        self.span = 0, 0  # the slice of args from MAXLEN or MINID through the threshold
-        self.whole_nodes = False
+        # Trimming
+        self.strategy: bytes | None = None  # MAXLEN or MINID
+        self.span = 0, 0  # the slice of args from the strategy through the threshold
+        self.whole_nodes = False  # set by ``~``, which asks for approximate trimming
         self.threshold = 0
         self.limit: int | None = None
+        self.references = b""  # one of REFERENCE_POLICIES
+        # Only for XADD
         self.no_mkstream = False
-        self.references = b""
         self.message: Message | None = None
-        self.given: tuple[int, bool] | None = None
-        self.end = self._parse(adding)
-        self._check(adding, is_replay)
+        self.given_id: _GivenId | None = None  # None for ``*``
 
-    def _parse(self, adding: bool) -> int:
+        self.end = self._parse(is_xadd=is_xadd)
+        self._check(is_xadd=is_xadd, is_replay=is_replay)
+
+    def _parse(self, *, is_xadd: bool) -> int:
+        """Read the options, and return the index after them, where XADD has its ID."""
         args = self.args
         at = 0
         while at < len(args):
             word = args[at].upper()
-            more = len(args) - 1 - at
-            if adding and word == b"*":
-                break
-            if word in (b"MAXLEN", b"MINID") and more:
-                if self.by is not None:
-                    raise Error(
-                        "ERR syntax error, MAXLEN and MINID options at the same time are not "
-                        "compatible"
-                    )
-                start, sign = at, args[at + 1]
-                self.whole_nodes = more > 1 and sign == b"~"
-                at += 2 if more > 1 and sign in (b"~", b"=") else 1
-                self.threshold = _length(args[at]) if word == b"MAXLEN" else exact_id(args[at])
-                self.by = word
-                self.span = start, at + 1
-            elif word == b"LIMIT" and more:
+            remaining = len(args) - 1 - at
+            if word in (b"MAXLEN", b"MINID") and remaining:
+                at = self._parse_threshold(word, at)
+            elif word == b"LIMIT" and remaining:
                 at += 1
                 self.limit = integer(args[at])
                 if self.limit < 0:
                     raise Error("ERR The LIMIT argument must be >= 0.")
-            elif adding and word == b"NOMKSTREAM":
+            elif word in REFERENCE_POLICIES and not self.references:
+                self.references = word
+            elif not is_xadd:
+                syntax_error()
+            elif word == b"NOMKSTREAM":
                 self.no_mkstream = True
-            elif adding and more >= _IDENTITY_VALUES.get(word, len(args)):
+            elif word in _IDENTITY_VALUES and remaining >= _IDENTITY_VALUES[word]:
                 if self.message is not None:
                     raise Error("ERR syntax error, IDMP/IDMPAUTO specified multiple times")
                 count = _IDENTITY_VALUES[word]
                 self.message = Message.parse(word, args[at + 1 : at + 1 + count])
                 at += count
-            elif word in REFERENCE_POLICIES and not self.references:
-                self.references = word
-            elif adding:
-                self.given = _new_id(args[at])
-                break
             else:
-                syntax_error()
+                if word != b"*":
+                    self.given_id = _GivenId.parse(args[at])
+                break
             at += 1
         return at
 
-    def _check(self, adding: bool, is_replay: bool) -> None:
+    def _parse_threshold(self, strategy: bytes, start: int) -> int:
+        """Read ``MAXLEN|MINID [=|~] threshold`` at ``start``; return the threshold's index."""
+        if self.strategy is not None:
+            raise Error(
+                "ERR syntax error, MAXLEN and MINID options at the same time are not compatible"
+            )
+        args = self.args
+        at = start + 1
+        if at + 1 < len(args) and args[at] in (b"~", b"="):
+            self.whole_nodes = args[at] == b"~"
+            at += 1
+        self.threshold = _length(args[at]) if strategy == b"MAXLEN" else exact_id(args[at])
+        self.strategy = strategy
+        self.span = start, at + 1
+        return at
+
+    def _check(self, *, is_xadd: bool, is_replay: bool) -> None:
         """Reject conflicting options."""
-        if self.message is not None and self.given is not None and not is_replay:
+        if self.message is not None and self.given_id is not None and not is_replay:
             raise Error("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs")
-        if self.by is None:
+        if self.strategy is None:
             if self.limit:
                 raise Error(
                     "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy"
                 )
-            if not adding:
+            if not is_xadd:
                 raise Error("ERR syntax error, XTRIM must be called with a trimming strategy")
         if self.limit is not None and not (self.whole_nodes or is_replay):
             raise Error("ERR syntax error, LIMIT cannot be used without the special ~ option")
@@ -284,7 +329,7 @@ class _Options:
             if stream.groups:
                 return self._trim_with_references(stream, self._effective_limit(ctx))
             whole_nodes = False  # as in Redis, with these options ``~`` only enables LIMIT
-        if self.by == b"MINID":
+        if self.strategy == b"MINID":
             return stream.trim_below(
                 self.threshold, whole_nodes=whole_nodes, limit=self._effective_limit(ctx)
             )
@@ -308,8 +353,8 @@ class _Options:
         only_acknowledged = self.references == ACKNOWLEDGED
         removed = stream.trim_some(
             lambda entry_id: not (only_acknowledged and stream.is_referenced(entry_id)),
-            self.threshold if self.by == b"MAXLEN" else 0,
-            self.threshold if self.by == b"MINID" else ID_MAX + 1,
+            self.threshold if self.strategy == b"MAXLEN" else 0,
+            self.threshold if self.strategy == b"MINID" else ID_MAX + 1,
             limit,
         )
         if not only_acknowledged:
@@ -319,21 +364,22 @@ class _Options:
 
     def exact_argv(self, stream: Stream) -> Sequence[bytes]:
         """Return the options to propagate, with ``~`` replaced by the exact threshold reached."""
-        if self.by is None or not self.whole_nodes:
+        if self.strategy is None or not self.whole_nodes:
             return self.args[: self.end]
         has_gaps = self.references == ACKNOWLEDGED and bool(stream.groups)
         start, stop = self.span
-        by = b"MAXLEN" if has_gaps else self.args[start]
-        if by.upper() == b"MAXLEN":
+        strategy = b"MAXLEN" if has_gaps else self.args[start]
+        if strategy.upper() == b"MAXLEN":
             reached = b"%d" % len(stream)
         else:  # if the stream is now empty, the highest ID removes everything
             reached = format_id(stream.first_id if len(stream) else ID_MAX)
-        return (*self.args[:start], by, b"=", reached, *self.args[stop : self.end])
+        return (*self.args[:start], strategy, b"=", reached, *self.args[stop : self.end])
 
 
-_NO_OPTIONS: Final = _Options((b"*",))
-_cached_options: Final = lru_cache(maxsize=64)(_Options)
-"""For ``MAXLEN [~] n``, which a producer repeats with every entry."""
+_NO_OPTIONS: Final = _Options((b"*",), is_xadd=True)
+# A producer repeats the same ``MAXLEN [~] n`` with every entry, so that form is parsed only once.
+_cached_xadd_options: Final = lru_cache(maxsize=64)(partial(_Options, is_xadd=True))
+_cached_xtrim_options: Final = lru_cache(maxsize=64)(partial(_Options, is_xadd=False))
 
 
 def _length(arg: bytes) -> int:
@@ -379,25 +425,7 @@ def xdel(ctx: Context, key: bytes, *ids: bytes) -> Reply:
 def xsetid(ctx: Context, key: bytes, last_id: bytes, *options: bytes) -> Reply:
     """Sets a stream's last ID, entries-added counter and maximum deleted ID, for replication."""
     last = exact_id(last_id)
-    entries_added: int | None = None
-    max_deleted = 0
-    for at in range(0, len(options), 2):
-        word = options[at].upper()
-        if at + 1 == len(options):
-            syntax_error()
-        if word == b"ENTRIESADDED":
-            entries_added = integer(options[at + 1])
-            if entries_added < 0:
-                raise Error("ERR entries_added must be positive")
-        elif word == b"MAXDELETEDID":
-            max_deleted = exact_id(options[at + 1])
-            if last < max_deleted:
-                raise Error(
-                    "ERR The ID specified in XSETID is smaller than the provided "
-                    "max_deleted_entry_id"
-                )
-        else:
-            syntax_error()
+    entries_added, max_deleted = _xsetid_options(last, options)
     stream = ctx.db.write_as(key, Stream)
     if stream is None:
         raise Error(NO_SUCH_KEY)
@@ -417,6 +445,30 @@ def xsetid(ctx: Context, key: bytes, last_id: bytes, *options: bytes) -> Reply:
         stream.max_deleted_id = max_deleted
     ctx.db.changed(key, "xsetid")
     return OK
+
+
+def _xsetid_options(last: int, options: Sequence[bytes]) -> tuple[int | None, int]:
+    """Return ENTRIESADDED or None, and MAXDELETEDID or 0. ``last`` is the new last ID."""
+    entries_added: int | None = None
+    max_deleted = 0
+    for at in range(0, len(options), 2):
+        word = options[at].upper()
+        if at + 1 == len(options):
+            syntax_error()
+        if word == b"ENTRIESADDED":
+            entries_added = integer(options[at + 1])
+            if entries_added < 0:
+                raise Error("ERR entries_added must be positive")
+        elif word == b"MAXDELETEDID":
+            max_deleted = exact_id(options[at + 1])
+            if last < max_deleted:
+                raise Error(
+                    "ERR The ID specified in XSETID is smaller than the provided "
+                    "max_deleted_entry_id"
+                )
+        else:
+            syntax_error()
+    return entries_added, max_deleted
 
 
 # Reading
@@ -449,7 +501,7 @@ def xlen(ctx: Context, key: bytes) -> Reply:
 )
 def xrange(ctx: Context, key: bytes, start: bytes, end: bytes, *options: bytes) -> Reply:
     """Returns the entries in a range of IDs, in ascending order."""
-    return _range(ctx, key, interval_start(start), interval_end(end), options, False)
+    return _range(ctx, key, interval_start(start), interval_end(end), options, reverse=False)
 
 
 @command(
@@ -464,11 +516,11 @@ def xrange(ctx: Context, key: bytes, start: bytes, end: bytes, *options: bytes) 
 )
 def xrevrange(ctx: Context, key: bytes, end: bytes, start: bytes, *options: bytes) -> Reply:
     """Returns the entries in a range of IDs, in descending order."""
-    return _range(ctx, key, interval_start(start), interval_end(end), options, True)
+    return _range(ctx, key, interval_start(start), interval_end(end), options, reverse=True)
 
 
 def _range(
-    ctx: Context, key: bytes, start: int, end: int, options: Sequence[bytes], reverse: bool
+    ctx: Context, key: bytes, start: int, end: int, options: Sequence[bytes], *, reverse: bool
 ) -> Reply:
     count: int | None = None
     for at in range(0, len(options), 2):

@@ -68,7 +68,8 @@ def delex(ctx: Context, key: bytes, *args: bytes) -> Reply:
     if value is None:
         return 0
     if args:
-        condition, operand = args[0].upper(), args[1]
+        condition = args[0].upper()
+        operand = args[1]
         if type(value) not in STRING_TYPES:
             raise Error("ERR Key should be of string type if conditions are specified")
         if condition not in COMPARISONS:
@@ -122,7 +123,9 @@ def msetex(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
         raise Error("ERR wrong number of key-value pairs")
     pairs = args[: 2 * count]
     options = parse_options(args[2 * count :], SET_LIFETIMES, compares=False)
-    condition, lifetime, amount = options.condition, options.lifetime, options.amount
+    condition = options.condition
+    lifetime = options.lifetime
+    amount = options.amount
     when_ms = 0 if amount is None else expiry_ms(ctx, lifetime, amount, "msetex")
     db = ctx.db
     keys = pairs[::2]

@@ -138,7 +138,7 @@ class Options:
 
 
 def parse_options(
-    words: tuple[bytes, ...], lifetimes: frozenset[bytes], compares: bool = True
+    words: tuple[bytes, ...], lifetimes: frozenset[bytes], *, compares: bool = True
 ) -> Options:
     """Parse the options of SET, GETEX or MSETEX; ``lifetimes`` are its expiration keywords.
 
@@ -170,7 +170,8 @@ def parse_options(
             following = next(rest, None)
             if (condition and condition != word) or following is None:
                 syntax_error()
-            condition, operand = word, following
+            condition = word
+            operand = following
         elif compares and word == b"GET":
             get_old = True
         else:
@@ -228,7 +229,7 @@ def _set_with_options(ctx: Context, key: bytes, value: bytes, words: tuple[bytes
         ctx.db.write(key)  # the attempt counts as an access, as storing the value would
         return reply if options.get_old else None
     if when_ms and is_past(ctx, when_ms):
-        delete_instead(ctx, key, ctx.config.lazyfree_lazy_server_del)
+        delete_instead(ctx, key, is_lazy=ctx.config.lazyfree_lazy_server_del)
         return reply
     _store(ctx.db, key, value, when_ms, keeps_ttl=options.lifetime == b"KEEPTTL")
     if ctx.ks.has_feeds:
@@ -260,7 +261,9 @@ def _condition_holds(ctx: Context, key: bytes, options: Options) -> bool:
     return compare(ctx, old, options.condition, options.operand)
 
 
-def _store(db: Database, key: bytes, value: bytes, when_ms: int, keeps_ttl: bool = False) -> None:
+def _store(
+    db: Database, key: bytes, value: bytes, when_ms: int, *, keeps_ttl: bool = False
+) -> None:
     """Overwrite a key and report the write. The key expires at ``when_ms``, unless that is 0."""
     db.replace(key, value, keeps_ttl=keeps_ttl or when_ms > 0)
     db.changed(key, "set")
@@ -282,7 +285,7 @@ def is_past(ctx: Context, when_ms: int) -> bool:
     return when_ms <= ks.now_ms and ks.may_expire and not ks.ignore_expiry
 
 
-def delete_instead(ctx: Context, key: bytes, is_lazy: bool) -> None:
+def delete_instead(ctx: Context, key: bytes, *, is_lazy: bool) -> None:
     """Delete the old value of a key whose new value would already have expired.
 
     ``is_lazy`` is the lazyfree directive that Redis applies to the calling command.
@@ -417,7 +420,8 @@ def getex(ctx: Context, key: bytes, *words: bytes) -> Reply:
     its primary.
     """
     options = parse_options(words, _GETEX_LIFETIMES)
-    lifetime, amount = options.lifetime, options.amount
+    lifetime = options.lifetime
+    amount = options.amount
     db = ctx.db
     value = as_reply(db.read(key))
     if value is None:
@@ -655,11 +659,7 @@ def lcs(ctx: Context, key1: bytes, key2: bytes, *words: bytes) -> Reply:
             syntax_error()
     if indices and only_length:
         raise Error("ERR If you want both the length and indexes, please just use IDX.")
-    if max(len(a), len(b)) > _LCS_LENGTH_MAX:
-        raise Error("ERR String too long for LCS")
-    table_bytes = (len(a) + 1) * (len(b) + 1) * _LCS_CELL_BYTES
-    if table_bytes > ctx.config.proto_max_bulk_len:
-        raise Error("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
+    _check_lcs_size(ctx, a, b)
     if only_length:
         return lcs_length(a, b)
     runs = lcs_runs(a, b)
@@ -676,6 +676,15 @@ def lcs(ctx: Context, key1: bytes, key2: bytes, *words: bytes) -> Reply:
                 match.append(size)
             matches.append(match)
     return {b"matches": matches, b"len": sum(size for _, _, size in runs)}
+
+
+def _check_lcs_size(ctx: Context, a: bytes | bytearray, b: bytes | bytearray) -> None:
+    """Raise Error if Redis would refuse to allocate its table for these strings."""
+    if max(len(a), len(b)) > _LCS_LENGTH_MAX:
+        raise Error("ERR String too long for LCS")
+    table_bytes = (len(a) + 1) * (len(b) + 1) * _LCS_CELL_BYTES
+    if table_bytes > ctx.config.proto_max_bulk_len:
+        raise Error("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
 
 
 def _lcs_operand(value: Value | None) -> bytes | bytearray:

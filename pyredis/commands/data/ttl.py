@@ -132,18 +132,18 @@ def _conditions(args: tuple[bytes, ...]) -> frozenset[bytes]:
     return wanted
 
 
-def _condition_holds(wanted: frozenset[bytes], now_ms: int | None, new_ms: int) -> bool:
-    """Return whether NX, XX, GT and LT allow replacing the expiration time ``now_ms``.
+def _condition_holds(wanted: frozenset[bytes], old_ms: int | None, new_ms: int) -> bool:
+    """Return whether NX, XX, GT and LT allow replacing the expiration time ``old_ms``.
 
-    ``now_ms`` is None for a key without a TTL, which counts as an infinite one.
+    ``old_ms`` is None for a key without a TTL, which counts as an infinite one.
     """
-    if b"NX" in wanted and now_ms is not None:
+    if b"NX" in wanted and old_ms is not None:
         return False
-    if b"XX" in wanted and now_ms is None:
+    if b"XX" in wanted and old_ms is None:
         return False
-    if b"GT" in wanted and (now_ms is None or new_ms <= now_ms):
+    if b"GT" in wanted and (old_ms is None or new_ms <= old_ms):
         return False
-    return not (b"LT" in wanted and now_ms is not None and new_ms >= now_ms)
+    return not (b"LT" in wanted and old_ms is not None and new_ms >= old_ms)
 
 
 @command(

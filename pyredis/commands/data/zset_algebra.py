@@ -86,7 +86,8 @@ class Source:
 
     def scores(self, members: list[bytes]) -> list[float]:
         """Return the weighted scores of the given members; they may include NaN. O(n)."""
-        weight, held = self.weight, self.held
+        weight = self.weight
+        held = self.held
         if self.ignores_scores:
             return [weight] * len(members)
         found = [held[member] for member in members]
@@ -191,17 +192,15 @@ class Request(NamedTuple):
 
 def _parse(ctx: Context, name: str, args: tuple[bytes, ...], allowed: frozenset[bytes]) -> Request:
     """Parse the arguments from numkeys on. The keys are looked up before the options are parsed."""
-    count = integer(args[0])
-    if count < 1:
-        raise Error(f"ERR at least 1 input key is needed for '{name}' command")
-    if count > len(args) - 1:
-        syntax_error()
-    sources = [_source(ctx, key) for key in args[1 : count + 1]]
+    sources = _sources(ctx, name, args)
+    count = len(sources)
     aggregate = b"SUM"
-    scored, limit = False, 0
+    scored = False
+    limit = 0
     at = count + 1
     while at < len(args):
-        word, left = args[at].upper(), len(args) - at - 1
+        word = args[at].upper()
+        left = len(args) - at - 1
         at += 1
         if word not in allowed:
             syntax_error()
@@ -227,6 +226,16 @@ def _parse(ctx: Context, name: str, args: tuple[bytes, ...], allowed: frozenset[
     return Request(sources, _COMBINES[aggregate], scored, limit)
 
 
+def _sources(ctx: Context, name: str, args: tuple[bytes, ...]) -> list[Source]:
+    """Look up the keys in ``numkeys key [key ...]``."""
+    count = integer(args[0])
+    if count < 1:
+        raise Error(f"ERR at least 1 input key is needed for '{name}' command")
+    if count > len(args) - 1:
+        syntax_error()
+    return [_source(ctx, key) for key in args[1 : count + 1]]
+
+
 def _source(ctx: Context, key: bytes) -> Source:
     value = ctx.db.read(key)
     if value is None:
@@ -238,7 +247,7 @@ def _source(ctx: Context, key: bytes) -> Source:
     raise Error(WRONGTYPE)
 
 
-def _reply(ctx: Context, request: Request, result: dict[bytes, float]) -> Reply:
+def _reply(request: Request, result: dict[bytes, float]) -> Reply:
     """Build the reply: the members by ascending score, with the scores if WITHSCORES was given."""
     scores, members = in_order(result.values(), result)
     return Scored(list(zip(scores, members, strict=True))) if request.scored else members
@@ -261,7 +270,7 @@ def _reply(ctx: Context, request: Request, result: dict[bytes, float]) -> Reply:
 def zunion(ctx: Context, *args: bytes) -> Reply:
     """Returns the union of sorted sets."""
     request = _parse(ctx, "zunion", args, _WEIGHTED | _SCORED)
-    return _reply(ctx, request, union(request.sources, request.combine))
+    return _reply(request, union(request.sources, request.combine))
 
 
 @command(
@@ -278,7 +287,7 @@ def zunion(ctx: Context, *args: bytes) -> Reply:
 def zinter(ctx: Context, *args: bytes) -> Reply:
     """Returns the intersection of sorted sets."""
     request = _parse(ctx, "zinter", args, _WEIGHTED | _SCORED)
-    return _reply(ctx, request, intersection(request.sources, request.combine))
+    return _reply(request, intersection(request.sources, request.combine))
 
 
 @command(
@@ -293,7 +302,7 @@ def zinter(ctx: Context, *args: bytes) -> Reply:
 def zdiff(ctx: Context, *args: bytes) -> Reply:
     """Returns the difference between the first sorted set and the others."""
     request = _parse(ctx, "zdiff", args, _SCORED)
-    return _reply(ctx, request, difference(request.sources))
+    return _reply(request, difference(request.sources))
 
 
 @command(

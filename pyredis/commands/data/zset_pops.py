@@ -44,7 +44,7 @@ def zpopmin(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) 
         if zset is None:
             return []
         raise Error(WRONGTYPE)
-    score, member = zset.pop(False)
+    score, member = zset.pop(highest=False)
     db.changed(key, "zpopmin")
     if not zset.scores:
         db.remove(key)
@@ -68,13 +68,13 @@ def zpopmax(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) 
     zset = ctx.db.write_as(key, ZSet)
     if zset is None:
         return []
-    score, member = zset.pop(True)
+    score, member = zset.pop(highest=True)
     removed(ctx.db, key, zset, "zpopmax", 1)
     return [member, score]
 
 
 def _pop_many(
-    ctx: Context, key: bytes, count: bytes, more: tuple[bytes, ...], highest: bool
+    ctx: Context, key: bytes, count: bytes, more: tuple[bytes, ...], *, highest: bool
 ) -> Reply:
     """Run ZPOPMIN or ZPOPMAX with a count argument."""
     if more:
@@ -100,7 +100,7 @@ def _pop_many(
 def zmpop(ctx: Context, *args: bytes) -> Reply:
     """Pops the lowest- or highest-scoring members from the first non-empty sorted set."""
     keys, highest, count = multi_pop(args, _IS_HIGHEST)
-    return _pop_first(ctx, keys, highest, count) or NULL_ARRAY
+    return _pop_first(ctx, keys, count, highest=highest) or NULL_ARRAY
 
 
 @command(
@@ -116,11 +116,11 @@ def bzmpop(ctx: Context, timeout: bytes, *args: bytes) -> Reply | Block:
     """Pops members from the first non-empty sorted set; blocks while all are empty."""
     keys, highest, count = multi_pop(args, _IS_HIGHEST)
     deadline_ms = timeout_deadline_ms(ctx, timeout)
-    popped = _pop_first(ctx, keys, highest, count)
+    popped = _pop_first(ctx, keys, count, highest=highest)
     return popped or Block(keys, deadline_ms, NULL_ARRAY, ZSet)
 
 
-def _pop_first(ctx: Context, keys: Sequence[bytes], highest: bool, count: int) -> Reply:
+def _pop_first(ctx: Context, keys: Sequence[bytes], count: int, *, highest: bool) -> Reply:
     """Pop from the first sorted set that exists and return [key, entries]; None if none exists."""
     for key in keys:
         zset = ctx.db.write_as(key, ZSet)
@@ -171,7 +171,7 @@ def bzpopmax(ctx: Context, *args: bytes) -> Reply | Block:
     return _await_one(ctx, args, highest=True)
 
 
-def _await_one(ctx: Context, args: tuple[bytes, ...], highest: bool) -> Reply | Block:
+def _await_one(ctx: Context, args: tuple[bytes, ...], *, highest: bool) -> Reply | Block:
     """Pop one entry from the first sorted set that exists, or block on all the keys."""
     keys = args[:-1]
     deadline_ms = timeout_deadline_ms(ctx, args[-1])

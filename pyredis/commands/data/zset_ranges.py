@@ -36,15 +36,27 @@ _REMOVAL_COST: Final = "O(log(N)+M) to remove M of N members."
 By = Literal["rank", "score", "lex"]
 """The kind of a range's bounds. Looking up a member of an Enum would cost 0.1 µs each time."""
 
+_BY_OPTIONS: Final[dict[bytes, By]] = {b"BYSCORE": "score", b"BYLEX": "lex"}
+
 
 def _locate(
-    ctx: Context, key: bytes, by: By, low: bytes, high: bytes, writes: bool = False
+    ctx: Context,
+    key: bytes,
+    by: By,
+    low: bytes,
+    high: bytes,
+    *,
+    reverse: bool = False,
+    writes: bool = False,
 ) -> tuple[ZSet, int, int]:
     """Look up a sorted set; return it with the half-open interval of ranks between two bounds.
 
+    With ``reverse``, ranks count from the highest score, and other bounds begin with the maximum.
     A missing key gives an empty set. Raises Error for an invalid bound, and then WRONGTYPE.
     """
     db = ctx.db
+    if reverse and by != "rank":
+        low, high = high, low
     if by == "rank":
         start, stop = integer(low), integer(high)
     elif by == "score":
@@ -63,6 +75,8 @@ def _locate(
         return _MISSING
     if by == "rank":
         start, stop = index_interval(start, stop, len(zset.scores))
+        if reverse:
+            start, stop = len(zset.scores) - stop, len(zset.scores) - start
     elif by == "score":
         start, stop = zset.score_bounds(minimum, excludes_minimum, maximum, excludes_maximum)
     else:
@@ -80,6 +94,7 @@ def _range(
     end: bytes,
     options: tuple[bytes, ...],
     by: By | None = None,
+    *,
     reverse: bool | None = None,
     stores: bool = False,
 ) -> Reply:
@@ -99,28 +114,21 @@ def _range(
             at += 2
         elif word == b"REV" and reverse is None:
             reverse = True
-        elif word == b"BYLEX" and by is None:
-            by = "lex"
-        elif word == b"BYSCORE" and by is None:
-            by = "score"
+        elif word in _BY_OPTIONS and by is None:
+            by = _BY_OPTIONS[word]
         else:
             syntax_error()
         at += 1
 
-    if by is None or by == "rank":
-        if limit != _NO_LIMIT:
-            raise Error(_LIMIT_BY_RANK)
-        zset, start, stop = _locate(ctx, key, "rank", begin, end)
-        if reverse:  # the indexes count from the highest score
-            start, stop = len(zset.scores) - stop, len(zset.scores) - start
-    else:
-        if scored and by == "lex":
-            raise Error("ERR syntax error, WITHSCORES not supported in combination with BYLEX")
-        if reverse:  # the maximum comes first
-            begin, end = end, begin
-        zset, start, stop = _locate(ctx, key, by, begin, end)
-        if offset or 0 <= limit < stop - start:
-            start, stop = _limited(start, stop, offset, limit, reverse is True)
+    by = by or "rank"
+    reverse = reverse is True
+    if by == "rank" and limit != _NO_LIMIT:
+        raise Error(_LIMIT_BY_RANK)
+    if by == "lex" and scored:
+        raise Error("ERR syntax error, WITHSCORES not supported in combination with BYLEX")
+    zset, start, stop = _locate(ctx, key, by, begin, end, reverse=reverse)
+    if by != "rank" and (offset or 0 <= limit < stop - start):
+        start, stop = _limited(start, stop, offset, limit, reverse=reverse)
 
     if scored or stores:
         entries = zset.range_by_rank(start, stop)
@@ -133,7 +141,7 @@ def _range(
     return members
 
 
-def _limited(start: int, stop: int, offset: int, limit: int, reverse: bool) -> tuple[int, int]:
+def _limited(start: int, stop: int, offset: int, limit: int, *, reverse: bool) -> tuple[int, int]:
     """Apply LIMIT to an interval of ranks. A negative offset gives an empty interval."""
     count = stop - start - offset
     if offset < 0 or count <= 0:

@@ -44,7 +44,8 @@ def store(
 
     If there are no pairs, the key is deleted.
     """
-    db, config = ctx.db, ctx.config
+    db = ctx.db
+    config = ctx.config
     zset = ZSet.of(pairs, config.zset_max_listpack_entries, config.zset_max_listpack_value)
     if zset.scores:
         db.replace(key, zset)
@@ -80,7 +81,7 @@ class _Conditions(NamedTuple):
         return not (self.nx or (self.gt and new <= old) or (self.lt and new >= old))
 
 
-_ANY: Final = _Conditions(False, False, False, False)
+_ANY: Final = _Conditions(nx=False, xx=False, gt=False, lt=False)
 
 
 @command(
@@ -146,20 +147,22 @@ def zincrby(ctx: Context, key: bytes, increment: bytes, member: bytes) -> Reply:
     return _increment(ctx, key, zset, _ANY, member, by)
 
 
-def _add(ctx: Context, key: bytes, args: Sequence[bytes], always_incr: bool = False) -> Reply:
+def _add(ctx: Context, key: bytes, args: Sequence[bytes], *, always_incr: bool = False) -> Reply:
     """Run ZADD in its general form, with options and several pairs; ``args`` follow the key."""
     at = 0
     while at < len(args) and args[at].upper() in _OPTIONS:
         at += 1
     options = {arg.upper() for arg in args[:at]}
-    terms = _Conditions(*(word in options for word in (b"NX", b"XX", b"GT", b"LT")))
+    conditions = _Conditions(
+        nx=b"NX" in options, xx=b"XX" in options, gt=b"GT" in options, lt=b"LT" in options
+    )
     incr = always_incr or b"INCR" in options
     members = args[at + 1 :: 2]
     if not members or (len(args) - at) % 2:
         syntax_error()
-    if terms.nx and terms.xx:
+    if conditions.nx and conditions.xx:
         raise Error("ERR XX and NX options at the same time are not compatible")
-    if terms.nx + terms.gt + terms.lt > 1:
+    if (conditions.gt and conditions.lt) or (conditions.nx and (conditions.gt or conditions.lt)):
         raise Error("ERR GT, LT, and/or NX options at the same time are not compatible")
     if incr and len(members) > 1:
         raise Error("ERR INCR option supports a single increment-element pair")
@@ -167,12 +170,12 @@ def _add(ctx: Context, key: bytes, args: Sequence[bytes], always_incr: bool = Fa
 
     zset = ctx.db.write_as(key, ZSet)
     if zset is None:
-        if terms.xx:
+        if conditions.xx:
             return None if incr else 0
         zset = _create(ctx, key, members[0], len(members))
     if incr:
-        return _increment(ctx, key, zset, terms, members[0], scores[0])
-    added, moved = _set_scores(ctx, zset, terms, members, scores)
+        return _increment(ctx, key, zset, conditions, members[0], scores[0])
+    added, moved = _set_scores(ctx, zset, conditions, members, scores)
     if added or moved:
         ctx.db.changed(key, "zadd", added + moved)
     return added + moved if b"CH" in options else added
@@ -189,16 +192,16 @@ def _create(ctx: Context, key: bytes, member: bytes, count: int) -> ZSet:
 
 
 def _increment(
-    ctx: Context, key: bytes, zset: ZSet, terms: _Conditions, member: bytes, by: float
+    ctx: Context, key: bytes, zset: ZSet, conditions: _Conditions, member: bytes, by: float
 ) -> float | None:
     """Increment a member's score. Return the new score, or None if the conditions forbid it."""
     old = zset.scores.get(member)
-    if old is not None and terms.nx:
+    if old is not None and conditions.nx:
         return None
     score = by if old is None else old + by
     if score != score:
         raise Error(_NAN)
-    if not terms.admit(old, score):
+    if not conditions.admit(old, score):
         return None
     _convert_for(ctx, zset, member)
     if zset.add(member, score):
@@ -207,16 +210,21 @@ def _increment(
 
 
 def _set_scores(
-    ctx: Context, zset: ZSet, terms: _Conditions, members: Sequence[bytes], scores: Sequence[float]
+    ctx: Context,
+    zset: ZSet,
+    conditions: _Conditions,
+    members: Sequence[bytes],
+    scores: Sequence[float],
 ) -> tuple[int, int]:
     """Set the scores that the conditions allow. Return (members added, scores changed)."""
     added = moved = 0
-    conditional = any(terms)
-    add, held = zset.add, zset.scores
+    conditional = any(conditions)
+    add = zset.add
+    held = zset.scores
     if len(members) > ctx.config.zset_max_listpack_entries:
         zset.skiplist = True  # as in Redis since 7.2, even if no member is new
     for member, score in zip(members, scores, strict=True):
-        if conditional and not terms.admit(held.get(member), score):
+        if conditional and not conditions.admit(held.get(member), score):
             continue
         if not zset.skiplist:
             _convert_for(ctx, zset, member)

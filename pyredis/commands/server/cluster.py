@@ -24,12 +24,12 @@ def _disabled() -> NoReturn:
     raise Error("ERR This instance has cluster support disabled")
 
 
-def _set_readonly(ctx: Context, wanted: bool) -> Reply:
+def _set_readonly(ctx: Context, *, enabled: bool) -> Reply:
     """Run READONLY or READWRITE, which matter in a cluster, with Raft, or after CLIENT CAPA."""
     is_useful = ctx.session.follows_redirects or ctx.config.raft_nodes
     if not is_useful and ctx.engine.release.product != "valkey":
         _disabled()
-    ctx.session.readonly = wanted
+    ctx.session.readonly = enabled
     return OK
 
 
@@ -49,7 +49,7 @@ def asking(ctx: Context) -> Reply:
 )
 def readonly(ctx: Context) -> Reply:
     """Lets this connection read from a replica."""
-    return _set_readonly(ctx, True)
+    return _set_readonly(ctx, enabled=True)
 
 
 @command(
@@ -62,7 +62,7 @@ def readonly(ctx: Context) -> Reply:
 )
 def readwrite(ctx: Context) -> Reply:
     """Ends READONLY for this connection."""
-    return _set_readonly(ctx, False)
+    return _set_readonly(ctx, enabled=False)
 
 
 @command("CLUSTER", arity=-2, since="3.0.0", complexity="Depends on subcommand.")

@@ -66,7 +66,8 @@ def _secret_values(table: Table, argv: Sequence[bytes]) -> Iterator[int]:
     """
     for at, word in enumerate(argv[2:], 2):
         row = BY_NAME.get(decode(word).lower())
-        if row.sensitive if row is not None else at % 2 == 0:
+        is_unknown_name = row is None and at % 2 == 0
+        if is_unknown_name or (row is not None and row.sensitive):
             yield at + 1
 
 

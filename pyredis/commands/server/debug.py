@@ -435,13 +435,13 @@ def _object(ctx: Context, key: bytes) -> Reply:
     text = (
         f"Value at:{id(value):#x} refcount:1 "
         f"encoding:{record.encoding(value, ctx.config).decode()} "
-        f"serializedlength:{_serialized_bytes(value, ctx.config.rdbcompression)} "
+        f"serializedlength:{_serialized_bytes(value, compresses=ctx.config.rdbcompression)} "
         f"lru:{(ctx.ks.lru_clock - idle_s) & _LRU_CLOCK_MAX} lru_seconds_idle:{idle_s}"
     )
     return Simple((text + record.debug_fields(value, ctx.config)).encode())
 
 
-def _serialized_bytes(value: Value, compresses: bool) -> int:
+def _serialized_bytes(value: Value, *, compresses: bool) -> int:
     """Return the size of a value in an RDB file, excluding its type byte."""
     record = type_of(value)
     kind = record.rdb_type(value, VERSION_DEFAULT)

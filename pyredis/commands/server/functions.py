@@ -34,7 +34,7 @@ def _keys(flags: str) -> tuple[KeySpec, ...]:
 
 
 def _call(
-    ctx: DataContext, function: bytes, count: bytes, rest: tuple[bytes, ...], read_only: bool
+    ctx: DataContext, function: bytes, count: bytes, rest: tuple[bytes, ...], *, read_only: bool
 ) -> Reply:
     feed_monitors(ctx)
     scripting = ctx.node.scripting
@@ -56,7 +56,7 @@ def _call(
 )
 def fcall(ctx: DataContext, function: bytes, numkeys: bytes, *rest: bytes) -> Reply:
     """Calls a function of a library."""
-    return _call(ctx, function, numkeys, rest, False)
+    return _call(ctx, function, numkeys, rest, read_only=False)
 
 
 @command(
@@ -70,7 +70,7 @@ def fcall(ctx: DataContext, function: bytes, numkeys: bytes, *rest: bytes) -> Re
 )
 def fcall_ro(ctx: DataContext, function: bytes, numkeys: bytes, *rest: bytes) -> Reply:
     """Calls a function that is declared not to write."""
-    return _call(ctx, function, numkeys, rest, True)
+    return _call(ctx, function, numkeys, rest, read_only=True)
 
 
 @command(

@@ -48,7 +48,8 @@ def hotkeys_start(
     options = Options(_metrics(args))
     at = 2 + int(args[1])
     while at < len(args):
-        word, values = args[at].upper(), args[at + 1 :]
+        word = args[at].upper()
+        values = args[at + 1 :]
         if word == b"COUNT" and values:
             options.count = integer_in(values[0], 1, 64, "ERR COUNT must be between 1 and 64")
         elif word == b"DURATION" and values:

@@ -92,7 +92,8 @@ def command_list(ctx: Context, *words: bytes) -> Reply:
         return ctx.constant_reply("list", lambda: [_name(entry) for entry in entries])
     if len(words) != 3 or words[0].upper() != b"FILTERBY":
         syntax_error()
-    kind, value = words[1].upper(), words[2]
+    kind = words[1].upper()
+    value = words[2]
     if kind == b"MODULE":
         return [_name(entry) for entry in entries if _module(ctx, entry) == value]
     if kind == b"ACLCAT":

@@ -1,6 +1,6 @@
 """Replication commands: REPLICAOF, FAILOVER and ROLE, and the internal REPLCONF, PSYNC and SYNC.
 
-The logic is in ``pyredis.replication``: ``node`` manages the server's role, ``primary`` serves
+The logic is in ``pyredis.replication``: ``role`` manages the server's role, ``primary`` serves
 replicas, and ``failover`` implements FAILOVER.
 """
 
@@ -16,6 +16,7 @@ from pyredis.node.context import DataContext
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import NO_REPLY, OK, Error, Reply, Simple
 from pyredis.protocol.specs.registry import CommandGroup
+from pyredis.replication.attached_replica import AttachedReplica
 
 command = CommandGroup("server")
 
@@ -166,54 +167,65 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
         syntax_error()
     session = ctx.session
     node = ctx.node.replication
-    downstream = node.primary.replica_state(session)
-    pairs = dict(zip((word.lower() for word in args[::2]), args[1::2], strict=True))
-    for option, value in zip(args[::2], args[1::2], strict=True):
+    replica = node.primary.replica_state(session)
+    pairs = list(zip(args[::2], args[1::2], strict=True))
+    by_option = {option.lower(): value for option, value in pairs}
+    for option, value in pairs:
         word = option.lower()
-        if word == b"listening-port":
-            downstream.port = integer(value)
-        elif word == b"ip-address":
-            if len(value) > 255:
-                raise Error(
-                    b"ERR REPLCONF ip-address provided by replica instance is too long: %d bytes"
-                    % len(value)
-                )
-            # Differs from Redis 7.4, which puts any text into INFO, where Sentinel reads it.
-            if not _HOST.fullmatch(value):
-                raise Error("ERR REPLCONF ip-address contains invalid characters")
-            downstream.announced_host = _text(value)
-        elif word == b"capa":
-            downstream.capabilities |= {_text(value).lower()} & _CAPABILITIES
-        elif word == b"ack":
-            if not downstream.attached:
-                return NO_REPLY
+        if word == b"ack":
             offset = canonical_integer(value)
-            if offset is not None:
-                fsynced = canonical_integer(pairs.get(b"fack", b""))
-                node.primary.on_ack(session, offset, fsynced)
+            if replica.attached and offset is not None:
+                fsynced = by_option.get(b"fack", b"")
+                node.primary.on_ack(session, offset, canonical_integer(fsynced))
             return NO_REPLY
-        elif word == b"fack":
-            continue  # it comes with ACK
-        elif word == b"getack":
+        if word == b"getack":
             if session.from_primary:
                 node.on_getack()
             return NO_REPLY
-        elif word == b"rdb-only":
-            downstream.rdb_only = integer_in(value, 0, 1) == 1
-        elif word == b"rdb-filter-only":
-            try:
-                parts = split_args(value)
-            except ValueError:
-                raise Error("ERR Missing rdb-filter-only values") from None
-            for part in parts:
-                if part.lower() != b"functions":
-                    raise Error(b"ERR Unsupported rdb-filter-only option: %b" % part)
-            downstream.snapshot_parts = frozenset(part.decode().lower() for part in parts)
-        elif word == b"version":
-            continue  # newer replicas report their version, which is not needed here
-        else:
-            raise Error(b"ERR Unrecognized REPLCONF option: %b" % option)
+        _describe_replica(replica, option, value)
     return OK
+
+
+def _describe_replica(replica: AttachedReplica, option: bytes, value: bytes) -> None:
+    """Record what a replica says about itself in an option of REPLCONF. Raises Error."""
+    match option.lower():
+        case b"listening-port":
+            replica.port = integer(value)
+        case b"ip-address":
+            replica.announced_host = _announced_host(value)
+        case b"capa":
+            replica.capabilities |= {_text(value).lower()} & _CAPABILITIES
+        case b"rdb-only":
+            replica.rdb_only = integer_in(value, 0, 1) == 1
+        case b"rdb-filter-only":
+            replica.snapshot_parts = _snapshot_parts(value)
+        case b"fack" | b"version":
+            pass  # FACK is read together with ACK, and the version is not needed.
+        case _:
+            raise Error(b"ERR Unrecognized REPLCONF option: %b" % option)
+
+
+def _announced_host(value: bytes) -> str:
+    if len(value) > 255:
+        raise Error(
+            b"ERR REPLCONF ip-address provided by replica instance is too long: %d bytes"
+            % len(value)
+        )
+    # Differs from Redis 7.4, which puts any text into INFO, where Sentinel reads it.
+    if not _HOST.fullmatch(value):
+        raise Error("ERR REPLCONF ip-address contains invalid characters")
+    return _text(value)
+
+
+def _snapshot_parts(value: bytes) -> frozenset[str]:
+    try:
+        parts = split_args(value)
+    except ValueError:
+        raise Error("ERR Missing rdb-filter-only values") from None
+    for part in parts:
+        if part.lower() != b"functions":
+            raise Error(b"ERR Unsupported rdb-filter-only option: %b" % part)
+    return frozenset(part.decode().lower() for part in parts)
 
 
 @command(

@@ -20,8 +20,10 @@ _UNKNOWN_USE = "A script may access its keys in any way, so all kinds of access 
 _SHA_BYTES = 40
 
 
-def _keys(flags: str, noted: bool) -> tuple[KeySpec, ...]:
-    return (KeySpec(tuple(flags.split()), AtIndex(2), KeyCount(), _UNKNOWN_USE if noted else ""),)
+def _keys(flags: str, *, with_note: bool) -> tuple[KeySpec, ...]:
+    return (
+        KeySpec(tuple(flags.split()), AtIndex(2), KeyCount(), _UNKNOWN_USE if with_note else ""),
+    )
 
 
 def parse_numkeys(count: bytes, rest: tuple[bytes, ...], not_a_number: str) -> int:
@@ -42,16 +44,16 @@ def feed_monitors(ctx: Context) -> None:
 
 
 def _evaluate(
-    ctx: DataContext, text: bytes, count: bytes, rest: tuple[bytes, ...], read_only: bool
+    ctx: DataContext, text: bytes, count: bytes, rest: tuple[bytes, ...], *, read_only: bool
 ) -> Reply:
     feed_monitors(ctx)
     scripting = ctx.node.scripting
     keys = parse_numkeys(count, rest, NOT_INTEGER)
-    return scripting.execute(ctx, scripting.cache(text, False), keys, rest, read_only)
+    return scripting.execute(ctx, scripting.cache(text, keep=False), keys, rest, read_only)
 
 
 def _evaluate_sha(
-    ctx: DataContext, sha: bytes, count: bytes, rest: tuple[bytes, ...], read_only: bool
+    ctx: DataContext, sha: bytes, count: bytes, rest: tuple[bytes, ...], *, read_only: bool
 ) -> Reply:
     feed_monitors(ctx)
     if len(sha) != _SHA_BYTES:
@@ -68,56 +70,56 @@ def _evaluate_sha(
     "EVAL",
     arity=-3,
     flags=_FLAGS + " may_replicate",
-    keys=_keys("RW access update", True),
+    keys=_keys("RW access update", with_note=True),
     since="2.6.0",
     complexity=_COMPLEXITY,
     usage="script numkeys [key [key ...]] [arg [arg ...]]",
 )
 def eval_(ctx: DataContext, script: bytes, numkeys: bytes, *rest: bytes) -> Reply:
     """Runs a Lua script on the server and returns its result."""
-    return _evaluate(ctx, script, numkeys, rest, False)
+    return _evaluate(ctx, script, numkeys, rest, read_only=False)
 
 
 @command(
     "EVAL_RO",
     arity=-3,
     flags="readonly " + _FLAGS,
-    keys=_keys("RO access", True),
+    keys=_keys("RO access", with_note=True),
     since="7.0.0",
     complexity=_COMPLEXITY,
     usage="script numkeys [key [key ...]] [arg [arg ...]]",
 )
 def eval_ro(ctx: DataContext, script: bytes, numkeys: bytes, *rest: bytes) -> Reply:
     """Runs a Lua script that cannot write."""
-    return _evaluate(ctx, script, numkeys, rest, True)
+    return _evaluate(ctx, script, numkeys, rest, read_only=True)
 
 
 @command(
     "EVALSHA",
     arity=-3,
     flags=_FLAGS + " may_replicate",
-    keys=_keys("RW access update", False),
+    keys=_keys("RW access update", with_note=False),
     since="2.6.0",
     complexity=_COMPLEXITY,
     usage="sha1 numkeys [key [key ...]] [arg [arg ...]]",
 )
 def evalsha(ctx: DataContext, sha1: bytes, numkeys: bytes, *rest: bytes) -> Reply:
     """Runs a cached Lua script, named by the SHA1 of its text."""
-    return _evaluate_sha(ctx, sha1, numkeys, rest, False)
+    return _evaluate_sha(ctx, sha1, numkeys, rest, read_only=False)
 
 
 @command(
     "EVALSHA_RO",
     arity=-3,
     flags="readonly " + _FLAGS,
-    keys=_keys("RO access", False),
+    keys=_keys("RO access", with_note=False),
     since="7.0.0",
     complexity=_COMPLEXITY,
     usage="sha1 numkeys [key [key ...]] [arg [arg ...]]",
 )
 def evalsha_ro(ctx: DataContext, sha1: bytes, numkeys: bytes, *rest: bytes) -> Reply:
     """Runs a cached Lua script that cannot write."""
-    return _evaluate_sha(ctx, sha1, numkeys, rest, True)
+    return _evaluate_sha(ctx, sha1, numkeys, rest, read_only=True)
 
 
 @command(
@@ -144,7 +146,7 @@ def script(ctx: Context) -> Reply:
 def script_load(ctx: DataContext, script: bytes) -> Reply:
     """Puts a script into the cache without running it, and returns its SHA1."""
     ctx.node.memory.components_grown()
-    return ctx.node.scripting.cache(script, True).name
+    return ctx.node.scripting.cache(script, keep=True).name
 
 
 @command(

@@ -37,7 +37,8 @@ def time(ctx: Context) -> Reply:
     The time is frozen during a transaction or script. In a script that has exceeded its time limit,
     it advances whenever the server pauses to answer other clients.
     """
-    unit, clock = ctx.ks.unit, ctx.engine.clock
+    unit = ctx.ks.unit
+    clock = ctx.engine.clock
     if not unit.depth:
         time_us = clock.now_us()
     else:
@@ -83,8 +84,9 @@ def lolwut(ctx: Context, *args: bytes) -> Reply:
     if len(args) >= 2 and args[0].upper() == b"VERSION":
         rule = integer(args[1]) & 0xFF
         numbers = list(args[2:])
-    size = [integer_in(each, 1, _ART_SIZE_MAX) for each in numbers if each.isdigit()][:2]
-    columns, rows = [*size, *(_ART_COLUMNS, _ART_ROWS)[len(size) :]]
+    size = [integer_in(each, 1, _ART_SIZE_MAX) for each in numbers if each.isdigit()]
+    columns = size[0] if size else _ART_COLUMNS
+    rows = size[1] if len(size) > 1 else _ART_ROWS
     art = "\n".join(_automaton(rule, columns, rows))
     caption = f"Stephen Wolfram's rule {rule}, from a single cell."
     version = ctx.engine.release.redis_version
