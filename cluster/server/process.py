@@ -211,9 +211,8 @@ class ClusterServer(DataServer):
             text = self.file.open()
         except InUseError as error:
             raise StartError(
-                f"Sorry, the cluster configuration file {path} is already used by a different "
-                "Redis Cluster node. Please make sure that different nodes use different cluster "
-                "configuration files."
+                f"The cluster configuration file {path} is already used by another process. Give "
+                "each node a cluster-config-file of its own."
             ) from error
         except OSError as error:
             reason = f"Can't open {path} in order to acquire a lock: {error.strerror}"

@@ -285,8 +285,8 @@ class Loader:
         elif name == "user" and words:
             if any(words[0] == user[0] for user in self.config.users):
                 raise ConfigError(
-                    f"Error in user declaration '{words[0]}': "
-                    "Duplicate user found. A user can only be defined once in config files"
+                    f"Error in user declaration '{words[0]}': Duplicate user found. Put all its "
+                    "rules on one line."
                 )
             self._hook(name, words)
             self.config.users.append(words)

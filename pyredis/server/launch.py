@@ -131,8 +131,8 @@ def serve(
     if path is None and not arguments:
         log(
             "warning",
-            "Warning: no config file specified, using the default config. In order to specify a "
-            f"config file use {PROGRAM} /path/to/redis.conf",
+            "Warning: no config file specified, so the defaults apply. To read one, run: "
+            f"{PROGRAM} /path/to/redis.conf",
         )
     else:
         log("notice", "Configuration loaded")

@@ -35,7 +35,10 @@ class SentinelKind(NodeKind[SentinelNode]):
     def assemble(self, engine: Engine, ports: Ports) -> SentinelNode:
         """Build the state machine from the ``sentinel`` lines, and the node that drives it."""
         if ports.config_path is None:
-            raise StartError("Sentinel needs config file on disk to save state. Exiting...")
+            raise StartError(
+                "A Sentinel keeps its state in its configuration file, so it cannot start "
+                "without one."
+            )
         try:
             machine = new_machine(engine.config, engine.clock, engine.rng, self._shell)
         except LineError as error:

@@ -47,9 +47,12 @@ class SentinelProcess(Program):
 
     @staticmethod
     def why_cannot_start(path: str | None) -> str:
-        """Return Redis' error message if the configuration file is missing or read-only, or ""."""
+        """Return an error message if the configuration file is missing or read-only, or ""."""
         if path is None:
-            return "Sentinel needs config file on disk to save state. Exiting..."
+            return (
+                "A Sentinel keeps its state in its configuration file, so it cannot start "
+                "without one."
+            )
         try:
             os.close(os.open(path, os.O_WRONLY))
         except OSError as error:

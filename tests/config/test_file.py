@@ -105,8 +105,7 @@ def test_bad_line_is_reported(line: str, reason: str) -> None:
 
 def test_duplicate_user_is_rejected() -> None:
     assert report("user a\nuser a").endswith(
-        "Error in user declaration 'a': Duplicate user found. "
-        "A user can only be defined once in config files"
+        "Error in user declaration 'a': Duplicate user found. Put all its rules on one line."
     )
 
 

@@ -22,7 +22,7 @@ def check(text: str) -> None:
         ("replicaof a", "wrong number of arguments"),
         ("rename-command NOSUCH x", "No such command in rename-command"),
         ("rename-command GET SET", "Target command name already exists"),
-        ("user bob on +nonsense", "Error loading ACL rule '+nonsense' for the user named 'bob'"),
+        ("user bob on +nonsense", "The user 'bob' has the invalid ACL rule '+nonsense'"),
         ("user bob on (+get", "Unmatched parenthesis"),
     ],
 )

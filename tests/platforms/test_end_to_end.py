@@ -205,7 +205,7 @@ def test_cluster_failover() -> None:
         shard.fail_over(WAIT_S)
         assert "myself,master" in (shard.primary.folder / "nodes.conf").read_text("utf-8")
         second = run("server", shard.primary.config_path, "--port", local.free_cluster_port())
-        assert b"is already used by a different" in second.stdout
+        assert b"is already used by another process" in second.stdout
 
 
 @contextlib.contextmanager

@@ -84,7 +84,7 @@ def test_startup_requires_a_writable_configuration_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for arguments, reason in (
-        ([], "Sentinel needs config file on disk to save state. Exiting..."),
+        ([], "A Sentinel keeps its state in its configuration file"),
         (
             ["none.conf"],
             f"Fatal error, can't open config file '{tmp_path}/none.conf': No such file",

@@ -47,9 +47,8 @@ _AT_EXEC_REASONS: Final = {
     "channel": "no permission to access one of the channels used as arguments",
 }
 _TWO_SOURCES: Final = (
-    "Configuring Redis with users defined in redis.conf and at the same setting an ACL file path "
-    "is invalid. This setup is very likely to lead to configuration errors and security holes, "
-    "please define either an ACL file or declare users directly in your redis.conf, but not both."
+    "The directives 'user' and 'aclfile' cannot be combined. Move the users into the ACL file, "
+    "or remove 'aclfile'."
 )
 
 

@@ -125,13 +125,13 @@ class Acl:
                     user.apply(rule)
                 except RuleError as error:
                     raise AclError(
-                        f"Error loading ACL rule '{decode(rule)}' for the user named "
-                        f"'{decode(name)}': {error}"
+                        f"The user '{decode(name)}' has the invalid ACL rule '{decode(rule)}': "
+                        f"{error}"
                     ) from error
             if not user.enabled:
                 warnings.append(
-                    f"The user '{decode(name)}' is disabled (there is no 'on' modifier in the "
-                    "user description). Make sure this is not a configuration error."
+                    f"The user '{decode(name)}' is disabled, so nobody can log in with it. The "
+                    "rule 'on' enables it."
                 )
             users.append(user)
         return users, warnings

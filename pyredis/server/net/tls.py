@@ -30,8 +30,8 @@ class TLSError(Exception):
 
 
 _CA_MISSING = (
-    "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, "
-    "tls-replication or tls-auth-clients are enabled!"
+    "Certificates of peers cannot be verified without a CA. Set tls-ca-cert-file or "
+    "tls-ca-cert-dir, or turn off tls-auth-clients, tls-replication and tls-cluster."
 )
 
 

@@ -147,7 +147,7 @@ class ProcessHost(Host):
         if how == "segfault":
             self._log("warning", f"Redis {REDIS_VERSION} crashed by signal: {signal.SIGSEGV:d}")
         elif how == "panic":
-            self._log("warning", "!!! Software Failure. Press left mouse button to continue")
+            self._log("warning", "The server cannot continue after an internal error.")
             self._log("warning", f"Guru Meditation: Panic called at Unix time {int(time.time())}")
         elif how == "assert":
             self._log("warning", "=== ASSERTION FAILED ===")

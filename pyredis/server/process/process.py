@@ -66,9 +66,9 @@ def raise_open_files_limit(config: Config, log: Log) -> None:
     if room < wanted:
         log(
             "warning",
-            f"You requested maxclients of {wanted} requiring at least {wanted + _RESERVED_FDS} "
-            f"max file descriptors. Current maximum open files is {room + _RESERVED_FDS}. "
-            f"maxclients has been reduced to {room} to compensate for low ulimit.",
+            f"maxclients has been reduced to {room}: {wanted} clients need "
+            f"{wanted + _RESERVED_FDS} file descriptors, but this process may open only "
+            f"{room + _RESERVED_FDS}. Raise the limit with 'ulimit -n'.",
         )
         config.maxclients = room
 
@@ -101,8 +101,8 @@ class Supervisor:
         elif wanted == "systemd":
             log(
                 "notice",
-                "Supervised by systemd. Please make sure you set appropriate values for "
-                "TimeoutStartSec and TimeoutStopSec in your service unit.",
+                "Supervised by systemd. The unit's TimeoutStartSec must allow for loading the "
+                "data, and its TimeoutStopSec for saving it.",
             )
             self.notify("STATUS=Redis is loading...\n")
         else:

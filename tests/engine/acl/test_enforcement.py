@@ -349,7 +349,7 @@ def test_aclfile_and_user_directives_are_mutually_exclusive() -> None:
     node.guard.start(MemoryFiles(b""))
     assert node.acl.names() == [b"default", b"joe"]
     engine.config.aclfile = "users.acl"
-    with pytest.raises(AclError, match="Configuring Redis with users"):
+    with pytest.raises(AclError, match="'user' and 'aclfile' cannot be combined"):
         node.guard.start(MemoryFiles(b""))
 
 

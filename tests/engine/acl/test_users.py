@@ -405,8 +405,8 @@ def test_configuration_file_defines_users() -> None:
     users, warnings = acl().configured([("joe", "on", "(~a", "+get)"), ("default", "+get")])
     assert users[0].describe().endswith(b"(~a resetchannels -@all +get)")
     assert users[1].describe() == b"user default off sanitize-payload resetchannels -@all +get"
-    assert [warning[:31] for warning in warnings] == ["The user 'default' is disabled "]
-    with pytest.raises(AclError, match=r"rule '\+foo' for the user named 'joe': Unknown command"):
+    assert [warning[:31] for warning in warnings] == ["The user 'default' is disabled,"]
+    with pytest.raises(AclError, match=r"'joe' has the invalid ACL rule '\+foo': Unknown command"):
         acl().configured([("joe", "+foo")])
     with pytest.raises(AclError, match="Spaces not allowed"):
         acl().configured([("a b",)])

@@ -463,7 +463,7 @@ def test_tls_link_fails_without_tls_configuration(tls_bench: Bench) -> None:
     tls_bench.driver.perform([Connect(1, "127.0.0.1", tls_bench.port, tls=True), Send(1, b"x")])
     event = tls_bench.until(1)
     assert isinstance(event, Lost)
-    assert event.reason.startswith("Either tls-ca-cert-file or tls-ca-cert-dir")
+    assert event.reason.startswith("Certificates of peers cannot be verified without a CA")
     tls_bench.config.set([("tls-ca-cert-file", "/nonexistent.pem")])
     tls_bench.driver.perform([Connect(2, "127.0.0.1", tls_bench.port, tls=True), Close(2)])
     tls_bench.driver.perform([Connect(3, "127.0.0.1", tls_bench.port, tls=True)])
