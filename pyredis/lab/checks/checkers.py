@@ -412,10 +412,10 @@ class Checkers(CommonCheckers):
 
     # At the end
 
-    def finish(self, complete: bool, exempt: Collection[str] = ()) -> None:
+    def finish(self, *, complete: bool, exempt: Collection[str] = ()) -> None:
         """Run the final checks, as the base class describes."""
         self._digested.clear()  # a defect may have changed data without the offset
-        super().finish(complete, exempt)
+        super().finish(complete=complete, exempt=exempt)
         self.checks_made["takeover"] = self.loss_checker.copies.takeovers
         if complete:
             self._check_reads()

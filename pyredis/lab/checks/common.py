@@ -88,7 +88,7 @@ class CommonCheckers:
 
     # At the end
 
-    def finish(self, complete: bool, exempt: Collection[str] = ()) -> None:
+    def finish(self, *, complete: bool, exempt: Collection[str] = ()) -> None:
         """Run the final checks. ``complete`` is False if a violation has stopped the run early.
 
         Such a run may have faults that were still to be repaired, so servers and clients are not

@@ -41,7 +41,7 @@ class ReplicationChecks:
                 return f"{node.name} has not caught up with {primary.name}"
         return ""
 
-    def finish(self, complete: bool) -> None:
+    def finish(self, *, complete: bool) -> None:
         """Do nothing: without automatic failover, only ``expect settled`` requires recovery."""
 
     def _primary_of(self, node: SimDataNode) -> SimDataNode | None:

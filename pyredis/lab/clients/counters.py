@@ -33,23 +33,39 @@ def client_count(what: str, clients: Sequence[SimClient], now_us: int) -> int | 
         return NO_WAIT
     if what == "outage":
         return longest_outage_us(clients, now_us) if clients else NO_CLIENT
-    if what in ("answered", "unanswered"):
-        users = [client.user for client in clients if client.user is not None]
-        wanted = ("ok", "fail") if what == "answered" else ("info",)
-        count = sum(op.status in wanted for user in users for op in user.operations)
-        return count if users else NO_HISTORY
+    if what == "answered":
+        return _count_operations(clients, "ok", "fail")
+    if what == "unanswered":
+        return _count_operations(clients, "info")
     if what in ("database-queries", "database-wait"):
-        caches = [client.cache for client in clients if client.cache is not None]
-        if not caches:
-            return NO_CACHE
-        if what == "database-wait":
-            return max(each.longest_wait[0] for each in caches)
-        return sum(each.queries for each in caches)
+        return _cache_count(what, clients)
     if what in ("locks", "double-locks"):
-        locks = [client.lock for client in clients if client.lock is not None]
-        if not locks:
-            return NO_LOCK
-        if what == "double-locks" and len(locks) == 1:
-            return "only one client has the option 'lock'"
-        return sum(len(each.held) for each in locks) if what == "locks" else count_overlaps(locks)
+        return _lock_count(what, clients)
     return None
+
+
+def _count_operations(clients: Sequence[SimClient], *statuses: str) -> int | str:
+    users = [client.user for client in clients if client.user is not None]
+    if not users:
+        return NO_HISTORY
+    return sum(op.status in statuses for user in users for op in user.operations)
+
+
+def _cache_count(what: str, clients: Sequence[SimClient]) -> int | str:
+    caches = [client.cache for client in clients if client.cache is not None]
+    if not caches:
+        return NO_CACHE
+    if what == "database-wait":
+        return max(cache.longest_wait.duration_us for cache in caches)
+    return sum(cache.queries for cache in caches)
+
+
+def _lock_count(what: str, clients: Sequence[SimClient]) -> int | str:
+    locks = [client.lock for client in clients if client.lock is not None]
+    if not locks:
+        return NO_LOCK
+    if what == "locks":
+        return sum(len(lock.held) for lock in locks)
+    if len(locks) == 1:
+        return "only one client has the option 'lock'"
+    return count_overlaps(locks)

@@ -404,7 +404,7 @@ class ClusterChecks:
         """Return what the liveness checks still wait for; empty if nothing."""
         return "" if self.liveness.is_settled() else "the cluster has not recovered yet"
 
-    def finish(self, complete: bool) -> None:
+    def finish(self, *, complete: bool) -> None:
         """Run the liveness checks a last time, if the run has reached its end."""
         if not complete:
             return

@@ -194,7 +194,7 @@ class Liveness:
         behind = (each for each in running if each.service.dataset.applied_index < commit_index)
         return next((f"{each.name} has not caught up" for each in behind), "")
 
-    def finish(self, complete: bool) -> None:
+    def finish(self, *, complete: bool) -> None:
         """Require a leader if a majority has been able to elect one."""
         run = self._run
         members = self._checkers.members

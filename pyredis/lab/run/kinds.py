@@ -38,7 +38,7 @@ class Checks(Protocol):
     def unsettled(self) -> str:
         """Describe what the liveness checks are still waiting for; return "" if nothing."""
 
-    def finish(self, complete: bool) -> None:
+    def finish(self, *, complete: bool) -> None:
         """Make the final checks. ``complete`` is false if a violation stopped the run early."""
 
 

@@ -258,8 +258,8 @@ class Simulation:
             for each in self._undecided
         )
         complete = outcome.succeeded
-        checkers.finish(complete, self.scenario.exempt_from_final_checks())
-        self.kind_checks.finish(complete)
+        checkers.finish(complete=complete, exempt=self.scenario.exempt_from_final_checks())
+        self.kind_checks.finish(complete=complete)
         findings = checkers.findings
         outcome.lost = [lost for found in findings.values() for lost in found.lost]
         for lost in outcome.lost:

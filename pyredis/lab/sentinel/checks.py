@@ -319,7 +319,7 @@ class GroupChecks:
         """Return what the liveness checks are still waiting for, or "" if nothing."""
         return self._liveness.unsettled()
 
-    def finish(self, complete: bool) -> None:
+    def finish(self, *, complete: bool) -> None:
         """Make the final checks, if the run was ``complete``."""
         if complete and self._minority_leader:
             self._fail("majority", self._minority_leader)
