@@ -30,7 +30,7 @@ HARMLESS = {
     *("kill-replica", "stop-replica", "erase-replica"),
     *("kill-sentinel", "stop-sentinel", "reshard"),
 }
-"""Faults that excuse no lost write."""
+"""Faults that justify no lost write."""
 _INSTANT = {"reshard", "planned-switch", "forced-switch", "restart-primary", "erase-replica"}
 _WEIGHTS = {"reshard": 3, "planned-switch": 2, "forced-switch": 2}
 _OVERLAP = 0.4  # the share of episodes with two faults

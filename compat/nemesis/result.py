@@ -45,7 +45,7 @@ class Result:
     acknowledged: int = 0
     episodes: list[tuple[str, Tally]] = field(default_factory=list)
     disorder: str = ""  # why the deployment did not converge
-    defects: list[str] = field(default_factory=list)  # what asynchronous replication cannot excuse
+    defects: list[str] = field(default_factory=list)  # what asynchronous replication cannot justify
     notes: list[str] = field(default_factory=list)
     load: float = 0.0  # the machine's load average at the end
 

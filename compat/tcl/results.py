@@ -91,9 +91,9 @@ def compare(file: str, reference: Results, ours: Results, known: Iterable[Known]
         expected = [name for name in expected if name in ours]
     failed = {name: ours.get(name, "not reached") for name in expected if ours.get(name) != PASSED}
     comparison = Comparison(file, total=len(expected), passed=len(expected) - len(failed))
-    # If the reference passes nothing, the environment is broken and excuses nothing.
-    excused = reference.keys() - {OUTSIDE} if expected else set()
-    failed |= {name: message for name, message in ours.items() if message and name not in excused}
+    # If the reference passes nothing, the environment is broken and exempts nothing.
+    exempt = reference.keys() - {OUTSIDE} if expected else set()
+    failed |= {name: message for name, message in ours.items() if message and name not in exempt}
 
     rows = [row for row in known if row.file == file]
     for name, message in failed.items():

@@ -453,10 +453,10 @@ def test_a_rejected_command_changes_nothing(me: str, keys: int, command: str, er
     assert not rig.is_saved
 
 
-@pytest.mark.parametrize("trouble", ["failed", "disconnected"])
-def test_a_manual_failover_without_its_primary_needs_an_option(trouble: str) -> None:
+@pytest.mark.parametrize("fault", ["failed", "disconnected"])
+def test_a_manual_failover_without_its_primary_needs_an_option(fault: str) -> None:
     rig = Rig("replica_a1")
-    if trouble == "failed":
+    if fault == "failed":
         rig.primary_a.health = Health.FAIL
     else:
         rig.primary_a.link = None

@@ -164,12 +164,12 @@ def test_penalty_is_relative_to_the_plain_ratio() -> None:
 def test_every_command_has_a_case_or_a_reason() -> None:
     cases = sweep.STANDALONE + sweep.CLUSTER
     measured = {name for case in cases for name in case.commands}
-    excused = {name for names in commands.NOT_MEASURED.values() for name in names.split(", ")}
+    exempt = {name for names in commands.NOT_MEASURED.values() for name in names.split(", ")}
     specs = [entry.spec for entry in command_table().all() if not entry.children]
     wanted = {spec.name for spec in specs if RELEASES["7.4"].has_command(spec.name, spec.since)}
     wanted &= in_reference()
     hint = "each command needs either a line in CASES or a reason in NOT_MEASURED"
-    assert measured ^ excused == wanted, f"{hint}, in bench/cpu/commands.py"
+    assert measured ^ exempt == wanted, f"{hint}, in bench/cpu/commands.py"
     titles = [case.title for case in cases]
     assert len(set(titles)) == len(titles)
     assert set(sweep.REASONS) <= set(titles)

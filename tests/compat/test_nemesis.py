@@ -51,7 +51,7 @@ def test_an_outage_that_never_ends_counts() -> None:
     assert judged(range(1, 9), refused=set(range(9, 16))).tally == (0, 0, 2.0)
 
 
-def test_what_asynchronous_replication_does_not_excuse() -> None:
+def test_what_asynchronous_replication_does_not_justify() -> None:
     assert judged(without(3), confirmed={3}).failures == [
         "1 writes are lost that WAIT had confirmed"
     ]

@@ -118,7 +118,7 @@ def test_a_write_that_the_fsync_policy_guaranteed_must_survive(name: str) -> Non
     assert f"{name} lost write" in violation(run(text, (6.5, truncate)), "restart")
 
 
-def test_a_later_crash_does_not_excuse_a_deletion() -> None:
+def test_a_later_crash_does_not_justify_a_deletion() -> None:
     text = f'{SINGLE}config a: save ""\nat 5s kill a\nat 6s start a\nend 7s'
     assert "a deleted them at 4.000 s" in violation(run(text, (4, deletes("a"))))
 
@@ -143,17 +143,17 @@ def test_loss_by_an_operator_command_is_ordered(lines: str) -> None:
     "order",
     ["at 500ms a: FLUSHALL", "at 6s a: DEL other", "at 6s b: FLUSHALL", "at 6s a: GET ledger:w"],
 )
-def test_a_command_on_other_data_does_not_excuse_a_deletion(order: str) -> None:
+def test_a_command_on_other_data_does_not_justify_a_deletion(order: str) -> None:
     assert "a deleted them" in violation(run(f"{PAIR}{order}\nend 7s", (6, deletes("a"))))
 
 
-def test_only_a_command_excuses_following_an_unrelated_primary() -> None:
+def test_only_a_command_justifies_following_an_unrelated_primary() -> None:
     text = f"{PAIR}nodes f\nconfig f: repl-diskless-sync-delay 0\nend 9s\n"
     assert causes(run(text + "at 6s a: REPLICAOF f")) == {Cause.ORDERED}
     assert "no operator had requested" in violation(run(text, (6, follows("a", "f"))))
 
 
-def test_only_a_command_excuses_promoting_a_lagging_replica() -> None:
+def test_only_a_command_justifies_promoting_a_lagging_replica() -> None:
     text = f"{GROUP}{B_IS_BEHIND}at 6s kill s\n"
     assert causes(run(text + "at 6200ms b: REPLICAOF NO ONE")) == {Cause.ORDERED}
     outcome = run(text, (6.2, follows("b", None)))
@@ -161,7 +161,7 @@ def test_only_a_command_excuses_promoting_a_lagging_replica() -> None:
 
 
 @pytest.mark.usefixtures("b_is_selected")
-def test_sentinel_failover_does_not_excuse_a_wrong_selection() -> None:
+def test_sentinel_failover_does_not_justify_a_wrong_selection() -> None:
     text = GROUP + "at 4s partition a from b\nat 6s s: SENTINEL FAILOVER mymaster\nend 10s"
     assert "although c had them" in violation(run(text))
 
@@ -169,7 +169,7 @@ def test_sentinel_failover_does_not_excuse_a_wrong_selection() -> None:
 # restarted-primary
 
 
-def test_only_the_restart_of_the_primary_excuses_its_replicas_loss() -> None:
+def test_only_the_restart_of_the_primary_justifies_its_replicas_loss() -> None:
     restart = "at 6s kill NAME\nat 6100ms start NAME\nend 9s\n"
     assert causes(run(GROUP + restart.replace("NAME", "a"))) == {Cause.RESTARTED_PRIMARY}
     # b is a replica by a command, so it comes back as an empty primary that no failover chose.
@@ -195,14 +195,14 @@ at 7s a2: CLUSTER FAILOVER\nat 7500ms kill a2\nat 7600ms start a2\nend 11s"""
 # two-primaries
 
 
-def test_two_primaries_excuse_only_the_writes_after_the_takeover() -> None:
+def test_two_primaries_justify_only_the_writes_after_the_takeover() -> None:
     outcome = run((SHIPPED / "loss-two-primaries.txt").read_text())
     before, after = outcome.lost
     assert (before.cause, after.cause) == ("not-replicated", "two-primaries")
     assert f"was promoted at {before.last_us // US_PER_S}." in after.why
 
 
-def test_two_primaries_do_not_excuse_a_deletion() -> None:
+def test_two_primaries_do_not_justify_a_deletion() -> None:
     text = (SHIPPED / "loss-two-primaries.txt").read_text().replace("expect lost-writes > 20", "")
     assert "n2 deleted them" in violation(run(text, (12.5, deletes("n2"))))
 
@@ -234,7 +234,7 @@ def test_a_primary_of_another_shard_is_not_a_second_primary() -> None:
     ],
     ids=["worse priority", "empty", "foreign"],
 )
-def test_priority_excuses_only_a_better_replica_of_the_same_primary(lines: str) -> None:
+def test_priority_justifies_only_a_better_replica_of_the_same_primary(lines: str) -> None:
     assert "although c had them and could be promoted" in violation(run(GROUP + NO_WAIT + lines))
 
 
@@ -252,13 +252,13 @@ def test_priority_excuses_only_a_better_replica_of_the_same_primary(lines: str) 
     ],
     ids=["no fault", "another node restarts", "after the move", "before the move"],
 )
-def test_a_move_excuses_nothing_unless_it_was_interrupted(lines: str) -> None:
+def test_a_move_justifies_nothing_unless_it_was_interrupted(lines: str) -> None:
     text = f"{CLUSTER}config *: appendonly yes\nat 4s reshard 0 to b1\n{lines}\nend 9s"
     assert not causes(run(text))
     assert "b1 deleted them" in violation(run(text, (8, deletes("b1"))))
 
 
-def test_an_interrupted_move_excuses_nothing_after_the_slot_has_settled() -> None:
+def test_an_interrupted_move_justifies_nothing_after_the_slot_has_settled() -> None:
     def forget_slot(simulation: Simulation) -> None:
         node = simulation.nodes["b1"]
         node.on_request = None  # so the command is not an operator's
@@ -268,13 +268,13 @@ def test_an_interrupted_move_excuses_nothing_after_the_slot_has_settled() -> Non
     assert "b1 deleted them" in violation(run(text, (15, forget_slot), (15, deletes("b1"))))
 
 
-def test_an_interrupted_move_does_not_excuse_a_deletion_by_the_owner() -> None:
+def test_an_interrupted_move_does_not_justify_a_deletion_by_the_owner() -> None:
     text = (SHIPPED / "loss-interrupted-move.txt").read_text().partition("at 13s")[0] + "end 13s"
     text = text.replace("until 7s", "until 12s") + "\nat 10s a1: CLUSTER SETSLOT 0 STABLE"
     assert "a1 deleted them" in violation(run(text, (12.5, deletes("a1"))))
 
 
-def test_a_deletion_is_not_excused_by_the_files_of_a_replica_that_is_down() -> None:
+def test_a_deletion_is_not_justified_by_the_files_of_a_replica_that_is_down() -> None:
     text = f"{PAIR}config b: appendonly yes\nat 6s kill b\nat 8s kill a\nend 9s"
     assert "a deleted them" in violation(run(text, (7, deletes("a"))))
 

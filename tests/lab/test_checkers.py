@@ -148,7 +148,7 @@ class _Refusing:
     [
         "config b: loglevel notice",
         "config b: loglevel nothing",
-        # A script excuses errors of its own commands only.
+        # A script justifies errors of its own commands only.
         """at 3s a: EVAL "redis.set_repl(redis.REPL_NONE) redis.call('DEL', 'odd')" 0""",
     ],
 )

@@ -71,11 +71,11 @@ def test_a_full_disk_makes_the_child_fail(parent: Parent) -> None:
 
 
 def test_a_killed_child_writes_nothing(parent: Parent) -> None:
-    for signal, excused in ((9, False), (10, True)):
+    for signal, was_killed in ((9, False), (10, True)):
         parent.children.start("title", parent.job)
         parent.children.end(signal)
         parent.run_s(1)
-        assert parent.children.poll() == ChildEnd(0, signal, excused)
+        assert parent.children.poll() == ChildEnd(0, signal, was_killed)
         assert parent.disk.files() == {}
 
 

@@ -53,7 +53,7 @@ class _Sink:
         return lambda *args: None
 
 
-def test_a_crash_does_not_excuse_a_primary_that_had_stopped_replicating() -> None:
+def test_a_crash_does_not_justify_a_primary_that_had_stopped_replicating() -> None:
     text = GROUP + "at 5s kill a\nend 8s"
     assert causes(run(text)) <= {Cause.NOT_REPLICATED}
     assert "has been healthy" in violation(run(text, (2, stops_replicating("a"))))
@@ -69,7 +69,7 @@ def test_a_crash_does_not_excuse_a_primary_that_had_stopped_replicating() -> Non
         "network loss 0.001%",
     ],
 )
-def test_an_unrelated_fault_does_not_excuse_replacing_a_healthy_primary(old_fault: str) -> None:
+def test_an_unrelated_fault_does_not_justify_replacing_a_healthy_primary(old_fault: str) -> None:
     text = GROUP.replace("until 5s", "until 9s") + f"{old_fault}\nend 10s"
     outcome = run(
         text,
@@ -79,7 +79,7 @@ def test_an_unrelated_fault_does_not_excuse_replacing_a_healthy_primary(old_faul
     assert "although a was healthy" in violation(outcome)
 
 
-def test_a_failover_aborted_long_ago_excuses_nothing() -> None:
+def test_a_failover_aborted_long_ago_justifies_nothing() -> None:
     text = PAIR + "at 1s pause b\nat 1200ms a: FAILOVER\nat 1300ms a: FAILOVER ABORT\n"
     text += "at 1400ms resume b\nend 9s"
     outcome = run(text, (4, follows("b", None)), (6, unobserved("a", "REPLICAOF", "b", "6379")))
@@ -124,7 +124,7 @@ at 5500ms delay a1 -> a2 2s\nat 6100ms power-off a1\nat 6100ms cut a1 a2\n{mask}
     assert "although a3 had them" in violation(run(text, (6, rank_last)))
 
 
-def test_a_restart_of_the_target_does_not_excuse_a_key_that_was_never_sent() -> None:
+def test_a_restart_of_the_target_does_not_justify_a_key_that_was_never_sent() -> None:
     text = CLUSTER + "config *: appendonly yes\nat 4s reshard 0 to b1 steps 2\n"
     text += "at 4500ms restart b1\nend 7s"
     assert not causes(run(text))

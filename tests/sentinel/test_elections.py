@@ -171,8 +171,8 @@ def test_an_endless_script_is_killed() -> None:
     assert world.run(2500, lambda: ["SCRIPT", "KILL"] in seen)
 
 
-@pytest.mark.parametrize("trouble", ["order lost", "restart"])
-def test_a_promotion_that_did_not_happen_is_not_waited_for(trouble: str) -> None:
+@pytest.mark.parametrize("fault", ["order lost", "restart"])
+def test_a_promotion_that_did_not_happen_is_not_waited_for(fault: str) -> None:
     world = ready()
     old, best, other = world.data
     best.priority = 1
@@ -181,12 +181,12 @@ def test_a_promotion_that_did_not_happen_is_not_waited_for(trouble: str) -> None
     run_id = best.run_id
     world.kill(best)
     world.start(best)
-    if trouble == "restart":
+    if fault == "restart":
         best.primary = None  # its configuration file makes it a primary
     else:
         best.run_id = run_id
     assert world.run(300, world.has_converged)
-    assert world.primary() is (other if trouble == "restart" else best)
+    assert world.primary() is (other if fault == "restart" else best)
 
 
 @pytest.mark.slow

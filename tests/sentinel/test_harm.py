@@ -1,4 +1,4 @@
-"""The search for harm finds an extension that loses keys, and excuses one that is only faster."""
+"""The search for harm finds an extension that loses keys, and accepts one that is only faster."""
 
 from __future__ import annotations
 
@@ -43,11 +43,13 @@ def test_the_promotion_of_a_detached_replica_is_found(monkeypatch: pytest.Monkey
     assert harm.harmed_keys(harm.draw("sentinel", 59)) == {5000, 5500, 6000, 6500}
 
 
-def test_a_failover_that_redis_makes_a_second_later_is_excused() -> None:
-    case, excuses = verdict = harm.judge(harm.draw("sentinel", 46))
-    (excuse,) = excuses.values()
-    assert excuse is not None
-    assert sum(one != other for one, other in zip(case.faults, excuse.faults, strict=True)) == 1
+def test_a_failover_that_redis_makes_a_second_later_is_explained() -> None:
+    case, explanations = verdict = harm.judge(harm.draw("sentinel", 46))
+    (explanation,) = explanations.values()
+    assert explanation is not None
+    assert (
+        sum(one != other for one, other in zip(case.faults, explanation.faults, strict=True)) == 1
+    )
     assert "'none' loses them too with 'pause a'" in "\n".join(
         harm.describe(verdict, shows_runs=False)
     )

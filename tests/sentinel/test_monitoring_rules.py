@@ -177,7 +177,7 @@ def test_healthy_servers_are_sent_info_at_the_usual_period(rig: Rig) -> None:
 
 
 @pytest.mark.parametrize(
-    "cause_trouble",
+    "cause_fault",
     [
         pytest.param(Rig.fail_primary, id="outage"),
         pytest.param(Rig.stand, id="failover"),
@@ -187,10 +187,10 @@ def test_healthy_servers_are_sent_info_at_the_usual_period(rig: Rig) -> None:
         ),
     ],
 )
-def test_replicas_are_sent_info_every_second_in_trouble(
-    rig: Rig, cause_trouble: Callable[[Rig], None]
+def test_replicas_are_sent_info_every_second_after_a_fault(
+    rig: Rig, cause_fault: Callable[[Rig], None]
 ) -> None:
-    cause_trouble(rig)
+    cause_fault(rig)
     assert info_period_ms(rig, rig.primary) == INFO_PERIOD_MS
     assert info_period_ms(rig, rig.replica1) == 1000
 

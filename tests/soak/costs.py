@@ -202,7 +202,7 @@ def _compare(ours: Side, real: Side, number: int, what: Input) -> Finding:
             min(ours_s, ours.run(what).blocked_s),
             max(real_s, real.run(what).blocked_s),
         )
-    # A Redis that fails does not excuse a failure here.
+    # A Redis that fails does not justify a failure here.
     real_s = 0 if ours_s == _TIMEOUT_S else real_s
     return Finding(
         ours_s, real_s, ours.scale.limit_s(real_s), number, str(what), what.label, is_executed

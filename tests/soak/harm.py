@@ -9,10 +9,10 @@ most Sentinels or nodes name. Every fault is repaired, and the group gets time t
 *harmed* if both runs acknowledged it, and only the run with ``none`` still has it.
 
 An extension changes when things happen, so it can be unlucky where Redis is lucky: a partition
-heals just before Redis would have failed over. Therefore a series of harmed keys is *excused* if
+heals just before Redis would have failed over. Therefore a series of harmed keys is *explained* if
 one fault can be moved in time so that ``none`` acknowledges and loses the whole series too. There
-is no other exception. The exit status is 1 if a series has no excuse. An excuse for each key would
-be too weak: two long moves can together excuse the promotion of a replica that Redis bars.
+is no other exception. The exit status is 1 if a series has no explanation. One for each key would
+be too weak: two long moves can together explain the promotion of a replica that Redis bars.
 """
 
 from __future__ import annotations
@@ -226,16 +226,16 @@ def _has_converged(simulation: Simulation, case: Case) -> bool:
 
 
 class Verdict(NamedTuple):
-    """For each series of keys that only the extensions lose: the case that excuses it, or None."""
+    """For each series of keys that only the extensions lose: the case that explains it, or None."""
 
     case: Case
-    excuses: dict[frozenset[int], Case | None]
+    explanations: dict[frozenset[int], Case | None]
 
     @property
     def name(self) -> str:
-        if not self.excuses:
+        if not self.explanations:
             return "without a difference"
-        return "excused" if all(self.excuses.values()) else "HARMED"
+        return "explained" if all(self.explanations.values()) else "HARMED"
 
 
 def harmed_keys(case: Case) -> frozenset[int]:
@@ -247,14 +247,16 @@ def harmed_keys(case: Case) -> frozenset[int]:
 
 
 def judge(case: Case) -> Verdict:
-    """Compare the runs with and without extensions, and look for an excuse if they differ."""
-    excuses: dict[frozenset[int], Case | None] = dict.fromkeys(_series(harmed_keys(case)))
+    """Compare the runs with and without extensions, and look for an explanation if they differ."""
+    explanations: dict[frozenset[int], Case | None] = dict.fromkeys(_series(harmed_keys(case)))
     for moved in _moves(case):
-        if all(excuses.values()):
+        if all(explanations.values()):
             break
         lost = run(moved, "none").lost
-        excuses |= {keys: moved for keys, found in excuses.items() if not found and keys <= lost}
-    return Verdict(case, excuses)
+        explanations |= {
+            keys: moved for keys, found in explanations.items() if not found and keys <= lost
+        }
+    return Verdict(case, explanations)
 
 
 def _series(keys: frozenset[int]) -> Iterator[frozenset[int]]:
@@ -282,18 +284,20 @@ def _judge_seed(kind: str, seed: int) -> Verdict:
 
 def describe(verdict: Verdict, shows_runs: bool) -> Iterator[str]:
     """Yield the lines that report a difference."""
-    case, excuses = verdict
+    case, explanations = verdict
     yield f"seed {case.seed}: {verdict.name}"
     yield from (f"  {fault}" for fault in case.faults)
-    for keys, excuse in excuses.items():
+    for keys, explanation in explanations.items():
         period = f"from {min(keys) / 1000:g} s to {max(keys) / 1000:g} s"
-        moved = [each for each in excuse.faults if each not in case.faults] if excuse else []
-        ending = f"'none' loses them too with {moved[0]}" if moved else "no excuse was found"
+        moved = (
+            [each for each in explanation.faults if each not in case.faults] if explanation else []
+        )
+        ending = f"'none' loses them too with {moved[0]}" if moved else "no explanation was found"
         yield f"  only 'all' loses the {len(keys)} keys {period}; {ending}"
     if shows_runs:
         yield f"\n# The run that loses them, with --seed {case.seed}\n{case.scenario('all')}"
-        for excuse in filter(None, excuses.values()):
-            yield f"# An excuse\n{excuse.scenario('none')}"
+        for explanation in filter(None, explanations.values()):
+            yield f"# An explanation\n{explanation.scenario('none')}"
 
 
 def main() -> int:
@@ -310,7 +314,7 @@ def main() -> int:
     seeds = range(first, last + 1)
     for verdict in map_seeds(partial(_judge_seed, options.kind), seeds, options.jobs):
         counts[verdict.name] += 1
-        if verdict.excuses:
+        if verdict.explanations:
             print(*describe(verdict, options.show), sep="\n", flush=True)
     print(f"{len(seeds)} seeds:", ", ".join(f"{n} {name}" for name, n in counts.most_common()))
     return int("HARMED" in counts)

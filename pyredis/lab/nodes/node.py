@@ -254,7 +254,7 @@ class SimNode:
         """The disk with the file in which the server keeps its votes."""
         return self.files.disk
 
-    def fill_disk(self, is_full: bool) -> None:
+    def fill_disk(self, *, is_full: bool) -> None:
         """Make writes fail with ENOSPC or, if ``is_full`` is false, succeed again."""
         self.disk.room_bytes = self.files.disk.room_bytes = 0 if is_full else None
 

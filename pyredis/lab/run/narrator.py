@@ -154,12 +154,12 @@ class Narrator:
 
 def stream_state(node: DataNode) -> State:
     """Return a data node's position in its replication stream, and where that stream forked."""
-    history = node.replication.history
-    fork = [history.replid2[:ID_DIGITS], history.second_offset - 1]
+    stream = node.replication.history
+    fork = [stream.replid2[:ID_DIGITS], stream.second_offset - 1]
     return {
-        "offset": history.offset,
-        "replid": history.replid[:ID_DIGITS],
-        "fork": fork if history.second_offset > 0 else None,
+        "offset": stream.offset,
+        "replid": stream.replid[:ID_DIGITS],
+        "fork": fork if stream.second_offset > 0 else None,
     }
 
 

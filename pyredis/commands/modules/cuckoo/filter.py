@@ -132,20 +132,20 @@ class CuckooFilter(Filter):
         table = self.tables[-1]
         size = self.bucket_size
         start = bucket * size % len(table)
-        trail: list[int] = []
+        swapped: list[int] = []
         for move in range(moves_max):
             at = start + move % size
-            trail.append(at)
+            swapped.append(at)
             fingerprint, table[at] = table[at], fingerprint
             bucket = _other(bucket, fingerprint)
             start = bucket * size % len(table)
             free = table.find(_EMPTY, start, start + size)
             if free >= 0:
                 table[free] = fingerprint
-                return True, len(trail)
-        for at in reversed(trail):
+                return True, len(swapped)
+        for at in reversed(swapped):
             fingerprint, table[at] = table[at], fingerprint
-        return False, len(trail)
+        return False, len(swapped)
 
     def compact(self, *, is_thorough: bool) -> None:
         """Move fingerprints to older tables, and drop the newest table as long as it empties.
