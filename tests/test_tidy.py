@@ -18,6 +18,7 @@ from pyredis.protocol.specs.families import FAMILIES
 from pyredis.tools.cli import COMMANDS
 from pyredis.tools.lab import _MODULES as LAB_MODULES
 from tests import layers
+from tests.compressed import compressions
 from tests.support import ROOT
 
 PACKAGES = [ROOT / name for name in ("pyredis", "sentinel", "cluster")]
@@ -168,6 +169,8 @@ def broken_rules(name: str, text: str) -> Iterator[str]:
         yield f"a module may have {MAX_MODULE_LINES} lines"
     if different := long_functions(tree) ^ LONG_FUNCTIONS.get(name, set()):
         yield f"only LONG_FUNCTIONS have over {MAX_FUNCTION_LINES} lines: {sorted(different)}"
+    for line, what in compressions(tree):
+        yield f"line {line} is compressed: {what}"
     if top_level & {"sentinel", "cluster"}:
         yield "sentinel and cluster are imported from pyredis"
     if not name.startswith(PLATFORM_SPECIFIC) and (used := platform_dependencies(tree)):
@@ -187,6 +190,11 @@ def broken_rules(name: str, text: str) -> Iterator[str]:
     [
         ("\n" * MAX_MODULE_LINES, "a module may have"),
         ("def f():\n" + " pass\n" * MAX_FUNCTION_LINES, "only LONG_FUNCTIONS"),
+        ("a, b = b, a\na, b, c = 1, 2, 3", "line 3 is compressed"),
+        ("f(*(a, b), *rest)", "unpacked at once"),
+        ("[a] * bool(a), [a] * count", "multiplication by a condition"),
+        ("[a][: b is c]", "bounded by a condition"),
+        ("(a, b)[self.is_up]", "indexed by a condition"),
         ("import sentinel.rules", "imported from pyredis"),
         ("import fcntl", "use pyredis.base.system"),
         ("import socket", "the core imports"),

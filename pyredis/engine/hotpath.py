@@ -44,7 +44,7 @@ INPUT_MAX_BYTES: Final = 400_000
 _RETRY_BYTES: Final = 4096
 
 
-def serve(
+def serve(  # noqa: C901
     engine: Engine,
     inputs: Iterable[tuple[Session, bytes]],
     failed: Callable[[Session], None],

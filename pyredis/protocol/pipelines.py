@@ -45,7 +45,7 @@ def parse(data: bytes) -> tuple[Requests, bytes]:
     return parse_short(data)
 
 
-def parse_short(data: bytes) -> tuple[Requests, bytes]:
+def parse_short(data: bytes) -> tuple[Requests, bytes]:  # noqa: C901
     """Do what ``parse`` does, without looking for long values first."""
     lines = data.split(CRLF)
     count = len(lines)

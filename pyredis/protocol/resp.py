@@ -217,7 +217,7 @@ def encode(value: Reply, *, resp3: bool = False) -> bytes:
     return b"".join(out)
 
 
-def encode_into(out: list[bytes], value: Any, resp3: bool) -> None:
+def encode_into(out: list[bytes], value: Any, resp3: bool) -> None:  # noqa: C901
     """Append the RESP encoding of ``value`` to ``out``, as one or more chunks.
 
     There is one branch for each row of the table in the module docstring, the common ones first.

@@ -63,7 +63,7 @@ class Calls:
             return lambda *args: self._checked_call((name, *args))
         return self.inline_call(name, entry)
 
-    def inline_call(self, name: bytes, entry: Entry) -> Callable[..., Any]:
+    def inline_call(self, name: bytes, entry: Entry) -> Callable[..., Any]:  # noqa: C901
         """Return the function of an ordinary command, which is propagated as ``name``.
 
         It is a closure, because those variables are the fastest to look up.
@@ -79,7 +79,7 @@ class Calls:
         args_min, args_max = entry.arity_min - 1, entry.arity_max - 1
         may_write = bool(_WRITING & entry.spec.flags)
 
-        def call(*args: Any) -> Any:
+        def call(*args: Any) -> Any:  # noqa: C901
             try:
                 if not (scripting.fast_calls and args_min <= len(args) <= args_max):
                     return self._checked_call((name, *args))

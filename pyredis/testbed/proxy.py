@@ -37,7 +37,7 @@ class Proxy:
         self.port = port
         self._network = network
         self._listener = socket.create_server((host.address, port))
-        self._listener.setblocking(False)
+        self._listener.setblocking(False)  # noqa: FBT003
         self.limit(self._listener)
         network.loop.add_reader(self._listener, self._accept)
 
@@ -78,7 +78,7 @@ class ProxyLink:
         self._network = network
         self._sockets = downstream, socket.socket()
         for sock in self._sockets:
-            sock.setblocking(False)
+            sock.setblocking(False)  # noqa: FBT003
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._task = network.loop.create_task(self._serve(proxy, address))
         self._task.add_done_callback(self._close)

@@ -78,7 +78,7 @@ class Listener:
         self._alarm = Socket(type=_socket.SOCK_DGRAM)  # it sends to itself, to end a ``select``
         self._alarm.bind((HOST, 0))
         self._alarm.connect(self._alarm.getsockname())
-        self._alarm.setblocking(False)
+        self._alarm.setblocking(False)  # noqa: FBT003
         self._selector.register(self._alarm, selectors.EVENT_READ)
         self._wakes_ms = 0  # the monotonic time at which ``select`` times out; 0 while awake
         self._stopped = False
@@ -242,7 +242,7 @@ class Port:
             with contextlib.suppress(FileNotFoundError):  # the server is being closed
                 chmod(self._address, permissions)
         if mode == "accept":
-            self._sock.setblocking(False)
+            self._sock.setblocking(False)  # noqa: FBT003
             self._sock.listen(_BACKLOG)
             self._listener.watch(self._sock, selectors.EVENT_READ, self)
         elif mode == "ignore":
@@ -262,7 +262,7 @@ class Port:
         for _ in range(_FILLERS):
             filler = Socket(self._sock.family)
             self._fillers.append(filler)
-            filler.setblocking(False)
+            filler.setblocking(False)  # noqa: FBT003
             filler.connect_ex(self._address)
 
     def close(self) -> None:
@@ -300,7 +300,7 @@ class Port:
             return
         sock = Socket(fileno=descriptor)
         try:
-            sock.setblocking(False)
+            sock.setblocking(False)  # noqa: FBT003
             if self._is_unix:
                 address = Address(f"{self.name}:0", f"{self.name}:0", sock.fileno(), unix=True)
             else:
@@ -463,7 +463,7 @@ class _Link:
         listener.links.add(self)
         try:
             self._sock = _tcp_socket(request.host)
-            self._sock.setblocking(False)
+            self._sock.setblocking(False)  # noqa: FBT003
             self._sock.setsockopt(_socket.IPPROTO_TCP, _socket.TCP_NODELAY, 1)
             with contextlib.suppress(BlockingIOError):
                 self._sock.connect((request.host, request.port))

@@ -57,7 +57,7 @@ def describe(member: Member, group: str, primary: Member) -> str:
     return f"{member.role.value} {member.name} {member.host} {member.port} @ {tail}"
 
 
-def notification(event: GroupEvent, primary: Member, old_primary: Member) -> Notification | None:
+def notification(event: GroupEvent, primary: Member, old_primary: Member) -> Notification | None:  # noqa: C901
     """Return Redis' notification for an event, or None if it has none.
 
     ``old_primary`` is the one that a failover in progress replaces, which Redis' notifications

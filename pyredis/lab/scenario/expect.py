@@ -48,7 +48,7 @@ class RunQueries(groups.GroupQueries, Protocol):
 NOTHING_ACKED: Final = "no write was acknowledged, so none could be lost"
 
 
-def check_condition(condition: conditions.Condition, run: RunQueries) -> str:
+def check_condition(condition: conditions.Condition, run: RunQueries) -> str:  # noqa: C901
     """Evaluate a condition. Return "" if it holds, and the reason otherwise.
 
     The other ``_check`` functions of this module report their results in the same way.

@@ -238,7 +238,7 @@ class Reader:
             if len(self._run) != held + self._filled:
                 self._find_duplicate(source.data, start, held)
 
-    def _fill_run(self, source: Source) -> None:
+    def _fill_run(self, source: Source) -> None:  # noqa: C901
         """Read consecutive keys in a tight loop, and store how many were read in ``_filled``.
 
         This is ``_record`` for the usual keys, with the lengths and strings of ``Source``

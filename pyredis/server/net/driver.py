@@ -324,7 +324,7 @@ class Link:
     def _begin(self, sock: socket.socket, address: Any) -> None:
         """Start a non-blocking connect on ``sock``. Raises OSError."""
         self._sock = sock
-        sock.setblocking(False)
+        sock.setblocking(False)  # noqa: FBT003
         if source := self._driver.config.bind_source_addr:
             sock.bind((source, 0))
         try:
@@ -339,7 +339,7 @@ class Link:
         """Adopt the accepted socket of an inbound link."""
         self._sock = sock
         self.fd = sock.fileno()
-        sock.setblocking(False)
+        sock.setblocking(False)  # noqa: FBT003
         self._driver.watch(self)
         try:
             self._connected()

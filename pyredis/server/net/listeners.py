@@ -55,7 +55,7 @@ def _bind(host: str, port: int, backlog: int, mark: int) -> socket.socket:
             sockets.set_mark(sock, mark)
         sock.bind(address)
         sock.listen(backlog)
-        sock.setblocking(False)
+        sock.setblocking(False)  # noqa: FBT003
     except BaseException:
         sock.close()
         raise
@@ -110,7 +110,7 @@ def listen_unix(path: str, permissions: int, backlog: int, group: str = "") -> L
 
             shutil.chown(path, group=group)
         sock.listen(backlog)
-        sock.setblocking(False)
+        sock.setblocking(False)  # noqa: FBT003
     except LookupError as error:
         sock.close()
         raise ListenError(f"Failed opening Unix socket: {error}") from error

@@ -256,7 +256,7 @@ class Server:
                     self._log_again_s = self.loop.time() + LOG_AGAIN_S
                     self.log("warning", f"Accepting client connection: {error.strerror}")
                 return
-            sock.setblocking(False)
+            sock.setblocking(False)  # noqa: FBT003
             self._add_client(sock, peer, listener)
 
     def _add_client(self, sock: socket.socket, peer: object, listener: Listener) -> None:

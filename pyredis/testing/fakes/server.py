@@ -198,7 +198,7 @@ class TcpFakeServer(socketserver.TCPServer):
     def __init__(
         self,
         server_address: tuple[str, int],
-        bind_and_activate: bool = True,
+        bind_and_activate: bool = True,  # noqa: FBT002
         server_type: str = "redis",
         server_version: Version = None,
     ) -> None:

@@ -26,7 +26,7 @@ class Wire:
 
     def __init__(self, sock: socket) -> None:
         self.sock = sock
-        sock.setblocking(True)
+        sock.setblocking(True)  # noqa: FBT003
         sock.setsockopt(IPPROTO_TCP, TCP_NODELAY, 1)
 
     def send(self, value: Any) -> None:
