@@ -145,7 +145,7 @@ class Copies:
         # But a cluster node deletes the keys of slots that have moved away as the new primary.
         may_delete_moved_keys = is_promoted and self._model.moves_keys
         deleted_after_promotion = []
-        for client in filter(copy.memory.has_changed, self._clients.values()):
+        for client in copy.memory.changed(self._clients.values()):
             if may_delete_moved_keys and client.ledger not in node.engine.ks.dbs[0].data:
                 deleted_after_promotion.append(client)
             else:

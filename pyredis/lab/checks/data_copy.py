@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -36,10 +37,10 @@ class WritesInMemory:
         self._node = node
         self._ledgers: dict[bytes, object] = {}  # by key: the values that ``held`` was read from
 
-    def has_changed(self, client: SimClient) -> bool:
-        """Return whether a client's ledger has changed since the last ``read``."""
-        value: object = self._node.engine.ks.dbs[0].data.get(client.ledger)
-        return value != self._ledgers.get(client.ledger)
+    def changed(self, clients: Iterable[SimClient]) -> list[SimClient]:
+        """Return the clients whose ledgers have changed since their last ``read``."""
+        data = self._node.engine.ks.dbs[0].data
+        return [each for each in clients if data.get(each.ledger) != self._ledgers.get(each.ledger)]
 
     def read(self, client: SimClient) -> Change:
         """Read a client's ledger from the server, and return the change since the last reading."""
