@@ -44,7 +44,7 @@ class Node:
         """Build the common components around ``engine``, which no other node may share."""
         self.engine = engine
         self.acl = Acl(engine.table, engine.config)
-        self.guard = AclEnforcer(engine, self.acl)
+        self.enforcer = AclEnforcer(engine, self.acl)
         self.shutdown = Shutdown(self)
         self.metrics = Metrics(self)
         self.sections: Mapping[str, Section] = COMMON_SECTIONS  # of INFO
@@ -129,7 +129,7 @@ class DataNode(Node):
             engine, self.child, lambda: self.scripting.libraries, self.memory.used_bytes
         )
         self.aof = self.saver.aof
-        self.scripting = Scripting(engine, self.guard, self.saver, self.evictor)
+        self.scripting = Scripting(engine, self.enforcer, self.saver, self.evictor)
         self.sampler = CompatibilitySampler(engine, self.scripting)
         self.replication = Replication(engine, self.saver)
         self.link_users.append(self.replication)

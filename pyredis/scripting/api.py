@@ -105,7 +105,7 @@ class _ServerApi:
         if not entry.arity_min <= len(argv) <= entry.arity_max:
             return None, b"ERR Wrong number of args for redis.acl_check_cmd()"
         run = self._scripting.run
-        return run is None or self._scripting.guard.would_allow(run.caller, entry, argv)
+        return run is None or self._scripting.enforcer.would_allow(run.caller, entry, argv)
 
     def register(self, name: bytes, callback: Any, description: Any, flags: bytes) -> bytes | None:
         """Register a function. Each flag ends with a newline. Return an error text, or None."""

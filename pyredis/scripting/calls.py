@@ -189,7 +189,7 @@ class Calls:
         run = self._scripting.run
         assert run is not None
         if self._session.restricted:
-            refusal = self._scripting.guard.refusal_in_script(run.caller, entry, argv)
+            refusal = self._scripting.enforcer.refusal_in_script(run.caller, entry, argv)
             if refusal is not None:
                 return refusal
         if run.read_only and _WRITING & entry.spec.flags:

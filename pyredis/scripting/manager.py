@@ -98,9 +98,11 @@ class ScriptSession(Session):
 class Scripting:
     """The scripting state of one engine: script cache, function libraries and running script."""
 
-    def __init__(self, engine: Engine, guard: AclEnforcer, saver: Saver, evictor: Evictor) -> None:
+    def __init__(
+        self, engine: Engine, enforcer: AclEnforcer, saver: Saver, evictor: Evictor
+    ) -> None:
         self.engine = engine
-        self.guard = guard
+        self.enforcer = enforcer
         self._saver = saver
         self._evictor = evictor
         self.scripts: dict[bytes, CachedScript] = {}

@@ -116,7 +116,7 @@ def build_node(kind: NodeKind[N], config: Config, ports: Ports) -> N:
         engine.random_bytes = ports.random_bytes
     node = kind.assemble(engine, ports)
     try:
-        node.guard.start(ports.files)
+        node.enforcer.start(ports.files)
     except AclError as error:
         raise StartError(str(error)) from error
     return node

@@ -65,7 +65,7 @@ def acl_setuser(ctx: NodeContext, name: bytes, *rules: bytes) -> Reply:
         user = ctx.node.acl.changed_user(name, rules)
     except AclError as error:
         raise _error(error) from error
-    ctx.node.guard.install([user])
+    ctx.node.enforcer.install([user])
     return OK
 
 
@@ -83,7 +83,7 @@ def acl_deluser(ctx: NodeContext, *names: bytes) -> Reply:
     """Deletes users and closes their connections; returns the number of users deleted."""
     if DEFAULT in names:
         raise Error("ERR The 'default' user cannot be removed")
-    return ctx.node.guard.remove(names)
+    return ctx.node.enforcer.remove(names)
 
 
 @command(
@@ -236,7 +236,7 @@ def acl_log(ctx: NodeContext, *option: bytes) -> Reply:
     """Returns recent denials and authentication failures, newest first, or clears the log."""
     if len(option) > 1:
         subcommand_error(ctx)
-    log = ctx.node.guard.log
+    log = ctx.node.enforcer.log
     if option and option[0].upper() == b"RESET":
         log.clear()
         return OK
@@ -272,7 +272,7 @@ def _log_entry(ctx: Context, entry: AclLogEntry) -> dict[bytes, Reply]:
 def acl_load(ctx: NodeContext) -> Reply:
     """Reloads the users from the ACL file. If the file has an error, nothing is changed."""
     try:
-        ctx.node.guard.load()
+        ctx.node.enforcer.load()
     except AclError as error:
         raise _error(error) from error
     return OK
@@ -289,7 +289,7 @@ def acl_load(ctx: NodeContext) -> Reply:
 def acl_save(ctx: NodeContext) -> Reply:
     """Writes the users to the ACL file."""
     try:
-        ctx.node.guard.save()
+        ctx.node.enforcer.save()
     except AclError as error:
         raise _error(error) from error
     return OK

@@ -91,7 +91,7 @@ def auth(ctx: NodeContext, *credentials: bytes) -> Reply:
         if ctx.node.acl.default.nopass:
             raise Error(_NO_PASSWORD)
         credentials = (DEFAULT, *credentials)
-    if not ctx.node.guard.login(ctx.session, "AUTH", *credentials):
+    if not ctx.node.enforcer.login(ctx.session, "AUTH", *credentials):
         raise Error(_WRONG_PASSWORD)
     return OK
 
@@ -135,7 +135,7 @@ def hello(ctx: NodeContext, protover: bytes | None = None, *options: bytes) -> R
         else:
             shown = options[at].decode("utf-8", "surrogateescape")
             raise Error(f"ERR Syntax error in HELLO option '{shown}'")
-    if user and not ctx.node.guard.login(session, "HELLO", *user):
+    if user and not ctx.node.enforcer.login(session, "HELLO", *user):
         raise Error(_WRONG_PASSWORD)
     if not session.authenticated:
         raise Error(_HELLO_FIRST_AUTH)
@@ -215,7 +215,7 @@ def reset(ctx: NodeContext) -> Reply:
     session.db = ctx.db = ctx.ks.dbs[0]
     session.resp3 = False
     session.name = b""
-    ctx.node.guard.reset_session(session)
+    ctx.node.enforcer.reset_session(session)
     if session.reply_mode != REPLY_SKIP:  # CLIENT REPLY SKIP still applies to RESET's reply
         session.reply_mode = REPLY_ON
     session.no_touch = session.no_evict = session.readonly = False

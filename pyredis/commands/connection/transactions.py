@@ -75,7 +75,7 @@ def exec_(ctx: NodeContext) -> Reply:
             if engine.jobs.exit_status is not None:
                 return NO_REPLY  # a queued command has shut down the server
             if session.restricted is not None and (
-                problem := ctx.node.guard.refusal_at_exec(session, entry, argv)
+                problem := ctx.node.enforcer.refusal_at_exec(session, entry, argv)
             ):
                 engine.stats.count_error(problem)
                 encode_into(reply, problem, session.resp3)

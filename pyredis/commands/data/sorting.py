@@ -162,7 +162,7 @@ def _check_permissions(ctx: NodeContext, option: str) -> None:
     if session.restricted:
         entry = engine.table.find(ctx.argv)
         assert entry is not None
-        if not ctx.node.guard.may_read_all_keys(session, entry, ctx.argv):
+        if not ctx.node.enforcer.may_read_all_keys(session, entry, ctx.argv):
             text = f"ERR {option} option of SORT denied due to insufficient ACL permissions."
             raise Error(text)
 

@@ -286,7 +286,7 @@ class Server:
     def _on_certificate(self, session: Session, certificate: Mapping[str, Any]) -> None:
         field = self.config.tls_auth_clients_user
         if field != "off":
-            self.node.guard.login_by_certificate(session, user_names(certificate, field))
+            self.node.enforcer.login_by_certificate(session, user_names(certificate, field))
 
     def _refuse(self, sock: socket.socket, why: bytes) -> None:
         """Reject a new connection with the error ``why`` (empty for TLS, before a handshake)."""

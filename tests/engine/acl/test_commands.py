@@ -241,7 +241,7 @@ def with_file(text: str) -> tuple[EngineClient, MemoryFiles]:
     """Return a client of a server with the given ACL file."""
     client, files = new_client(), MemoryFiles(text.encode())
     client.engine.config.aclfile = "users.acl"
-    client.node.guard.start(files)
+    client.node.enforcer.start(files)
     return client, files
 
 

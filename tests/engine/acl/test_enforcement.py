@@ -308,7 +308,7 @@ def test_scripts_have_the_rights_of_their_caller(client: EngineClient) -> None:
     def check(*argv: bytes) -> bytes:
         entry = engine.table.find(argv)
         assert entry is not None
-        problem = client.node.guard.refusal_in_script(session, entry, list(argv))
+        problem = client.node.enforcer.refusal_in_script(session, entry, list(argv))
         return b"" if problem is None else problem.text
 
     assert check(b"GET", b"a") == b""
@@ -320,7 +320,7 @@ def test_scripts_have_the_rights_of_their_caller(client: EngineClient) -> None:
     assert check(b"PUBLISH", b"c", b"x").endswith(b"No permissions to access a channel")
     assert logged(client) == b"channel lua c"
     assert (
-        client.node.guard.refusal_in_script(
+        client.node.enforcer.refusal_in_script(
             client.session, engine.table.entries["DEL"], [b"DEL", b"a"]
         )
         is None
@@ -346,11 +346,11 @@ def test_aclfile_and_user_directives_are_mutually_exclusive() -> None:
     node = new_client().node
     engine = node.engine
     engine.config.users.append(("joe", "on"))
-    node.guard.start(MemoryFiles(b""))
+    node.enforcer.start(MemoryFiles(b""))
     assert node.acl.names() == [b"default", b"joe"]
     engine.config.aclfile = "users.acl"
     with pytest.raises(AclError, match="'user' and 'aclfile' cannot be combined"):
-        node.guard.start(MemoryFiles(b""))
+        node.enforcer.start(MemoryFiles(b""))
 
 
 @pytest.mark.slow

@@ -169,7 +169,7 @@ def ts_info(ctx: Context, key: bytes, *words: bytes) -> Reply:
 def _readable(ctx: NodeContext, keys: list[bytes]) -> list[bytes]:
     entry = ctx.engine.table.find(ctx.argv)
     assert entry is not None
-    return ctx.node.guard.readable_keys(ctx.session, entry, ctx.argv, keys)
+    return ctx.node.enforcer.readable_keys(ctx.session, entry, ctx.argv, keys)
 
 
 def _select(ctx: NodeContext, options: Options) -> dict[bytes, Series]:
