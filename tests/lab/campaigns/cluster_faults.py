@@ -44,7 +44,9 @@ class ClusterFaults(FaultGenerator):
 
     def lose_permanently(self, time_us: int) -> Iterator[Step]:
         """Kill or power off a primary until the final repairs."""
-        yield Step(time_us, self.crash(self.one_of(*self.shards)[0]))
+        crash = self.one_of(Kill, PowerOff)
+        primary = self.one_of(*self.shards)[0]
+        yield Step(time_us, crash(primary))
 
     def lose_several(self, time_us: int) -> Iterator[Step]:
         """Kill several nodes at once: primaries, or a shard whose replicas return first."""
