@@ -122,6 +122,7 @@ def update_identities(group: Group, now_ms: int) -> int:
     """Apply what lookups and probes have shown about the members. Return the next deadline."""
     if group.names_version != group.shared.names.version:
         group.names_version = group.shared.names.version
+        identity.release_addresses(group, now_ms)
         identity.merge(group)
         identity.discover(group, now_ms)
         deferred, group.deferred = group.deferred, {}

@@ -126,6 +126,13 @@ class Group:
         found = (node for node in self.replicas.values() if node.is_at(host, port))
         return self.replicas.get(node_name(host, port)) or next(found, None)
 
+    def is_primary_at(self, host: str, port: int) -> bool:
+        """Return whether an address means the primary.
+
+        The name of a replica never does, even if an outdated lookup gives both one IP address.
+        """
+        return node_name(host, port) not in self.replicas and self.primary.is_at(host, port)
+
     @property
     def followed_primary(self) -> MonitoredNode | None:
         """The replica that our primary now follows, if it reports the primary role; else None."""
@@ -293,6 +300,7 @@ class Group:
         node.report = new
         node.info = text
         node.info_ms = now_ms
+        node.info_ip = node.link.ip
         if new.is_primary != old.is_primary:
             node.role_since_ms = node.follows_since_ms = now_ms
             node.promoted_ms = seen_ms if new.is_primary and not node.awaits_demotion else None

@@ -15,13 +15,17 @@ Duplicates are prevented where possible and merged otherwise:
   leads to this Sentinel itself is removed. One that leads to a different Sentinel stays
   disconnected and counts as a voter, until a hello message corrects it.
 
+Two servers can also look like one, if one has restarted at the other's last known address. So an
+entry whose name is gone gives that address up (``release_addresses``), and its run ID counts only
+while its name leads to the server that reported it (``Instance.has_moved``).
+
 Redis identifies data nodes by address only. While each server has one address, nothing here changes
 what the rules do.
 """
 
 from collections.abc import Callable
 from functools import partial
-from itertools import combinations
+from itertools import combinations, permutations
 from typing import Final
 
 from pyredis.base.timers import NEVER
@@ -68,6 +72,7 @@ def on_info(group: Group, now_ms: int, node: MonitoredNode) -> None:
     is_stray = histories.follows_external(group, node) and histories.shares_history(group, node)
     if is_stray and node is not group.primary and not group.primary.is_down:
         probe(group, now_ms, *node.report.primary)
+    release_addresses(group, now_ms)
     merge(group)
 
 
@@ -80,6 +85,21 @@ def discover(group: Group, now_ms: int) -> None:
             group.shared.save_soon()
             group.emit(ReplicaAdded(group.name, group.as_member(replica)))
             group.schedule_rules()
+
+
+def release_addresses(group: Group, now_ms: int) -> None:
+    """Disconnect each entry whose name is gone, if another entry's name leads to its address.
+
+    The last known address bridges a DNS outage. But a container platform gives it to the next
+    server that starts, which would be monitored, and even promoted, under the dead server's name.
+    """
+    names = group.shared.names
+    for node, other in permutations(group.nodes(), 2):
+        if names.has_failed(node.host) and node.port == other.port:
+            is_resolved = not is_ip(other.host) and not names.has_failed(other.host)
+            if is_resolved and node.ip in names.addresses(other.host):
+                names.forget(node.host)
+                node.link.reconnect(now_ms)
 
 
 def merge(group: Group) -> None:

@@ -42,6 +42,7 @@ class Instance:
         self.name = name
         self.link = link
         self.run_id = ""  # of a data node: empty until its first INFO
+        self.info_ip = ""  # of a data node: the address from which its last INFO came
         self.aliases: set[tuple[str, int]] = set()  # other IP addresses with the same run ID
         self.down_since_ms: int | None = None
         self.up_since_ms = now_ms  # when it was added, or last left SDOWN
@@ -89,7 +90,14 @@ class Instance:
         """Return whether both entries refer to one server. Different run IDs rule that out."""
         if self.run_id and other.run_id and self.run_id != other.run_id:
             return False
+        if self.has_moved or other.has_moved:
+            return self.is_at(other.host, other.port)
         return self.is_at(other.host, other.port, other.run_id)
+
+    @property
+    def has_moved(self) -> bool:
+        """Whether its name no longer leads to the sender of its last INFO, and so of ``run_id``."""
+        return bool(self.info_ip) and self.info_ip not in self.link.names.addresses(self.host)
 
 
 class MonitoredNode(Instance):

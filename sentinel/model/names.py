@@ -138,6 +138,10 @@ class Names:
             waiter.schedule_rules()
         lookup.waiters.clear()
 
+    def forget(self, name: str) -> None:
+        """Discard the last known addresses of a name whose lookup has failed."""
+        self._lookups[name.lower()].addresses = ()
+
     def _has_capacity(self, now_ms: int) -> bool:
         if len(self._lookups) >= NAMES_MAX and now_ms - self._evicted_ms >= RETRY_MS:
             self._evicted_ms = now_ms

@@ -51,7 +51,7 @@ def receive(group: Group, now_ms: int, hello: Hello) -> None:
     if group.failover.epoch <= hello.config_epoch:
         # Our own attempt is no newer than this configuration, so its result would be ignored.
         group.abandon(now_ms)
-    if group.primary.is_at(hello.primary_host, hello.primary_port):  # Only the epoch is new.
+    if group.is_primary_at(hello.primary_host, hello.primary_port):  # Only the epoch is new.
         epochs.set_config_epoch(group, hello.config_epoch)
         group.shared.save()
         return

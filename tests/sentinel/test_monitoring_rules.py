@@ -19,6 +19,7 @@ from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, Scri
 from pyredis.sentinel.model.events import ReconfigurationReason, SwitchReason
 from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, PENDING_MAX, REPLY_MAX_BYTES
+from pyredis.sentinel.model.messages import Hello
 from pyredis.sentinel.rules import election, monitoring, node_commands
 from pyredis.sentinel.rules.hello import switch_primary
 from pyredis.sentinel.server import admin
@@ -599,6 +600,54 @@ def test_entries_are_not_merged_by_an_address_that_may_be_out_of_date(rig: Rig) 
     rig.shared.names.resolved(rig.now, "name", [rig.replica1.host])
     scheduler.update_identities(rig.group, rig.now)
     assert rig.events == ["-dup-slave"]
+
+
+def resolve(rig: Rig, name: str, *addresses: str) -> None:
+    rig.shared.names.request(rig.now, name)
+    rig.shared.names.resolved(rig.now, name, addresses)
+
+
+def named_replica(rig: Rig, name: str, ip: str, port: int = 1) -> MonitoredNode:
+    resolve(rig, name, ip)
+    node = rig.group.add_replica(rig.now, name, port)
+    assert node is not None
+    return node
+
+
+@pytest.mark.parametrize(
+    ("port", "is_outage", "is_kept"), [(1, False, False), (2, False, True), (1, True, True)]
+)
+def test_a_name_that_is_gone_gives_up_the_address_of_another_entry(
+    rig: Rig, port: int, is_outage: bool, is_kept: bool
+) -> None:
+    gone = named_replica(rig, "gone", "10.0.0.2")
+    gone.link.maintain(rig.now, NEVER)
+    named_replica(rig, "other", "10.0.0.3", port)
+    resolve(rig, "other", "10.0.0.2")
+    resolve(rig, "gone")
+    if is_outage:
+        resolve(rig, "other")
+    scheduler.update_identities(rig.group, rig.now)
+    assert bool(rig.shared.names.addresses("gone")) == is_kept
+    assert gone.link.commands.is_in_use == is_kept
+
+
+def test_a_run_id_proves_nothing_once_the_name_leads_elsewhere(rig: Rig) -> None:
+    node = named_replica(rig, "name", "10.0.0.2")
+    rig.group.record_info(rig.now, node, rig.replica1.info)
+    assert node.is_same(rig.replica1)
+    resolve(rig, "name", "10.0.0.3")
+    assert not node.is_same(rig.replica1)
+    assert not rig.replica1.is_same(node)
+
+
+def test_a_hello_that_names_a_replica_at_the_address_of_the_primary_is_a_switch(rig: Rig) -> None:
+    node = named_replica(rig, "name", "10.0.0.2", rig.primary.port)
+    resolve(rig, "name", rig.primary.ip)
+    peer = rig.peer1
+    message = Hello(peer.host, peer.port, peer.run_id, 1, rig.group.name, "name", node.port, 1)
+    scheduler.receive_hello(rig.group, rig.now, message)
+    assert rig.group.primary is node
 
 
 def test_a_replica_with_our_data_and_an_unknown_primary_starts_a_probe(rig: Rig) -> None:

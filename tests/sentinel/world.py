@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable
+from functools import partial
 from random import Random
 from typing import Any
 
@@ -296,13 +297,13 @@ class SentinelHost(Server):
         self.set_timer()
 
     def resolve(self, name: str) -> None:
-        world, machine = self.world, self.machine
+        machine = self.machine
 
-        def answer() -> None:
+        def answer(addresses: tuple[str, ...]) -> None:
             if machine is self.machine:
-                self.event(Resolved(name, () if world.lookups_fail else world.names.get(name, ())))
+                self.event(Resolved(name, addresses))
 
-        world.at(world.now_ms + world.lookup_ms, self.when_running, answer)
+        self.world.look_up(name, partial(self.when_running, answer))
 
     def set_timer(self) -> None:
         due_ms = self.machine.deadline()
@@ -422,6 +423,14 @@ class World(Network):
     def find(self, address: tuple[str, int] | None) -> Server | None:
         servers: list[Server] = [*self.data, *self.sentinels]
         return next((server for server in servers if server.is_at(address)), None)
+
+    def look_up(self, name: str, then: Callable[[tuple[str, ...]], None]) -> None:
+        """Pass the addresses of a name to ``then`` when the lookup ends; none if it fails."""
+
+        def answer() -> None:
+            then(() if self.lookups_fail else self.names.get(name, ()))
+
+        self.at(self.now_ms + self.lookup_ms, answer)
 
     def disconnect(self, server: Server, reason: str = "") -> None:
         """Close the connections that a server has accepted."""
