@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import socket
+from ipaddress import IPv4Address
 
 import redis
 
@@ -11,6 +13,7 @@ from compat.deploy.checks import documented, passed, require, run_documented
 from compat.deploy.deployment import Deployment, Inspection, Service, eventually
 from compat.deploy.docker import Container, Project
 from pyredis.protocol.client.blocking import Client
+from pyredis.protocol.client.info import parse_pairs
 
 
 def check_group(inspect: Inspection) -> None:
@@ -27,6 +30,7 @@ def check_group(inspect: Inspection) -> None:
         scenarios.lose_primary_and_volume(group)
         scenarios.stop_primary(group)
         scenarios.restore_group(group)
+        _exchange_addresses(group)
         _isolate_primary(group)
         primary = scenarios.stable_primary(group)
         for proxy in proxies:
@@ -97,6 +101,51 @@ def _kill_first_primary(group: Deployment, sentinel: redis.Sentinel) -> None:
     require(sentinel.master_for("mymaster").get("first") == b"kept", "the first write is kept")
     group.nodes[0].start()
     passed("redis-py can write at once, and again after the kill of the primary")
+
+
+def _address(node: Service) -> IPv4Address:
+    return IPv4Address(socket.gethostbyname(node.host))
+
+
+def _sentinels_reach(group: Deployment, nodes: list[Service]) -> bool:
+    """Return whether each Sentinel sees these nodes as up, and all others as down."""
+    for sentinel in group.sentinels:
+        primary = sentinel.call("SENTINEL", "MASTER", "mymaster")
+        replicas = sentinel.call("SENTINEL", "REPLICAS", "mymaster")
+        entries = map(parse_pairs, [primary, *replicas])
+        reached = {each["ip"] for each in entries if "s_down" not in each["flags"]}
+        if reached != {node.host for node in nodes}:
+            return False
+    return True
+
+
+def _exchange_addresses(group: Deployment) -> None:
+    """Kill all nodes, and start them so that a replica gets the address of the absent primary.
+
+    Docker assigns the lowest free address, so the primary must not have the highest.
+    """
+    primary = scenarios.stable_primary(group)
+    if primary is max(group.nodes, key=_address):
+        primary.stop()  # it hands over to a replica
+        primary.start()
+        primary = scenarios.stable_primary(group)
+    with Client(primary.target) as client:
+        client.call("SET", "addresses", "exchanged")
+        require(client.call("WAITAOF", 1, 2, 20_000) == [1, 2], "all nodes save the write")
+    address = _address(primary)
+    replicas = [node for node in group.nodes if node is not primary]
+    for node in (*replicas, primary):
+        node.kill()
+    eventually(lambda: _sentinels_reach(group, []), "the Sentinels see all nodes as down")
+    for node in replicas:
+        node.start()
+    require(address in map(_address, replicas), "a replica gets the address of the primary")
+    eventually(lambda: _sentinels_reach(group, replicas), "no replica is taken for the primary")
+    primary.start()
+    scenarios.stable_primary(group)
+    for node in group.nodes:
+        require(node.call("GET", "addresses") == b"exchanged", f"{node.host} has the data")
+    passed("the nodes exchange their addresses, and the group has one primary again")
 
 
 def _isolate_primary(group: Deployment) -> None:
