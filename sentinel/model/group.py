@@ -168,7 +168,9 @@ class Group:
         """Return whether a replica follows a server that is known not to be the primary."""
         (host, port) = node.report.primary
         names = self.shared.names
-        awaits_lookup = names.is_pending(host) and not names.addresses(host)
+        # Only the first lookup is awaited: for a name that is gone, one is nearly always pending.
+        is_answered = bool(names.addresses(host)) or names.has_failed(host)
+        awaits_lookup = names.is_pending(host) and not is_answered
         return bool(host) and not awaits_lookup and not self.primary.is_at(host, port)
 
     def may_send_hello(self, now_ms: int, member: Instance) -> bool:

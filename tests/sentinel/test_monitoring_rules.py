@@ -632,6 +632,15 @@ def test_a_name_that_is_gone_gives_up_the_address_of_another_entry(
     assert gone.link.commands.is_in_use == is_kept
 
 
+def test_only_the_first_lookup_delays_the_correction_of_a_replica(rig: Rig) -> None:
+    rig.report(rig.replica1, primary=("gone", 1))
+    rig.shared.names.request(rig.now, "gone")
+    assert not rig.group.follows_another(rig.replica1)
+    resolve(rig, "gone")
+    rig.shared.names.request(rig.now + names.RETRY_MS, "gone")
+    assert rig.group.follows_another(rig.replica1)
+
+
 def test_a_run_id_proves_nothing_once_the_name_leads_elsewhere(rig: Rig) -> None:
     node = named_replica(rig, "name", "10.0.0.2")
     rig.group.record_info(rig.now, node, rig.replica1.info)
