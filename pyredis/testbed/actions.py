@@ -4,7 +4,7 @@ Each family of actions has one ``match`` that ends in ``assert_never``, so mypy 
 has no case. ``lab/run/actions.py`` does the same in the simulator.
 
 Some actions take time: a procedure such as ``switch``, or a ``restart``, which has to see the old
-process end. These continue while the caller waits, and so do the timers of the group's event loop.
+process end. These continue while the caller waits.
 """
 
 from __future__ import annotations
@@ -69,6 +69,7 @@ from pyredis.lab.scenario.actions.targets import names_of
 from pyredis.lab.scenario.network_settings import configure_network
 from pyredis.lab.scenario.procedure import WAIT_MS, Procedure, RunningProcedure, arguments
 from pyredis.lab.scenario.switch import switch
+from pyredis.lab.world.world import US_PER_S
 from pyredis.protocol.client.replies import NO_ANSWER, Reply
 from pyredis.testbed import cluster
 from pyredis.testbed.group import DirectConnection, ObservedGroup
@@ -100,6 +101,7 @@ class Operator:
         self._connections: dict[tuple[str, str], DirectConnection] = {}  # by node and actor
         self._commands: set[asyncio.Task[None]] = set()  # commands that await replies
         self._restarting: set[str] = set()  # servers to start as soon as they have exited
+        self._scheduled: list[tuple[float, Action]] = []  # each with its time on the loop's clock
 
     def close(self) -> None:
         """Close the connections of the actors."""
@@ -126,6 +128,15 @@ class Operator:
         else:
             assert_never(action)
 
+    def apply_later(self, delay_us: int, action: Action) -> None:
+        """Apply an action after a delay, as the second part of a fault that ends by itself."""
+        self._scheduled.append((self._group.loop.time() + delay_us / US_PER_S, action))
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a procedure is running, or an action waits for its time."""
+        return bool(self.procedures or self._scheduled)
+
     def wait(self, seconds: float) -> None:
         """Wait for ``seconds``, and continue the actions in progress. Raises StartError."""
         group = self._group
@@ -138,6 +149,10 @@ class Operator:
             if group.loop.time() >= end_s:
                 break
         group.sleep(end_s - group.loop.time())
+        for due_s, action in list(self._scheduled):
+            if due_s <= group.loop.time():
+                self._scheduled.remove((due_s, action))
+                self.apply(action)
         for name in list(itertools.filterfalse(group.is_up, self._restarting)):
             self._restarting.remove(name)
             group.launch(name)

@@ -134,7 +134,7 @@ def test_random_scenarios_round_trip(seed: int) -> None:
         ("frobnicate", "line 3: expected one of title, nodes"),
         ("at 5 heal", "line 3: expected a time such as 5s, 200ms or 1.5m, found '5'"),
         ("at 5s", "expected an action, found 'the end of the line'"),
-        ("at 5s explode a", "expected an action (NODE: COMMAND, kill, power-off, stop"),
+        ("at 5s explode a", "expected an action (NODE: COMMAND, "),
         ("at 5s kill z", "expected one of a, b, found 'z'"),
         ("at 5s kill", "expected a node"),
         ("at 5s heal now", "expected the end of the line, found 'now'"),

@@ -40,3 +40,19 @@ def test_nodes_that_never_answer_are_killed_and_reported_once(
             operator.wait(0)
         operator.wait(0)
         assert [each.state for each in group.processes.values()] == [State.KILLED] * 2
+
+
+def test_a_later_action_is_in_progress_until_it_is_applied(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (home := tmp_path / "home").mkdir()
+    with closing(PlainGroup("replication", (), home, None)) as group:
+        operator = Operator(group, lambda _, why: pytest.fail(why))
+        applied_s: list[float] = []
+        monkeypatch.setattr(operator, "apply", lambda _: applied_s.append(group.loop.time()))
+        began_s = group.loop.time()
+        operator.apply_later(30_000, Start("a"))
+        while operator.is_busy:
+            operator.wait(0)
+        assert len(applied_s) == 1
+        assert applied_s[0] >= began_s + 0.03

@@ -24,7 +24,7 @@ from pyredis.lab.scenario.actions.targets import Primary
 from pyredis.lab.scenario.groups import running_primary
 from pyredis.lab.scenario.scope import Scope
 from pyredis.lab.scenario.tokenizer import Words
-from pyredis.local import GROUP_NAME, Member, State
+from pyredis.local import GROUP_NAME, Member
 from pyredis.local.process import START_S, STOP_S
 from pyredis.protocol.client import replies
 from pyredis.protocol.client.blocking import Client
@@ -123,7 +123,8 @@ class Actions:
         for action in actions:
             self._check(action)
         self._group.step(" ".join(line))
-        confirmations = [self._carry_out(action) for action in actions]
+        self._carry_out(actions)
+        confirmations = [self._confirm(action) for action in actions]
         return "\n".join(dict.fromkeys(confirmations))
 
     def _scenario_line(self, scope: Scope, verb: str, arguments: str) -> list[str]:
@@ -175,19 +176,20 @@ class Actions:
 
     # Effects
 
-    def _carry_out(self, action: Action) -> str:
-        """Apply an action, wait for its effect, and return a confirmation."""
+    def _carry_out(self, actions: Sequence[Action]) -> None:
+        """Begin the actions of one line together, as a scenario does, and wait for their end."""
         self._failures.clear()
-        if isinstance(action, Stop | Restart):
-            self._group.resume(action.name)  # A paused process would not see SHUTDOWN.
-        self._operator.apply(action)
-        while self._operator.procedures:
+        for action in actions:
+            if isinstance(action, Stop | Restart):
+                self._group.resume(action.name)  # A paused process would not see SHUTDOWN.
+            self._operator.apply(action)
+        while self._operator.is_busy:
             self._operator.wait(POLL_S)
-        if isinstance(action, ServerAction):
-            self._await_exit(self._group.processes[action.name])
+        for action in actions:
+            if isinstance(action, ServerAction):
+                self._await_exit(self._group.processes[action.name])
         if self._failures:
             raise ToolError(self._failures[0])
-        return self._confirm(action)
 
     def _confirm(self, action: Action) -> str:
         """Wait until the group is as an action should leave it, and describe that state."""
@@ -211,12 +213,8 @@ class Actions:
                 return f"Done: {action}"
 
     def _await_ready(self, process: Member) -> None:
-        def is_ready() -> bool:
-            # Asking a paused process would block this thread, whose timers may have to resume it.
-            return process.state is not State.PAUSED and process.is_ready()
-
         self._operator.wait(0)  # This starts the new process of a restart.
-        self._await(is_ready, START_S, f"{process.name} is ready")
+        self._await(process.is_ready, START_S, f"{process.name} is ready")
 
     def _await_exit(self, process: Member) -> None:
         """Wait until a node that was sent SHUTDOWN has exited. Raises ToolError if it is killed."""
