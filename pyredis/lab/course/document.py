@@ -13,6 +13,8 @@ import re
 from collections.abc import Callable, Collection, Iterable
 from typing import Final, Literal, NoReturn, TypeAlias, TypedDict
 
+from pyredis.lab.scenario.tokenizer import without_comment
+
 _FENCE: Final = re.compile(
     r"^```(scenario|predict|watch|task|compare|reading|view)\b([^\n]*)\n(.*?)^``` *$", re.M | re.S
 )
@@ -148,7 +150,7 @@ def parse_document(text: str, name: str) -> Document:
 
 def _statement(line: str) -> str:
     """Return a line of a scenario without its comment and extra spaces."""
-    return " ".join(re.sub(r"(^|\s)#.*", "", line).split())
+    return " ".join(without_comment(line).split())
 
 
 def _is_expectation(line: str) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from decimal import Decimal
 from typing import Final, Self
 
 from pyredis.lab.scenario.tokenizer import NUMBER, Fail, quote, unquote
@@ -17,7 +18,7 @@ ORDERINGS: Final[dict[Operator, Callable[[float, float], bool]]] = {
     ">": operator.gt,
     ">=": operator.ge,
 }
-"""The operators that compare numbers. All others compare text."""
+"""The operators that compare nothing but numbers."""
 
 
 def parse_operator(word: str, allowed: Sequence[Operator], fail: Fail) -> Operator:
@@ -67,6 +68,14 @@ class Comparison:
         except ValueError:
             return f"found {show(found)!r}, which cannot be compared with {self.value}"
         return "" if holds else f"found {show(found)!r}"
+
+    def check_number(self, found: int) -> str:
+        """Like ``check``, but equality is that of numbers, so that 0 equals 0.0."""
+        if self.operator not in ("==", "!=", "in"):
+            return self.check(str(found))
+        is_equal = any(found == Decimal(value) for value in self.values)
+        holds = not is_equal if self.operator == "!=" else is_equal
+        return "" if holds else f"found '{found}'"
 
     def _holds(self, found: str) -> bool:
         match self.operator:

@@ -423,18 +423,15 @@ def parse_condition(scope: Scope, words: Words) -> Condition:
     """Parse one condition. Raises ScenarioError."""
     first = words.next("a condition")
     keywords = _CLUSTER_KEYWORDS if scope.is_cluster else _KEYWORDS
-    if first in keywords:
+    # A server may have the name of a keyword, such as "locks". The next word tells them apart.
+    is_info_field = words.peek() == "INFO" and first in scope.servers()
+    if first in keywords and not is_info_field:
         return keywords[first].parse(first, scope, words)
     if first.endswith(":"):
         return CommandReply.parse(first, scope, words)
     if first in scope.servers():
         return InfoField.parse(first, scope, words)
-    measures = ", ".join((*vocabulary.COUNTERS, "checks", *vocabulary.DURATIONS, *GUARANTEES))
-    scope.fail(
-        "a condition (equal, offsets, up, down, reply, log, NODE INFO, NODE: COMMAND, events, "
-        f"agree, primary, config-epoch, {measures})",
-        first,
-    )
+    scope.fail(f"a condition ({', '.join(keywords)}, NODE INFO, NODE: COMMAND)", first)
 
 
 def mentions(condition: Condition, server: str) -> bool:

@@ -90,7 +90,7 @@ def check_condition(condition: conditions.Condition, run: RunQueries) -> str:  #
             return problem or comparison.check(primary)
         case conditions.ConfigEpoch(group, comparison):
             epoch, problem = groups.describe(run, "config-epoch", group)
-            return problem or comparison.check(epoch)
+            return problem or comparison.check_number(int(epoch))
         case conditions.ClusterAgrees():
             return shards.disagreement(run, run.monitors())
         case conditions.SlotsServed():
@@ -167,7 +167,7 @@ def _check_info_field(condition: conditions.InfoField, run: RunQueries) -> str:
 def _check_count(count: int | str, comparison: Comparison) -> str:
     if isinstance(count, str):
         return count  # why it is unavailable
-    return comparison.check(str(count))
+    return comparison.check_number(count)
 
 
 def _check_longest_wait(condition: conditions.LongestWait, run: RunQueries) -> str:

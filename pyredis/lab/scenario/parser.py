@@ -114,7 +114,15 @@ class _Parser(Scope):
                     self.fail("one of " + ", ".join(statements), name)
                 statements[name](words)
                 words.end()
+                self._check_one_kind()
         return self._scenario()
+
+    def _check_one_kind(self) -> None:
+        """Fail if the statements so far mix two kinds of deployment."""
+        if self.is_cluster and self.sentinels:
+            self.fail("a cluster or Sentinels, not both")
+        if self.is_raft and (self.is_cluster or self.sentinels):
+            self.fail("a Raft group alone, without a cluster or Sentinels")
 
     def _scenario(self) -> Scenario:
         """Check what no single statement can, and return the scenario."""
@@ -123,10 +131,6 @@ class _Parser(Scope):
         if not self.nodes:
             self.line = 0
             self.fail("a 'nodes' statement")
-        if self.is_cluster and self.sentinels:
-            self.fail("a cluster or Sentinels, not both")
-        if self.is_raft and (self.is_cluster or self.sentinels):
-            self.fail("a Raft group alone, without a cluster or Sentinels")
         return Scenario(
             source=self.source,
             title=self.title or "",
@@ -224,7 +228,7 @@ class _Parser(Scope):
         self.is_cluster = True
         if words.peek().startswith("{"):
             while words.left:
-                self._add_shard(words.next("")[1:-1].replace(",", " ").split())
+                self._add_shard(self._shard_names(words.next("a shard")))
         elif words.left:
             count = self.count(words.next("a number of shards"), len(_SHARD_LETTERS))
             words.require("x")
@@ -232,7 +236,17 @@ class _Parser(Scope):
             for letter in _SHARD_LETTERS[:count]:
                 self._add_shard([f"{letter}{number}" for number in range(1, size + 1)])
 
+    def _shard_names(self, word: str) -> list[str]:
+        if not (word.startswith("{") and word.endswith("}")):
+            self.fail("a shard such as {a1,a2}", word)
+        names = word[1:-1].replace(",", " ").split()
+        if not 1 <= len(names) <= _SHARD_MAX:
+            self.fail(f"1 to {_SHARD_MAX} nodes in a shard", word)
+        return names
+
     def _add_shard(self, names: list[str]) -> None:
+        if len(self.shards) == len(_SHARD_LETTERS):
+            self.fail(f"at most {len(_SHARD_LETTERS)} shards")
         for name in names:
             self.nodes.append(self.new_name(name))
         self.shards.append(tuple(names))
@@ -249,18 +263,20 @@ class _Parser(Scope):
         primary = self.node(words.next("the node that is the primary"))
         if not self.sentinels:
             self.fail("a 'sentinels' statement before this line")
-        lines: list[str] = []
+        options: dict[str, str] = {}
         while words.left:
-            option = words.next("")
+            option = words.next("an option")
             if option not in GROUP_OPTIONS:
                 self.fail(" or ".join(GROUP_OPTIONS), option)
-            value = self._option_value(option, words)
-            if option == "quorum":
-                lines.insert(0, f"sentinel monitor {group} {{{primary}}} {value}")
-            else:
-                lines.append(f"sentinel {GROUP_OPTIONS[option]} {group} {value}")
-        if not monitored(lines[:1]):
+            if option in options:
+                self.fail("each option only once", option)
+            options[option] = self._option_value(option, words)
+        if "quorum" not in options:
             self.fail("a quorum")
+        quorum = options.pop("quorum")
+        lines = [f"sentinel monitor {group} {{{primary}}} {quorum}"]
+        for option, value in options.items():
+            lines.append(f"sentinel {GROUP_OPTIONS[option]} {group} {value}")
         for each in self.sentinels:
             self.config += (NodeDirective(each, line, self.line) for line in lines)
 

@@ -30,13 +30,16 @@ UNITS_US: Final = {
 TIME_MAX_US: Final = 10_000 * UNITS_US["h"]
 NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
 _TIME: Final = re.compile(r"([+-]?)(\d{1,15})(?:\.(\d{1,9}))?(us|ms|s|m|h)")
-_WORD: Final = re.compile(r'"(?:[^"\\]|\\.)*"(?=\s|$)|(?!")(?:\{[^{}]*\}|[^\s"])+(?=\s|$)')
+_STRING: Final = r'"(?:[^"\\]|\\.)*"'
+_UNQUOTED: Final = r'(?:\{[^{}]*\}|[^\s"])+'  # may have spaces between braces
+_WORD: Final = re.compile(rf"(?:{_STRING}|{_UNQUOTED})(?=\s|$)")
+_STRING_OR_COMMENT: Final = re.compile(rf"{_STRING}|(?<!\S)#")
 _UNPRINTABLE: Final = re.compile("[\x00-\x1f\udc80-\udcff]")  # the latter: bytes that are no UTF-8
 
 
 def split_words(line: str) -> list[str] | None:
     """Split a line into words, keeping quotes. Return None if a quote is unclosed or misplaced."""
-    line = _without_comment(line)
+    line = without_comment(line)
     return None if _WORD.sub("", line).strip() else _WORD.findall(line)
 
 
@@ -82,13 +85,11 @@ def parse_number(text: str) -> float:
     return float(text) if len(text) < 20 and NUMBER.fullmatch(text) else -1.0
 
 
-def _without_comment(line: str) -> str:
-    quoted = False
-    for at, char in enumerate(line):
-        if char == '"' and (not at or line[at - 1] != "\\"):
-            quoted = not quoted
-        elif char == "#" and not quoted and (not at or line[at - 1].isspace()):
-            return line[:at]
+def without_comment(line: str) -> str:
+    """Return a line up to the ``#`` that begins its comment, if it has one."""
+    for match in _STRING_OR_COMMENT.finditer(line):
+        if match[0] == "#":
+            return line[: match.start()]
     return line
 
 
