@@ -30,6 +30,7 @@ import pytest
 from pyredis.base.sizes import portable_sizes
 from pyredis.base.version import VERSION
 from pyredis.cluster.server.metrics import ClusterMetrics
+from pyredis.lab.run.addresses import expand_text
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.simulator import Runner
 from pyredis.protocol.client.info import parse_info
@@ -118,7 +119,7 @@ class Story:
                 self.greeted.add((place, server.incarnation))
                 server.ask([b"HELLO", b"3"], lambda reply: None, place)
             on_reply = partial(lambda *found: self.replies.append(found), place, rest)
-            server.ask(split_args(run.resolve(rest).encode()), on_reply, place)
+            server.ask(split_args(expand_text(run, rest).encode()), on_reply, place)
         else:
             run.apply(line)
         run.advance(run.world.now_us + 1000 * (duration_ms or 1))

@@ -90,16 +90,17 @@ def check_possible(scenario: Scenario) -> None:
             "the hosts of real processes have neither names nor IPv6 addresses"
         )
     for step in scenario.steps:
-        what = step.action.spec.verb
-        why = step.action.spec.runs_on.why_not_real
-        if isinstance(step.action, Command) and "announce-hostnames" in step.action.argv:
+        spec = step.action.spec
+        if not spec.runs_on.real_runs:
+            what = spec.verb
+            why = spec.runs_on.why_not_real
+        elif isinstance(step.action, Command) and "announce-hostnames" in step.action.argv:
             what = "announce-hostnames"
             why = "the hosts have no names that could be resolved"
-        if why:
-            place = f"line {step.line}" if step.line else "random faults"
-            raise SimulationOnlyError(
-                f"{place}: {what!r} is not supported on real processes: {why}"
-            )
+        else:
+            continue
+        place = f"line {step.line}" if step.line else "random faults"
+        raise SimulationOnlyError(f"{place}: {what!r} is not supported on real processes: {why}")
 
 
 def run_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace | None = None) -> Outcome:

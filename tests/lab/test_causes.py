@@ -10,6 +10,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.checks.losses import Cause
+from pyredis.lab.run.addresses import expand_text
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.story.recorder import record
 from pyredis.lab.world.world import US_PER_S
@@ -211,7 +212,7 @@ def test_a_primary_of_another_shard_is_not_a_second_primary() -> None:
     def give_slots_away(simulation: Simulation) -> None:
         node = simulation.nodes["b1"]
         node.on_request = None  # so the commands are not an operator's
-        own_id = simulation.resolve("{b1.id}")
+        own_id = expand_text(simulation, "{b1.id}")
         node.ask_now("CLUSTER", "SETSLOT", "0", "NODE", own_id)
 
     text = f"{CLUSTER}at 1s a1: CLUSTER DELSLOTSRANGE 1 5460\nend 10s\n"

@@ -9,6 +9,7 @@ from pyredis.lab.run.shrink import Shrinker, signature
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.actions.network import Partition
 from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff
+from pyredis.lab.scenario.comparison import Unmet
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
@@ -115,15 +116,17 @@ def test_signature_has_kind_and_reason_but_no_numbers() -> None:
     def shape(text: str, line: int) -> tuple[str, ...]:
         return signature(Violation("expectation", text, 0, line), scenario)
 
+    def with_value(found: str) -> tuple[str, ...]:
+        unmet = Unmet.by_value(found)
+        text = f"expect a: GET k == 1: {unmet.reason}"
+        return signature(Violation("expectation", text, 0, 3, unmet), scenario)
+
     differ = shape("expect equal a b: digests differ: a 0123456789, b fedcba9876", 2)
     assert differ == shape("expect equal a b: digests differ: a fedcba9876, b 0123456789", 2)
     assert differ != shape("expect equal a b: no reply from b", 2)
-    assert differ != shape("expect a: GET k == 1: found '2'", 3)
-    fewer = shape("expect a: GET k == 1: found '0'", 3)
-    assert shape("expect a: GET k == 1: found '2'", 3) == shape(
-        "expect a: GET k == 1: found '9'", 3
-    )
-    assert fewer != shape("expect a: GET k == 1: found '2'", 3)
+    assert differ != with_value("2")
+    assert with_value("2") == with_value("9")
+    assert with_value("0") != with_value("2")
     one, two = Violation("wait", "w0 5", 1), Violation("wait", "w1 6", 2)
     assert signature(one, scenario) == signature(two, scenario)
 

@@ -103,7 +103,7 @@ end 1s"""
 )
 def test_every_action_in_the_help_of_up_is_a_line_of_a_scenario(setup: str, primary: str) -> None:
     forms = re.findall(r"pyredis up (.+?)(?:  |\n)", HELP.partition("The actions are")[2])
-    assert forms == [each.spec.syntax for each in ACTION_TYPES if each.spec.runs_on.up]
+    assert forms == [each.spec.syntax for each in ACTION_TYPES if each.spec.runs_on.up_command]
     for form in forms:
         line = re.sub(r"[][]", "", form).replace("TIME", "1s").replace("COMMAND", "PING")
         line = re.sub("NODES?", "b" if "switch" in line else primary, line, count=1)

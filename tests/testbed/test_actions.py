@@ -27,7 +27,7 @@ SETUP = Setup(patience_s=30)
 
 
 def is_supported(action_type: type[Action]) -> bool:
-    return not action_type.spec.runs_on.why_not_real
+    return action_type.spec.runs_on.real_runs
 
 
 def stops_replies(action_type: type[Action]) -> bool:

@@ -12,7 +12,7 @@ from unittest import mock
 import pytest
 from rich.console import Console, RenderableType
 
-from pyredis.lab.scenario.parser import GROUP_OPTIONS
+from pyredis.lab.scenario.settings import GROUP_DIRECTIVES, GROUP_OPTIONS
 from pyredis.local import State
 from pyredis.tools import cli
 from pyredis.tools.console import ToolError
@@ -101,9 +101,10 @@ def test_sentinels_get_the_directives_for_failovers_and_the_log(is_pyredis: bool
 def test_settings_of_a_scenario_are_options(name: str) -> None:
     value, written = ("3s", 3000) if name in ("down-after", "failover-timeout") else ("3", 3)
     description, _ = options.parse("up", "sentinel", ["--set", f"{name}={value}"], "")
-    wanted = f"sentinel {GROUP_OPTIONS[name]} mymaster"
     if name == "quorum":
         wanted = "sentinel monitor mymaster 127.0.0.1 6379"
+    else:
+        wanted = f"sentinel {GROUP_DIRECTIVES[name]} mymaster"
     assert f"{wanted} {written}" in description.layout().sentinels[0].directives
 
 

@@ -64,7 +64,7 @@ class RunningGroup:
             return json.load(response)["story"]
 
 
-@for_each_action(lambda each: each in BY_VERB.values() and not each.spec.runs_on.up)
+@for_each_action(lambda each: each in BY_VERB.values() and not each.spec.runs_on.up_command)
 def test_an_action_is_refused_with_a_hint(
     action_type: type[Action], capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -75,7 +75,7 @@ def test_an_action_is_refused_with_a_hint(
 
 @pytest.mark.slow
 @pytest.mark.linux("the nodes use several loopback addresses")
-@for_each_action(lambda each: each.spec.runs_on.up)
+@for_each_action(lambda each: each.spec.runs_on.up_command)
 def test_an_action_has_its_effect(action_type: type[Action], start: Start) -> None:
     effect = effect_of(action_type)
     group = RunningGroup(start)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 
 from pyredis.lab.checks.losses import LostWrites
 from pyredis.lab.history.operations import History
+from pyredis.lab.scenario.comparison import Unmet
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.world.world import US_PER_S
 
@@ -23,6 +24,7 @@ class Violation:
     text: str
     time_us: int
     line: int = 0  # of the scenario, for a failed expectation
+    unmet: Unmet | None = None  # why an expectation of a simulation has failed
 
     def __str__(self) -> str:
         at = f" (line {self.line})" if self.line else ""

@@ -221,7 +221,7 @@ def _prepare(document: Document, name: str, source: str) -> tuple[Scenario, Runn
     """Parse a scenario; return it with a runner for the experiment ``name``. Raises CourseError."""
     place = f"{document['name']}/{name}"
     try:
-        scenario = parse_scenario(source, "")
+        scenario = parse_scenario(source)
         check_config(scenario, scenario.servers, KINDS[scenario.kind])
     except ScenarioError as error:
         raise CourseError(f"{place}: {_quote_line(error, source)}") from error
@@ -235,11 +235,10 @@ def _prepare(document: Document, name: str, source: str) -> tuple[Scenario, Runn
 
 def _quote_line(error: ScenarioError, source: str) -> str:
     """Return a parser's message with the line itself, since its number is not the document's."""
-    match = re.fullmatch(r", line (?P<number>\d+): (?P<problem>.*)", str(error), re.S)
-    if match is None:
-        return str(error).removeprefix(": ")
-    line = source.splitlines()[int(match["number"]) - 1]
-    return f"in '{line}': {match['problem']}"
+    if not error.line:
+        return error.problem
+    line = source.split("\n")[error.line - 1]
+    return f"in '{line}': {error.problem}"
 
 
 def _refused(problem: str) -> Attempt:
@@ -328,7 +327,7 @@ class _Queries:
     def _parse(self, condition: str) -> conditions.Condition:
         source = f"{self._source}expect {condition}\n"
         try:
-            return parse_scenario(source, "").expectations[-1].condition
+            return parse_scenario(source).expectations[-1].condition
         except ScenarioError as error:
             raise CourseError(f"{self._place}: {_quote_line(error, source)}") from error
 

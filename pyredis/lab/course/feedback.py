@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.scenario import conditions
-from pyredis.lab.scenario.comparison import Comparison
+from pyredis.lab.scenario.comparison import Comparison, Unmet
 from pyredis.lab.scenario.model import Expectation
-from pyredis.lab.scenario.render import show_expectation
 from pyredis.lab.scenario.tokenizer import quote, show_time
 from pyredis.lab.scenario.vocabulary import Operator
 
@@ -24,8 +22,6 @@ _RELATIONS: Final[dict[Operator, str]] = {
     ">": "be more than",
     ">=": "be at least",
 }
-_FOUND: Final = re.compile(r"(?:found|the longest \w+ lasted) '?(?P<value>.*?)'?", re.S)
-"""The reasons of ``check_condition`` that quote a value."""
 
 
 def describe_failure(outcome: Outcome) -> str:
@@ -36,9 +32,8 @@ def describe_failure(outcome: Outcome) -> str:
     problem = violation.text
     for goal in outcome.scenario.expectations:
         is_plain_expect = goal.within_us is None and goal.until_us is None
-        if goal.line == violation.line and is_plain_expect:
-            reason = violation.text.removeprefix(f"{show_expectation(goal)}: ")
-            problem = _missed_goal(goal, reason)
+        if goal.line == violation.line and is_plain_expect and violation.unmet is not None:
+            problem = _missed_goal(goal, violation.unmet)
     # An error reply, such as that to a mistyped command, is often the reason.
     for remark in outcome.remarks:
         if remark.startswith("refused at "):
@@ -46,7 +41,7 @@ def describe_failure(outcome: Outcome) -> str:
     return problem
 
 
-def _missed_goal(goal: Expectation, reason: str) -> str:
+def _missed_goal(goal: Expectation, unmet: Unmet) -> str:
     """Return a sentence such as "the number of lost writes is 6, but should be 0"."""
     condition = goal.condition
     if isinstance(condition, conditions.LongestWait):
@@ -54,15 +49,14 @@ def _missed_goal(goal: Expectation, reason: str) -> str:
     elif isinstance(condition, conditions.ValueCondition):
         comparison = condition.comparison
     else:
-        return reason
-    found = _FOUND.fullmatch(reason)
-    if found is None:
+        return unmet.reason
+    if unmet.found is None:
         if isinstance(condition, conditions.CommandReply):
-            return f"{_command(condition)} {comparison}: {reason}"
-        return reason
+            return f"{_command(condition)} {comparison}: {unmet.reason}"
+        return unmet.reason
     when = "" if goal.time_us is None else f"at {show_time(goal.time_us)} "
     wanted = f"{_RELATIONS[comparison.operator]} {quote(comparison.value)}"
-    return f"{when}the {_subject(condition, comparison)} is {found['value']}, but should {wanted}"
+    return f"{when}the {_subject(condition, comparison)} is {unmet.found}, but should {wanted}"
 
 
 def _command(condition: conditions.CommandReply) -> str:

@@ -29,6 +29,9 @@ from typing import Any, Final, NamedTuple
 from pyredis.lab.history.models import IMPOSSIBLE, Model
 from pyredis.lab.history.operations import NEVER, Operation
 
+# The costs of the search in steps of the budget.
+_RIVALS_PER_STEP: Final = 4  # comparisons of a prefix with earlier ones
+_OPERATION_STEPS: Final = 2  # for trying an operation, or for keeping it in a prefix
 _PREFIX_STEPS: Final = 20  # for keeping a prefix, so that the budget also limits memory
 
 
@@ -96,12 +99,13 @@ class Search:
             # Shortcut: an unused optional operation is never a burden. So skip a prefix that
             # equals an earlier one, except that it has used more of them.
             rivals = seen.setdefault((prefix.first, prefix.state, prefix.placed), [])
-            self._budget.spend(len(rivals) // 4)
+            self._budget.spend(len(rivals) // _RIVALS_PER_STEP)
             if any(map(prefix.used.issuperset, rivals)):
                 continue
             rivals.append(prefix.used)
             for each in self._extensions(prefix, required):
-                self._budget.spend(_PREFIX_STEPS + 2 * (len(each.placed) + len(each.used)))
+                size = len(each.placed) + len(each.used)
+                self._budget.spend(_PREFIX_STEPS + _OPERATION_STEPS * size)
                 heapq.heappush(queue, (self._priority(each), next(arrivals), each))
         return furthest
 
@@ -119,7 +123,7 @@ class Search:
         if first in placed or first in used:
             yield Prefix(first + 1, state, placed - {first}, used - {first})
             return
-        self._budget.spend(2 * len(self._open[first]))
+        self._budget.spend(_OPERATION_STEPS * len(self._open[first]))
         choices = []
         kinds = set()
         for number in self._open[first]:

@@ -190,10 +190,8 @@ def _record_resolver_change(node: SimNode) -> None:
 def _apply_to_network(run: Simulation, action: NetworkAction) -> None:
     network = run.network
     match action:
-        case Partition(sources, targets):
-            network.block(names_of(sources), names_of(targets))
-            if not action.is_one_way:
-                network.block(names_of(targets), names_of(sources))
+        case Partition():
+            _partition(run, action)
         case Hold(sources, targets):
             network.block(names_of(sources), names_of(targets))
         case Release(sources, targets):
@@ -202,14 +200,24 @@ def _apply_to_network(run: Simulation, action: NetworkAction) -> None:
             network.delay(names_of(sources), names_of(targets), lag_us)
         case Heal():
             network.heal()
-        case Cut(host, peer):
-            peers = run.host_names() if peer is None else [name_of(peer)]
-            for each in peers:
-                network.cut(name_of(host), each)
+        case Cut():
+            _cut(run, action)
         case SetNetwork(setting):
             configure_network(network.settings, setting)
         case _:
             assert_never(action)
+
+
+def _partition(run: Simulation, action: Partition) -> None:
+    run.network.block(names_of(action.sources), names_of(action.targets))
+    if not action.is_one_way:
+        run.network.block(names_of(action.targets), names_of(action.sources))
+
+
+def _cut(run: Simulation, action: Cut) -> None:
+    peers = run.host_names() if action.peer is None else [name_of(action.peer)]
+    for peer in peers:
+        run.network.cut(name_of(action.host), peer)
 
 
 def _operate(run: Simulation, action: OperatorAction) -> None:

@@ -18,6 +18,8 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.client.replies import Failure, Reply
 
 _REPLY_TIMEOUT_US: Final = 5 * US_PER_S
+_GAP_MIN_US: Final = US_PER_MS // 4  # from a reply to the next command
+_GAP_MAX_US: Final = 2 * US_PER_MS
 _QUEUE_POLL_US: Final = 10 * US_PER_MS
 
 
@@ -103,5 +105,5 @@ class SimOperator:
     def _on_reply(self, job: _Job, number: int, reply: Reply) -> None:
         if self._awaited.get(job) == number:
             del self._awaited[job]
-            delay_us = self._rng.randrange(US_PER_MS // 4, 2 * US_PER_MS)
+            delay_us = self._rng.randrange(_GAP_MIN_US, _GAP_MAX_US)
             self._world.after(delay_us, self._advance, job, reply)

@@ -42,7 +42,7 @@ T = TypeVar("T")
 Run = Callable[[Scenario], Outcome]
 
 
-_FOUND_NUMBER: Final = re.compile(r"found '(-?\d+(?:\.\d+)?)'")
+_DIGEST_OR_NUMBER: Final = re.compile(r"[0-9a-f]{6,}|\d+")
 _ROUNDING_STEPS_US: Final = (US_PER_S, 100 * US_PER_MS, 10 * US_PER_MS, US_PER_MS)
 
 
@@ -55,15 +55,15 @@ def signature(violation: Violation, scenario: Scenario) -> tuple[str, ...]:
         return (violation.kind, " ".join(left))
     failed = (each.condition for each in scenario.expectations if each.line == violation.line)
     condition = next(failed, None)
-    # The last part of the message has the reason, unless it only lists the values that differ.
-    reason = violation.text.rsplit(": ", 1)[0] if "differ: " in violation.text else violation.text
-    tail = reason.split(": ")[-1]
-    found = _FOUND_NUMBER.fullmatch(tail)
+    found = violation.unmet.found if violation.unmet else None
     wanted = condition.comparison.value if isinstance(condition, ValueCondition) else ""
-    if found is not None and NUMBER.fullmatch(wanted):
+    if found is not None and NUMBER.fullmatch(found) and NUMBER.fullmatch(wanted):
         # A value that is too large is a different failure from one that is too small.
-        tail = "more" if float(found[1]) > float(wanted) else "less"
-    return ("expectation", str(condition), re.sub(r"[0-9a-f]{6,}|\d+", "", tail))
+        return ("expectation", str(condition), "more" if float(found) > float(wanted) else "less")
+    # The last part of the message has the reason, unless it only lists the values that differ.
+    parts = violation.text.split(": ")
+    reason = parts[-2] if "differ: " in violation.text else parts[-1]
+    return ("expectation", str(condition), _DIGEST_OR_NUMBER.sub("", reason))
 
 
 class Shrinker:

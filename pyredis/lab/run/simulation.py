@@ -17,9 +17,9 @@ A run can also be driven in parts, and be given more steps meanwhile:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import Final, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from pyredis.base.sizes import portable_sizes
 from pyredis.data.keyspace.digest import data_digest
@@ -30,34 +30,41 @@ from pyredis.lab.clients.counters import client_count
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import PORT, SimDataNode
 from pyredis.lab.run.actions import apply_action
+from pyredis.lab.run.addresses import expand_arguments, expand_node_names
+from pyredis.lab.run.expectations import ExpectationChecker
 from pyredis.lab.run.kinds import REPLICATION, DeploymentKind
 from pyredis.lab.run.operator import SimOperator
 from pyredis.lab.scenario.actions import Action
 from pyredis.lab.scenario.actions.base import NodeAction, ServerAction
 from pyredis.lab.scenario.actions.network import Cut, Heal, RouteAction
 from pyredis.lab.scenario.actions.operator import Command, Switch
-from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, directives, resolve
-from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
+from pyredis.lab.scenario.configuration import directives
+from pyredis.lab.scenario.expect import NOTHING_ACKED
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import resolve_primaries
-from pyredis.lab.scenario.model import Expectation, Scenario, ScenarioError, Step
+from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
 from pyredis.lab.scenario.network_settings import configure_network
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render, show_expectation, with_steps
 from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.scenario.vocabulary import CLIENT_COUNTERS
-from pyredis.lab.world.dns import expand_addresses
 from pyredis.lab.world.network import NetworkSettings, SimNetwork
 from pyredis.lab.world.trace import Trace, show_reply
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
-from pyredis.protocol.client.replies import Failure, Reply, show
+from pyredis.protocol.client.replies import Failure, Reply
 
-_POLL_US: Final = 100 * US_PER_MS
-_SAMPLES: Final = 12  # how often in a run the replication streams are compared
+_STREAM_COMPARISONS: Final = 12  # how often in a run the replication streams are compared
 _COMPARE_US: Final = 250 * US_PER_MS
 _KEYS_COMPARED: Final = 1000  # each multiple of this adds one interval between comparisons
 _REPLICAS_WAIT_US: Final = 500 * US_PER_MS
 _EXIT_MAX_US: Final = 50_000  # unrealistically long, so that events arrive while a process exits
+
+
+class _CachedDigest(NamedTuple):
+    """The digest of a node's data, which is too expensive to compute at each poll."""
+
+    version: object  # changes whenever the data do
+    digest: str
 
 
 class RunObserver(Protocol):
@@ -87,6 +94,8 @@ class Simulation:
 
         ``kind`` must be the scenario's kind, which ``Runner`` looks up. Raises ValueError if not.
         """
+        if kind.name != scenario.kind:
+            raise ValueError(f"{scenario.source} is of the kind {scenario.kind}, not {kind.name}")
         self.scenario = draw_faults(scenario, seed)
         self.trace = trace or Trace()
         self.world = World(seed)
@@ -101,13 +110,11 @@ class Simulation:
             self._outcome.remarks.append(
                 "no random fault occurred: the period of 'faults' is too short"
             )
-        self._undecided: list[Expectation] = []
+        self._expectations = ExpectationChecker(self, self.world, self._outcome, self._report)
         self._without_effect: set[int] = set()  # lines whose steps had no effect
-        self._digests: dict[str, tuple[object, str]] = {}  # by node, with the version of its data
+        self._digests: dict[str, _CachedDigest] = {}  # by node
         for setting in self.scenario.network:
             configure_network(self.network.settings, setting)
-        if kind.name != scenario.kind:
-            raise ValueError(f"{scenario.source} is of the kind {scenario.kind}, not {kind.name}")
         self.nodes: dict[str, SimDataNode] = {}
         for number, name in enumerate(scenario.nodes, 1):
             self.nodes[name] = kind.make_node(self, name, number, directives(scenario, name))
@@ -146,19 +153,8 @@ class Simulation:
         self._schedule_step = world.reserve_order()
         for step in scenario.steps:
             self._schedule_step(step.time_us, self._run_step, step)
-        period_us = max(US_PER_S, scenario.end_us // _SAMPLES)
-        world.at(period_us, self._sample, period_us)
-        world.at(_COMPARE_US, self._compare)
-        self._undecided = list(scenario.expectations)
-        for each in scenario.expectations:
-            if each.time_us is None:
-                continue
-            if each.until_us is not None:
-                world.at(each.time_us, self._watch, each)
-            elif each.within_us is None:
-                world.at(each.time_us, self._expect, each)
-            else:
-                world.at(each.time_us, self._wait_for, each, each.time_us + each.within_us)
+        self._schedule_comparisons()
+        self._expectations.schedule(scenario.expectations)
 
     def _boot_sentinels_when_ready(self) -> None:
         """Boot the Sentinels once the primaries list their replicas, as ``--real`` does.
@@ -230,21 +226,10 @@ class Simulation:
     @portable_sizes()
     def conclude(self) -> Outcome:
         """Check the remaining expectations of a run that ``is_over``, and return the result."""
-        world = self.world
-        outcome = self._outcome
-        last = [each for each in self.scenario.expectations if each.time_us is None]
-        while len(self._undecided) > len(last) and not outcome.violations:
-            world.run(world.now_us + _POLL_US)
-        for each in last:
-            if outcome.violations:
-                break
-            if each.within_us is None:
-                self._expect(each)
-            else:
-                self._await(each, each.within_us)
-        outcome.until_us = world.now_us
+        self._expectations.conclude()
+        self._outcome.until_us = self.world.now_us
         self._collect_results()
-        return outcome
+        return self._outcome
 
     def _collect_results(self) -> None:
         """Make the last checks and collect all results, also after a violation."""
@@ -255,7 +240,7 @@ class Simulation:
             outcome.remarks.append(f"steps not reached: {late}")
         outcome.remarks += (
             f"not checked because the run stopped: {show_expectation(each)}"
-            for each in self._undecided
+            for each in self._expectations.undecided
         )
         complete = outcome.succeeded
         checkers.finish(complete=complete, exempt=self.scenario.exempt_from_final_checks())
@@ -345,7 +330,7 @@ class Simulation:
                 # After a violation, an error is probably only its consequence.
                 self.note_refusal(name, argv, reply)
 
-        arguments = self._arguments(self._with_addresses(argv))
+        arguments = expand_arguments(self, expand_node_names(self, argv))
         self.servers[name].last_command_us = self.world.now_us
         wire = [each.encode("utf-8", "surrogateescape") for each in arguments]
         if not self.servers[name].ask(wire, on_reply, command.actor):
@@ -355,116 +340,41 @@ class Simulation:
         """Add to the run's result that a server has not carried out a command."""
         self._outcome.refused(self.world.now_us, name, argv, reason)
 
-    def _arguments(self, argv: Iterable[str]) -> list[str]:
-        """Expand the placeholders in a command; ``{n1}`` becomes two arguments, host and port."""
-        found: list[str] = []
-        for arg in argv:
-            words = self.resolve(arg)
-            is_address = arg.startswith("{") and arg[1:-1] in self.servers
-            found += words.split() if is_address else [words]
-        return found
-
-    def _with_addresses(self, argv: Sequence[str]) -> Sequence[str]:
-        """Replace the names of data nodes with host and port, in a command such as REPLICAOF."""
-        command = argv[0].upper()
-        if command not in ADDRESS_COMMANDS:
-            return argv
-        # FAILOVER TO needs the address that a replica announces: with Sentinels, that is its name.
-        needs_ip = command == "FAILOVER" and not self.scenario.sentinels
-        arguments: list[str] = []
-        for word in argv:
-            if word in self.nodes:
-                word = self.ip_and_port(word) if needs_ip else f"{word} {PORT}"
-            arguments += word.split()
-        return arguments
-
     def ip_and_port(self, name: str) -> str:
         """Return a data node's ``IP port``, for use as two arguments of a command."""
         is_known_by_name = self.scenario.is_raft  # as its raft-nodes have it
         return f"{name if is_known_by_name else self.network.host(name).address} {PORT}"
 
-    def resolve(self, text: str) -> str:
-        """Replace placeholders with the current addresses of nodes and the IDs of cluster nodes."""
-        if "{" not in text:
-            return text
-        for name, server in self.servers.items():
-            text = expand_addresses(text, name, server.host.address)
-        if self.scenario.is_cluster:
-            for name, node in self.nodes.items():
-                text = text.replace(f"{{{name}}}", f"{node.host.address} {PORT}")
-                text = text.replace(f"{{{name}.host}}", node.host.address)
-                if f"{{{name}.id}}" in text:
-                    text = text.replace(f"{{{name}.id}}", show(node.ask_now("CLUSTER", "MYID")))
-        return resolve(text, self.scenario)
-
     def remark(self, text: str) -> None:
         """Add a remark for the user to the run's result, prefixed with the current time."""
         self._outcome.remarks.append(f"at {self.world.now_us / US_PER_S:g}s {text}")
 
-    # Checks and expectations
+    # Checks
 
     def _report(self, violation: Violation) -> None:
         self._outcome.violations.append(violation)
         self.trace.add(self.world.now_us, "fail", violation.kind, violation.text)
         self.world.stop()
 
-    def _sample(self, period_us: int) -> None:
+    def _schedule_comparisons(self) -> None:
+        """Begin the periodic comparisons of the nodes' replication streams and data."""
+        period_us = max(US_PER_S, self.scenario.end_us // _STREAM_COMPARISONS)
+        self.world.at(period_us, self._compare_streams, period_us)
+        self.world.at(_COMPARE_US, self._compare_data)
+
+    def _compare_streams(self, period_us: int) -> None:
         self.checkers.sample()
-        self.world.after(period_us, self._sample, period_us)
+        self.world.after(period_us, self._compare_streams, period_us)
 
-    def _compare(self) -> None:
+    def _compare_data(self) -> None:
         keys = self.checkers.compare()
-        self.world.after(_COMPARE_US * (1 + keys // _KEYS_COMPARED), self._compare)
-
-    def _expect(self, each: Expectation) -> None:
-        reason = check_condition(each.condition, self)
-        if reason:
-            self._fail(each, reason)
-        else:
-            self._undecided.remove(each)
-
-    def _fail(self, each: Expectation, reason: str) -> None:
-        self._undecided.remove(each)
-        text = f"{show_expectation(each)}: {reason}"
-        self._report(Violation("expectation", text, self.world.now_us, each.line))
-
-    def _wait_for(self, each: Expectation, until_us: int) -> None:
-        reason = check_condition(each.condition, self)
-        if not reason:
-            self._undecided.remove(each)
-        elif self.world.now_us >= until_us:
-            self._fail(each, reason)
-        else:
-            self.world.after(_POLL_US, self._wait_for, each, until_us)
-
-    def _watch(self, each: Expectation) -> None:
-        """Check an ``always`` expectation now, and schedule the next check until its end time."""
-        assert each.until_us is not None
-        reason = check_condition(each.condition, self)
-        if reason:
-            self._fail(each, reason)
-        elif self.world.now_us + _POLL_US <= each.until_us:
-            self.world.after(_POLL_US, self._watch, each)
-        else:
-            self._undecided.remove(each)
-
-    def _await(self, each: Expectation, within_us: int) -> None:
-        """Extend the run until a final ``eventually`` expectation holds or times out."""
-        until_us = self.world.now_us + within_us
-        while reason := check_condition(each.condition, self):
-            if self._outcome.violations:
-                return
-            if self.world.now_us >= until_us:
-                self._fail(each, reason)
-                return
-            self.world.run(min(until_us, self.world.now_us + _POLL_US))
-        self._undecided.remove(each)
+        self.world.after(_COMPARE_US * (1 + keys // _KEYS_COMPARED), self._compare_data)
 
     # The ``RunQueries`` interface, used by conditions
 
     def ask(self, node: str, argv: list[str]) -> Reply:
         """Run a non-blocking command on a node and return the reply."""
-        return self.servers[node].ask_now(*self._arguments(argv))
+        return self.servers[node].ask_now(*expand_arguments(self, argv))
 
     def digest(self, node: str) -> str:
         """Return the hex digest of a node's data set, or "" if the node is down or loading."""
@@ -475,9 +385,9 @@ class Simulation:
         keys = sum(len(db.data) for db in ks.dbs)
         version = (each.incarnation, ks.dirty, keys, self.position(node))
         known = self._digests.get(node)
-        if known is None or known[0] != version:
-            known = self._digests[node] = version, data_digest(ks.dbs).hex()
-        return known[1]
+        if known is None or known.version != version:
+            known = self._digests[node] = _CachedDigest(version, data_digest(ks.dbs).hex())
+        return known.digest
 
     def position(self, node: str) -> tuple[str, int] | None:
         """Return a node's replication ID and offset, or None if the node is down."""
@@ -496,21 +406,23 @@ class Simulation:
             return count
         if what not in CLIENT_COUNTERS:
             return self.nodes_count(what)
+        return self._count_missing_writes(what, clients)
+
+    def _count_missing_writes(self, what: str, clients: Sequence[SimClient]) -> int | str:
         if not any(client.acknowledged for client in clients):
             return NOTHING_ACKED
         findings = [self.checkers.findings_of(client) for client in clients]
-        if what == "split-writes":
-            return sum(found.split for found in findings)
-        if what == "lost-confirmed":
-            return sum(lost.confirmed or 0 for found in findings for lost in found.lost)
-        if what == "unavailable-writes":
-            return sum(sum(found.unavailable.values()) for found in findings)
-        return sum(
-            len(lost.numbers)
-            for found in findings
-            for lost in found.lost
-            if what == "lost-writes" or lost.cause == VIOLATION
-        )
+        losses = [lost for found in findings for lost in found.lost]
+        counts = {
+            "lost-writes": sum(len(lost.numbers) for lost in losses),
+            "lost-confirmed": sum(lost.confirmed or 0 for lost in losses),
+            "unexplained-writes": sum(
+                len(lost.numbers) for lost in losses if lost.cause == VIOLATION
+            ),
+            "split-writes": sum(found.split for found in findings),
+            "unavailable-writes": sum(sum(found.unavailable.values()) for found in findings),
+        }
+        return counts[what]
 
     def nodes_count(self, what: str) -> int:
         """Return the total of "full-syncs" or "partial-syncs" over all nodes and restarts."""

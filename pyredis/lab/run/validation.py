@@ -50,7 +50,7 @@ def check_config(
 
 
 def _scenario_error(scenario: Scenario, directive: NodeDirective, reason: str) -> ScenarioError:
-    return ScenarioError(f"{scenario.source}, line {directive.line}: {directive.text}: {reason}")
+    return ScenarioError(f"{directive.text}: {reason}", scenario.source, directive.line)
 
 
 def _hooks(config: Config) -> dict[str, Hook]:

@@ -21,6 +21,19 @@ ORDERINGS: Final[dict[Operator, Callable[[float, float], bool]]] = {
 """The operators that compare nothing but numbers."""
 
 
+@dataclass(frozen=True)
+class Unmet:
+    """Why a condition does not hold."""
+
+    reason: str
+    found: str | None = None  # the value that is not as expected, if there is one
+
+    @classmethod
+    def by_value(cls, found: str) -> Self:
+        """Return the result for a value that fails its comparison."""
+        return cls(f"found {found!r}", found)
+
+
 def parse_operator(word: str, allowed: Sequence[Operator], fail: Fail) -> Operator:
     """Return ``word`` if it is one of the allowed operators."""
     for candidate in allowed:
@@ -61,21 +74,21 @@ class Comparison:
             if not NUMBER.fullmatch(value):
                 fail("a number", value or '""')
 
-    def check(self, found: str) -> str:
-        """Return "" if ``found`` satisfies the comparison, and the reason otherwise."""
+    def check(self, found: str) -> Unmet | None:
+        """Return None if ``found`` satisfies the comparison, and the reason otherwise."""
         try:
             holds = self._holds(found)
         except ValueError:
-            return f"found {show(found)!r}, which cannot be compared with {self.value}"
-        return "" if holds else f"found {show(found)!r}"
+            return Unmet(f"found {show(found)!r}, which cannot be compared with {self.value}")
+        return None if holds else Unmet.by_value(show(found))
 
-    def check_number(self, found: int) -> str:
+    def check_number(self, found: int) -> Unmet | None:
         """Like ``check``, but equality is that of numbers, so that 0 equals 0.0."""
         if self.operator not in ("==", "!=", "in"):
             return self.check(str(found))
         is_equal = any(found == Decimal(value) for value in self.values)
         holds = not is_equal if self.operator == "!=" else is_equal
-        return "" if holds else f"found '{found}'"
+        return None if holds else Unmet.by_value(str(found))
 
     def _holds(self, found: str) -> bool:
         match self.operator:

@@ -1,8 +1,9 @@
 """The conditions of the scenario language, such as ``equal a b`` or ``lost-writes == 0``.
 
-Each kind of condition is a class. Its ``parse`` gets the first word, which has selected the class,
-and reads the others; it raises ScenarioError. ``str`` gives the text back. ``expect.py`` evaluates
-conditions, and the lab's README lists them for users.
+Each kind of condition is a class. Its ``parse`` reads the words after the first, and raises
+ScenarioError. It gets the first word too, for the classes that several words select, such as
+``Count``. ``str`` gives the text back. ``expect.py`` evaluates conditions, and the lab's README
+lists them for users.
 
 To add a kind, write its class, and add it to ``Condition`` and to a table of keywords. mypy then
 reports each ``match`` that lacks it.
@@ -481,12 +482,8 @@ def _several_nodes(scope: Scope, words: Words) -> tuple[str, ...]:
 
 
 def _optional_client(scope: Scope, words: Words) -> str:
-    """Parse ``[of CLIENT]``. The name is validated last, since a later line may declare it."""
-    if not words.accept("of"):
-        return ""
-    client = words.next("a client name")
-    scope.counted.append((client, scope.line))
-    return client
+    """Parse ``[of CLIENT]``. Return "" if it is absent."""
+    return scope.client(words.next("a client name")) if words.accept("of") else ""
 
 
 def _number_comparison(scope: Scope, words: Words) -> Comparison:
@@ -504,6 +501,7 @@ def _node_comparison(scope: Scope, words: Words, also_allowed: Collection[str] =
 
 
 def _require_cluster_event(scope: Scope, event: str) -> None:
+    # "Starting a failover election for epoch 7." counts the elections of a single epoch.
     without_epoch = re.sub(r"(?<=election) for epoch \d+\.$", "", event)
     if without_epoch not in vocabulary.CLUSTER_EVENTS:
         scope.fail("one of " + ", ".join(f'"{each}"' for each in vocabulary.CLUSTER_EVENTS), event)

@@ -51,7 +51,7 @@ def _steps(block: RandomFaults, rng: Random) -> Iterator[Step]:
     time_us = block.start_us
     while True:
         time_us += rng.randrange(block.every_us[0], block.every_us[1] + 1)
-        until_us = time_us + rng.randrange(block.last_us[0], block.last_us[1] + 1)
+        until_us = time_us + rng.randrange(block.duration_us[0], block.duration_us[1] + 1)
         kind = block.kinds[rng.randrange(len(block.kinds))]
         if time_us >= block.end_us:
             return

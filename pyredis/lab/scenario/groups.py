@@ -7,8 +7,8 @@ down is skipped. One that is up but does not reply makes a condition fail.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
-from typing import Any, Final, Protocol
+from collections.abc import Callable, Iterable
+from typing import Any, Final, NamedTuple, Protocol
 
 from pyredis.lab.scenario.actions import Action
 from pyredis.lab.scenario.actions.network import RouteAction
@@ -34,23 +34,39 @@ class GroupQueries(Protocol):
         """Return the name of the node at an address, or "host:port" if there is none."""
 
 
-def describe(run: GroupQueries, kind: str, group: str) -> tuple[str, str]:
-    """Ask all running Sentinels for a group's primary or config epoch, as selected by ``kind``.
+class Agreement(NamedTuple):
+    """The value that all running Sentinels report, or why there is none."""
 
-    Return ``(value, "")`` if they agree, and ``("", reason)`` otherwise.
-    """
+    value: str = ""
+    problem: str = ""
+
+
+def agreed_primary(run: GroupQueries, group: str) -> Agreement:
+    """Ask all running Sentinels for the name of a group's primary."""
+    return _agreement(run, group, lambda fields: run.node_at(fields["ip"], fields["port"]))
+
+
+def agreed_config_epoch(run: GroupQueries, group: str) -> Agreement:
+    """Ask all running Sentinels for a group's config epoch."""
+    return _agreement(run, group, lambda fields: fields["config-epoch"])
+
+
+def _agreement(
+    run: GroupQueries, group: str, value_of: Callable[[dict[str, str]], str]
+) -> Agreement:
     reported: dict[str, str] = {}
     for sentinel in filter(run.is_up, run.monitors()):
         fields = as_fields(run.ask(sentinel, ["SENTINEL", "MASTER", group]))
         if not fields:
-            return "", f"{sentinel} does not report the group {group}"
-        primary = run.node_at(fields["ip"], fields["port"])
-        reported[sentinel] = fields["config-epoch"] if kind == "config-epoch" else primary
+            return Agreement(problem=f"{sentinel} does not report the group {group}")
+        reported[sentinel] = value_of(fields)
     if not reported:
-        return "", "no Sentinel is running"
+        return Agreement(problem="no Sentinel is running")
     if len(set(reported.values())) > 1:
-        return "", ", ".join(f"{name} reports {value}" for name, value in reported.items())
-    return next(iter(reported.values())), ""
+        return Agreement(
+            problem=", ".join(f"{name} reports {value}" for name, value in reported.items())
+        )
+    return Agreement(next(iter(reported.values())))
 
 
 def resolve_primaries(run: GroupQueries, action: Action) -> Action | None:
@@ -114,7 +130,7 @@ def disagreement(run: GroupQueries, group: str) -> str:
     They agree if all Sentinels name one server, that server is a primary, and all running replicas
     are connected to it.
     """
-    primary, problem = describe(run, "primary", group)
+    primary, problem = agreed_primary(run, group)
     if problem:
         return problem
     role = run.ask(primary, ["ROLE"])

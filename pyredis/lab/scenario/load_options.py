@@ -124,8 +124,7 @@ def _calls(key: str, scope: Scope, words: Words, load: Load) -> Load:
 
 
 def _as(scope: Scope, words: Words, load: Load) -> Load:
-    name = words.next("the name of a client")
-    scope.counted.append((name, scope.line))
+    name = scope.client(words.next("the name of a client"))
     return load._replace(process=name)
 
 

@@ -35,7 +35,7 @@ class RandomFaults:
     every_us: tuple[int, int]  # the shortest and the longest time from one fault to the next
     start_us: int
     end_us: int
-    last_us: tuple[int, int]  # how long a fault lasts
+    duration_us: tuple[int, int]  # how long a fault lasts
     nodes: tuple[str, ...]
 
 

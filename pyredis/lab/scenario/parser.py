@@ -1,15 +1,15 @@
 """The parser of scenario files. The lab's README describes the language.
 
-Each statement has a method here. ``actions/``, ``conditions.py``, ``load_options.py`` and
-``network_settings.py`` parse the parts of statements, and ``scope.py`` validates names.
-``render.py`` converts a scenario back to text.
+Each statement has a method here, or a function in ``settings.py``. ``actions/``, ``conditions.py``,
+``load_options.py`` and ``network_settings.py`` parse the parts of statements, and ``scope.py``
+validates names. ``render.py`` converts a scenario back to text.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from pyredis.lab.clients.client import NEVER_US, Load
@@ -17,34 +17,22 @@ from pyredis.lab.scenario.actions import parse_actions
 from pyredis.lab.scenario.actions.operator import Command, PauseActor, ResumeActor
 from pyredis.lab.scenario.conditions import LabelledReply, parse_condition
 from pyredis.lab.scenario.faults import FAULT_KINDS
-from pyredis.lab.scenario.load_options import parse_load_option, parse_load_options
+from pyredis.lab.scenario.load_options import parse_load_options
 from pyredis.lab.scenario.model import (
     Expectation,
-    NodeDirective,
     RandomFaults,
     Scenario,
     Step,
 )
 from pyredis.lab.scenario.network_settings import NetworkSetting, parse_network_setting
-from pyredis.lab.scenario.scope import Scope, monitored
+from pyredis.lab.scenario.scope import Scope
+from pyredis.lab.scenario.settings import parse_config, parse_monitor, parse_set
 from pyredis.lab.scenario.tokenizer import Words, split_words
-from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.lab.world.world import US_PER_S
 from pyredis.protocol.nodes import SLOTS
 
-_LAB_DIRECTIVES: Final = frozenset(
-    "port bind dir unixsocket tls-port tls-replication tls-cluster cluster-enabled include "
-    "raft-nodes aclfile loadmodule logfile daemonize".split()
-)
-"""Directives that the lab sets itself, or does not simulate."""
-GROUP_OPTIONS: Final = {
-    "quorum": "",
-    "down-after": "down-after-milliseconds",
-    "failover-timeout": "failover-timeout",
-    "parallel-syncs": "parallel-syncs",
-}
-"""Options of ``monitor``, and the directives of Sentinel that they stand for."""
-_CLIENT_SETTINGS: Final = ("rate", "client-timeout", "client-retry")  # Redis has a ``timeout``
 _DEFAULT_TAIL_US: Final = 10 * US_PER_S  # without ``end``, the time after the last step
+_DEFAULT_FAULT_DURATION_US: Final = (US_PER_S // 2, 3 * US_PER_S)  # the shortest and the longest
 CLUSTER_START_US: Final = 3 * US_PER_S
 """When a client of a cluster starts by default. A new cluster refuses clients for two seconds."""
 _STEPS_MAX: Final = 100_000
@@ -85,10 +73,10 @@ class _Parser(Scope):
             "cluster": self._cluster,
             "raft": self._raft,
             "sentinels": self._sentinels,
-            "monitor": self._monitor,
-            "config": self._config,
+            "monitor": partial(parse_monitor, self),
+            "config": partial(parse_config, self),
             "host": self._host,
-            "set": self._set,
+            "set": partial(parse_set, self),
             "network": lambda words: self.network.append(parse_network_setting(self, words)),
             "load": self._load,
             "at": self._at,
@@ -126,7 +114,8 @@ class _Parser(Scope):
 
     def _scenario(self) -> Scenario:
         """Check what no single statement can, and return the scenario."""
-        self._check_names()
+        self._check_labels()
+        self.check_clients()
         self._check_actors()
         if not self.nodes:
             self.line = 0
@@ -142,14 +131,14 @@ class _Parser(Scope):
             steps=tuple(sorted(self.steps, key=lambda step: step.time_us)),
             faults=tuple(self.faults),
             expectations=tuple(self.expectations),
-            end_us=self.end_us or self._last_us() + _DEFAULT_TAIL_US,
+            end_us=self.end_us or self._last_activity_us() + _DEFAULT_TAIL_US,
             is_cluster=self.is_cluster,
             shards=tuple(self.shards),
             view=tuple(self.view),
             is_raft=self.is_raft,
         )
 
-    def _last_us(self) -> int:
+    def _last_activity_us(self) -> int:
         """Return the time at which the last step, fault, load or expectation ends."""
         times = [step.time_us for step in self.steps]
         times += [block.end_us for block in self.faults]
@@ -161,8 +150,8 @@ class _Parser(Scope):
                 times.append(each.time_us + (each.within_us or 0))
         return max(times, default=0)
 
-    def _check_names(self) -> None:
-        """Validate the labels and clients in conditions, which may be declared after their use."""
+    def _check_labels(self) -> None:
+        """Validate the labels in conditions, which may be declared after their use."""
         for each in self.expectations:
             if (
                 isinstance(each.condition, LabelledReply)
@@ -171,11 +160,6 @@ class _Parser(Scope):
                 self.line = each.line
                 given = ", ".join(sorted(self.labels)) or "'-> LABEL' after a command"
                 self.fail(f"the label of a reply ({given})", each.condition.label)
-        clients = [load.name for load in self.loads]
-        for name, line in self.counted:
-            if name not in clients:
-                self.line = line
-                self.fail("a client (" + (", ".join(clients) or "'load NAME ...'") + ")", name)
 
     def _check_actors(self) -> None:
         """Refuse a command of an actor that is paused at that time."""
@@ -212,14 +196,17 @@ class _Parser(Scope):
             names = [f"n{number + 1}" for number in range(self.count(names[0], max(_RAFT_SIZES)))]
         if len(names) not in _RAFT_SIZES:
             self.fail("1, 3, 5 or 7 members", str(len(names)))
-        self._nodes(Words(names, self.fail))
+        self._add_nodes(names)
         self.is_raft = True
 
     def _nodes(self, words: Words) -> None:
         if self.is_raft:
             self.fail("a Raft group alone, without other nodes")
-        while words.left:
-            self.nodes.append(self.new_name(words.next("a name")))
+        self._add_nodes(words.rest())
+
+    def _add_nodes(self, names: list[str]) -> None:
+        for name in names:
+            self.nodes.append(self.new_name(name))
 
     def _cluster(self, words: Words) -> None:
         """Parse a ``cluster`` statement: ``3 x 2``, shards such as ``{a1,a2} {b1}``, or nothing."""
@@ -247,47 +234,12 @@ class _Parser(Scope):
     def _add_shard(self, names: list[str]) -> None:
         if len(self.shards) == len(_SHARD_LETTERS):
             self.fail(f"at most {len(_SHARD_LETTERS)} shards")
-        for name in names:
-            self.nodes.append(self.new_name(name))
+        self._add_nodes(names)
         self.shards.append(tuple(names))
 
     def _sentinels(self, words: Words) -> None:
         while words.left:
             self.sentinels.append(self.new_name(words.next("a name")))
-
-    def _monitor(self, words: Words) -> None:
-        """Parse a ``monitor`` statement into directives for all Sentinels declared so far."""
-        group = self.new_name(words.next("a group name"))
-        if group in self.groups():
-            self.fail("an unused name", group)
-        primary = self.node(words.next("the node that is the primary"))
-        if not self.sentinels:
-            self.fail("a 'sentinels' statement before this line")
-        options: dict[str, str] = {}
-        while words.left:
-            option = words.next("an option")
-            if option not in GROUP_OPTIONS:
-                self.fail(" or ".join(GROUP_OPTIONS), option)
-            if option in options:
-                self.fail("each option only once", option)
-            options[option] = self._option_value(option, words)
-        if "quorum" not in options:
-            self.fail("a quorum")
-        quorum = options.pop("quorum")
-        lines = [f"sentinel monitor {group} {{{primary}}} {quorum}"]
-        for option, value in options.items():
-            lines.append(f"sentinel {GROUP_OPTIONS[option]} {group} {value}")
-        for each in self.sentinels:
-            self.config += (NodeDirective(each, line, self.line) for line in lines)
-
-    def _option_value(self, option: str, words: Words) -> str:
-        """Parse the value of an option of Sentinel or the cluster: a count, or milliseconds."""
-        if not option.startswith(("quorum", "parallel")):
-            return str(max(1, words.positive_time() // US_PER_MS))
-        value = words.next("a number")
-        if not re.fullmatch(r"[1-9]\d{0,8}", value):
-            self.fail("a positive integer", value)
-        return value
 
     def _host(self, words: Words) -> None:
         """Parse ``host NAME: MEMBER ...``, which names the servers and clients of one machine."""
@@ -299,66 +251,6 @@ class _Parser(Scope):
             if member in members[:at] or any(member in each for each in self.colocated.values()):
                 self.fail("a node that is not on a host yet", member)
         self.colocated[name] = tuple(members)
-
-    def _set(self, words: Words) -> None:
-        """Parse ``set NAME VALUE``, which overrides a setting of everything declared so far."""
-        name = words.next("the name of a setting")
-        if name in GROUP_OPTIONS:
-            self._set_groups(name, self._option_value(name, words))
-        elif name in _CLIENT_SETTINGS:
-            if not self.loads:
-                self.fail(f"a client for '{name}'")
-            value = words.rest()
-            option = name.removeprefix("client-")
-            for at, load in enumerate(self.loads):
-                values = Words(value, self.fail)
-                self.loads[at] = parse_load_option(option, self, values, load)
-                values.end()
-        elif name == "election-timeout":
-            if not self.is_raft:
-                self.fail(f"a Raft group for '{name}'")
-            value = ["raft-election-timeout", self._option_value(name, words)]
-            self._config(Words(["*:", *value], self.fail))
-        elif name == "node-timeout":
-            if not self.is_cluster:
-                self.fail(f"a cluster for '{name}'")
-            value = ["cluster-node-timeout", self._option_value(name, words)]
-            self._config(Words(["*:", *value], self.fail))
-        else:
-            directive = [name, *words.rest()]
-            self._config(Words(["*:", *directive], self.fail))
-            if name.startswith("ha-") and self.sentinels:  # one value serves a whole group
-                self._config(Words(["sentinels:", *directive], self.fail))
-
-    def _set_groups(self, option: str, value: str) -> None:
-        """Set an option of ``monitor`` on each Sentinel, for each group that it monitors."""
-        if not self.groups():
-            self.fail(f"a monitored group for '{option}'")
-        for at, each in enumerate(list(self.config)):
-            for group in monitored([each.text]):
-                if option == "quorum":
-                    self.config[at] = replace(each, text=f"{each.text.rpartition(' ')[0]} {value}")
-                else:
-                    text = f"sentinel {GROUP_OPTIONS[option]} {group} {value}"
-                    self.config.append(NodeDirective(each.node, text, self.line))
-
-    def _config(self, words: Words) -> None:
-        """Parse ``config HOSTS: DIRECTIVE``. Placeholders such as ``{n1}`` are kept as they are."""
-        words.split_colon()
-        name = words.next("a node, {nodes} or *")
-        aliases = {"*": self.known_nodes(), "sentinels": self.sentinels}
-        nodes = tuple(aliases.get(name) or self.name_set(name, self.server))
-        words.require(":")
-        text = " ".join(words.rest())
-        if not text:
-            self.fail("a directive and its value")
-        if text.split()[0].lower() in _LAB_DIRECTIVES:
-            self.fail("a directive that the lab does not set itself", text.split()[0])
-        servers = self.servers()
-        for inside in re.findall(r"\{([^{}]*)\}", text):
-            if re.sub(r"\.(host|port|ip|ip6|ip6-long)$", "", inside) not in servers:
-                self.fail("one of " + ", ".join(f"{{{each}}}" for each in servers), inside)
-        self.config += (NodeDirective(each, text, self.line) for each in nodes)
 
     def _load(self, words: Words) -> None:
         """Parse ``load NAME to TARGET [OPTION ...]``, which declares a client."""
@@ -425,16 +317,28 @@ class _Parser(Scope):
         mean_interval_us = sum(every_us) / 2
         if end_us - start_us >= _STEPS_MAX * mean_interval_us:
             self.fail(f"fewer than {_STEPS_MAX} faults")
-        last_us = (US_PER_S // 2, 3 * US_PER_S)
+        duration_us = _DEFAULT_FAULT_DURATION_US
         nodes = tuple(self.servers())
         while not words.accept(":"):
             word = words.next("'for', 'on' or ':'")
             if word == "for":
-                last_us = words.range()
+                duration_us = words.range()
             elif word == "on":
                 nodes = self.name_set(words.next("{nodes}"), self.server)
             else:
                 self.fail("'for', 'on' or ':'", word)
+        faults = RandomFaults(
+            kinds=self._fault_kinds(words, nodes),
+            every_us=every_us,
+            start_us=start_us,
+            end_us=end_us,
+            duration_us=duration_us,
+            nodes=nodes,
+        )
+        self.faults.append(faults)
+
+    def _fault_kinds(self, words: Words, nodes: tuple[str, ...]) -> tuple[str, ...]:
+        """Parse a list of kinds of random faults, each of which must be possible on ``nodes``."""
         kinds = tuple(" ".join(words.rest()).replace(",", " ").split())
         for each in kinds:
             if each not in FAULT_KINDS:
@@ -447,7 +351,7 @@ class _Parser(Scope):
             self.fail("no 'promote' in a Raft group, which elects its leader")
         if "promote" in kinds and not set(nodes) <= set(self.nodes):
             self.fail("only data nodes after 'on', because of 'promote'")
-        self.faults.append(RandomFaults(kinds, every_us, start_us, end_us, last_us, nodes))
+        return kinds
 
     def _expect(self, words: Words) -> None:
         """Parse ``expect [at TIME] CONDITION``."""

@@ -32,7 +32,7 @@ def render(scenario: Scenario) -> str:
     lines += (f"at {show_time(step.time_us)} {step.action}" for step in scenario.steps)
     for block in scenario.faults:
         low, high = map(show_time, block.every_us)
-        shortest, longest = map(show_time, block.last_us)
+        shortest, longest = map(show_time, block.duration_us)
         lines.append(
             f"faults random every {low}..{high} from {show_time(block.start_us)} until "
             f"{show_time(block.end_us)} for {shortest}..{longest} on {show_set(block.nodes)}: "

@@ -20,12 +20,22 @@ _KEYWORDS: Final = """
     primary equal offsets reply log up down acked checks sentinels cluster agree events served
     owner slot settled outage
 """.split()
-"""Words that cannot be names of nodes and clients."""
+"""Words that cannot be names of nodes and clients.
+
+The keyword of a new condition need not be added: ``parse_condition`` can tell it from a name.
+"""
 _QUOTED_MAX: Final = 60  # the maximum length of the input quoted in an error
 
 
 class ScenarioError(Exception):
     """An error in a scenario file. The message names the file and the line."""
+
+    def __init__(self, problem: str, source: str = "", line: int = 0) -> None:
+        """``line`` counts from 1. It is 0 for an error about the whole file."""
+        place = f"{source}, line {line}" if line else source
+        super().__init__(f"{place}: {problem}" if place else problem)
+        self.problem = problem
+        self.line = line
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,13 +69,12 @@ class Scope:
         self.colocated: dict[str, tuple[str, ...]] = {}  # the members of each ``host`` statement
         self.actors: set[str] = set()  # the names of connections, as w1 in ``n1/w1: GET k``
         self.labels: set[str] = set()  # labels of replies
-        self.counted: list[tuple[str, int]] = []  # clients named in conditions, with the line
+        self._client_uses: dict[str, int] = {}  # the first line that refers to each client
 
     def fail(self, expected: str, found: str = "") -> NoReturn:
         """Raise ScenarioError for the current line."""
-        place = f"{self.source}, line {self.line}" if self.line else self.source
         but = f", found {found[:_QUOTED_MAX]!r}" if found else ""
-        raise ScenarioError(f"{place}: expected {expected}{but}")
+        raise ScenarioError(f"expected {expected}{but}", self.source, self.line)
 
     def new_name(self, name: str) -> str:
         """Return ``name`` if it is well-formed, not a keyword, and not the name of a host."""
@@ -94,6 +103,19 @@ class Scope:
         if name not in (*self.known_nodes(), *self.hosts()):
             self.fail("one of " + ", ".join(self.hosts()), name)
         return name
+
+    def client(self, name: str) -> str:
+        """Return ``name``. A later line may declare it, so ``check_clients`` validates it."""
+        self._client_uses.setdefault(name, self.line)
+        return name
+
+    def check_clients(self) -> None:
+        """Fail at the first line that refers to a client that the file has not declared."""
+        clients = [load.name for load in self.loads]
+        for name, line in self._client_uses.items():
+            if name not in clients:
+                self.line = line
+                self.fail("a client (" + (", ".join(clients) or "'load NAME ...'") + ")", name)
 
     def group_name(self, name: str) -> str:
         """Return ``name`` if the Sentinels monitor a group of that name."""

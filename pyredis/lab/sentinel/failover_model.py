@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, Suspect
 from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.run.addresses import expand_text
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.sentinel.model.events import (
@@ -177,7 +178,7 @@ class SentinelFailoverModel(FailoverModel):
         """Return the names of the replicas that the leader knew when its failover started."""
         known = set()
         for line in self.run.scenario.directives(selection.leader.name):
-            match self.run.resolve(line).split():
+            match expand_text(self.run, line).split():
                 case [_, "known-replica" | "known-slave", selection.group, host, port, *_]:
                     known.add(self.run.node_at(host, port))
         for time_us, event in selection.leader.decisions:

@@ -45,6 +45,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.outcome import Violation
+    from pyredis.lab.scenario.actions import Action
     from pyredis.lab.scenario.model import Scenario, Step
     from pyredis.lab.story.format import Event, Loss, Outage
     from pyredis.lab.world.network import Endpoint
@@ -56,13 +57,14 @@ _Steps = frozenset[int]  # the IDs of their events
 
 WORK_MAX: Final = 4000
 """The limit of all trials, in virtual seconds times hosts. A client counts once for each 20
-operations a second. 200 take about a second."""
+operations a second. 200 such units take about a second of CPU time."""
 
 _SLICE_US: Final = 250 * US_PER_MS
 _OUTAGE_SLACK_US: Final = 2 * US_PER_S  # how far the outage of a trial may be shifted
 _DECISION_SLACK_US: Final = 3 * US_PER_S
 _SINGLE_MAX: Final = 5  # a line that repeats a step more often is left out as a whole
-_CONFIRMATIONS: Final = 2
+_SEED_BITS: Final = 64  # A salt goes above these bits, so that it gives no seed of another run.
+_CONFIRMATIONS: Final = 2  # other seeds with which a step must make the same difference
 _EXTRA_SEEDS_MAX: Final = 5  # seeds to try, since the effect itself may be absent with some
 _HOST_RATE: Final = 20  # A client with this many operations a second costs as much as a server.
 _PER_NODE_RULES: Final = ("TiltEntered", "TiltExited", "RoleChanged")  # It matters who decides.
@@ -111,16 +113,14 @@ class _Trial(Simulation):
         self._seen = dict.fromkeys(self.servers, 0)  # how many decisions are in ``_times``
         self.network.on_send = self._on_send
         self.start()
-        self.world.seed += salt << 64
+        # The data nodes have booted with the seed of the original run.
+        self.world.seed += salt << _SEED_BITS
 
     def _report(self, violation: Violation) -> None:
         """Go on after a violation."""
 
-    def _compare(self) -> None:
-        """Compare no data."""
-
-    def _sample(self, period_us: int) -> None:
-        """Compare no streams."""
+    def _schedule_comparisons(self) -> None:
+        """Compare nothing, since a trial has no verdict."""
 
     def _on_send(self, endpoint: Endpoint, data: bytes) -> None:
         for reply, name in _SYNCS.items():
@@ -168,6 +168,7 @@ class _Trial(Simulation):
         if self.world.now_us < end_us:
             return None
         client = self.clients[loss["client"]]
+        # A trial may acknowledge the same writes slightly earlier or later.
         slack_us = 2 * client.load.interval_us
         span = range(loss["from"] - slack_us, loss["until"] + slack_us)
         count = sum(
@@ -200,7 +201,8 @@ class Inquiry:
         self._scenario = scenario
         self._trials: dict[tuple[_Steps, int], _Trial] = {}  # by the absent steps and the salt
         rate = sum(US_PER_S / load.interval_us for load in scenario.loads)
-        self._left_us = work_max * US_PER_S / (len(scenario.servers) + rate / _HOST_RATE)
+        hosts = len(scenario.servers) + rate / _HOST_RATE
+        self._left_us = work_max * US_PER_S / hosts  # the virtual time that trials may still take
         self._places = _step_places(scenario.steps, self._story["events"])
         self._steps = {event_id: scenario.steps[at] for event_id, at in self._places.items()}
 
@@ -287,11 +289,15 @@ class Inquiry:
 
     def _units(self, steps: Sequence[int]) -> list[_Steps]:
         """Return the sets in which these steps are left out: one by one, or a whole ``every``."""
-        repeated: dict[object, list[int]] = defaultdict(list)
-        for id_, step in self._steps.items():
-            repeated[(step.line, step.action) if step.line else id_].append(id_)
-        whole = {id_: ids for ids in repeated.values() if len(ids) > _SINGLE_MAX for id_ in ids}
-        return list(dict.fromkeys(frozenset(whole.get(each, [each])) for each in steps))
+        repetitions: dict[tuple[int, Action], list[int]] = defaultdict(list)
+        for event_id, step in self._steps.items():
+            if step.line:  # Random faults have no line, and are independent of each other.
+                repetitions[step.line, step.action].append(event_id)
+        unit_of = {event_id: frozenset([event_id]) for event_id in steps}
+        for event_ids in repetitions.values():
+            if len(event_ids) > _SINGLE_MAX:
+                unit_of |= dict.fromkeys(event_ids, frozenset(event_ids))
+        return list(dict.fromkeys(unit_of[event_id] for event_id in steps))
 
     def _is_cause(self, effect: _Effect, unit: _Steps) -> Work[bool]:
         """Return whether an effect needs these steps, with the run's seed and with others."""

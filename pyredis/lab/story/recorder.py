@@ -151,8 +151,9 @@ class _Recorder(StoryBuilder):
         self._journal: Journal = Journal(run.network)
         super().__init__(self._journal, run.scenario.kind, run.kind.narrator)
         self._messages = MessageRecorder(self._journal, run.clients, self._narrator)
-        self._operations: dict[Action, int] = {}  # event IDs of steps, by their words
-        self._labelled: dict[tuple[str, str], int] = {}  # those of unanswered commands with labels
+        self._step_events: dict[Action, int] = {}  # the ID of each action's latest event
+        # The event IDs of the labelled commands that have no reply yet, by node and command.
+        self._labelled: dict[tuple[str, str], int] = {}
         self._data = DataSampler(has_streams=self._narrator.has_streams)
         self._data.show_keys(each.user.key for each in run.clients.values() if each.user)
         self._next_data_us = 0  # when the data of all nodes are sampled next
@@ -175,7 +176,7 @@ class _Recorder(StoryBuilder):
             hosts.append(action.actor)  # It may have the name of a client.
         nodes = [each for each in hosts if each in self._run.servers or each in self._run.clients]
         event = self._add_fault(str(action), nodes, step.line)
-        self._operations[action] = event["id"]
+        self._step_events[action] = event["id"]
         self._sample_data()
         if isinstance(action, Command):
             self._data.show_keys(action.argv[1:])
@@ -193,7 +194,7 @@ class _Recorder(StoryBuilder):
         # MIGRATE and CLUSTER MEET take an address as two words, but ``named`` looks for one.
         command = journal.named(re.sub(r"([\d.]+) 6379", r"\1:6379", command))
         text = f"operator to {node}: {short_command([command])}"
-        cause = self._operations.get(action)
+        cause = self._step_events.get(action)
         is_major = "KEYSINSLOT" not in command
         event = journal.add("command", node, text, cause, major=is_major, command=command)
         journal.inputs[node] = event["id"]

@@ -48,6 +48,7 @@ T = TypeVar("T")
 SEED_MAX: Final = 10**15 - 1  # exact in JavaScript
 _SHIPPED: Final = Path(__file__).parent.parent / "scenarios"
 _TEXT_MAX: Final = 20_000
+_ERROR_MAX: Final = 500  # characters; an error may quote a long line
 _HOSTS_MAX: Final = 30
 _STEPS_MAX: Final = 2000
 _END_MAX_US: Final = 600 * US_PER_S
@@ -142,8 +143,8 @@ class Sandbox:
         except RequestError as error:
             return {"error": str(error)}
         except ScenarioError as error:
-            message = str(error).removeprefix("scenario").lstrip(",: ")
-            return {"error": message[0].upper() + message[1:500]}
+            message = f"line {error.line}: {error.problem}" if error.line else error.problem
+            return {"error": message[0].upper() + message[1:_ERROR_MAX]}
         except Exception as error:
             traceback.print_exc()
             self._runs.clear()

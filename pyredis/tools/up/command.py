@@ -38,7 +38,7 @@ def _help_on_actions() -> str:
     """Return the syntax of each action that ``up`` has, with the first sentence about it."""
     indent = " " * _HELP_COLUMN
     lines = []
-    for action_type in (each for each in ACTION_TYPES if each.spec.runs_on.up):
+    for action_type in (each for each in ACTION_TYPES if each.spec.runs_on.up_command):
         usage = f"  pyredis up {action_type.spec.syntax}  ".ljust(_HELP_COLUMN)
         if len(usage) > _HELP_COLUMN:
             lines.append(usage.rstrip())
@@ -88,7 +88,7 @@ def main(arguments: Sequence[str], program: str) -> int:
     if verb in KINDS:
         _start(f"{program} {verb}".rstrip(), verb, words)
         return 0
-    if verb in BY_VERB and not BY_VERB[verb].spec.runs_on.up:
+    if verb in BY_VERB and not BY_VERB[verb].spec.runs_on.up_command:
         raise ToolError(
             f"{program}: only the lab's scenarios have {verb!r}; see pyredis lab --help"
         )

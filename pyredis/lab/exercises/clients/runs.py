@@ -66,11 +66,8 @@ class ClientRun(Simulation):
         if violation.kind == "script":
             self.session.end(Finding("scripts end", violation.text.partition(" Virtual")[0]))
 
-    def _sample(self, period_us: int) -> None:
-        """Skip the comparisons of the servers' data."""
-
-    def _compare(self) -> None:
-        """Skip these, too."""
+    def _schedule_comparisons(self) -> None:
+        """Skip the comparisons of the servers' streams and data."""
 
     def _collect_results(self) -> None:
         """Skip the last checks, and count no writes of the lab's own clients."""

@@ -1,4 +1,9 @@
-"""What every action declares about itself, and the base classes of actions."""
+"""What every action declares about itself, and the base classes of actions.
+
+A *server* is a data node or a Sentinel; the syntax of actions calls both NODE. A *host* is a server
+or a client. A *target* stands for a host: it is a name, or ``primary``, which is resolved to a name
+when the step is due.
+"""
 
 from __future__ import annotations
 
@@ -24,18 +29,23 @@ ANY_STATE: Final = frozenset(ProcessState)
 class Backends:
     """Where an action can run besides the simulator, which has them all."""
 
-    up: bool  # whether ``pyredis up`` has it
-    why_not_real: str = ""  # why ``lab run --real`` refuses it, if it does
+    real_runs: bool  # ``pyredis lab run --real``
+    up_command: bool  # ``pyredis up``
+    why_not_real: str = ""  # the reason that the user is given if ``real_runs`` is false
 
 
-EVERYWHERE: Final = Backends(up=True)
-SCENARIOS_ONLY: Final = Backends(up=False)
+EVERYWHERE: Final = Backends(real_runs=True, up_command=True)
+SCENARIOS_ONLY: Final = Backends(real_runs=True, up_command=False)
 """In the simulator and with ``--real``. Most such actions need a host that the lab controls."""
 
 
 def simulator_only(reason: str) -> Backends:
     """Return the backends of an action that real processes cannot have, for this reason."""
-    return Backends(up=False, why_not_real=reason)
+    return Backends(real_runs=False, up_command=False, why_not_real=reason)
+
+
+class SameVerb:
+    """In ``undone_by``, stands for the class that is being defined, which cannot name itself."""
 
 
 @dataclass(frozen=True)
@@ -46,11 +56,12 @@ class Spec:
     """The verb and its arguments, as help texts show them."""
     _: KW_ONLY
     runs_on: Backends
-    undone_by: tuple[type[BaseAction], ...]
+    undone_by: tuple[type[BaseAction | SameVerb], ...]
     """The repairs of this fault. The shrinker removes a fault together with its repair."""
     disturbs: bool
-    """Whether a cluster gets a new deadline for its recovery after this action, even if the action
-    has had no effect. This is true of every fault."""
+    """Whether the servers may need time to settle afterwards, so that a deadline for their recovery
+    begins anew. This holds for every fault, and for most repairs too: after ``heal``, for example,
+    the nodes have yet to reconnect."""
 
     @property
     def verb(self) -> str:
@@ -113,7 +124,8 @@ class BaseAction:
 
     def is_undone_by(self, later: BaseAction) -> bool:
         """Return whether ``later`` repairs this fault, on the same hosts or everywhere."""
-        is_repair = isinstance(later, self.spec.undone_by)
+        repairs = tuple(type(self) if each is SameVerb else each for each in self.spec.undone_by)
+        is_repair = isinstance(later, repairs)
         return is_repair and (not later.hosts() or later.hosts() == self.hosts())
 
 
@@ -161,10 +173,3 @@ class TimedServerAction(ServerAction):
 
     def __str__(self) -> str:
         return f"{super().__str__()} {show_time(self.duration_us)}"
-
-
-class Slowdown(TimedServerAction):
-    """A delay of each operation of some kind, which lasts until the same verb sets another."""
-
-    def is_undone_by(self, later: BaseAction) -> bool:
-        return type(later) is type(self) and later.hosts() == self.hosts()

@@ -10,9 +10,10 @@ from pyredis.lab.scenario.actions.base import (
     ANY_STATE,
     DOWN,
     SCENARIOS_ONLY,
+    SameVerb,
     ServerAction,
     ServerSpec,
-    Slowdown,
+    TimedServerAction,
     simulator_only,
 )
 from pyredis.lab.scenario.actions.targets import (
@@ -66,7 +67,7 @@ class Erase(ServerAction):
     )
 
 
-class SlowDisk(Slowdown):
+class SlowDisk(TimedServerAction):
     """Makes each fsync take this long. A time of 0s restores the usual speed."""
 
     spec = ServerSpec(
@@ -74,7 +75,7 @@ class SlowDisk(Slowdown):
         runs_on=simulator_only("the disk cannot be slowed down"),
         acts_on=ANY_STATE,
         leads_to=(),
-        undone_by=(),
+        undone_by=(SameVerb,),
         stalls=True,
         disturbs=True,
     )

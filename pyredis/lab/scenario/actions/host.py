@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Final, Self
 
 from pyredis.lab.scenario.actions.base import (
     ANY_STATE,
+    SameVerb,
     ServerAction,
     ServerSpec,
-    Slowdown,
+    TimedServerAction,
     simulator_only,
 )
 from pyredis.lab.scenario.actions.targets import (
@@ -93,7 +94,7 @@ class NewAddress(ServerAction):
     )
 
 
-class SlowResolver(Slowdown):
+class SlowResolver(TimedServerAction):
     """Makes each of a host's name lookups take this long."""
 
     spec = ServerSpec(
@@ -101,7 +102,7 @@ class SlowResolver(Slowdown):
         runs_on=_NEEDS_HOST_NAMES,
         acts_on=ANY_STATE,
         leads_to=(),
-        undone_by=(),
+        undone_by=(SameVerb,),
         stalls=False,
         disturbs=True,
     )
