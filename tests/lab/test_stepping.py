@@ -25,7 +25,7 @@ def test_an_applied_action_equals_a_line_of_the_scenario(text: str, action: str)
     with Runner().simulation(parse_scenario(text), 1) as run:
         run.start()
         run.advance(2_499_999)  # the next microsecond has a client's operation and a check
-        step = run.apply(action)
+        [step] = run.apply(action)
         assert step.time_us == 2_500_000
         for _ in range(50):
             before_us = run.world.now_us
@@ -57,3 +57,12 @@ def test_an_invalid_action_changes_nothing() -> None:
         with pytest.raises(ScenarioError, match="before the end"):
             run.apply("kill a")
         assert not run.finish().scenario.steps
+
+
+def test_an_action_on_a_set_is_applied_to_each_member() -> None:
+    with Runner().simulation(parse_scenario(PAIR), 1) as run:
+        run.start()
+        run.apply("kill {a,b}")
+        run.advance(1)
+        assert not run.is_up("a")
+        assert not run.is_up("b")

@@ -185,20 +185,22 @@ class Simulation:
         next_us = self.world.next_us()
         self.advance(self.scenario.end_us if next_us is None else next_us)
 
-    def apply(self, action: str) -> Step:
-        """Add an action, such as ``kill n1``, to ``scenario``, and return its step.
+    def apply(self, action: str) -> list[Step]:
+        """Add an action, such as ``kill n1``, to ``scenario``, and return its steps.
 
-        The step is due in the next microsecond. Running the extended scenario from the start gives
-        the same trace. Raises ScenarioError.
+        A set of servers gives a step for each. They are due in the next microsecond. Running the
+        extended scenario from the start gives the same trace. Raises ScenarioError.
         """
         time_us = self.world.now_us + 1
         if "\n" in action or time_us > self.scenario.end_us:
             raise ScenarioError(f"{action!r}: expected one action, before the end of the run")
         text = f"{render(self.scenario)}at {show_time(time_us)} {action}"
         steps = parse_scenario(text, repr(action)).steps
-        step = max(steps, key=lambda each: each.line)
-        self.add_step(step)
-        return step
+        last_line = max(step.line for step in steps)
+        added = [step for step in steps if step.line == last_line]
+        for step in added:
+            self.add_step(step)
+        return added
 
     def add_step(self, step: Step) -> None:
         """Add a future step. It runs as if it had been the scenario's last line from the start."""
