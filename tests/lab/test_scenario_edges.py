@@ -11,6 +11,7 @@ from pyredis.lab.scenario.expect import check_condition
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.tokenizer import quote, split_words
+from pyredis.lab.simulator import Runner
 
 MONITOR = "nodes a\nsentinels s\nmonitor g a"
 
@@ -67,3 +68,12 @@ def test_counters_are_compared_as_numbers(counter: str, zero: str) -> None:
     run.start()
     reasons = [check_condition(each.condition, run) for each in scenario.expectations]
     assert reasons == ["", "", "found '0'"]
+
+
+@pytest.mark.parametrize("comparison", ["== none", "!= a1"])
+def test_a_silent_node_reports_no_owner_not_even_none(comparison: str) -> None:
+    text = f"cluster 1 x 1\nat 1ms pause a1\nexpect at 2ms owner 0 {comparison}\nend 3ms"
+    outcome = Runner().run(parse_scenario(text), 1)
+    assert [each.text for each in outcome.violations] == [
+        f"expect at 2ms owner 0 {comparison}: a1 does not reply"
+    ]

@@ -35,23 +35,32 @@ class GroupQueries(Protocol):
 
 
 class Agreement(NamedTuple):
-    """The value that all running Sentinels report, or why there is none."""
+    """The value that all running Sentinels or cluster nodes report, or why there is none."""
 
     value: str = ""
     problem: str = ""
 
 
+def agreement_of(reported: dict[str, str]) -> Agreement:
+    """Compare the values that one or more servers have reported, given by server."""
+    if len(set(reported.values())) > 1:
+        return Agreement(
+            problem=", ".join(f"{name} reports {value}" for name, value in reported.items())
+        )
+    return Agreement(next(iter(reported.values())))
+
+
 def agreed_primary(run: GroupQueries, group: str) -> Agreement:
     """Ask all running Sentinels for the name of a group's primary."""
-    return _agreement(run, group, lambda fields: run.node_at(fields["ip"], fields["port"]))
+    return _ask_sentinels(run, group, lambda fields: run.node_at(fields["ip"], fields["port"]))
 
 
 def agreed_config_epoch(run: GroupQueries, group: str) -> Agreement:
     """Ask all running Sentinels for a group's config epoch."""
-    return _agreement(run, group, lambda fields: fields["config-epoch"])
+    return _ask_sentinels(run, group, lambda fields: fields["config-epoch"])
 
 
-def _agreement(
+def _ask_sentinels(
     run: GroupQueries, group: str, value_of: Callable[[dict[str, str]], str]
 ) -> Agreement:
     reported: dict[str, str] = {}
@@ -62,11 +71,7 @@ def _agreement(
         reported[sentinel] = value_of(fields)
     if not reported:
         return Agreement(problem="no Sentinel is running")
-    if len(set(reported.values())) > 1:
-        return Agreement(
-            problem=", ".join(f"{name} reports {value}" for name, value in reported.items())
-        )
-    return Agreement(next(iter(reported.values())))
+    return agreement_of(reported)
 
 
 def resolve_primaries(run: GroupQueries, action: Action) -> Action | None:

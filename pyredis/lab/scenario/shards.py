@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from pyredis.lab.scenario.groups import GroupQueries
+from pyredis.lab.scenario.groups import Agreement, GroupQueries, agreement_of
 from pyredis.protocol.client.replies import Failure, Reply, text
 from pyredis.protocol.nodes import SLOTS, read_line
 
@@ -89,14 +89,13 @@ def _shown(member: ReportedNode) -> str:
     return " ".join(filter(None, (member.name, ",".join(member.flags), member.primary, slots)))
 
 
-def owner(run: GroupQueries, nodes: list[str], slot: int) -> tuple[str, str]:
-    """Return ``(name, "")`` if all running nodes agree on a slot's owner, else ``("", reason)``."""
+def owner(run: GroupQueries, nodes: list[str], slot: int) -> Agreement:
+    """Ask all running nodes for the name of a slot's owner, which is "none" if it has none."""
     reported: dict[str, str] = {}
     for node in filter(run.is_up, nodes):
-        found = [member.name for member in members(run, node) if member.slots >> slot & 1]
-        reported[node] = found[0] if found else "none"
-    if not reported:
-        return "", "no node is running"
-    if len(set(reported.values())) > 1:
-        return "", ", ".join(f"{node} reports {name}" for node, name in reported.items())
-    return next(iter(reported.values())), ""
+        view = members(run, node)
+        if not view:
+            return Agreement(problem=f"{node} does not reply")
+        owners = (member.name for member in view if member.slots & (1 << slot))
+        reported[node] = next(owners, "none")
+    return agreement_of(reported) if reported else Agreement(problem="no node is running")
