@@ -27,6 +27,7 @@ from pyredis.cluster.server.process import ClusterServer
 from pyredis.config.config import Config
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.lab.cluster.narrator import ClusterNarrator
+from pyredis.lab.exercises.submission import show_exception
 from pyredis.lab.raft.narrator import RaftNarrator
 from pyredis.lab.run.narrator import Narrator
 from pyredis.lab.sentinel.narrator import SentinelNarrator
@@ -180,7 +181,7 @@ def load_rules(path: str) -> type[Raft]:
         frames = traceback.extract_tb(error.__traceback__)
         lines = [each.lineno for each in frames if each.filename == path]
         place = f"{path}, line {lines[-1]}" if lines else path
-        raise ValueError(f"{place}: {type(error).__name__}: {error}") from error
+        raise ValueError(f"{place}: {show_exception(error)}") from error
     if not isinstance(found, type):
         raise ValueError(f"{path} defines no class Raft")
     called = [name for name in vars(Raft) if name.startswith("on_")] + _HELPERS

@@ -58,6 +58,12 @@ def test_faulty_file_of_rules_is_explained(text: str, message: str, tmp_path: Pa
         load_rules(str(tmp_path / "mine.py"))
 
 
+def test_exception_of_the_rules_that_cannot_be_printed_is_explained(tmp_path: Path) -> None:
+    (tmp_path / "mine.py").write_text("class Odd(Exception): __str__ = None\nraise Odd")
+    with pytest.raises(ValueError, match="line 2: an exception whose __str__ fails"):
+        load_rules(str(tmp_path / "mine.py"))
+
+
 @pytest.mark.slow
 def test_members_run_a_changed_copy_of_the_rules(
     start: Start, tmp_path: Path, capsys: Capture

@@ -254,27 +254,44 @@ class LocalModule:
         except KeyboardInterrupt:
             raise
         except BaseException as error:
-            raise SubmissionError(self._describe(error)[:TEXT_MAX]) from None
+            message = f"{self._place_of_failure()}: {_reason(error)}"
+            raise SubmissionError(message[:TEXT_MAX]) from None
         finally:
             sys.stdin, sys.stdout, sys.stderr = streams
 
-    def _describe(self, error: BaseException) -> str:
-        """Return a sentence about an exception, with the last line of the file that it passed."""
+    def _place_of_failure(self) -> str:
+        """Return the file's name, with the last of its lines that the current exception passed."""
         place = self._filename
-        entry = error.__traceback__
+        _, _, entry = sys.exc_info()
         while entry is not None:
             if entry.tb_frame.f_code.co_filename == self._filename:
                 place = f"{self._filename}, line {entry.tb_lineno}"
             entry = entry.tb_next
-        if isinstance(error, _LimitReached):
-            return f"{place}: the code {error}"
-        if isinstance(error, SystemExit):
-            return f"{place}: the code calls sys.exit, which would end the server"
-        if isinstance(error, MemoryError):
-            return f"{place}: the code needs too much memory"
-        if isinstance(error, NotImplementedError):
-            return f"{place}: the function is not written yet"
-        return f"{place}: {type(error).__name__}: {error}".removesuffix(": ")
+        return place
+
+
+def _reason(error: BaseException) -> str:
+    """Return what an exception means for the author of the code."""
+    kind = type(error)  # ``isinstance`` would read an attribute, which a class can intercept.
+    if kind is _LimitReached:
+        return f"the code {error}"
+    if issubclass(kind, SystemExit):
+        return "the code calls sys.exit, which would end the server"
+    if issubclass(kind, MemoryError):
+        return "the code needs too much memory"
+    if issubclass(kind, NotImplementedError):
+        return "the function is not written yet"
+    return show_exception(error)
+
+
+def show_exception(error: BaseException) -> str:
+    """Return the type and the text of a student's exception, whose methods may fail in turn."""
+    try:
+        return f"{type(error).__name__}: {error}".removesuffix(": ")
+    except KeyboardInterrupt:
+        raise
+    except BaseException:
+        return "an exception whose __str__ fails"
 
 
 def _serve() -> None:

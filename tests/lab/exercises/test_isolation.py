@@ -20,7 +20,7 @@ from pyredis.lab.exercises import batch, isolation
 from pyredis.lab.exercises.grading import grade, grade_in_steps, rejected
 from pyredis.lab.exercises.isolation import Limits, isolated, limited_steps
 from pyredis.lab.exercises.library import find_exercise, path_of
-from pyredis.lab.exercises.submission import SubmissionError
+from pyredis.lab.exercises.submission import LocalModule, SubmissionError
 from pyredis.tools.lab import main
 from tests.lab.exercises.answers import ANSWERS
 from tests.lab.exercises.submissions import BROKEN, HOSTILE, SOLUTION, fill, source
@@ -67,6 +67,22 @@ def test_a_broken_function_gets_a_plain_message_in_this_process(name: str) -> No
     body, message = BROKEN[name]
     result = next(grade_in_steps(find_exercise("hash-slots"), source(body)))
     assert message in result["checks"][0]["message"]
+
+
+@pytest.mark.parametrize(
+    "member",
+    [
+        "def __str__(self): return self.missing",
+        "def __str__(self): return 7",
+        "def __str__(self): raise SystemExit",
+        "def __str__(self): print('x' * 200_000)",
+        "def __getattribute__(self, name): return {}[name]",
+    ],
+)
+def test_an_exception_that_cannot_be_printed_gets_a_plain_message(member: str) -> None:
+    module = LocalModule(f"class Odd(Exception):\n    {member}\ndef f(): raise Odd", "my.py")
+    with pytest.raises(SubmissionError, match=r"my\.py, line 3: "):
+        module.call("f", ())
 
 
 @pytest.mark.slow

@@ -17,6 +17,7 @@ from pyredis.lab.exercises.algorithms.raft_member import (
     ELECTION_TIMEOUT_MS,
     HANDLERS,
     HEARTBEAT_US,
+    INVALID_REPORT,
     Argument,
     Member,
     Transition,
@@ -133,7 +134,7 @@ class RaftGroup:
             return None
         try:
             transition = member.update(Report(*answer.value))
-        except (ValueError, TypeError, AttributeError, IndexError) as error:
+        except INVALID_REPORT as error:
             mistake = f"{method} has left a message or a variable of the wrong type"
             self.fail(NO_EXCEPTION, f"{mistake} on {member.name} ({error})")
             return None

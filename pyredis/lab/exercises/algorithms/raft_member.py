@@ -32,6 +32,9 @@ HANDLERS: Final[dict[type[Request], str]] = {
 }
 """The requests that a member may send, and the method that receives each."""
 
+INVALID_REPORT: Final = (ValueError, TypeError, AttributeError, LookupError, OverflowError)
+"""The exceptions that a reported value of the wrong type or range can cause."""
+
 Argument = str | bytes | Request | Reply
 """What the methods of a student's class take: a peer, a command or a message."""
 
@@ -87,7 +90,7 @@ class Member:
     def update(self, report: Report) -> Transition:
         """Copy the report of a step, and return what has changed.
 
-        Raises ValueError, TypeError, AttributeError or IndexError if a value has the wrong type.
+        Raises one of ``INVALID_REPORT``.
         """
         former_role = self.raft.role
         former_term = self.raft.current_term

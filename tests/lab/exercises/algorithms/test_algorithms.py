@@ -91,6 +91,7 @@ def test_the_run_of_a_wrong_monitor_is_shrunk() -> None:
             "peers",
         ),
         ("self.role = Role.CANDIDATE", "self.role = 'boss'", "wrong type"),
+        ("self.role = Role.LEADER", "self.election_deadline_ms = float('inf')", "infinity"),
         ("self.me, self.log.last_index", "self.me, None", "wrong type"),
         ("        self.votes = set()\n", "        while True: pass\n", "endless loop"),
     ],
