@@ -24,6 +24,18 @@ function is rejected. A function whose body does not use ``...`` is safe: Lua th
 Not every code word is an instruction. A SETLIST whose C field is 0 is followed by a plain number,
 which occurs in table constructors with more than 25,550 elements.
 
+A chunk is a header and the record of its main function. In a record, each list begins with its
+length as an int, and each string with its length as a size_t:
+
+    source       a string
+    lines        two ints: the first and the last line of the definition
+    signature    four bytes: upvalues, named parameters, vararg flags, registers
+    code         a list of words; from the lowest bit: opcode (6 bits), A (8), C (9), B (9)
+    constants    a list, each with a byte for its type
+    functions    a list of the records of nested functions
+    debug info   three lists: the line of each word; each local's name, with two ints for its
+                 scope; the name of each upvalue
+
 Sources: "A No-Frills Introduction to Lua 5.1 VM Instructions"; lundump.c and ldo.c of Lua 5.1.5. A
 chunk uses the byte order and integer sizes of the host that compiled it.
 """
@@ -37,13 +49,22 @@ from struct import error as StructError
 from typing import Final
 
 _LITTLE: Final = sys.byteorder == "little"
-HEADER: Final = b"\x1bLua" + bytes((0x51, 0, _LITTLE, 4, calcsize("N"), 4, 8, 0))
+_INT_BYTES: Final = 4
+_WORD_BYTES: Final = 4
+_NUMBER_BYTES: Final = 8
+_SIGNATURE_BYTES: Final = 4
+_SCOPE_BYTES: Final = 2 * _INT_BYTES
+
+# Version 5.1, the official format, the byte order, four sizes, and 0 for floating-point numbers
+HEADER: Final = b"\x1bLua" + bytes(
+    (0x51, 0, _LITTLE, _INT_BYTES, calcsize("N"), _WORD_BYTES, _NUMBER_BYTES, 0)
+)
 NAMED_MAX: Final = 7
 
 _INT: Final = Struct("=i")
 _SIZE: Final = Struct("N")
 _WORD: Final = Struct("=I")
-_FIXED_BYTES: Final = {0: 0, 1: 1, 3: 8}  # constants: nil, boolean, number
+_FIXED_BYTES: Final = {0: 0, 1: 1, 3: _NUMBER_BYTES}  # constants: nil, boolean, number
 _STRING: Final = 4
 
 _CALL: Final = 28
@@ -51,12 +72,21 @@ _TAILCALL: Final = 29
 _SETLIST: Final = 34
 _VARARG: Final = 37
 _OPCODE_AT: Final = 0 if _LITTLE else 3  # the byte of a word whose low 6 bits are the opcode
-_OPCODES: Final = bytes(byte & 0x3F for byte in range(256))
-_ORDINARY: Final = bytes(
-    byte & ~0x3F | _CALL if byte & 0x3F == _TAILCALL else byte for byte in range(256)
+_OPCODE_MASK: Final = 0x3F
+_A_SHIFT: Final = 6
+_C_SHIFT: Final = 14
+_C_MASK: Final = 0x1FF << _C_SHIFT
+
+# Tables for ``bytes.translate``, which apply to the bytes that hold the opcodes
+_TO_OPCODE: Final = bytes(byte & _OPCODE_MASK for byte in range(256))
+_TAILCALL_TO_CALL: Final = bytes(
+    byte - _TAILCALL + _CALL if _TO_OPCODE[byte] == _TAILCALL else byte for byte in range(256)
 )
 
-_IS_VARARG, _MAKES_ARG = 2, 4  # bits of a function's is_vararg byte
+# The vararg flags
+_IS_VARARG: Final = 2
+_MAKES_ARG: Final = 4
+
 _NAMED_SAFE: Final = 3
 _PROLOGUE_WORDS: Final = 2
 _FUNCTIONS_PER_SLICE: Final = 5000  # some 20 milliseconds
@@ -94,24 +124,26 @@ def _prologue(named: int) -> bytes:
 
     The register after the ``named`` parameters is ``arg``, which is nil.
     """
-    copy = _VARARG | (named + 1) << 6
-    store = _SETLIST | named << 6 | 1 << 14
+    copy = _VARARG | ((named + 1) << _A_SHIFT)
+    store = _SETLIST | (named << _A_SHIFT) | (1 << _C_SHIFT)
     return _WORD.pack(copy) + _WORD.pack(store)
 
 
 def _with_ordinary_calls(code: bytes) -> bytes:
     """Return a function's instructions with every TAILCALL replaced by CALL."""
-    opcodes = code[_OPCODE_AT::4].translate(_OPCODES)
+    opcode_bytes = code[_OPCODE_AT::_WORD_BYTES]
+    opcodes = opcode_bytes.translate(_TO_OPCODE)
     if _TAILCALL not in opcodes:
         return code
     changed = bytearray(code)
-    changed[_OPCODE_AT::4] = code[_OPCODE_AT::4].translate(_ORDINARY)
+    changed[_OPCODE_AT::_WORD_BYTES] = opcode_bytes.translate(_TAILCALL_TO_CALL)
     at = opcodes.find(_SETLIST)
     while at >= 0:
-        word: int = _WORD.unpack_from(code, 4 * at)[0]
-        if not word >> 14 & 0x1FF:
-            at += 1  # a plain number follows
-            changed[4 * at : 4 * at + 4] = code[4 * at : 4 * at + 4]
+        word: int = _WORD.unpack_from(code, _WORD_BYTES * at)[0]
+        if (word & _C_MASK) == 0:  # A plain number follows, which must be restored.
+            at += 1
+            number = slice(_WORD_BYTES * at, _WORD_BYTES * (at + 1))
+            changed[number] = code[number]
         at = opcodes.find(_SETLIST, at + 1)
     return bytes(changed)
 
@@ -134,7 +166,7 @@ class _Rewriter:
 
     def _int(self) -> int:
         value: int = _INT.unpack_from(self.dump, self.at)[0]
-        self.at += 4
+        self.at += _INT_BYTES
         return value
 
     def _skip_string(self) -> None:
@@ -151,52 +183,56 @@ class _Rewriter:
             raise Interrupted
         self._skip_string()  # the source
         line = self._int()
-        self.at += 4  # its last line
-        upvalues, named, dots, registers = self.dump[self.at : self.at + 4]
-        grows = dots & (_IS_VARARG | _MAKES_ARG) == _IS_VARARG and named > _NAMED_SAFE
-        if grows:
+        self.at += _INT_BYTES  # its last line
+        start = self.at
+        self.at += _SIGNATURE_BYTES
+        upvalues, named, flags, registers = self.dump[start : self.at]
+        uses_varargs = (flags & (_IS_VARARG | _MAKES_ARG)) == _IS_VARARG
+        needs_prologue = uses_varargs and named > _NAMED_SAFE
+        if needs_prologue:
             if named > NAMED_MAX:
                 raise TooManyParameters(line)
-            registers = max(registers, named + 2)
-            self._replace(self.at, self.at + 4, bytes((upvalues, named, dots, registers)))
-        self.at += 4
-        self._code(_prologue(named) if grows else b"")
-        for _ in range(self._int()):
+            registers = max(registers, named + 2)  # The prologue uses R and R+1.
+            self._replace(start, self.at, bytes((upvalues, named, flags, registers)))
+        self._code(_prologue(named) if needs_prologue else b"")
+        for _constant in range(self._int()):
             kind = self.dump[self.at]
             self.at += 1
             if kind == _STRING:
                 self._skip_string()
             else:
                 self.at += _FIXED_BYTES[kind]
-        for _ in range(self._int()):
+        for _nested in range(self._int()):
             self._function()
-        self._names(_PROLOGUE_WORDS if grows else 0)
+        self._debug_info(_PROLOGUE_WORDS if needs_prologue else 0)
 
     def _code(self, prologue: bytes) -> None:
         start = self.at
         size = self._int()
-        code = self.dump[self.at : self.at + 4 * size]
-        self.at += 4 * size
+        code = self.dump[self.at : self.at + _WORD_BYTES * size]
+        self.at += _WORD_BYTES * size
         ordinary = _with_ordinary_calls(code)
         if prologue or ordinary is not code:
-            count = size + len(prologue) // 4
+            count = size + len(prologue) // _WORD_BYTES
             self._replace(start, self.at, _INT.pack(count) + prologue + ordinary)
 
-    def _names(self, words_before: int) -> None:
+    def _debug_info(self, words_before: int) -> None:
         """Adjust the line numbers and the scopes of locals for inserted instructions."""
         start = self.at
         count = self._int()
         if words_before:
-            first = self.dump[self.at : self.at + 4]
+            first = self.dump[self.at : self.at + _INT_BYTES]
             self._replace(start, self.at, _INT.pack(count + words_before) + first * words_before)
-        self.at += 4 * count
-        for _ in range(self._int()):
+        self.at += _INT_BYTES * count
+        for _local in range(self._int()):
             self._skip_string()
             if words_before:
                 start_pc = self._int() + words_before
                 end_pc = self._int() + words_before
-                self._replace(self.at - 8, self.at, _INT.pack(start_pc) + _INT.pack(end_pc))
+                self._replace(
+                    self.at - _SCOPE_BYTES, self.at, _INT.pack(start_pc) + _INT.pack(end_pc)
+                )
             else:
-                self.at += 8
-        for _ in range(self._int()):
+                self.at += _SCOPE_BYTES
+        for _upvalue in range(self._int()):
             self._skip_string()

@@ -15,10 +15,16 @@ The number of zeros in the last row is the LCS length. There is one row per byte
 string, which minimizes Python iterations: O(min) steps of O(max / 30) machine words each.
 
 Several subsequences may have the maximum length. Redis returns the one found by backtracking from
-the last cell: diagonally if the bytes are equal, else to i - 1 if L(i-1, j) > L(i, j-1), else to j
-- 1. When the bytes differ, the cell equals the larger of those two, so the decision reduces to L(i,
-j-1) < L(i, j), which is one bit per cell. With rows over ``a``, that bit is a zero in the row. With
-rows over ``b``, it means that the cell exceeds the one above it, which is where a carry occurred.
+the last cell::
+
+    to (i-1, j-1)   if the bytes are equal
+    to (i-1, j)     else if L(i-1, j) > L(i, j-1)
+    to (i, j-1)     otherwise
+
+When the bytes differ, the cell equals the larger of those two neighbours, so the decision reduces
+to L(i, j-1) < L(i, j), which is one bit per cell. With rows over ``a``, that bit is a zero in the
+row. With rows over ``b``, it means that the cell exceeds the one above it, which is where a carry
+occurred.
 
 For each row, ``stops`` marks the columns where backtracking leaves the row, so a row costs one mask
 and one ``bit_length`` regardless of its length. Memory use is little more than one bit per cell,
@@ -33,6 +39,7 @@ Text = bytes | bytearray
 Run = tuple[int, int, int]
 """A contiguous match: its start offset in ``a`` and in ``b``, and its length."""
 
+_DIGIT_ONE: Final = ord("1")
 _SHORT_BYTES: Final = 100  # up to this length, a loop over the bytes finds their positions faster
 
 
@@ -50,26 +57,32 @@ def lcs_length(a: Text, b: Text) -> int:
 
 def lcs_runs(a: Text, b: Text) -> list[Run]:
     """Return the subsequence that Redis chooses, as maximal runs, the last one first."""
-    rows_over_a = len(a) <= len(b)
-    short, long = (a, b) if rows_over_a else (b, a)
-    stops = _stops(short, long, rows_over_a)
+    if len(a) <= len(b):
+        return _backtrack(a, b, _stops(a, b, rows_over_a=True))
+    mirrored = _backtrack(b, a, _stops(b, a, rows_over_a=False))
+    return [(start_a, start_b, size) for start_b, start_a, size in mirrored]
+
+
+def _backtrack(short: Text, long: Text, stops: list[int]) -> list[Run]:
+    """Walk back from the last cell, a row at a time. Return the runs of ``short`` and ``long``."""
     runs: list[Run] = []
-    row = len(short)
-    column = len(long)
+    i = len(short)
+    j = len(long)
     size = 0
-    while row and column:
-        stop = (stops.pop() & ((1 << column) - 1)).bit_length()
-        if size and (stop < column or short[row - 1] != long[column - 1]):
-            runs.append((row, column, size))
+    # The walk is at the cell (i, j), and the open run is short[i : i + size] == long[j : j + size].
+    while i and j:
+        stop = (stops.pop() & ((1 << j) - 1)).bit_length()  # the nearest one at j or left of it
+        if size and (stop < j or short[i - 1] != long[j - 1]):  # Only a diagonal step extends it.
+            runs.append((i, j, size))
             size = 0
-        column = stop
-        if column and short[row - 1] == long[column - 1]:
-            column -= 1
+        j = stop
+        if j and short[i - 1] == long[j - 1]:
+            j -= 1
             size += 1
-        row -= 1
+        i -= 1
     if size:
-        runs.append((row, column, size))
-    return runs if rows_over_a else [(column, row, size) for row, column, size in runs]
+        runs.append((i, j, size))
+    return runs
 
 
 def _matches(short: Text, long: Text) -> list[int]:
@@ -81,15 +94,17 @@ def _matches(short: Text, long: Text) -> list[int]:
             found[byte] |= bit
             bit += bit
         return found
+    # Translating one byte to "1" and all others to "0" spells its mask as a binary numeral, without
+    # a loop in Python. A numeral has its lowest bit last, so the string is reversed.
     backwards = long[::-1]
     for byte in set(short):
         digits = bytearray(b"0" * 256)
-        digits[byte] = 0x31
+        digits[byte] = _DIGIT_ONE
         found[byte] = int(backwards.translate(digits), 2)
     return found
 
 
-def _stops(short: Text, long: Text, rows_over_a: bool) -> list[int]:
+def _stops(short: Text, long: Text, *, rows_over_a: bool) -> list[int]:
     """Return, for each row of the LCS table, a bit mask of where backtracking leaves that row."""
     full = (1 << len(long)) - 1
     match = _matches(short, long)
@@ -99,11 +114,9 @@ def _stops(short: Text, long: Text, rows_over_a: bool) -> list[int]:
         equal = match[byte]
         ones = row & equal
         total = row + ones
-        if rows_over_a:
-            row = (total | (row - ones)) & full
-            stops.append((row ^ full) | equal)
-        else:
-            grown = (total ^ row ^ ones) >> 1
-            row = (total | (row - ones)) & full
-            stops.append((grown ^ full) | equal)
+        next_row = (total | (row - ones)) & full
+        # The walk passes the cells that equal their left neighbour, or those with a carry.
+        passed = next_row if rows_over_a else (total ^ row ^ ones) >> 1
+        stops.append((passed ^ full) | equal)
+        row = next_row
     return stops
