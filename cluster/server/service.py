@@ -37,9 +37,10 @@ from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.server import admin, foreign_stream, keys
 from pyredis.cluster.server.admission import Admission
 from pyredis.cluster.server.secret import Authenticator
+from pyredis.cluster.server.shard_copy import ShardCopy
 from pyredis.cluster.server.shutdown_failover import ShutdownFailover
 from pyredis.cluster.server.slot_usage import SlotUsage
-from pyredis.commands.data.databases import flush
+from pyredis.commands.data.databases import flush as empty_databases
 from pyredis.config.config import TABLE
 from pyredis.engine.gates import GateOrder
 from pyredis.engine.hooks import BeforeReplyOrder, TimerOrder
@@ -104,16 +105,12 @@ class Service(StateMachineComponent):
             PauseWrites: self._pause,
             ResumeWrites: self._resume,
             DeferWrites: self._defer_writes,
-            Deliver: self._deliver,
+            Deliver: self._publish,
             DropKeys: self._drop_keys,
             DropData: self._drop_data,
             RoutesChanged: self._reroute,
         }
-        self._is_complete = False  # on a replica: it has synchronized with its shard at some time
-        self._has_changed_shards = False  # when it last became incomplete
-        self._shard_id = ""  # the shard that the dataset belongs to
-        self._primary: KnownNode | None = None  # the node that this replica followed last
-        self._followed_ms: int | None = None  # when it became a replica in that shard
+        self._copy = ShardCopy(node.replication)
         self._channel_owner: KnownNode | None = None  # of the slots of the shard subscriptions
         self._is_started = False
         engine = self.engine
@@ -131,9 +128,7 @@ class Service(StateMachineComponent):
         """Join the cluster. Called once the dataset is loaded and links can be opened."""
         engine = self.engine
         self._is_started = True
-        self._is_complete = self.node.replication.has_history
-        self._shard_id = self.cluster.myself.shard_id
-        self._primary = self.cluster.myself.primary
+        self._copy.start(self.cluster.myself)
         self._channel_owner = self.cluster.myself.shard
         self.schedule()
         actions = self.machine.start(engine.monotonic_ms)
@@ -191,7 +186,8 @@ class Service(StateMachineComponent):
     # Actions
 
     def _perform_step(self, actions: list[Action]) -> None:
-        if DropKeys in map(type, actions) and self.engine.role == "master":
+        drops_keys = DropKeys in map(type, actions)
+        if drops_keys and self.engine.role == "master":
             actions = self._drop_keys_first(actions)
         self.perform(actions)
         self._due_ms = self.machine.deadline()
@@ -217,9 +213,9 @@ class Service(StateMachineComponent):
         self.shell.save(action.content, action.is_synced)
 
     def on_save_error(self, action: Persist[str]) -> None:
-        """Log the failed write; the state machine keeps its votes back and retries.
+        """Handle a failed write of ``nodes.conf``: exit, as Redis does, or go on without voting.
 
-        That is the extension ``full-disk``. Otherwise the server exits, as Redis does.
+        The latter is the extension ``full-disk``, with which the state machine retries the write.
         """
         config = self.engine.config
         if config.cluster_config_save_behavior == "sync" or "full-disk" not in config.ha_extensions:
@@ -240,15 +236,7 @@ class Service(StateMachineComponent):
         address = action.host, action.port
         if replication.address == address and not replication.replica.is_suspended:
             return
-        shard_id, primary = self.cluster.myself.shard_id, self.cluster.myself.primary
-        # The ID also changes when the same primary first reports it, as after a Redis 7.0 file.
-        is_other_shard = shard_id != self._shard_id and primary is not self._primary
-        if replication.address is None or is_other_shard:
-            self._is_complete = False  # these are not our primary's data, or no longer
-            self._followed_ms = self.engine.monotonic_ms
-            self._has_changed_shards = is_other_shard
-        self._shard_id = shard_id
-        self._primary = primary
+        self._copy.on_follow(self.cluster.myself, self.engine.monotonic_ms)
         if action.host or replication.address is None:
             replication.follow(*address)
         else:
@@ -275,7 +263,7 @@ class Service(StateMachineComponent):
         else:
             unblocker.lift_pause(STALL_PAUSE)
 
-    def _deliver(self, action: Deliver) -> None:
+    def _publish(self, action: Deliver) -> None:
         pubsub = self.engine.pubsub
         publish = pubsub.spublish if action.is_sharded else pubsub.publish
         publish(action.channel, action.message)
@@ -295,7 +283,7 @@ class Service(StateMachineComponent):
     def _drop_data(self, action: DropData) -> None:
         engine = self.engine
         self.node.flush()  # a replica must not restart with an empty file and its old offset
-        flush(engine.ctx, engine.ks.dbs, lazy=True)
+        empty_databases(engine.ctx, engine.ks.dbs, lazy=True)
         self.node.saver.flushed()
         engine.ks.propagate(0, (b"FLUSHALL",), implied=True)
         if not engine.ks.unit.depth:
@@ -345,23 +333,12 @@ class Service(StateMachineComponent):
         """
         replication = self.node.replication
         is_loading = self.engine.loading and replication.address is not None
-        return replication.history.offset if self._has_copy() and not is_loading else 0
-
-    def _has_copy(self) -> bool:
-        """Return whether the dataset is a complete, possibly outdated, copy of our shard's data.
-
-        The replication link may have come up and gone down again since the last call.
-        """
-        replication = self.node.replication
-        lost_ms = replication.replica.down_since_ms
-        was_up = lost_ms is not None and (self._followed_ms is None or lost_ms > self._followed_ms)
-        self._is_complete = self._is_complete or replication.link_up or was_up
-        return self._is_complete or replication.address is None
+        return replication.history.offset if self._copy.poll_complete() and not is_loading else 0
 
     def silence_ms(self) -> int | None:
         """Return the time since the last contact with our primary; None if there was none."""
         replica = self.node.replication.replica
-        if not self._has_copy():
+        if not self._copy.poll_complete():
             return None
         since_ms = replica.last_io_ms if replica.link_up else replica.down_since_ms
         return None if since_ms is None else self.engine.monotonic_ms - since_ms
@@ -378,9 +355,9 @@ class Service(StateMachineComponent):
         """Return whose data this replica has, if any."""
         if not self.engine.ks.dbs[0].data:
             return Holding.EMPTY
-        if self._has_copy():
+        if self._copy.poll_complete():
             return Holding.HISTORY
-        return Holding.FOREIGN if self._has_changed_shards else Holding.OLD_DATA
+        return Holding.FOREIGN if self._copy.is_from_other_shard else Holding.OLD_DATA
 
     def slots_with_keys(self) -> int:
         """Return the bitmap of the slots that have keys on this node."""
