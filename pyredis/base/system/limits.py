@@ -14,48 +14,64 @@ import os
 import signal
 import struct
 import sys
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
     from subprocess import Popen
 
+
+class Restrictions(NamedTuple):
+    """The effects of ``limit_self`` that depend on the system."""
+
+    has_memory_limit: bool
+    is_confined: bool
+    can_import_all: bool  # of the standard library; otherwise only its common modules
+
+
+class _Syscall(NamedTuple):
+    """The number of a system call on each machine; None if the machine lacks it."""
+
+    x86_64: int
+    aarch64: int | None
+
+
 _MACHINES: Final = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}  # with their AUDIT_ARCH values
-# The numbers of system calls on these machines. None of them sleeps, except on a pipe.
+# None of the allowed system calls sleeps, except on a pipe.
 _COMPUTING: Final = {
-    "read": (0, 63),
-    "write": (1, 64),
-    "close": (3, 57),
-    "mmap": (9, 222),
-    "mprotect": (10, 226),
-    "munmap": (11, 215),
-    "brk": (12, 214),
-    "mremap": (25, 216),
-    "madvise": (28, 233),
-    "rt_sigaction": (13, 134),
-    "rt_sigprocmask": (14, 135),
-    "rt_sigreturn": (15, 139),
-    "getcwd": (79, 17),
-    "uname": (63, 160),
-    "getpid": (39, 172),
-    "gettid": (186, 178),
-    "gettimeofday": (96, 169),
-    "clock_gettime": (228, 113),
-    "getrandom": (318, 278),
-    "exit_group": (231, 94),
+    "read": _Syscall(0, 63),
+    "write": _Syscall(1, 64),
+    "close": _Syscall(3, 57),
+    "mmap": _Syscall(9, 222),
+    "mprotect": _Syscall(10, 226),
+    "munmap": _Syscall(11, 215),
+    "brk": _Syscall(12, 214),
+    "mremap": _Syscall(25, 216),
+    "madvise": _Syscall(28, 233),
+    "rt_sigaction": _Syscall(13, 134),
+    "rt_sigprocmask": _Syscall(14, 135),
+    "rt_sigreturn": _Syscall(15, 139),
+    "getcwd": _Syscall(79, 17),
+    "uname": _Syscall(63, 160),
+    "getpid": _Syscall(39, 172),
+    "gettid": _Syscall(186, 178),
+    "gettimeofday": _Syscall(96, 169),
+    "clock_gettime": _Syscall(228, 113),
+    "getrandom": _Syscall(318, 278),
+    "exit_group": _Syscall(231, 94),
 }
 _IMPORTING: Final = {
-    "stat": (4, None),
-    "fstat": (5, 80),
-    "newfstatat": (262, 79),
-    "lseek": (8, 62),
-    "pread64": (17, 67),
-    "getdents64": (217, 61),
+    "stat": _Syscall(4, None),
+    "fstat": _Syscall(5, 80),
+    "newfstatat": _Syscall(262, 79),
+    "lseek": _Syscall(8, 62),
+    "pread64": _Syscall(17, 67),
+    "getdents64": _Syscall(217, 61),
 }
-_OPEN: Final = 2, None
-_OPENAT: Final = 257, 56
+_OPEN: Final = _Syscall(2, None)
+_OPENAT: Final = _Syscall(257, 56)
 _WRITING: Final = 0o1103  # the flags O_WRONLY, O_RDWR, O_CREAT and O_TRUNC
-_FUTEX: Final = 202, 98
+_FUTEX: Final = _Syscall(202, 98)
 _FUTEX_WAKE_PRIVATE: Final = 129
 # Modules that need a shared library from outside the standard library's folder
 _LINKED_MODULES: Final = ("binascii", "zlib")
@@ -68,9 +84,21 @@ _COMMON_MODULES: Final = """array bisect collections copy dataclasses decimal en
 _LANDLOCK_CREATE_RULESET: Final = 444
 _LANDLOCK_ADD_RULE: Final = 445
 _LANDLOCK_RESTRICT_SELF: Final = 446
+_RULE_PATH_BENEATH: Final = 1
 _READ_FILE: Final = 1 << 2
 _READ_FOLDER: Final = 1 << 3
 _ALL_RIGHTS: Final = (1 << 13) - 1
+
+# The arguments of prctl(2)
+_PR_SET_SECCOMP: Final = 22
+_PR_SET_NO_NEW_PRIVS: Final = 38
+_SECCOMP_MODE_FILTER: Final = 2
+
+# The kernel's structures of these names
+_LANDLOCK_RULESET_ATTR: Final = struct.Struct("Q")  # the rights that are denied by default
+_LANDLOCK_PATH_BENEATH_ATTR: Final = struct.Struct("=Qi")  # rights, and a file descriptor
+_SOCK_FILTER: Final = struct.Struct("HBBI")  # one instruction of BPF
+_SOCK_FPROG: Final = struct.Struct("HP")  # the number of instructions, and their address
 
 # The operations of BPF, the results of a seccomp filter, and the offsets in ``struct seccomp_data``
 _LOAD: Final = 0x20
@@ -84,30 +112,31 @@ _MACHINE_AT: Final = 4
 _ARGUMENTS_AT: Final = 16
 
 
-def limit_self(cpu_s: int, memory_mb: int) -> list[str]:
+def limit_self(cpu_s: int, memory_mb: int) -> Restrictions:
     """Limit this process' CPU time and address space, and forbid file writes and new processes.
 
-    Return the limits that the system enforces, of "cpu", "memory", "writes" and "processes": all on
-    Linux, all but "memory" on macOS, and none on Windows. The list also has "confinement" if the
-    process is confined, and "imports" if it can import all of the standard library.
+    Linux enforces all of these limits, macOS all but that of memory, and Windows none. The process
+    is also confined, if that is possible.
     """
-    applied = []
+    has_memory_limit = False
     if sys.platform != "win32":
         import resource
 
-        for name, kind, soft, hard in (
-            ("cpu", resource.RLIMIT_CPU, cpu_s, cpu_s + 1),  # SIGXCPU first, then SIGKILL
-            ("memory", resource.RLIMIT_AS, memory_mb << 20, memory_mb << 20),
-            ("writes", resource.RLIMIT_FSIZE, 0, 0),
-            ("processes", resource.RLIMIT_NPROC, 0, 0),
-        ):
-            with contextlib.suppress(ValueError, OSError, OverflowError):
+        def try_limit(kind: int, soft: int, hard: int) -> bool:
+            try:
                 resource.setrlimit(kind, (soft, hard))
-                applied.append(name)
-        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    if sys.platform == "darwin" and "memory" in applied:
-        applied.remove("memory")  # macOS accepts the limit, but does not enforce it
-    return applied + _confine()
+            except (ValueError, OSError, OverflowError):
+                return False
+            return True
+
+        try_limit(resource.RLIMIT_CPU, cpu_s, cpu_s + 1)  # SIGXCPU first, then SIGKILL
+        is_accepted = try_limit(resource.RLIMIT_AS, memory_mb << 20, memory_mb << 20)
+        has_memory_limit = is_accepted and sys.platform != "darwin"  # macOS ignores the limit.
+        for kind in (resource.RLIMIT_FSIZE, resource.RLIMIT_NPROC, resource.RLIMIT_CORE):
+            try_limit(kind, 0, 0)
+    if not _can_confine():
+        return Restrictions(has_memory_limit, is_confined=False, can_import_all=True)
+    return _confine(has_memory_limit=has_memory_limit)
 
 
 def limit_memory(memory_mb: int) -> None:
@@ -139,31 +168,44 @@ def ended_after(cpu_s: float) -> Iterator[None]:
         yield
 
 
-def _confine() -> list[str]:
-    """Confine this process if possible, and return "confinement" and "imports" as they apply."""
-    machine = os.uname().machine if sys.platform == "linux" else ""
-    if machine not in _MACHINES or sys.maxsize < 2**32:
-        return ["imports"]
-    try:
-        import ctypes
-    except ImportError:
-        return ["imports"]
+# Confinement
+
+
+def _machine() -> str:
+    """Return the kind of processor on Linux, and "" on other systems."""
+    return os.uname().machine if sys.platform == "linux" else ""
+
+
+def _can_confine() -> bool:
+    """Return whether the numbers of the system calls are known, and Python can make such calls."""
+    is_64_bit = sys.maxsize >= 2**32
+    if _machine() not in _MACHINES or not is_64_bit:
+        return False
+    _import_all(["ctypes"])
+    return "ctypes" in sys.modules
+
+
+def _confine(*, has_memory_limit: bool) -> Restrictions:
+    """Restrict the files and the system calls of this process, as far as the kernel can."""
+    import ctypes
+
     libc = ctypes.CDLL(None)
 
-    def call(function: str, *arguments: int | bytes) -> Any:
+    def call(function: str, *arguments: int | bytes) -> int:
         words = (ctypes.c_long(each) if isinstance(each, int) else each for each in arguments)
-        return getattr(libc, function)(*words)
+        return int(getattr(libc, function)(*words))
 
-    call("prctl", 38, 1, 0, 0, 0)  # PR_SET_NO_NEW_PRIVS, which both mechanisms require
+    # Both mechanisms require this flag, so a failure here shows in their results.
+    call("prctl", _PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
     _import_all(_LINKED_MODULES)
-    can_import = _restrict_files(call)
-    if not can_import:
+    has_landlock = _restrict_files(call)
+    if not has_landlock:
         _import_all(_COMMON_MODULES)
-    program = ctypes.create_string_buffer(_filter(machine, can_open=can_import))
-    header = struct.pack("HP", len(program) // 8, ctypes.addressof(program))
-    if call("prctl", 22, 2, header, 0, 0) != 0:  # PR_SET_SECCOMP, SECCOMP_MODE_FILTER
-        return ["imports"]
-    return ["confinement", "imports"] if can_import else ["confinement"]
+    program = ctypes.create_string_buffer(_filter(_machine(), can_open=has_landlock))
+    header = _SOCK_FPROG.pack(len(program) // _SOCK_FILTER.size, ctypes.addressof(program))
+    is_confined = call("prctl", _PR_SET_SECCOMP, _SECCOMP_MODE_FILTER, header, 0, 0) == 0
+    can_import_all = has_landlock or not is_confined
+    return Restrictions(has_memory_limit, is_confined, can_import_all)
 
 
 def _import_all(names: Iterable[str]) -> None:
@@ -174,8 +216,11 @@ def _import_all(names: Iterable[str]) -> None:
 
 def _restrict_files(call: Callable[..., int]) -> bool:
     """Let this process read only the standard library. Return False if Landlock is missing."""
-    ruleset = call("syscall", _LANDLOCK_CREATE_RULESET, struct.pack("Q", _ALL_RIGHTS), 8, 0)
-    if sys.platform != "linux" or ruleset < 0:
+    if sys.platform != "linux":
+        return False
+    denied = _LANDLOCK_RULESET_ATTR.pack(_ALL_RIGHTS)
+    ruleset = call("syscall", _LANDLOCK_CREATE_RULESET, denied, len(denied), 0)
+    if ruleset < 0:
         return False
     rules = []
     for root in filter(os.path.exists, sys.path):  # without ``site``, only the standard library
@@ -189,9 +234,9 @@ def _restrict_files(call: Callable[..., int]) -> bool:
     for path, right in rules:
         with contextlib.suppress(OSError):
             descriptor = os.open(path, os.O_PATH)
-            call(
-                "syscall", _LANDLOCK_ADD_RULE, ruleset, 1, struct.pack("=Qi", right, descriptor), 0
-            )
+            rule = _LANDLOCK_PATH_BENEATH_ATTR.pack(right, descriptor)
+            # If this fails, the path stays unreadable, which is safe.
+            call("syscall", _LANDLOCK_ADD_RULE, ruleset, _RULE_PATH_BENEATH, rule, 0)
             os.close(descriptor)
     is_restricted = call("syscall", _LANDLOCK_RESTRICT_SELF, ruleset, 0) == 0
     os.close(ruleset)
@@ -200,7 +245,6 @@ def _restrict_files(call: Callable[..., int]) -> bool:
 
 def _filter(machine: str, *, can_open: bool) -> bytes:
     """Return a BPF program under which all system calls fail with EPERM, except the listed ones."""
-    column = list(_MACHINES).index(machine)
     allow = _instruction(_RETURN, _ALLOW)
     deny = _instruction(_RETURN, _FAIL_WITH_EPERM)
     program = [
@@ -210,9 +254,9 @@ def _filter(machine: str, *, can_open: bool) -> bytes:
         _instruction(_LOAD, _NUMBER_AT),
     ]
 
-    def add_case(numbers: tuple[int, int | None], body: list[bytes]) -> None:
+    def add_case(numbers: _Syscall, body: list[bytes]) -> None:
         """Add the instructions that decide about one system call, if this machine has it."""
-        number = numbers[column]
+        number = getattr(numbers, machine)
         if number is not None:
             program.append(_instruction(_IF_EQUAL, number, skip_if_false=len(body)))
             program.extend(body)
@@ -234,11 +278,14 @@ def _instruction(
     operation: int, constant: int, *, skip_if_true: int = 0, skip_if_false: int = 0
 ) -> bytes:
     """Encode a BPF instruction. A test skips so many of the instructions that follow it."""
-    return struct.pack("HBBI", operation, skip_if_true, skip_if_false, constant)
+    return _SOCK_FILTER.pack(operation, skip_if_true, skip_if_false, constant)
 
 
 def _load_argument(index: int) -> bytes:
     return _instruction(_LOAD, _ARGUMENTS_AT + 8 * index)
+
+
+# For the parent of a limited process
 
 
 def is_asleep(process: Popen[bytes]) -> bool | None:

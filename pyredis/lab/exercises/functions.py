@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.exercises.marks import Feedback, Sheet, failure_of, limited_trace, printable
+from pyredis.lab.exercises.marks import Feedback, Sheet, failure_of, limited_trace
 from pyredis.lab.exercises.model import Case, ExerciseError, Write
 from pyredis.lab.exercises.rules import RULES, Replacement
 from pyredis.lab.exercises.specification import difference
@@ -20,7 +20,6 @@ from pyredis.lab.exercises.submission import SubmissionError
 from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 
 # The events of all runs that shrink one failure. An aimed scenario is nearly minimal already.
@@ -94,21 +93,25 @@ def _run_case(
     outcome = _run_with(own, parse_scenario(exercise.text_of(case), exercise.name), seed)
     if own.calls[name] == calls_before and not case.random:
         raise ExerciseError(f"{exercise.name}: the case {case.name!r} never calls {name}")
-    if outcome.succeeded or (is_wrong and not case.random):
-        return outcome
-    # A random seed may ask for the impossible, and then the run counts as passed.
-    passed = Outcome(seed, outcome.scenario)
-    if exercise.variant:  # There is no reference run, so only the specification can tell.
-        is_right = exercise.is_specified and not is_wrong
-        return passed if case.random and is_right else outcome
-    if Runner().run(outcome.scenario, seed).succeeded:
+    if outcome.succeeded:
         return outcome
     if case.random:
-        return passed
+        # A random seed may ask for the impossible, and then the run counts as passed.
+        if exercise.variant:  # There is no reference run, so only the specification can tell.
+            is_impossible = exercise.is_specified and not is_wrong
+        else:
+            is_impossible = not _built_in_passes(outcome.scenario, seed)
+        return Outcome(seed, outcome.scenario) if is_impossible else outcome
+    if is_wrong or exercise.variant or _built_in_passes(outcome.scenario, seed):
+        return outcome
     raise ExerciseError(
         f"{exercise.name}: the built-in rule fails the case {case.name!r} too; "
         "if that is intended, set variant = true"
     )
+
+
+def _built_in_passes(scenario: Scenario, seed: int) -> bool:
+    return Runner().run(scenario, seed).succeeded
 
 
 def _explain(
@@ -122,11 +125,11 @@ def _explain(
         scenario = _shrink(own, outcome, budget)
     if sheet.explains:
         outcome = _run_with(own, scenario, seed)
-        sheet.result["last_calls"] = list(map(printable, own.recent))
+        sheet.set_lead_up(own.recent)
     harm, hint = failure_of(outcome, exercise.text_of(case), case.hint)
     place = f"{mistake} The harm shows in the run" if mistake else "The first failed run is"
     sheet.conclude(f"{place} '{case.name}'. {harm}", hint)
-    sheet.result.update({"scenario": render(scenario), "seed": seed})
+    sheet.set_scenario(scenario, seed)
     with own.installed():
         sheet.record(f"Your {exercise.function}: {case.name}", scenario, seed)
     if not exercise.variant:
@@ -158,7 +161,7 @@ def _shrink(own: Replacement, failed: Outcome, events_max: int) -> Scenario:
                 outcome = _run_with(own, scenario, seed)
                 runs = 1 if outcome.succeeded else 2  # A failure needs the reference run too.
                 events += runs * outcome.counters["events"]
-                if outcome.succeeded or Runner().run(scenario, seed).succeeded:
+                if outcome.succeeded or _built_in_passes(scenario, seed):
                     return outcome
         return Outcome(seed, scenario)
 

@@ -46,7 +46,6 @@ from pyredis.lab.scenario.actions.targets import Primary
 from pyredis.lab.scenario.expect import check_condition
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import render
 from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.simulator import Runner
 from pyredis.lab.world.world import US_PER_S
@@ -153,7 +152,7 @@ def _mark_settings(exercise: Configure, text: str, sheet: Sheet) -> Iterator[Non
             problem, hint = failure_of(outcome, whole, case.hint)
             sheet.add(problem, hint)
             if not outcome.succeeded and not sheet.result["scenario"]:
-                sheet.result.update({"scenario": render(outcome.scenario), "seed": seed})
+                sheet.set_scenario(outcome.scenario, seed)
                 sheet.record(f"Your settings: {case.name}", outcome.scenario, seed)
         yield
     if not sheet.failed_checks:
@@ -188,7 +187,7 @@ def _mark_attack(exercise: Attack, text: str, sheet: Sheet) -> Iterator[None]:
     else:
         sheet.add()
         sheet.conclude(attempt.harm)
-    sheet.result.update({"scenario": render(scenario), "seed": seed})
+    sheet.set_scenario(scenario, seed)
     yield
     sheet.record("Your attack", scenario, seed, exercise.without)
     if exercise.without:

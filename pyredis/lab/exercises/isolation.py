@@ -36,12 +36,6 @@ _VARIABLES: Final = ("SYSTEMROOT", "LD_LIBRARY_PATH")  # some interpreters need 
 _POLL_S: Final = 0.1
 _ASLEEP_POLLS: Final = 30  # in a row, after which the code is taken to wait forever
 _WALL_FACTOR: Final = 5  # if the state of a process is unknown: real time for each second of CPU
-_WARNINGS: Final = {
-    "confinement": "This system cannot confine a submission: it has all your rights.",
-    "imports": "This kernel lacks Landlock, so a submission can import only the common modules.",
-    "memory": "This system cannot limit the memory of a submission.",
-    "sleep": "On this system a submission also fails after {wall_s} s of real time.",
-}
 
 
 class Limits(NamedTuple):
@@ -74,14 +68,22 @@ class IsolatedModule:
 
     def load(self, source: str, library: str) -> None:
         """Set the limits, and execute the file. Raises SubmissionError."""
-        applied = self._request("limit", system_limits.__file__, *self._limits)
-        self.is_confined = "confinement" in applied
+        reply = self._request("limit", system_limits.__file__, *self._limits)
+        restrictions = system_limits.Restrictions(*reply)
+        self.is_confined = restrictions.is_confined
+        self.warnings += self._shortcomings(restrictions)
         self._polls = 0  # The start of the interpreter does not count against the student.
-        if system_limits.is_asleep(self._process) is not None:
-            applied = [*applied, "sleep"]
-        lacking = (text for name, text in _WARNINGS.items() if name not in applied)
-        self.warnings += [text.format(wall_s=self._wall_s) for text in lacking]
         self.names = self._request("load", source, self._filename, library)
+
+    def _shortcomings(self, restrictions: system_limits.Restrictions) -> Iterator[str]:
+        if not restrictions.is_confined:
+            yield "This system cannot confine a submission: it has all your rights."
+        if not restrictions.can_import_all:
+            yield "This kernel lacks Landlock, so a submission can import only the common modules."
+        if not restrictions.has_memory_limit:
+            yield "This system cannot limit the memory of a submission."
+        if system_limits.is_asleep(self._process) is None:
+            yield f"On this system a submission also fails after {self._wall_s} s of real time."
 
     def call(self, name: str, arguments: tuple[object, ...]) -> Answer:
         """Call a function of the file or of its library. Raises SubmissionError."""
@@ -112,11 +114,12 @@ class IsolatedModule:
         self._replies.put(b"")
 
     def _request(self, *request: object) -> Sequence[Any]:
+        """Return the result of a request; see ``submission._serve``. Raises SubmissionError."""
         if self._failure:
             raise SubmissionError(self._failure)
         self._number += 1
         data = marshal.dumps((self._number, *request))  # type: ignore[arg-type]
-        self._requests.put(len(data).to_bytes(4) + data)
+        self._requests.put(len(data).to_bytes(submission.LENGTH_BYTES) + data)
         line = self._reply()
         if not line:
             raise self._ended()

@@ -6,7 +6,7 @@ it passes, whatever happens in the others.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from typing import Final, NamedTuple, TypedDict
@@ -15,6 +15,7 @@ from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.exercises.model import Exercise
 from pyredis.lab.exercises.submission import LocalModule, Module, SubmissionError
 from pyredis.lab.scenario.model import Scenario
+from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.format import Story
 from pyredis.lab.story.recorder import record
@@ -53,7 +54,7 @@ class Grade(TypedDict):
     score: dict[str, float]  # measurements of a solution, by name; lower is better
     checks: list[Check]
     total: int  # how many checks the exercise has
-    last_calls: list[str]  # of the student's function, before the failure
+    last_calls: list[str]  # what the student's code did just before the failure: calls or events
     scenario: str  # of the first failed run, shrunk if possible; for an attack, of its last run
     seed: int  # of that run
     stories: list[Story]  # that run and, if there is one, the reference run
@@ -153,6 +154,20 @@ class Sheet:
     def conclude(self, message: str, hint: str = "") -> None:
         """Set the verdict's message and hint. The default is those of the first failed check."""
         self._conclusion = Feedback(message, hint)
+
+    def set_scenario(self, scenario: Scenario, seed: int) -> None:
+        """Name the run that the verdict is about, so that the student can repeat it."""
+        self.result["scenario"] = render(scenario)
+        self.result["seed"] = seed
+
+    def set_stories(self, stories: list[Story], seed: int) -> None:
+        """Attach the stories of a run that no scenario file can repeat."""
+        self.result["stories"] = stories
+        self.result["seed"] = seed
+
+    def set_lead_up(self, lines: Iterable[str]) -> None:
+        """Tell what happened just before the failure."""
+        self.result["last_calls"] = [printable(line) for line in lines]
 
     def record(
         self, title: str, scenario: Scenario, seed: int, without: tuple[str, ...] = ()

@@ -210,7 +210,8 @@ def defined_rules(module: Module, filename: str) -> list[Rule]:
     return found
 
 
-# Adapters
+# Adapters. A student's function gives only a decision. Where the server also needs a reason for its
+# log, the adapter takes that of the built-in rule, or a plausible one if the two disagree.
 
 
 def _partial_resync(function: Function) -> Sequence[Patch]:
@@ -234,7 +235,7 @@ def _partial_resync(function: Function) -> Sequence[Patch]:
         )
         if can_continue:
             return None
-        return reason or ResyncRefusal.NOT_IN_BACKLOG  # the log needs some reason
+        return reason or ResyncRefusal.NOT_IN_BACKLOG
 
     return [(ReplicationHistory, "why_no_partial_resync", adapter)]
 
@@ -307,9 +308,10 @@ def _route(function: Function) -> Sequence[Patch]:
     ) -> Error | None:
         error = redirects.redirect(cluster, request, count_missing)
         is_special = request.is_migrate or request.is_sharded or request.is_readonly
-        if is_special or not request.keys or (error and not error.text.startswith(_REDIRECTIONS)):
+        is_refused = error is not None and not error.text.startswith(_REDIRECTIONS)
+        if is_special or is_refused or not request.keys:  # The task does not cover these cases.
             return error
-        slot = vars(redirects)["slot_of"](request.keys[0])  # it may be a student's too
+        slot = vars(redirects)["slot_of"](request.keys[0])  # ``_key_slot`` may have replaced it.
         owner = cluster.table.owners[slot]
         target = cluster.migrating.get(slot)
         assert owner is not None

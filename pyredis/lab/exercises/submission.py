@@ -2,7 +2,8 @@
 
 A function gets plain values, and its result is converted to a plain value, so the same interface
 works within one process (``LocalModule``) and between two (``isolation.py``). Run as a script, this
-module is the other process. It therefore imports only the standard library.
+module is the other process. That process cannot import pyredis, so all that it needs is in this one
+file, which imports only the standard library.
 """
 
 from __future__ import annotations
@@ -26,7 +27,9 @@ CAUGHT_MAX: Final = 50_000  # exceptions caught in that time, which are much slo
 OUTPUT_MAX: Final = 100_000  # characters printed in that time
 TEXT_MAX: Final = 1000  # characters of a message or of printed output that are kept
 VALUE_MAX: Final = 100_000  # items and characters of a result
+LENGTH_BYTES: Final = 4  # of the length that precedes a request to the other process
 _DEPTH_MAX: Final = 20  # of the containers in a result
+_JSON_DEPTH_MAX: Final = 4 * _DEPTH_MAX  # ample, since ``to_json`` nests a dict's items in pairs
 _INT_BITS_MAX: Final = 4096  # of a number in a result
 _LIBRARY_NAME: Final = "lab"
 _MODULE_NAME: Final = "submission"
@@ -62,23 +65,30 @@ class Module(Protocol):
     def call_each(self, name: str, arguments: Sequence[tuple[object, ...]]) -> list[Any]:
         """Return the results of many calls, up to the first that fails.
 
-        Raises SubmissionError if no further call is possible.
+        To learn why a call has failed, repeat it with ``call``. Raises SubmissionError only if the
+        file is in a process of its own, and that process is lost.
         """
 
 
-class _LimitReached(BaseException):
-    """Interrupts a student's code; ``except Exception`` in that code does not catch it."""
+class _Rejected(BaseException):
+    """A student's code has exceeded a limit, or has returned something that is not a value.
+
+    The text continues "the code ...". ``except Exception`` in that code does not catch this.
+    """
 
 
 class _Output(io.StringIO):
     def write(self, text: str) -> int:
         if self.tell() + len(text) > OUTPUT_MAX:
-            raise _LimitReached(f"printed more than {OUTPUT_MAX:,} characters")
+            raise _Rejected(f"printed more than {OUTPUT_MAX:,} characters")
         return super().write(text)
 
 
+# Plain values
+
+
 def _plain(result: object) -> Any:
-    """Return a result by value, in built-in types only. Raises _LimitReached if it has none."""
+    """Return a result by value, in built-in types only. Raises _Rejected if it has none."""
     size = 0
 
     def convert(value: Any, depth: int) -> Any:
@@ -86,7 +96,7 @@ def _plain(result: object) -> Any:
         size += 1 + (len(value) if isinstance(value, str | bytes | bytearray) else 0)
         is_huge = isinstance(value, int) and value.bit_length() > _INT_BITS_MAX
         if size > VALUE_MAX or depth > _DEPTH_MAX or is_huge:
-            raise _LimitReached("returned a value that is too large")
+            raise _Rejected("returned a value that is too large")
         if value is None or type(value) in (bool, int, float, str, bytes):
             return value
         if isinstance(value, Enum):
@@ -105,7 +115,7 @@ def _plain(result: object) -> Any:
             return convert(tuple(getattr(value, name) for name in compared), depth)
         if hasattr(value, "as_integer_ratio"):  # a Fraction, a Decimal, or a subclass of a number
             return convert(int(value) if value % 1 == 0 else float(value), depth + 1)
-        raise _LimitReached(f"returned an object of the type {type(value).__name__}, not a value")
+        raise _Rejected(f"returned an object of the type {type(value).__name__}, not a value")
 
     return convert(result, 0)
 
@@ -123,7 +133,7 @@ def to_json(value: Any) -> Any:
 
 def from_json(value: Any, depth: int = 0) -> Any:
     """Undo ``to_json``. Raises ValueError or TypeError for a value that it cannot have returned."""
-    if depth > 4 * _DEPTH_MAX:
+    if depth > _JSON_DEPTH_MAX:
         raise ValueError("too deep")
     match value:
         case list():
@@ -137,6 +147,9 @@ def from_json(value: Any, depth: int = 0) -> Any:
         case dict():
             raise ValueError("unknown type")
     return value
+
+
+# Running the code
 
 
 def _with_counting(tree: ast.Module) -> ast.Module:
@@ -232,11 +245,11 @@ class LocalModule:
             self._caught += 1
         if is_handler and self._caught > CAUGHT_MAX:
             error = sys.exception()
-            if isinstance(error, _LimitReached):
+            if isinstance(error, _Rejected):
                 raise error
-            raise _LimitReached(f"caught over {CAUGHT_MAX:,} exceptions; the last was {error!r}")
+            raise _Rejected(f"caught over {CAUGHT_MAX:,} exceptions; the last was {error!r}")
         if self._steps > STEPS_MAX:
-            raise _LimitReached(f"was still running after {STEPS_MAX:,} steps: an endless loop?")
+            raise _Rejected(f"was still running after {STEPS_MAX:,} steps: an endless loop?")
         return True
 
     def _run(self, action: Callable[[], object]) -> Answer:
@@ -273,7 +286,7 @@ class LocalModule:
 def _reason(error: BaseException) -> str:
     """Return what an exception means for the author of the code."""
     kind = type(error)  # ``isinstance`` would read an attribute, which a class can intercept.
-    if kind is _LimitReached:
+    if kind is _Rejected:
         return f"the code {error}"
     if issubclass(kind, SystemExit):
         return "the code calls sys.exit, which would end the server"
@@ -294,24 +307,47 @@ def show_exception(error: BaseException) -> str:
         return "an exception whose __str__ fails"
 
 
+# The other process
+
+
+class _Worker:
+    """Carries out the requests of ``IsolatedModule``: "limit", then "load", and then calls."""
+
+    def __init__(self) -> None:
+        self._module: LocalModule | None = None
+
+    def answer(self, request: Sequence[Any]) -> object:
+        """Return the result of a request, as a plain value. Raises SubmissionError."""
+        match request:
+            case ("limit", path, cpu_s, memory_mb):  # the path of base/system/limits.py
+                return runpy.run_path(path)["limit_self"](cpu_s, memory_mb)
+            case ("load", source, filename, library):
+                self._module = LocalModule(source, filename, library)
+                return self._module.names
+            case ("call", name, arguments) if self._module is not None:
+                return self._module.call(name, arguments)
+            case ("call_each", name, arguments) if self._module is not None:
+                return self._module.call_each(name, arguments)
+        raise ValueError(f"unexpected request {request!r}")
+
+
 def _serve() -> None:
-    """Answer the requests of ``isolation.py``: marshaled tuples in, lines of JSON out."""
+    """Answer the requests on standard input, until it ends.
+
+    A request is a length, and then the marshaled tuple ``(number, verb, *arguments)``. Its reply is
+    one line: ``[number, "ok", result]`` or ``[number, "error", message]``. Replies are JSON because
+    a student's code can forge them, and unmarshaling untrusted data is not safe.
+    """
     requests = os.fdopen(os.dup(0), "rb")
     replies = os.fdopen(os.dup(1), "wb")
     for descriptor in (0, 1):  # keep the student's own input and output out of the protocol
         os.dup2(os.open(os.devnull, os.O_RDWR), descriptor)
     random.seed(0)
-    while size := int.from_bytes(requests.read(4)):
-        number, verb, *arguments = marshal.loads(requests.read(size))
+    worker = _Worker()
+    while size := int.from_bytes(requests.read(LENGTH_BYTES)):
+        number, *request = marshal.loads(requests.read(size))
         try:
-            if verb == "limit":
-                path, *values = arguments  # of base/system/limits.py, which cannot be imported
-                reply = ["ok", runpy.run_path(path)["limit_self"](*values)]
-            elif verb == "load":
-                module = LocalModule(*arguments)
-                reply = ["ok", module.names]
-            else:
-                reply = ["ok", to_json(getattr(module, verb)(*arguments))]
+            reply = ["ok", to_json(worker.answer(request))]
         except SubmissionError as error:
             reply = ["error", str(error)]
         replies.write(json.dumps([number, *reply]).encode() + b"\n")

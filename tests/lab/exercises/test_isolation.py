@@ -184,7 +184,8 @@ def test_no_csv_cell_is_a_formula(text: str) -> None:
 def test_missing_limits_are_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    (tmp_path / "limits.py").write_text("def limit_self(cpu_s, memory_mb): return ['imports']")
+    none = limits.Restrictions(has_memory_limit=False, is_confined=False, can_import_all=True)
+    (tmp_path / "limits.py").write_text(f"def limit_self(cpu_s, memory_mb): return {tuple(none)}")
     monkeypatch.setattr(limits, "__file__", str(tmp_path / "limits.py"))
     with isolated(SOLUTION, "my.py", limits=Limits()) as module:
         assert module.call("key_slot", (b"foo",)).value == 12182

@@ -28,7 +28,7 @@ class Level:
     """Runs that a submission must all pass."""
 
     name: str
-    faults: tuple[str, ...]  # each kind of exercise has its own form of them
+    faults: tuple[str, ...]  # for a monitor, the texts of scenarios; for Raft, kinds of fault
     runs: int
     points: float = 1
     hint: str
@@ -56,7 +56,7 @@ class Algorithm(Exercise):
 
     suffix = ".py"
 
-    level: tuple[Level, ...]
+    level: tuple[Level, ...]  # singular, because each is a table [[level]] of the exercise's file
 
     def plan(self, secret: str) -> list[Planned]:
         """Return a check for each level, with the seed of its first run."""
@@ -93,32 +93,54 @@ class Algorithm(Exercise):
         return f"{len(results)} runs"
 
 
-def last_events(story: Story) -> list[str]:
-    """Return the last major events of a run as lines of text. What was printed is among them.
+@dataclass
+class _Line:
+    """An event in the report of a failure, with its repetitions up to the next fault."""
 
-    So is the message whose arrival ended the run, and all faults if they are few. A sentence that
-    recurs between two faults is listed once, with its count.
-    """
-    faults: list[str] = []
-    times_us: dict[tuple[int, str], list[int]] = {}  # by the number of faults so far, and the text
+    time_us: int
+    text: str
+    count: int = 1
+
+    def __str__(self) -> str:
+        repetitions = f" ({self.count} times)" if self.count > 1 else ""
+        return printable(f"{self.time_us / US_PER_S:7.3f} s  {self.text}{repetitions}")
+
+
+def last_events(story: Story) -> list[str]:
+    """Return the end of a run as lines of text, preceded by its earlier faults if they are few."""
+    lines = _notable_lines(story)
+    listed = lines[-_LAST_EVENTS:]
+    faults = [event["text"] for event in story["events"] if event["type"] == "fault"]
+    if len(faults) <= _FEW_FAULTS:
+        earlier_faults = [line for line in lines[:-_LAST_EVENTS] if line.text in faults]
+        listed = earlier_faults + listed
+    return [str(line) for line in listed]
+
+
+def _notable_lines(story: Story) -> list[_Line]:
+    """Return the major events, which include printed output, and the message that ended the run."""
+    lines = []
+    since_fault: dict[str, _Line] = {}  # by text
     for event in story["events"]:
         if event["type"] == "fault":
-            faults.append(event["text"])
-        has_ended_run = event.get("arrived") == story["end"]
-        if (event["major"] or has_ended_run) and event["type"] != "violation":
-            times_us.setdefault((len(faults), event["text"]), []).append(event["time"])
-    always_listed = faults if len(faults) <= _FEW_FAULTS else []
-    first_listed = len(times_us) - _LAST_EVENTS
-    lines = []
-    for number, ((_, text), times) in enumerate(times_us.items()):
-        if number >= first_listed or text in always_listed:
-            count = f" ({len(times)} times)" if len(times) > 1 else ""
-            lines.append(printable(f"{times[0] / US_PER_S:7.3f} s  {text}{count}"))
+            since_fault.clear()
+        is_notable = event["major"] or event.get("arrived") == story["end"]
+        if not is_notable or event["type"] == "violation":
+            continue
+        text = event["text"]
+        if text in since_fault:
+            since_fault[text].count += 1
+        else:
+            since_fault[text] = _Line(event["time"], text)
+            lines.append(since_fault[text])
     return lines
 
 
 def mark_algorithm(exercise: Algorithm, text: str, sheet: Sheet) -> Iterator[None]:
-    """Run each level up to its first failure, and then explain the first of these failures."""
+    """Run each level up to its first failure, and then explain the first of these failures.
+
+    It yields after each run and each level, so that the caller can show progress or give up.
+    """
     load = partial(sheet.load, text)
     failed: list[tuple[Level, int]] = []
     for level in exercise.level:
@@ -140,10 +162,10 @@ def mark_algorithm(exercise: Algorithm, text: str, sheet: Sheet) -> Iterator[Non
         sheet.conclude(f"All {len(exercise.level)} levels.")
     elif sheet.explains:
         level, seed = failed[0]
+        # The marks are final. If the code exceeds a limit now, only the explanation is lost.
         with suppress(SubmissionError), exercise.loaded(load) as modules:
             result, stories = exercise.explain(level, seed, modules)
             if result.problem:  # Otherwise the code is not deterministic.
                 sheet.conclude(result.problem, result.hint)
-                sheet.result["seed"] = seed
-                sheet.result["stories"] = stories
-                sheet.result["last_calls"] = last_events(stories[0])
+                sheet.set_stories(stories, seed)
+                sheet.set_lead_up(last_events(stories[0]))

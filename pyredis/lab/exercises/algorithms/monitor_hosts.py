@@ -2,6 +2,10 @@
 
 To clients and conditions it looks like a Sentinel: it answers the few SENTINEL commands that they
 use. Monitors talk to each other on the same port. Each request has a connection of its own.
+
+The requests of the student's code are those that ``clients/library.py`` lists, and also
+``("ask", peer, message, timeout_s)``. That one travels as the command ``MESSAGE json``, and its
+reply is an array with one JSON text.
 """
 
 from __future__ import annotations
@@ -72,6 +76,13 @@ class _Exchange:
     is_message: bool  # to a peer, as opposed to commands for a server
     replies: list[Reply] = field(default_factory=list)
 
+    def result(self) -> object:
+        """Return what the task gets: a peer's answer as JSON text, or a server's replies."""
+        if self.is_message:
+            (answer,) = self.replies[0]
+            return answer.decode()
+        return plain_reply(self.replies)
+
 
 class Monitor:
     """One process. It implements ``SimProgram``."""
@@ -97,7 +108,7 @@ class Monitor:
             self._resume(0, None)
 
     def _idle(self, *arguments: object) -> None:
-        """Do nothing: a monitor has no periodic work and no buffers."""
+        """Stand for the methods of ``SimProgram`` that concern batches, buffers and cron jobs."""
 
     begin_batch = end_batch = emit = cron = drained = reply_now = ended = _idle
 
@@ -130,6 +141,7 @@ class Monitor:
             self.announced = node.servers[_addresses(node).index(address)] if address else None
             self.shown = [str(line)[:_CARD_WIDTH] for line in shown[:_CARD_LINES]]
             self._carry_out(task, request)
+            # Tasks have consecutive numbers, so a larger count means that the code started some.
             for new_task in range(self._task_count, min(task_count, _STEPS_MAX)):
                 self._after(0, self._resume, new_task, None)
             self._task_count = max(self._task_count, task_count)
@@ -246,9 +258,7 @@ class Monitor:
             else:
                 self.command(value, partial(_reply, endpoint), "")
         if exchange is not None and len(exchange.replies) >= exchange.replies_needed:
-            replies = exchange.replies
-            result = replies[0][0].decode() if exchange.is_message else plain_reply(replies)
-            self._end(endpoint, "ok", result)
+            self._end(endpoint, "ok", exchange.result())
 
     def _on_message(self, endpoint: Endpoint, message: str) -> None:
         """Start a task that answers a peer."""

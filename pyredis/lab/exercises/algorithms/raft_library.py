@@ -6,14 +6,15 @@ imports only ``Report``.
 """
 
 import random
-from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pyredis.raft import actions, messages
 from pyredis.raft.log import Log
 
-fresh_submission: Callable[[], dict[str, Any]]  # from the loader: it executes the student's file
-_raft: Any  # the object of the student's class
+if TYPE_CHECKING:
+    from pyredis.lab.exercises.clients.library import fresh_submission
+
+_raft: Any = None  # the object of the student's class
 _reported: list[messages.Entry] = []  # the log after the last step
 
 
@@ -66,7 +67,7 @@ def boot(
     log = _SmallMessages()
     log.repeat_changes(1, (messages.Entry(*each) for each in entries))
     _reported.clear()
-    raft_class = fresh_submission().get("Raft")  # noqa: F821
+    raft_class = fresh_submission().get("Raft")
     if not isinstance(raft_class, type):
         raise TypeError("the file must define the class Raft")
     _raft = raft_class(me, peers, timeout_ms, random.Random(seed), term, voted_for, log)

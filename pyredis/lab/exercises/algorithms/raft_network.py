@@ -6,7 +6,7 @@ fault it also loses and repeats them. That is harsher than TCP, and is what the 
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from random import Random
@@ -56,7 +56,9 @@ class Network:
         # Faults overlap, so a route is listed once for each fault that blocks it.
         self._blocked: list[Route] = []
         self._unreliable_faults = 0
-        self._replayable: dict[str, list[Packet]] = defaultdict(list)  # by receiver
+        self._replayable: dict[str, deque[Packet]] = {
+            receiver: deque(maxlen=_REPLAY_WINDOW) for receiver in rngs
+        }
 
     def block(self, routes: Iterable[Route]) -> None:
         """Drop what is sent on these routes from now on. Packets under way still arrive."""
@@ -73,20 +75,23 @@ class Network:
     def unreliable(self) -> Iterator[None]:
         """Lose, repeat and delay packets at random, within a ``with`` block."""
         self._unreliable_faults += 1
-        yield
-        self._unreliable_faults -= 1
+        try:
+            yield
+        finally:
+            self._unreliable_faults -= 1
 
     def send(self, packet: Packet) -> None:
         """Send a packet. Unless it is lost or only a heartbeat, keep a copy for ``replay_to``."""
         will_arrive = self._transmit(packet)
-        if will_arrive and packet.content.description:
+        is_heartbeat = not packet.content.description  # The narrator describes all other messages.
+        if will_arrive and not is_heartbeat:
             note = f"a copy of its message at {self._world.now_us / US_PER_S:.3f} s"
             content = packet.content._replace(description=f"{packet.content.description} ({note})")
             self._replayable[packet.route.receiver].append(packet._replace(content=content))
 
     def replay_to(self, receiver: str) -> None:
         """Send a member a few of its earlier packets again."""
-        recent = self._replayable[receiver][-_REPLAY_WINDOW:]
+        recent = self._replayable[receiver]
         for packet in self._rngs[receiver].sample(recent, min(_REPLAYED_MESSAGES, len(recent))):
             self._transmit(packet)
 

@@ -23,6 +23,10 @@ Invocation = tuple[str, tuple[Any, ...]]  # a function's name and arguments
 _LEASE_US: Final = 300 * US_PER_MS
 _ROUNDING_US: Final = 2 * US_PER_MS  # servers keep expiry times in whole milliseconds
 _STALE_MAX_US: Final = 1500 * US_PER_MS
+_SUSPECTS_SHOWN: Final = 3  # calls that may have counted twice
+# Database loads for 100 reads. During a fault the cache may be of no use, so more are allowed.
+_LOADS_MAX_CALM: Final = 60
+_LOADS_MAX_WITH_FAULTS: Final = 90
 _FORGETS_ONE_IN: Final = 20  # how rarely the holder of a lock does not release it
 
 
@@ -99,7 +103,7 @@ class Counter(Application):
             least = min(each.round_trips for each in self.calls if each.has_returned)
             repeated = [each for each in self.calls if each.round_trips > least and each != call]
             text = f"{said} after only {len(self.calls)} calls. An increment has counted twice."
-            yield Finding("at most once", text, (*repeated[-3:], call))
+            yield Finding("at most once", text, (*repeated[-_SUSPECTS_SHOWN:], call))
 
 
 class Lock(Application):
@@ -166,6 +170,7 @@ class Lock(Application):
                 yield Finding("one holder", text, (low, *late[-1:], high))
 
     def _release(self, grant: Call) -> Call | None:
+        """Return the call that gives up the token of a grant, if it has begun."""
         return next((each for each in self.calls if each.arguments == (grant.result,)), None)
 
     def _competes(self, other: Call, call: Call) -> bool:
@@ -348,7 +353,7 @@ class CachedRegisters(Registers):
     def judge_totals(self) -> Iterator[Finding]:
         """Yield a run in which the cache has done too little."""
         reads = sum(each.function == "read" for each in self.calls)
-        percent = 60 if self.conditions.is_calm else 90
+        percent = _LOADS_MAX_CALM if self.conditions.is_calm else _LOADS_MAX_WITH_FAULTS
         if 100 * self._loads > percent * reads:
             text = f"{reads} reads needed {self._loads} database loads, more than {percent} %."
             yield Finding("the cache serves reads", text)

@@ -28,6 +28,15 @@ _REQUESTS_MAX: Final = 10_000  # in one run; a good client needs about 500
 _PAUSE_US: Final = (400 * US_PER_MS, 600 * US_PER_MS)
 _QUERY_US: Final = (5 * US_PER_MS, 20 * US_PER_MS)
 _QUERY_PAUSES: Final = 20  # queries are rare, so a pause after one is this many times as likely
+_CLOCK_ORIGIN_MAX_US: Final = 1000 * US_PER_S
+
+# How many characters of each the report of a failure shows
+_LINE_SHOWN: Final = 200
+_COMMANDS_SHOWN: Final = 110
+_RESULT_SHOWN: Final = 100
+_REPLY_SHOWN: Final = 40
+_WORD_SHOWN: Final = 24
+_RESULT_BITS_MAX: Final = 255  # Such a number has fewer digits than are shown of a result.
 
 
 @dataclass(eq=False)
@@ -64,13 +73,14 @@ class ClientHost:
         self._module = module
         self._host = session.network.host(load.name)
         self._rng = self._world.stream(f"client {load.name}")
-        self._origin_us = self._rng.randrange(1000 * US_PER_S)  # of its clock
+        self._origin_us = self._rng.randrange(_CLOCK_ORIGIN_MAX_US)
         self._connections: dict[str, _Connection] = {}  # by address
         self._exchange: _Exchange | None = None
         self._struck: Call | None = None  # the last call that an aimed fault has met
         self._world.at(load.start_us + self._rng.randrange(load.interval_us), self._begin)
 
     def _after(self, delay_us: int, call: Callable[..., None], *args: Any) -> None:
+        # In real time, ``world.after`` counts from the last timer, and not from now.
         self._world.at(self._world.now_us + delay_us, call, *args)
 
     # Calls
@@ -175,7 +185,7 @@ class ClientHost:
         return self._session.paused_until_us <= self._world.now_us <= self._load.end_us
 
     def _log(self, call: Call, line: str) -> None:
-        call.log.append(f"{seconds(self._world.now_us)}  {line[:200]}")
+        call.log.append(f"{seconds(self._world.now_us)}  {line[:_LINE_SHOWN]}")
 
     # Connections
 
@@ -197,19 +207,30 @@ class ClientHost:
         call.round_trips += 1
         if fault and fault.kind is AimKind.LOST:
             exchange.silence_us = fault.length_us
+        self._transmit(call, exchange, connection, data, fault)
+        self._after(timeout_us, self._fail, exchange, "timeout", "no reply in time")
+
+    def _transmit(
+        self,
+        call: Call,
+        exchange: _Exchange,
+        connection: _Connection,
+        data: bytes,
+        fault: Aim | None,
+    ) -> None:
+        """Put a request on its connection: now, when that has opened, or when a fault is over."""
         if connection.loss:
             self._after(0, self._fail, exchange, "lost", connection.loss)
         elif fault and fault.kind is AimKind.LATE:
             self._log(
                 call, f"the network holds the next request back for {seconds(fault.length_us)}"
             )
-            connection.late_until_us = now_us + fault.length_us
+            connection.late_until_us = self._world.now_us + fault.length_us
             self._after(fault.length_us, connection.endpoint.send, data)
         elif connection.is_open:
             connection.endpoint.send(data)
         else:
             connection.unsent = data
-        self._after(timeout_us, self._fail, exchange, "timeout", "no reply in time")
 
     def _connection_to(self, server: str) -> _Connection:
         if server not in self._connections:
@@ -230,6 +251,7 @@ class ClientHost:
         if self._rng.randrange(2):
             return None
         self._struck = call
+        # The length varies by a quarter, so that the fault ends at different points of other calls.
         length_us = self._rng.randint(aim.length_us * 3 // 4, aim.length_us * 5 // 4)
         return aim._replace(length_us=length_us)
 
@@ -247,7 +269,7 @@ class ClientHost:
         assert self.call is not None
         self._exchange = None
         commands = "; ".join(map(_show_command, exchange.commands))
-        self._log(self.call, f"{exchange.server}: {commands[:110]} -> {shown}")
+        self._log(self.call, f"{exchange.server}: {commands[:_COMMANDS_SHOWN]} -> {shown}")
         self._resume(self.call, status, value)
 
     def _find(self, endpoint: Endpoint) -> tuple[_Connection | None, _Exchange | None]:
@@ -288,7 +310,7 @@ class ClientHost:
         for command, reply in zip(exchange.commands, exchange.replies, strict=False):
             if not isinstance(reply, Failure):
                 self.call.accepted.append((command, reply))
-        shown = "; ".join(show(reply, 40) for reply in exchange.replies)
+        shown = "; ".join(show(reply, _REPLY_SHOWN) for reply in exchange.replies)
         self._finish(exchange, "ok", plain_reply(exchange.replies), shown)
 
     def lost(self, endpoint: Endpoint, reason: str) -> None:
@@ -317,14 +339,14 @@ def _key_and_value(call: Call) -> tuple[str, object]:
 
 def _abridged(result: object) -> object:
     """Return a result in a form that a message can quote. No rule needs a large one."""
-    if result is None or (isinstance(result, int) and result.bit_length() < 256):
+    if result is None or (isinstance(result, int) and result.bit_length() <= _RESULT_BITS_MAX):
         return result
     if isinstance(result, str):
-        return result[:100]
+        return result[:_RESULT_SHOWN]
     return f"<{type(result).__name__}>"
 
 
 def _show_command(command: list[bytes]) -> str:
     """Return the start of each word, on one line even if the word is a script."""
-    words = [" ".join(show(word, 24).split()) for word in command]
+    words = [" ".join(show(word, _WORD_SHOWN).split()) for word in command]
     return " ".join(words)

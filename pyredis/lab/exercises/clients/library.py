@@ -4,24 +4,42 @@ Each ``await`` suspends the client, and hands a *request* of plain values to ``h
 host carries it out, in virtual or in real time, and resumes the client with the result. So the
 client does no I/O itself, and needs neither threads nor an event loop.
 
+The host may be in another process, so a request is a tuple of built-in values:
+
+    ("send", server, commands, timeout_s)   its value is the list of replies
+    ("sleep", seconds)
+    ("load", key)                           its value is what was stored, or None
+    ("store", key, value)
+    ("return", result)                      the student's function has ended
+
+The result is ("ok", value), ("timeout", reason) or ("lost", reason).
+
 This file is not imported: its text is executed beside the student's file, once for each client.
 It can therefore use only the standard library.
 """
 
 import random
 import types
-from collections.abc import Callable, Coroutine, Generator, Sequence
-from typing import Any
+from collections.abc import Coroutine, Generator, Sequence
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+
+    def fresh_submission() -> dict[str, Any]:
+        """Execute the student's file, and return its globals. ``LocalModule`` supplies this."""
+
+
+_Request = tuple[object, ...]
+_Result = tuple[str, Any]
 
 name = ""
 """The name of this client. No other client has it."""
 servers: list[str] = []
 """The addresses from the client's configuration, each as ``host:port``."""
 
-fresh_submission: Callable[[], dict[str, Any]]  # from the loader: it executes the student's file
-_submission: dict[str, Any] = {}
+_submission: dict[str, Any] = {}  # the globals of the student's file
 _now_s = 0.0
-_running: Coroutine[Any, Any, Any]
+_running: Coroutine[Any, Any, Any] | None = None  # the latest call of a student's function
 
 
 class ReplyError(Exception):
@@ -89,29 +107,33 @@ def _encoded(word: object) -> bytes:
 def _decoded(reply: Any) -> Any:
     if isinstance(reply, bytes):
         return reply.decode("utf-8", "surrogateescape")
-    if isinstance(reply, tuple):
+    if isinstance(reply, tuple):  # The host wraps the text of an error reply in a tuple.
         return ReplyError(*reply)
     return [*map(_decoded, reply)] if isinstance(reply, list) else reply
 
 
 @types.coroutine
-def _request(*request: object) -> Generator[Any, Any, Any]:
-    status, value = yield request
-    if status == "timeout":
-        raise TimeoutError(value)
-    if status == "lost":
-        raise ConnectionError(value)
-    return value
+def _request(*request: object) -> Generator[_Request, _Result, Any]:
+    """Suspend the caller until the host has carried out a request, and return its value."""
+    result = yield request
+    match result:
+        case ("ok", value):
+            return value
+        case ("timeout", reason):
+            raise TimeoutError(reason)
+        case ("lost", reason):
+            raise ConnectionError(reason)
+    raise AssertionError(f"the host has sent the unknown result {result!r}")
 
 
-# The host calls these. ``begin`` and ``resume`` return the next request, or ("return", result).
+# The host calls these. ``begin`` and ``resume`` return the next request.
 
 
 def restart() -> None:
     """Execute the student's file anew, so that no variable survives from an earlier run."""
     global _submission
     random.seed(name)
-    _submission = fresh_submission()  # noqa: F821
+    _submission = fresh_submission()
 
 
 def begin(now_s: float, function: str, arguments: Sequence[object]) -> object:
@@ -122,15 +144,17 @@ def begin(now_s: float, function: str, arguments: Sequence[object]) -> object:
     if not isinstance(started, types.CoroutineType):
         raise TypeError(f"the file must define {function} with 'async def'")
     _running = started
-    return resume(now_s, None)
+    return _advance(started, now_s, None)
 
 
-def resume(now_s: float, result: object) -> object:
+def resume(now_s: float, result: _Result) -> object:
     """Continue the running function with the result of its last request."""
+    assert _running is not None
     return _advance(_running, now_s, result)
 
 
 def _advance(coroutine: Coroutine[Any, Any, Any], now_s: float, result: object) -> object:
+    """Run a coroutine up to its next request. A monitor's tasks also run through this."""
     global _now_s
     _now_s = now_s
     random.seed(now_s)  # a run can be repeated, also if several clients share this interpreter
@@ -142,6 +166,6 @@ def _advance(coroutine: Coroutine[Any, Any, Any], now_s: float, result: object) 
             raise TypeError(f"the result of {stop.value.__name__} lacks an 'await'") from None
         return "return", stop.value
     except RuntimeError as error:
-        if "event loop" in str(error):
+        if "event loop" in str(error):  # asyncio has no type of exception for a missing loop.
             error.args = ("asyncio does not work in simulated time; use lab.sleep and lab.send",)
         raise

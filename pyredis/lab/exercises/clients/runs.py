@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 Modules = Mapping[str, Module]
 
 _SHRINK_RUNS_MAX: Final = 12
+_AIM_WINDOW_US: Final = US_PER_S // 2  # A fault is put off this long at most to meet a command.
 _SCRIPT_DIVISOR: Final = 500  # clients send thousands of scripts, so each gets less work
 
 
@@ -136,7 +137,7 @@ class FaultSearch:
             return trial.with_faults(())._replace(aim=aim)
         # Up to its first fault, a run is the same as the run without faults.
         start_us = trial.faults[0][0].time_us
-        sent = self._survey(trial, start_us + US_PER_S // 2)
+        sent = self._survey(trial, start_us + _AIM_WINDOW_US)
         times = (time_us for time_us, shape in sent if time_us >= start_us and shape in aim.shapes)
         moved = trial.moved(next(times, start_us), aim.length_us)
         # The run counts as aimed, but nothing is left to strike inside the clients.
@@ -202,7 +203,10 @@ def total(scores: Sequence[Score]) -> Score:
 
 
 def mark_client(exercise: Client, text: str, sheet: Sheet) -> Iterator[None]:
-    """Run each level up to its first failure, and then explain the first of these failures."""
+    """Run each level up to its first failure, and then explain the first of these failures.
+
+    It yields after each run and each level, so that the caller can show progress or give up.
+    """
     first = exercise.trial(exercise.level[0], 1)
     load = partial(loaded, partial(sheet.load, text), first, addresses(first))
     totals: list[Score] = []  # of the levels that have passed
@@ -237,5 +241,5 @@ def mark_client(exercise: Client, text: str, sheet: Sheet) -> Iterator[None]:
             session, story = explain(failed[0], modules)
             if finding := session.finding:  # else the code is not deterministic
                 sheet.conclude(finding.text, session.hint)
-                sheet.result.update({"seed": session.trial.seed, "stories": [story]})
-                sheet.result["last_calls"] = [*map(printable, session.details(finding.calls))]
+                sheet.set_stories([story], session.trial.seed)
+                sheet.set_lead_up(session.details(finding.calls))
