@@ -97,8 +97,8 @@ class _CompleteRun(RealRun):
         super().__init__(scenario, seed, Setup(programs), Trace())
         self.reasons: dict[int, str] = {}  # by the line of an expectation
 
-    def _fail(self, each: Expectation, reason: str) -> None:
-        self.reasons[each.line] = reason
+    def fail(self, expectation: Expectation, reason: str) -> None:
+        self.reasons[expectation.line] = reason
 
 
 def failures(text: str, checked: list[Claim], seed: int) -> dict[Claim, str]:

@@ -13,13 +13,11 @@ also partition the network, which works on every system:
     probe.py       the entry point of a node; it sends reports and receives the routes
     links.py       holds and delays the traffic on a node's links to other nodes
     hub.py         the other end of all probes; it orders their reports by time
-    recorder.py    turns reports into a story
+    recorder.py    turns reports into a story, with client_history.py and last_failover.py
 
 A scenario puts each server behind a *proxy* instead, which works for Redis too, but needs Linux:
 
-    addresses.py   two loopback addresses for each host
-    proxy.py       blocks, delays and resets the connections to one port
-    network.py     all proxies, and the connections of the scenario's clients
+    proxies/       the proxies, which block, delay and reset connections, and their addresses
     processes.py   a process whose disk and children can fail
     servers.py     the group of a scenario, and the queries of its conditions
     cluster.py     the nodes' views, for the procedures of a cluster's operator
@@ -27,7 +25,7 @@ A scenario puts each server behind a *proxy* instead, which works for Redis too,
     ledgers.py     finds lost writes
     world.py       the scenario's clock
     permissions.py the directives and commands that a scenario may use
-    run.py         the steps and the conditions, each at its time
+    run.py         the steps, each at its time; expectations.py decides the conditions
     story.py       the story of such a run
     client_run.py  a run whose clients are a student's
 """

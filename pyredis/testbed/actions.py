@@ -141,7 +141,7 @@ class Operator:
         """Wait for ``seconds``, and continue the actions in progress. Raises StartError."""
         group = self._group
         end_s = group.loop.time() + seconds
-        while self.procedures:
+        while self.procedures:  # They take turns, and one that has ended is not queued again.
             with contextlib.suppress(StopIteration):
                 procedure = self.procedures.popleft()
                 next(procedure)
@@ -153,7 +153,8 @@ class Operator:
             if due_s <= group.loop.time():
                 self._scheduled.remove((due_s, action))
                 self.apply(action)
-        for name in list(itertools.filterfalse(group.is_up, self._restarting)):
+        exited = [name for name in self._restarting if not group.is_up(name)]
+        for name in exited:
             self._restarting.remove(name)
             group.launch(name)
         group.await_starts()

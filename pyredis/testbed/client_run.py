@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, cast
 from pyredis.lab.exercises.clients.session import Session, loaded
 from pyredis.lab.world.trace import Trace
 from pyredis.local import StartError
-from pyredis.testbed.addresses import PORT
+from pyredis.testbed.proxies.addresses import PORT
 from pyredis.testbed.run import RealRun, Setup
 from pyredis.testbed.world import RealWorld
 

@@ -1,7 +1,12 @@
 """The other end of all probes: it collects their reports, and sends them the state of the network.
 
 The hub listens on the loopback interface, and accepts only processes that know its random token.
-All methods are thread-safe.
+All methods are thread-safe. Each message is a line of JSON:
+
+    probe, at first   [token, name, node ID]
+    probe, later      [time, kind, data], which is a ``Report``
+    hub               an object with the origin of its clock, the ``Directory``, the ``Routes``, and
+                      the peers whose links are to be cut now
 """
 
 from __future__ import annotations
@@ -28,7 +33,7 @@ RULES_VARIABLE: Final = "PYREDIS_RULES"
 
 _REORDER_US: Final = 200_000  # how long a report waits for earlier ones from other processes
 _HELLO_BYTES: Final = 1024
-_ID_OR_ADDRESS: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{32}\b|\b[\d.]+:\d+\b")
+_ID_OR_ADDRESS: Final = re.compile(r"\b(?P<short_id>[0-9a-f]{8})[0-9a-f]{32}\b|\b[\d.]+:\d+\b")
 _NAME_AT_NAME: Final = re.compile(r"^(\S+) at \1(?=:? )")  # from "ID at host:port"
 
 
@@ -60,7 +65,14 @@ class Directory:
         Other IDs are shortened.
         """
         names = self.addresses | self.ids
-        text = _ID_OR_ADDRESS.sub(lambda match: names.get(match[0], match[1] or match[0]), text)
+
+        def name_of(match: re.Match[str]) -> str:
+            word = match[0]
+            if word in names:
+                return names[word]
+            return match["short_id"] or word
+
+        text = _ID_OR_ADDRESS.sub(name_of, text)
         return _NAME_AT_NAME.sub(r"\1", text)
 
 
@@ -152,12 +164,18 @@ class Hub:
             if not secrets.compare_digest(token, self._token):
                 return
             link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            with self._lock:
-                self._probes[name] = link
-                is_new = bool(node_id) and node_id not in self.names.ids
-                if is_new:
-                    self.names.ids = self.names.ids | {node_id: name}
-                self._send(self._probes if is_new else [name])
+            self._register(link, name, node_id)
             for time_us, kind, data in map(json.loads, lines):
                 with self._lock:
                     self._reports.append(Report(time_us, kind, name, data))
+
+    def _register(self, link: socket.socket, name: str, node_id: str) -> None:
+        """Send a new probe the current state. If its node has a new ID, all probes learn that."""
+        with self._lock:
+            self._probes[name] = link
+            if node_id and node_id not in self.names.ids:
+                # Other threads read the table without the lock, so it is replaced, not changed.
+                self.names.ids = self.names.ids | {node_id: name}
+                self._send(self._probes)
+            else:
+                self._send([name])

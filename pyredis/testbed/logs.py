@@ -9,79 +9,94 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pyredis.testbed.hub import Directory
 
-_LINE: Final = re.compile(r"\d+:([MSX]) \d+ \w+ \d+ [\d:.]+ [-.*#] (.*)")
+
+class _Decision(NamedTuple):
+    """How a decision appears in a log, and in a story."""
+
+    pattern: str  # Its named groups become the decision's fields.
+    rule: str  # the name of the same decision in pyredis
+    sentence: str
+
+
+# For example: "4711:M 01 Jan 2026 12:00:00.000 * Failover election won"
+_LINE: Final = re.compile(r"\d+:(?P<role>[MSX]) \d+ \w+ \d+ [\d:.]+ [-.*#] (?P<text>.*)")
+_DIGITS_MAX: Final = 19  # of a number; a node ID may consist of digits too, but is longer
 _ROLES: Final = {"M": "primary", "S": "replica", "X": "sentinel"}
-_AT: Final = r"(?P<{}>\S+ \d+)"
+_AT: Final = r"(?P<{}>\S+ \d+)"  # a host and a port, as the field with the given name
 _GROUP: Final = rf"master (?P<group>\S+) {_AT.format('member')}"
 _MEMBER: Final = rf"\S+ \S+ {_AT.format('member')} @ (?P<group>\S+)"
 _DOWN: Final = "marked {member} as down (SDOWN)"
 _DECISIONS: Final = (
-    (rf"\+sdown {_GROUP}$", "MarkedSdown", _DOWN),
-    (rf"\+sdown {_MEMBER}", "MarkedSdown", _DOWN),
-    (rf"-sdown {_GROUP}$", "ClearedSdown", "saw {member} answer again"),
-    (rf"-sdown {_MEMBER}", "ClearedSdown", "saw {member} answer again"),
-    (
+    _Decision(rf"\+sdown {_GROUP}$", "MarkedSdown", _DOWN),
+    _Decision(rf"\+sdown {_MEMBER}", "MarkedSdown", _DOWN),
+    _Decision(rf"-sdown {_GROUP}$", "ClearedSdown", "saw {member} answer again"),
+    _Decision(rf"-sdown {_MEMBER}", "ClearedSdown", "saw {member} answer again"),
+    _Decision(
         rf"\+odown {_GROUP} #quorum \d+/(?P<quorum>\d+)",
         "MarkedOdown",
         "reached the quorum of {quorum} for {group} (ODOWN)",
     ),
-    (rf"-odown {_GROUP}", "ClearedOdown", "cleared ODOWN"),
-    (r"\+tilt ", "TiltEntered", "entered TILT mode"),
-    (r"-tilt ", "TiltExited", "left TILT mode"),
-    (r"\+new-epoch (?P<epoch>\d+)", "EpochAdvanced", "advanced to epoch {epoch}"),
-    (rf"\+try-failover {_GROUP}", "ElectionStarted", "started an election to replace {member}"),
-    (r"\+vote-for-leader \S+ (?P<epoch>\d+)", "VoteCast", "voted in epoch {epoch}"),
-    (rf"\+elected-leader {_GROUP}", "Elected", "became the leader for {group}"),
-    (rf"-failover-abort-not-elected {_GROUP}", "ElectionLost", "lost the election"),
-    (
+    _Decision(rf"-odown {_GROUP}", "ClearedOdown", "cleared ODOWN"),
+    _Decision(r"\+tilt ", "TiltEntered", "entered TILT mode"),
+    _Decision(r"-tilt ", "TiltExited", "left TILT mode"),
+    _Decision(r"\+new-epoch (?P<epoch>\d+)", "EpochAdvanced", "advanced to epoch {epoch}"),
+    _Decision(
+        rf"\+try-failover {_GROUP}", "ElectionStarted", "started an election to replace {member}"
+    ),
+    _Decision(r"\+vote-for-leader \S+ (?P<epoch>\d+)", "VoteCast", "voted in epoch {epoch}"),
+    _Decision(rf"\+elected-leader {_GROUP}", "Elected", "became the leader for {group}"),
+    _Decision(rf"-failover-abort-not-elected {_GROUP}", "ElectionLost", "lost the election"),
+    _Decision(
         rf"-failover-abort-no-good-slave {_GROUP}",
         "FailoverAborted",
         "aborted the failover: no eligible replica",
     ),
-    (
+    _Decision(
         rf"-failover-abort-slave-timeout {_GROUP}",
         "FailoverAborted",
         "aborted the failover: promotion timeout",
     ),
-    (
+    _Decision(
         rf"\+promoted-slave \S+ \S+ {_AT.format('replica')} @ (?P<group>\S+)",
         "ReplicaPromoted",
         "confirmed the promotion of {replica}",
     ),
-    (
+    _Decision(
         rf"\+switch-master (?P<group>\S+) {_AT.format('old')} {_AT.format('new')}",
         "PrimarySwitched",
         "began to send clients to {new} instead of {old}",
     ),
-    (r"Marking node (?P<node_id>\w+) ", "MarkedFail", "marked {node_id} as failed (FAIL)"),
-    (
+    _Decision(r"Marking node (?P<node_id>\w+) ", "MarkedFail", "marked {node_id} as failed (FAIL)"),
+    _Decision(
         r"FAIL message received from (?P<sender_id>\w+) .*about (?P<node_id>\w+)",
         "FailReceived",
         "learned from {sender_id} that {node_id} has failed",
     ),
-    (r"Clear FAIL state for node (?P<node_id>\w+)", "FailCleared", "saw {node_id} answer again"),
-    (
+    _Decision(
+        r"Clear FAIL state for node (?P<node_id>\w+)", "FailCleared", "saw {node_id} answer again"
+    ),
+    _Decision(
         r"Starting a failover election for epoch (?P<epoch>\d+)",
         "ElectionStarted",
         "started an election in epoch {epoch}",
     ),
-    (
+    _Decision(
         r"Failover auth granted to (?P<candidate_id>\w+) .*for epoch (?P<epoch>\d+)",
         "VoteGranted",
         "voted for {candidate_id} in epoch {epoch}",
     ),
-    (
+    _Decision(
         r"Currently unable to failover: Failover attempt expired",
         "ElectionTimedOut",
         "lost the election",
     ),
-    (r"Failover election won", "ElectionWon", "won the election, and became a primary"),
+    _Decision(r"Failover election won", "ElectionWon", "won the election, and became a primary"),
 )
-"""For each decision: its line in the log, the name of its rule in pyredis, and its sentence."""
+
 
 _FOLLOWS: Final = re.compile(r"(?:Connecting|Reconnecting) to (?:MASTER|PRIMARY) (\S+:\d+)")
 _LINK_UP: Final = re.compile(r"sync: Finished with success|^Successful partial resynchronization")
@@ -103,23 +118,23 @@ class LogReader:
         """Yield the kind and the data of each report that follows from a line."""
         if (match := _LINE.match(line)) is None:  # a banner, or a line of a child process
             return
-        role = _ROLES[match[1]]
-        text = match[2]
-        yield "state", self._state(role, text)
-        for pattern, rule, sentence in _DECISIONS:
-            if found := re.match(pattern, text):
-                numbers = {key: self._value(word) for key, word in found.groupdict().items()}
-                data = {"rule": rule, "text": sentence.format(**numbers), "numbers": numbers}
-                yield "decision", data
-                yield "state", self._view(rule, numbers)
+        text = match["text"]
+        yield "state", self._on_line(_ROLES[match["role"]], text)
+        for decision in _DECISIONS:
+            if found := re.match(decision.pattern, text):
+                fields = {key: self._value(word) for key, word in found.groupdict().items()}
+                sentence = decision.sentence.format(**fields)
+                yield "decision", {"rule": decision.rule, "text": sentence, "numbers": fields}
+                yield "state", self._on_decision(decision.rule, fields)
                 return
 
     def _value(self, word: str) -> int | str:
         """Convert a number, an address or a node ID."""
-        is_number = word.isdigit() and len(word) < 20
+        is_number = word.isdigit() and len(word) <= _DIGITS_MAX
         return int(word) if is_number else self._names.named(word.replace(" ", ":"))
 
-    def _state(self, role: str, text: str) -> dict[str, Any]:
+    def _on_line(self, role: str, text: str) -> dict[str, Any]:
+        """Return what a line tells of the node's role and link. A restart resets its view."""
         if role == "primary" or _PROMOTED.match(text):
             return {"role": "primary", "primary": None, "link": False}
         state: dict[str, Any] = {"role": role}
@@ -127,7 +142,7 @@ class LogReader:
             self._groups[match["group"]] = str(self._value(match["member"]))
             self._suspects = set()
             self._failed = set()
-            state |= self._view("", {})
+            state |= self._view()
         elif match := _FOLLOWS.match(text):
             state |= {"primary": self._names.named(match[1]), "link": False}
         elif _LINK_DOWN.match(text):
@@ -136,23 +151,30 @@ class LogReader:
             state["link"] = True
         return state
 
-    def _view(self, rule: str, numbers: dict[str, Any]) -> dict[str, Any]:
-        """Return the node's view of the others after a decision."""
-        subject = numbers.get("member") or numbers.get("node_id", "")
-        if rule == "MarkedSdown":
-            self._suspects.add(subject)
-        elif rule in ("MarkedOdown", "MarkedFail", "FailReceived"):
-            self._failed.add(subject)
-        elif rule == "ClearedSdown":
-            self._suspects.discard(subject)
-        elif rule in ("ClearedOdown", "FailCleared"):
-            self._failed.discard(subject)
-        elif rule == "PrimarySwitched":
-            self._groups[numbers["group"]] = numbers["new"]
-            self._failed.discard(numbers["old"])
+    def _on_decision(self, rule: str, fields: dict[str, Any]) -> dict[str, Any]:
+        """Apply a decision to the node's view of the others, and return its new state."""
+        subject = fields.get("member") or fields.get("node_id", "")
+        match rule:
+            case "MarkedSdown":
+                self._suspects.add(subject)
+            case "ClearedSdown":
+                self._suspects.discard(subject)
+            case "MarkedOdown" | "MarkedFail" | "FailReceived":
+                self._failed.add(subject)
+            case "ClearedOdown" | "FailCleared":
+                self._failed.discard(subject)
+            case "PrimarySwitched":
+                self._groups[fields["group"]] = fields["new"]
+                self._failed.discard(fields["old"])
+        state = self._view()
+        if "epoch" in fields:
+            state["epoch"] = fields["epoch"]
+        return state
+
+    def _view(self) -> dict[str, Any]:
+        """Return what the node believes about the others."""
         view: dict[str, Any] = {"suspects": sorted(self._suspects), "failed": sorted(self._failed)}
         if self._groups:
-            view |= {"groups": {**self._groups}, "primary": next(iter(self._groups.values()))}
-        if "epoch" in numbers:
-            view["epoch"] = numbers["epoch"]
+            view["groups"] = dict(self._groups)
+            view["primary"] = next(iter(self._groups.values()))
         return view

@@ -4,6 +4,9 @@ A real server can start programs, write files anywhere, and connect to any host.
 directives and commands that are listed here are allowed, and only the addresses of the scenario's
 own servers. Anything else needs ``--trust``. The simulator needs no such list, since its disks and
 its network are simulated.
+
+A subcommand is named as in an ACL, such as ``config|set``. A scenario writes the address of its
+server ``a`` as ``{a}``, which is short for ``{a.host} {a.port}``.
 """
 
 from __future__ import annotations
@@ -11,7 +14,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyredis.commands.table import command_table
 from pyredis.config.kinds import Text, decode, encode
@@ -75,9 +78,17 @@ _HAZARDS: Final = {
 """Patterns for what is not allowed, to explain why. They take no part in the decision."""
 
 
+class _Checked(NamedTuple):
+    """A directive or a command of a scenario."""
+
+    line: int
+    text: str
+    hazard: str  # what it could do; "" if it is harmless
+
+
 def check_harmless(scenario: Scenario) -> None:
     """Raise ScenarioError if a line could act outside the run; it says what the line could do."""
-    for line, text, hazard in sorted(_hazards(scenario)):
+    for line, text, hazard in sorted(_check_each(scenario)):
         if hazard:
             raise ScenarioError(
                 f"{scenario.source}, line {line}: {text[:80]!r} {hazard}. "
@@ -85,11 +96,11 @@ def check_harmless(scenario: Scenario) -> None:
             )
 
 
-def _hazards(scenario: Scenario) -> Iterator[tuple[int, str, str]]:
-    """Yield each directive and command with its line, and with its hazard or ""."""
+def _check_each(scenario: Scenario) -> Iterator[_Checked]:
+    """Check the configuration, the commands of steps, and those of expectations."""
     rules = _Rules(scenario.servers)
     for each in scenario.config:
-        yield each.line, each.text, rules.of_line(each.text)
+        yield _Checked(each.line, each.text, rules.of_line(each.text))
     commands = [
         (step.line, step.action.argv) for step in scenario.steps if isinstance(step.action, Command)
     ]
@@ -97,9 +108,10 @@ def _hazards(scenario: Scenario) -> Iterator[tuple[int, str, str]]:
         if isinstance(expectation.condition, CommandReply):
             commands.append((expectation.line, expectation.condition.argv))
     for line, argv in dict.fromkeys(commands):
-        is_bare = argv[0].upper() in ADDRESS_COMMANDS  # there, a name stands for its address
-        words = [f"{{{word}}}" if is_bare and word in scenario.nodes else word for word in argv]
-        yield line, " ".join(argv), rules.of_command(words)
+        words = list(argv)
+        if argv[0].upper() in ADDRESS_COMMANDS:  # There, a name stands for its address.
+            words = [f"{{{word}}}" if word in scenario.nodes else word for word in argv]
+        yield _Checked(line, " ".join(argv), rules.of_command(words))
 
 
 class _Rules:
@@ -137,17 +149,25 @@ class _Rules:
         words = [word for each in argv for word in self._pairs.get(each, [each])]
         first = words[0].lower()
         second = _word_at(words, 1).lower()
-        entry = self._table.find(list(map(encode, words)))
-        name = f"{first}|{second}" if first in ("debug", "sentinel") or not entry else entry.name
         if "publish" in first and second.startswith("__sentinel__"):
             return _CONNECTS  # a forged hello message names any primary
-        if name in self._containers:  # a subcommand that only another server knows
+        entry = self._table.find([encode(word) for word in words])
+        if entry is None or first in ("debug", "sentinel"):
+            return self._of_privileged(f"{first}|{second}", words)
+        if entry.name in self._containers:  # a subcommand that only another server knows
             return _explained(f"{first}|{second}")
-        if entry and first != "debug" and not entry.spec.categories & {"dangerous", "scripting"}:
-            return _explained(name) if name.endswith(".loadchunk") else ""
-        is_listed = (
-            second in _SENTINEL_COMMANDS if first == "sentinel" else _matches(name, _ADMINISTRATION)
-        )
+        if entry.spec.categories & {"dangerous", "scripting"}:
+            return self._of_privileged(entry.name, words)
+        if entry.name.endswith(".loadchunk"):  # Like RESTORE, it loads a raw data structure.
+            return _explained(entry.name)
+        return ""
+
+    def _of_privileged(self, name: str, words: Sequence[str]) -> str:
+        """Check a command that is dangerous or unknown, and so must be on a list."""
+        if words[0].lower() == "sentinel":
+            is_listed = _word_at(words, 1).lower() in _SENTINEL_COMMANDS
+        else:
+            is_listed = _matches(name, _ADMINISTRATION)
         # A server may write an argument to its configuration file, where it could begin a line.
         if not is_listed or not all(map(str.isprintable, words)):
             return _explained(name)
@@ -157,12 +177,17 @@ class _Rules:
         """Check the addresses and settings in a command that is allowed as such."""
         if name == "cluster|meet" and len(words) > 4:  # the port of the bus
             return _CONNECTS
-        if name in _ADDRESS_AT and (name == "migrate" or " ".join(words[1:]).lower() != "no one"):
+        is_no_one = name != "migrate" and " ".join(words[1:]).lower() == "no one"
+        if name in _ADDRESS_AT and not is_no_one:
             return self._of_connection(name, words)
-        if name == "config|set":
+        if name == "config|set":  # CONFIG SET name value ...
             return _first_hazard(map(self._of_directive, words[2::2], words[3::2]))
         if name in ("sentinel|set", "sentinel|config") and not _is_get(words):
-            return _first_hazard(map(self._of_option, words[3::2], [*words[4::2], ""]))
+            # The pairs follow "SENTINEL SET group" or "SENTINEL CONFIG SET".
+            starts = range(3, len(words), 2)
+            return _first_hazard(
+                self._of_option(words[at], _word_at(words, at + 1)) for at in starts
+            )
         return ""
 
     def _of_connection(self, name: str, words: Sequence[str]) -> str:

@@ -64,7 +64,7 @@ class Probe(asyncio.Protocol):
         self._narrator = narrator
         self._names = Directory()
         self._routes = Routes()
-        self._origin_us = 0
+        self._origin_us = 0  # when the hub started; 0 until its first message
         self._input = b""
         self._output: list[bytes] = []
         self._transport: asyncio.WriteTransport | None = None
@@ -74,15 +74,7 @@ class Probe(asyncio.Protocol):
             self._filter(program.server.driver_of(user))
             if isinstance(user, StateMachineComponent):
                 user.observers.append(self._on_decision)
-
-        port, token = os.environ[HUB_VARIABLE].split()
-        link = socket.create_connection(("127.0.0.1", int(port)))
-        link.sendall(json.dumps([token, name, narrator.node_id(program.node)]).encode() + b"\n")
-        while not self._origin_us:  # a partition must apply to the first link, too
-            data = link.recv(1 << 16)
-            if not data:
-                sys.exit("The hub has refused this node")
-            self.data_received(data)
+        link = self._connect()
         self._state = self._narrator.state(program.node, self, self._names)
         self._report("state", **self._state, status="up")
         self._report("status", change="up")
@@ -99,6 +91,19 @@ class Probe(asyncio.Protocol):
         return time_ms * 1000 - self._origin_us
 
     # From the hub
+
+    def _connect(self) -> socket.socket:
+        """Greet the hub, and block until it answers: a partition must apply to the first link."""
+        port, token = os.environ[HUB_VARIABLE].split()
+        link = socket.create_connection(("127.0.0.1", int(port)))
+        node_id = self._narrator.node_id(self._program.node)
+        link.sendall(json.dumps([token, self._name, node_id]).encode() + b"\n")
+        while not self._origin_us:
+            data = link.recv(1 << 16)
+            if not data:
+                sys.exit("The hub has refused this node")
+            self.data_received(data)
+        return link
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Begin to send reports."""
@@ -119,6 +124,8 @@ class Probe(asyncio.Protocol):
                 links.flush()
 
     def _filter(self, driver: Driver) -> None:
+        """Put the faults of the network between a state machine and its driver."""
+        # Each message of the hub replaces the names and the routes, so the lambdas look them up.
         links = FaultyLinks(
             self._program.loop,
             driver.perform,
@@ -158,6 +165,7 @@ class Probe(asyncio.Protocol):
         self._state = state
         if changed:
             self._report("state", **changed)
+        # The answers to WHY stay the same while a healthy node only advances its offset.
         has_news = self._batch_us is not None or any(key != "offset" for key in changed)
         if has_news or state.get("suspects") or state.get("failed"):
             for answer in self._narrator.answers(node, self, self._names):

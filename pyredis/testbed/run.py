@@ -6,10 +6,8 @@ into a process are refused (``check_possible``), and checks that cannot be made 
 result.
 
 A scenario's times assume that servers need no CPU time. So the scenario's clock is stopped
-(``world.py``) while a server starts, and while the lab waits for a condition that is late. The
-grace period ``--patience`` limits that wait, and the result says how late each condition was. A
-stop shortens the outage in which it falls, so with ``Setup.keeps_time`` the clock runs during that
-wait, until the scenario's next step or deadline.
+(``world.py``) while a server starts, and while the lab waits for a condition that is late
+(``expectations.py``).
 """
 
 from __future__ import annotations
@@ -33,8 +31,7 @@ from pyredis.lab.scenario.actions.cluster import ClusterAction
 from pyredis.lab.scenario.actions.operator import Command, Switch
 from pyredis.lab.scenario.actions.process import Kill, PowerOff
 from pyredis.lab.scenario.actions.targets import Primary
-from pyredis.lab.scenario.conditions import CheckCount, Condition, Count, Settled
-from pyredis.lab.scenario.expect import NOTHING_ACKED, check_condition
+from pyredis.lab.scenario.expect import NOTHING_ACKED
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.groups import resolve_primaries, running_primary
 from pyredis.lab.scenario.model import Expectation, Scenario, Step
@@ -50,17 +47,17 @@ from pyredis.local import StartError
 from pyredis.local.process import START_S
 from pyredis.protocol.client.replies import Failure, Reply
 from pyredis.testbed.actions import POLL_S, Operator
-from pyredis.testbed.addresses import HOSTS_MAX, PORT
+from pyredis.testbed.expectations import Expectations
 from pyredis.testbed.group import exit_reason
 from pyredis.testbed.ledgers import lost_writes
+from pyredis.testbed.proxies.addresses import HOSTS_MAX, PORT
 from pyredis.testbed.servers import Servers, Stage
 from pyredis.testbed.world import RealWorld
 
-_SIMULATOR_COUNTERS: Final = ("unexplained-writes", "unavailable-writes", "split-writes")
-"""Counters that only the simulator has."""
-_PROGRESS_S: Final = 5.0
-_HANDSHAKE_S: Final = 10.0
-_OPERATION_S: Final = 10.0
+_PROGRESS_S: Final = 5.0  # between two calls of ``on_progress``
+_HANDSHAKE_S: Final = 10.0  # the longest wait for the replicas to connect
+_OPERATION_S: Final = 10.0  # the longest wait for the previous procedure on a cluster
+_NAME_OR_IPV6: Final = re.compile(r"\{\w+\.(ip6|host\}\.)")  # as in {a.ip6} or {a.host}.example
 NO_PRIMARY: Final = "cannot check the writes of {}: no primary is reachable"
 
 
@@ -85,7 +82,7 @@ def check_possible(scenario: Scenario) -> None:
         raise SimulationOnlyError("real processes need Linux, where all of 127.0.0.0/8 can be used")
     if len(scenario.servers) + len(scenario.loads) > HOSTS_MAX:
         raise SimulationOnlyError(f"real processes support at most {HOSTS_MAX} servers and clients")
-    if re.search(r"\{\w+\.(ip6|host\}\.)", render(scenario)):
+    if _NAME_OR_IPV6.search(render(scenario)):
         raise SimulationOnlyError(
             "the hosts of real processes have neither names nor IPv6 addresses"
         )
@@ -123,23 +120,15 @@ class RealRun(Servers):
         super().__init__(scenario, seed, setup.keep, self._note)
         self.world = RealWorld(self.loop, seed)
         self.clients: list[SimClient] = []
-        self.stops: list[tuple[int, int]] = []  # for late conditions: the time and the length
+        self.has_unchecked_writes = False  # No primary could tell at the end whether it has them.
         self._setup = setup
         self._trace = trace
         self._outcome = Outcome(seed, scenario)
         self.history = self._outcome.history
         self._operator = Operator(self, self._on_failure, run=self)
         self._replies: dict[str, Reply] = {}
-        first = (step.action for step in scenario.steps if not step.time_us)
-        self._absent = {str(each.node) for each in first if isinstance(each, Kill | PowerOff)}
-        self._undecided = [
-            each for each in scenario.expectations if not _needs_simulator(each.condition)
-        ]
-        self._outcome.remarks += (
-            f"cannot be checked on real processes: {show_expectation(each)}"
-            for each in scenario.expectations
-            if each not in self._undecided
-        )
+        self._absent = _down_from_the_start(scenario)
+        self.expectations = Expectations(self, setup, self._outcome)
         self.loop.set_exception_handler(
             lambda _, context: self._report_lab_error(
                 context.get("exception") or context["message"]
@@ -185,17 +174,17 @@ class RealRun(Servers):
     def _after_stage(self, stage: int) -> None:
         members = [name for shard in self.scenario.shards for name in shard]
         if members and not self._absent:
-            if why := self._await(lambda: disagreement(self, members), START_S):
+            if why := self.wait_for(lambda: disagreement(self, members), START_S):
                 raise StartError(f"the cluster did not form: {why}")
         elif self.scenario.sentinels and stage == Stage.REPLICAS:
             # A Sentinel looks for new replicas only every ten seconds.
-            self._await(self._unconnected, _HANDSHAKE_S)
+            self.wait_for(self._unconnected, _HANDSHAKE_S)
         elif self.scenario.is_raft and not self._absent:
             self._let_lead(self.scenario.nodes[0])
 
     def _let_lead(self, name: str) -> None:
         """Wait for a Raft group's first leader, and have it hand over to ``name``, if need be."""
-        if self._await(lambda: "" if running_primary(self, Primary()) else "no leader", START_S):
+        if self.wait_for(lambda: "" if running_primary(self, Primary()) else "no leader", START_S):
             raise StartError("the group has elected no leader")
         if running_primary(self, Primary()) != name:
             self._operator.apply(Switch(name))
@@ -219,40 +208,33 @@ class RealRun(Servers):
 
     def _run_timeline(self) -> None:
         """Advance through the scenario; at each time, run the steps, then check conditions."""
-        end_us = self.scenario.end_us
-        # The run also halts where an expectation begins or ends, even if no step is due there.
-        spans = [_span(each) for each in self._undecided if each.time_us is not None]
-        steps: dict[int, list[Step]] = {at: [] for at in itertools.chain([end_us], *spans)}
+        steps: dict[int, list[Step]] = {}  # by time
         for step in self.scenario.steps:
             steps.setdefault(step.time_us, []).append(step)
-        times = sorted(steps)
-        for time_us, next_us in zip(times, [*times[1:], 0], strict=True):
-            coming = (at for at in steps if at >= time_us and steps[at])
-            self.world.next_step_us = min(coming, default=NEVER_US)
+        times = sorted({*steps, *self.expectations.times_us(), self.scenario.end_us})
+        for time_us, next_us in itertools.zip_longest(times, times[1:]):
+            self.world.next_step_us = min((at for at in steps if at >= time_us), default=NEVER_US)
             if not self._advance_to(time_us):
                 break
-            self._run_steps(steps[time_us])
-            self._check(time_us, next_us)
+            self._run_steps(steps.get(time_us, []))
+            self.expectations.check(time_us, next_us)
         self.world.next_step_us = NEVER_US
-        while self._undecided and self._outcome.succeeded:
-            each = self._undecided.pop(0)
-            self._await(partial(self._failure_reason, each), (each.within_us or 0) / US_PER_S)
-            self._decide(each)
+        self.expectations.check_at_end()
 
     def _advance_to(self, time_us: int) -> bool:
         """Wait until ``time_us`` while checking conditions. Return False if the run ends first."""
         while self._outcome.succeeded:
-            is_open = any(each.time_us is not None for each in self._undecided)
-            if time_us > self.scenario.end_us and not is_open:
+            if time_us > self.scenario.end_us and not self.expectations.times_us():
                 break
             left_s = (time_us - self.world.now_us) / US_PER_S
             self._operator.wait(min(left_s, POLL_S))
             if self.world.now_us >= time_us:
                 return True
-            self._check(min(self.world.now_us, time_us - 1))
+            # What is due at ``time_us`` must wait for the steps of that time.
+            self.expectations.check(min(self.world.now_us, time_us - 1))
         return False
 
-    def _await(self, failure_reason: Callable[[], str], seconds: float) -> str:
+    def wait_for(self, failure_reason: Callable[[], str], seconds: float) -> str:
         """Poll ``failure_reason`` for up to ``seconds`` until it is ""; return its last result.
 
         A violation ends the wait, with the result "".
@@ -280,6 +262,7 @@ class RealRun(Servers):
         """
         resolved = (resolve_primaries(self, step.action) for step in steps)
         actions = [each for each in resolved if each is not None]
+        # A server's counters must be read while it can still answer.
         self.count_syncs(
             each.name
             for each in actions
@@ -305,7 +288,7 @@ class RealRun(Servers):
             self.await_starts()
 
     def _await_procedures(self, seconds: float) -> None:
-        self._await(lambda: "busy" if self._operator.procedures else "", seconds)
+        self.wait_for(lambda: "busy" if self._operator.procedures else "", seconds)
 
     def _on_failure(self, action: Action, why: str) -> None:
         self.remark(f"{action}: stopped: {why}")
@@ -332,59 +315,6 @@ class RealRun(Servers):
 
     # Conditions
 
-    def _check(self, time_us: int, next_us: int = 0) -> None:
-        """Evaluate the undecided expectations whose start time has been reached.
-
-        ``next_us`` is the time of the scenario's next step or deadline, if that is known.
-        """
-        for each in list(self._undecided):
-            if each.time_us is None or each.time_us > time_us or not self._outcome.succeeded:
-                continue
-            _, deadline_us = _span(each)
-            is_decided = time_us >= deadline_us
-            if each.until_us is not None:
-                if reason := self._failure_reason(each):
-                    self._fail(each, reason)
-                    is_decided = True
-            elif is_decided:
-                self._decide(each, next_us)
-            else:
-                is_decided = not self._failure_reason(each)
-            if is_decided:
-                self._undecided.remove(each)
-
-    def _failure_reason(self, each: Expectation) -> str:
-        return check_condition(each.condition, self)
-
-    def _decide(self, each: Expectation, next_us: int = 0) -> None:
-        """Decide an expectation whose deadline has come. One that fails gets a grace period.
-
-        With ``Setup.keeps_time``, the clock runs during that period until ``next_us``. For the rest
-        of the period it is stopped.
-        """
-        due_s = self.loop.time()
-        reason = self._failure_reason(each)
-        if not reason:
-            return
-        current_reason = partial(self._failure_reason, each)
-        left_s = self._setup.patience_s
-        running_s = min(left_s, (next_us - self.world.now_us) / US_PER_S)
-        holds = False
-        if self._setup.keeps_time and running_s > 0:
-            self.world.next_step_us = next_us
-            holds = not self._await(current_reason, running_s)
-            left_s -= running_s
-        if not holds:
-            with self.world.stopped():
-                stopped_s = self.loop.time()
-                if not left_s or self._await(current_reason, left_s):
-                    self._fail(each, reason)
-                length_us = round((self.loop.time() - stopped_s) * US_PER_S)
-                self.stops.append((self.world.now_us, length_us))
-        if self._outcome.succeeded:
-            late_s = self.loop.time() - due_s
-            self._outcome.remarks.append(f"late by {late_s:.2f} s: {show_expectation(each)}")
-
     def count(self, what: str, name: str = "") -> int | str:
         """Return the counter ``what``, or a string that explains why there is nothing to count."""
         clients = [each for each in self.clients if name in ("", each.name)]
@@ -392,13 +322,16 @@ class RealRun(Servers):
             return found
         if what not in CLIENT_COUNTERS:
             return self.count_syncs(self.scenario.nodes)[what]
+        return self._count_lost(clients, only_confirmed=what == "lost-confirmed")
+
+    def _count_lost(self, clients: Sequence[SimClient], *, only_confirmed: bool) -> int | str:
         total = 0
         for client in clients:
             lost = lost_writes(self, client)
             if lost is None:
                 return NO_PRIMARY.format(client.name)
             for each in lost:
-                total += (each.confirmed or 0) if what == "lost-confirmed" else len(each.numbers)
+                total += (each.confirmed or 0) if only_confirmed else len(each.numbers)
         return total if any(client.acknowledged for client in clients) else NOTHING_ACKED
 
     def labelled(self, label: str) -> Reply:
@@ -427,21 +360,24 @@ class RealRun(Servers):
         self._outcome.violations.append(Violation(kind, text, self.world.now_us, line))
         self._note("fail", kind, text)
 
-    def _fail(self, each: Expectation, reason: str) -> None:
-        self._report("expectation", f"{show_expectation(each)}: {reason}", each.line)
+    def fail(self, expectation: Expectation, reason: str) -> None:
+        """Report an expectation that does not hold, which ends the run."""
+        self._report("expectation", f"{show_expectation(expectation)}: {reason}", expectation.line)
 
     def _report_lab_error(self, error: object) -> None:
         self._report("lab", f"internal error in the lab: {error!r}")
 
     def _collect_results(self) -> None:
         """Make the last checks and collect all results, also after a violation."""
-        outcome = self._outcome
-        outcome.remarks += (
-            f"not checked because the run stopped: {show_expectation(each)}"
-            for each in self._undecided
-        )
+        self.expectations.remark_on_undecided()
+        self._check_clients_and_servers()
+        self.world.end()
+        self.network.disconnect_clients()  # no write is acknowledged while the others are counted
+        self._collect_counts()
+
+    def _check_clients_and_servers(self) -> None:
         exempt = self.scenario.exempt_from_final_checks()
-        if outcome.succeeded:
+        if self._outcome.succeeded:
             for client in self.clients:
                 if client.problem() and client.name not in exempt:
                     self._report("client", client.problem())
@@ -451,14 +387,17 @@ class RealRun(Servers):
             defects = [line for line in process.read_log().splitlines() if "BUG REPORT:" in line]
             if defects:
                 self._report("defect", f"{name}: {defects[0]}")
-        self.world.end()
-        self.network.disconnect_clients()  # no write is acknowledged while the others are counted
+
+    def _collect_counts(self) -> None:
+        outcome = self._outcome
         lost = []
         for client in self.clients:
             found = lost_writes(self, client)
-            lost += found or []
             if found is None:
+                self.has_unchecked_writes = True
                 outcome.remarks.append(NO_PRIMARY.format(client.name))
+            else:
+                lost += found
         outcome.lost = lost
         outcome.counters = {
             **self.count_syncs(self.scenario.nodes),
@@ -467,18 +406,12 @@ class RealRun(Servers):
         }
 
 
-def _needs_simulator(condition: Condition) -> bool:
-    if isinstance(condition, Count):
-        return condition.counter in _SIMULATOR_COUNTERS
-    return isinstance(condition, CheckCount | Settled)
+def _down_from_the_start(scenario: Scenario) -> set[str]:
+    """Return the servers that a step ends at time 0. They are not started at all."""
+    first = (step.action for step in scenario.steps if step.time_us == 0)
+    return {str(each.node) for each in first if isinstance(each, Kill | PowerOff)}
 
 
 def _batch_key(action: Action) -> object:
     """Return what consecutive actions must share to run together: the connection or the verb."""
     return (action.node, action.actor) if isinstance(action, Command) else type(action)
-
-
-def _span(each: Expectation) -> tuple[int, int]:
-    """Return the first and last time at which a timed expectation is evaluated."""
-    assert each.time_us is not None
-    return each.time_us, each.until_us or each.time_us + (each.within_us or 0)

@@ -22,10 +22,10 @@ from pyredis.lab.scenario.model import Scenario
 from pyredis.local import PYREDIS, Member, NodeSpec
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.client.replies import Reply, Status, text
-from pyredis.testbed.addresses import BUS_PORT, PORT, RealAddresses
 from pyredis.testbed.group import ObservedGroup
-from pyredis.testbed.network import RealNetwork
 from pyredis.testbed.processes import ServerProcess
+from pyredis.testbed.proxies.addresses import BUS_PORT, PORT, RealAddresses
+from pyredis.testbed.proxies.network import RealNetwork
 from pyredis.testbed.routes import between
 
 _SYNCS: Final = {"full-syncs": "sync_full", "partial-syncs": "sync_partial_ok"}

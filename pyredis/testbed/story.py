@@ -11,85 +11,111 @@ Whatever the nodes decide during such a stop has the time at which the clock sto
 from __future__ import annotations
 
 import bisect
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from pyredis.lab.scenario.model import Scenario
+from pyredis.lab.story.format import Outage
 from pyredis.lab.story.phases import SHORTEST_US
 from pyredis.lab.story.recorder import Recording, finished_story
 from pyredis.lab.story.summary import summarize
 from pyredis.lab.wording import duration
 from pyredis.lab.world.trace import Record, Trace
-from pyredis.testbed.hub import Report
+from pyredis.testbed.expectations import ClockStop
+from pyredis.testbed.hub import Hub, Report
 from pyredis.testbed.logs import LogReader
 from pyredis.testbed.recorder import LiveRecorder
-from pyredis.testbed.run import NO_PRIMARY, RealRun, Setup
+from pyredis.testbed.run import RealRun, Setup
 
 
-class _Mark(NamedTuple):
-    """Simultaneous readings of the hub's clock and the scenario's."""
+class _Reading(NamedTuple):
+    """Simultaneous times on the hub's clock and on the scenario's."""
 
     hub_us: int
     scenario_us: int
 
 
-def record_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace) -> Recording:
-    """Run a scenario as ``run_real`` does, and record its story."""
-    run = RealRun(scenario, seed, setup, trace)
-    marks = [_Mark(0, 0)]
+class _Observer:
+    """Follows the trace of a run: it reports what no probe sees, and compares the two clocks."""
 
-    def mark(time_us: int) -> None:
-        marks.append(_Mark(run.hub.now_us, max(time_us, marks[-1].scenario_us)))
+    def __init__(self, hub: Hub, unprobed: Iterable[str]) -> None:
+        self.now_us = 0  # the latest time of the scenario
+        self._hub = hub
+        self._logs = {name: LogReader(hub.names) for name in unprobed}
+        self._readings = [_Reading(0, 0)]
 
-    readers = {name: LogReader(run.hub.names) for name in setup.programs}
-
-    def observe(record: Record) -> None:
+    def on_record(self, record: Record) -> None:
+        """Handle a record of the trace."""
         time_us, *fields = record
         match fields:
             case ["refused", client, server, error]:
-                run.hub.report("refusal", client, server=server, error=error)
-            case ["log", server, line] if server in readers:
-                for kind, data in readers[server].reports(line):
-                    run.hub.report(kind, server, **data)
-        mark(time_us)
+                self._hub.report("refusal", client, server=server, error=error)
+            case ["log", server, line] if server in self._logs:
+                for kind, data in self._logs[server].reports(line):
+                    self._hub.report(kind, server, **data)
+        self.now_us = max(self.now_us, time_us)
+        self._read_clocks()
 
-    trace.observers.append(observe)
+    def take_reports(self) -> Iterator[Report]:
+        """Yield the hub's reports after the run, with the times of the scenario."""
+        self._read_clocks()  # so that the last reports have a reading after them, too
+        reports, _ = self._hub.take(is_final=True)
+        for report in reports:
+            if report.time_us < self._readings[-1].hub_us:
+                yield _moved(report, self._scenario_time(report.time_us))
+
+    def _read_clocks(self) -> None:
+        self._readings.append(_Reading(self._hub.now_us, self.now_us))
+
+    def _scenario_time(self, hub_us: int) -> int:
+        """Convert a time. Between two readings, the scenario's clock first runs and then stands."""
+        index = bisect.bisect(self._readings, hub_us, key=lambda reading: reading.hub_us)
+        before = self._readings[max(0, index - 1)]
+        after = self._readings[index]
+        return min(before.scenario_us + hub_us - before.hub_us, after.scenario_us)
+
+
+def _moved(report: Report, time_us: int) -> Report:
+    """Return a report at another time. A timer in it moves by as much."""
+    data = report.data
+    if report.kind == "state" and (timer := data.get("deadline")):
+        shift_us = time_us - report.time_us
+        times = {"since": timer["since"] + shift_us, "at": timer["at"] + shift_us}
+        data = data | {"deadline": timer | times}
+    return report._replace(time_us=time_us, data=data)
+
+
+def record_real(scenario: Scenario, seed: int, setup: Setup, trace: Trace) -> Recording:
+    """Run a scenario as ``run_real`` does, and record its story."""
+    run = RealRun(scenario, seed, setup, trace)
+    observer = _Observer(run.hub, unprobed=setup.programs)
+    trace.observers.append(observer.on_record)
     outcome = run.run(has_probes=True)
-    mark(0)  # so that the last reports have a mark after them, too
-    hub_reports, _ = run.hub.take(is_final=True)
-    reports = list(_in_scenario_time(hub_reports, marks))
+
+    reports = list(observer.take_reports())
     for client in run.clients:
         for each in client.served:
             reports.append(Report(each.time_us, "state", client.name, {"server": each.node}))
     recorder = LiveRecorder("", scenario.kind, ())
-    recorder.advance(sorted(reports, key=lambda each: each.time_us), marks[-1].scenario_us)
+    recorder.advance(sorted(reports, key=lambda each: each.time_us), observer.now_us)
     for violation in outcome.violations:
         recorder.add_violation(violation.kind, violation.text)
+
     story = finished_story(recorder.story(), outcome, run.clients)
     for outage in story["outages"]:
-        stopped_us = sum(n for at, n in run.stops if outage["from"] <= at <= outage["until"])
-        if stopped_us >= SHORTEST_US:
-            outage["note"] = (
-                f"this leaves out up to {duration(stopped_us)}, "
-                "in which the clock was stopped for a late expectation"
-            )
-    if not outcome.lost and any(NO_PRIMARY.format(c.name) in outcome.remarks for c in run.clients):
+        _note_stops(outage, run.expectations.stops)
+    if run.has_unchecked_writes and not outcome.lost:
         story["totals"]["losses_known"] = False
     story["summary"] = summarize(story)
     return Recording(outcome, story)
 
 
-def _in_scenario_time(reports: list[Report], marks: list[_Mark]) -> Iterator[Report]:
-    """Yield the hub's reports up to the last mark, with the times of the scenario."""
-    for report in reports:
-        at = bisect.bisect(marks, report.time_us, key=lambda mark: mark.hub_us)
-        if at == len(marks):
-            return
-        before = marks[max(0, at - 1)]
-        elapsed_us = report.time_us - before.hub_us
-        time_us = min(before.scenario_us + elapsed_us, marks[at].scenario_us)
-        data = report.data
-        if report.kind == "state" and (timer := data.get("deadline")):
-            shift_us = time_us - report.time_us
-            data["deadline"] = timer | {key: timer[key] + shift_us for key in ("since", "at")}
-        yield report._replace(time_us=time_us)
+def _note_stops(outage: Outage, stops: Iterable[ClockStop]) -> None:
+    """Add a note to an outage that stops of the clock have shortened."""
+    within = [stop for stop in stops if outage["from"] <= stop.time_us <= outage["until"]]
+    stopped_us = sum(stop.length_us for stop in within)
+    if stopped_us >= SHORTEST_US:
+        outage["note"] = (
+            f"this leaves out up to {duration(stopped_us)}, "
+            "in which the clock was stopped for a late expectation"
+        )

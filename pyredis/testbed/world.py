@@ -11,10 +11,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, Final
 
 from pyredis.lab.clients.client import NEVER_US
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+
+_STOPPED_POLL_US: Final = 20 * US_PER_MS  # A callback that is nearly due must not spin in a stop.
 
 
 class RealWorld:
@@ -63,7 +65,7 @@ class RealWorld:
                 self._due_us = time_us
                 call(*args)
             else:
-                least_us = 0 if self._stopped_us is None else 20 * US_PER_MS
+                least_us = 0 if self._stopped_us is None else _STOPPED_POLL_US
                 self._loop.call_later(max(left_us, least_us) / US_PER_S, run_if_due)
 
         self._loop.call_soon(run_if_due)

@@ -17,8 +17,8 @@ from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.trace import Record, Trace
 from pyredis.protocol.client.replies import Failure
-from pyredis.testbed.addresses import PORT, RealAddresses
-from pyredis.testbed.proxy import ProxyLink
+from pyredis.testbed.proxies.addresses import PORT, RealAddresses
+from pyredis.testbed.proxies.proxy import ProxyLink
 from pyredis.testbed.run import RealRun, Setup, run_real
 from pyredis.testbed.story import record_real
 from pyredis.tools.lab import main

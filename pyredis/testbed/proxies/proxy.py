@@ -13,19 +13,19 @@ from __future__ import annotations
 import asyncio
 import socket
 import struct
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
-    from pyredis.testbed.addresses import RealHost
-    from pyredis.testbed.network import RealNetwork
+    from pyredis.testbed.proxies.addresses import RealHost
+    from pyredis.testbed.proxies.network import RealNetwork
 
 _CHUNK_BYTES: Final = 1 << 16
 _SEGMENT_BYTES: Final = 536
 _FIRST_RETRY_S: Final = 0.2
 _FIRST_SYN_RETRY_S: Final = 1.0
-_RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
+_RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)  # SO_LINGER: enabled, for 0 seconds
 
 
 class Proxy:
@@ -66,6 +66,15 @@ class Proxy:
         self._network.links.add(ProxyLink(self._network, self, sock, address))
 
 
+class _Direction(NamedTuple):
+    """One half of a connection: two hosts, and the proxy's socket for each."""
+
+    source: str
+    target: str
+    reader: socket.socket
+    writer: socket.socket
+
+
 class ProxyLink:
     """One connection through a proxy."""
 
@@ -103,58 +112,63 @@ class ProxyLink:
         proxy.limit(upstream)
         upstream.bind((address, 0))
         try:
+            # The handshake needs both directions: SYN, and then SYN-ACK.
             await self._transit(source, target, 0, _FIRST_SYN_RETRY_S)
             await self._transit(target, source, 0, _FIRST_SYN_RETRY_S)
             await self._network.loop.sock_connect(
                 upstream, (proxy.host.private_address, proxy.port)
             )
             self._network.note("open", self._name, source, target)
-            async with asyncio.TaskGroup() as self._copies:
-                self._copies.create_task(self._copy(downstream, upstream, source, target))
-                self._copies.create_task(self._copy(upstream, downstream, target, source))
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(
+                    self._copy(_Direction(source, target, downstream, upstream), tasks)
+                )
+                tasks.create_task(
+                    self._copy(_Direction(target, source, upstream, downstream), tasks)
+                )
         except* (ConnectionError, TimeoutError):
             self.reset()
 
-    async def _copy(
-        self, reader: socket.socket, writer: socket.socket, source: str, target: str
-    ) -> None:
+    async def _copy(self, direction: _Direction, tasks: asyncio.TaskGroup) -> None:
         """Forward one direction. EOF is delayed like data, and then closes the connection."""
         network = self._network
         size = min(_CHUNK_BYTES, network.settings.window_bytes)
         # Each piece waits for the added delay in its own task, so the delays do not add up.
-        late: asyncio.Task[None] | None = None
-
-        async def deliver(data: bytes) -> bool:
-            """Pass on data or EOF, and return whether more can follow."""
-            if not data:
-                self._task.cancel()
-                return False
-            network.note("data", self._name, target, data)
+        delayed: asyncio.Task[None] | None = None  # the latest of these tasks
+        is_open = True
+        while is_open:
             try:
-                await network.loop.sock_sendall(writer, data)
-            except ConnectionError:
-                return False  # the other direction ends when it has delivered what was sent before
-            return True
-
-        async def deliver_late(data: bytes, lag_us: int, before: asyncio.Task[None] | None) -> None:
-            await asyncio.sleep(lag_us / US_PER_S)
-            if before is not None:
-                await before
-            await deliver(data)
-
-        while True:
-            try:
-                data = await network.loop.sock_recv(reader, size)
+                data = await network.loop.sock_recv(direction.reader, size)
             except ConnectionError:
                 data = b""
-            await self._transit(source, target, len(data))
-            lag_us = network.routes.lags_us.get((source, target), 0)
-            if lag_us or (late is not None and not late.done()):
-                late = self._copies.create_task(deliver_late(data, lag_us, late))
-                if not data:
-                    return
-            elif not await deliver(data):
-                return
+            await self._transit(direction.source, direction.target, len(data))
+            lag_us = network.routes.lags_us.get((direction.source, direction.target), 0)
+            would_overtake = delayed is not None and not delayed.done()
+            if lag_us or would_overtake:
+                delayed = tasks.create_task(self._deliver_later(direction, data, lag_us, delayed))
+                is_open = bool(data)
+            else:
+                is_open = await self._deliver(direction, data)
+
+    async def _deliver(self, direction: _Direction, data: bytes) -> bool:
+        """Pass on data or EOF, and return whether more can follow."""
+        if not data:
+            self._task.cancel()
+            return False
+        self._network.note("data", self._name, direction.target, data)
+        try:
+            await self._network.loop.sock_sendall(direction.writer, data)
+        except ConnectionError:
+            return False  # the other direction ends when it has delivered what was sent before
+        return True
+
+    async def _deliver_later(
+        self, direction: _Direction, data: bytes, lag_us: int, previous: asyncio.Task[None] | None
+    ) -> None:
+        await asyncio.sleep(lag_us / US_PER_S)
+        if previous is not None:
+            await previous
+        await self._deliver(direction, data)
 
     async def _transit(
         self, source: str, target: str, size: int, retry_s: float = _FIRST_RETRY_S

@@ -14,8 +14,8 @@ from typing import Any, cast
 
 from pyredis.lab.world.network import NetworkSettings, Route
 from pyredis.lab.world.world import World
-from pyredis.testbed.addresses import PORT, RealAddresses, RealHost
-from pyredis.testbed.proxy import Proxy, ProxyLink
+from pyredis.testbed.proxies.addresses import PORT, RealAddresses, RealHost
+from pyredis.testbed.proxies.proxy import Proxy, ProxyLink
 from pyredis.testbed.routes import Routes
 from pyredis.testbed.world import RealWorld
 
