@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
+from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.cluster import bootstrap, operator
 from pyredis.lab.cluster.checks import ClusterChecks
 from pyredis.lab.cluster.client import SimClusterClient
@@ -38,7 +39,8 @@ class SimClusterKind(DeploymentKind):
 
     def attach_checks(self, run: Simulation) -> ClusterChecks:
         """Start checking the cluster invariants in a run."""
-        return ClusterChecks(run)
+        assert isinstance(run.checkers, Checkers)
+        return ClusterChecks(run, run.checkers.loss_checker.copies)
 
     def failover_model(self, run: Simulation) -> ClusterFailoverModel:
         """Return the failover and migration rules by which lost writes are classified."""

@@ -45,6 +45,9 @@ _SYNCING: Final = frozenset(("sync", "sync_directory"))
 
 OnReply = Callable[[Reply], None]
 
+POWER_OFF: Final = "power off"
+"""The ``end`` of a process whose host has lost power."""
+
 
 class ProcessState(enum.Enum):
     """The state of a simulated process."""
@@ -230,7 +233,7 @@ class SimNode:
     def power_off(self) -> None:
         """Cut the host's power. Peers are not notified, and unsynced data may be lost."""
         if self.state is not _DOWN:
-            self._stop("power off", on_purpose=True)
+            self._stop(POWER_OFF, on_purpose=True)
         for endpoint in list(self.host.endpoints):
             endpoint.vanish()
         self.host.powered = False

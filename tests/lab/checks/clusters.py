@@ -77,8 +77,7 @@ class ClusterRun(StubRun):
         self.d.follow(self.a)
         self.e.follow(self.a)
         self.copies = Stub(owners={}, of={})
-        vars(self.checkers).update(loss_checker=Stub(copies=self.copies))
-        self.checks = ClusterChecks(self)
+        self.checks = ClusterChecks(self, self.copies)
         self.liveness = self.checks.liveness
         for node in (self.d, self.e):
             node.on_change(node)
