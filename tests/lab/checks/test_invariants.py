@@ -6,10 +6,11 @@ from collections.abc import Sequence
 
 import pytest
 
-from pyredis.lab.checks.checkers import Checkers, comparable
+from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.checks.failover_model import ElectionRecord
 from pyredis.lab.checks.fingerprint import fingerprint
 from pyredis.lab.checks.outcome import Violation
+from pyredis.lab.checks.replication_checks import comparable
 from pyredis.lab.nodes.server import SimDataNode
 from pyredis.replication.backlog import Backlog
 from tests.lab.checks.invariants import REPLID_A, REPLID_B, attach, checked_run
