@@ -1,0 +1,136 @@
+"""The checks ``quorum``, ``split-vote`` and ``false-alarm``: each automatic attempt has a reason.
+
+All three are made when a Sentinel starts an election that no operator has asked for.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from pyredis.lab.checks.fault_timeline import FaultTimeline
+from pyredis.lab.sentinel.group_view import SLACK_US, serves
+from pyredis.lab.sentinel.process import SimSentinelNode
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.sentinel.model.names import is_ip
+
+if TYPE_CHECKING:
+    from pyredis.lab.nodes.server import SimDataNode
+    from pyredis.lab.run.simulation import Simulation
+    from pyredis.sentinel.model.group import Group
+
+
+_SDOWN_VALIDITY_US: Final = 6 * US_PER_S
+"""How long an ended SDOWN may count toward ODOWN: 5 s for which a report is valid, and a margin."""
+_SPLITS_MAX: Final = 3  # elections without a winner that are tolerated within the window
+_SPLIT_WINDOW_US: Final = US_PER_S
+_CALM_US: Final = 2 * _SPLIT_WINDOW_US  # A fault just before the window can cause splits in it.
+_HEALTHY_AFTER_PERIODS: Final = 2
+"""In units of down-after: one for a fault to cause SDOWN, and one for a new link to end it."""
+
+
+class QuorumCheck:
+    """The record of who has seen a primary as SDOWN, and the check that enough have."""
+
+    def __init__(self, run: Simulation) -> None:
+        self._checkers = run.checkers
+        self._world = run.world
+        # By group and Sentinel: when the primary's SDOWN ended, or None while it lasts.
+        self._sdown_until_us: defaultdict[str, dict[str, int | None]] = defaultdict(dict)
+
+    def on_sdown(self, node: SimSentinelNode, group: Group) -> None:
+        """Record that a Sentinel has marked the primary as SDOWN."""
+        self._sdown_until_us[group.name][node.name] = None
+
+    def on_sdown_cleared(self, node: SimSentinelNode, group: Group) -> None:
+        """Record that the primary answers a Sentinel again."""
+        self._sdown_until_us[group.name][node.name] = self._world.now_us
+
+    def check(self, node: SimSentinelNode, group: Group, primary: str) -> None:
+        """Check that a quorum agrees with a Sentinel that wants to replace ``primary``."""
+        self._checkers.checks_made["quorum"] += 1
+        oldest_us = self._world.now_us - _SDOWN_VALIDITY_US
+        agreeing = [
+            name
+            for name, until_us in self._sdown_until_us[group.name].items()
+            if until_us is None or until_us >= oldest_us
+        ]
+        if len(agreeing) < group.settings.quorum:
+            detail = f"only {', '.join(agreeing)} saw SDOWN (quorum: {group.settings.quorum})"
+            self._checkers.fail("quorum", f"{node.name} wants to replace {primary}, but {detail}")
+
+
+class SplitVoteCheck:
+    """The record of recent elections without a winner, and the check of their number."""
+
+    def __init__(
+        self, run: Simulation, faults: FaultTimeline, sentinels: Sequence[SimSentinelNode]
+    ) -> None:
+        self._checkers = run.checkers
+        self._world = run.world
+        self._faults = faults
+        self._sentinels = sentinels
+        self._attempts: dict[str, dict[int, int]] = {}  # by group and epoch: when each began
+
+    def on_leader(self, group: Group) -> None:
+        """Record that an election has had a winner."""
+        self._attempts.pop(group.name, None)
+
+    def check(self, node: SimSentinelNode, group: Group, epoch: int) -> None:
+        """Check that split votes, which can happen occasionally, do not keep repeating."""
+        now_us = self._world.now_us
+        before = self._attempts.get(group.name, {})
+        attempts = {
+            each: at_us for each, at_us in before.items() if at_us > now_us - _SPLIT_WINDOW_US
+        }
+        attempts.setdefault(epoch, now_us)
+        self._attempts[group.name] = attempts
+        fault_free_us = max(
+            self._faults.fault_free_since_us(each, self._sentinels) for each in self._sentinels
+        )
+        if self._faults.is_lossy or fault_free_us > now_us - _CALM_US:
+            return
+        self._checkers.checks_made["split-vote"] += 1
+        if len(attempts) > _SPLITS_MAX:
+            detail = f"epoch {epoch}, although no candidate has won {sorted(attempts)[:-1]}"
+            self._checkers.fail("split-vote", f"{node.name} asks for votes in {detail}")
+
+
+class FalseAlarmCheck:
+    """The check that no Sentinel wants to replace a healthy primary."""
+
+    def __init__(
+        self, run: Simulation, faults: FaultTimeline, sentinels: Sequence[SimSentinelNode]
+    ) -> None:
+        self._checkers = run.checkers
+        self._world = run.world
+        self._faults = faults
+        self._sentinels = sentinels
+        self._servers = run.servers
+
+    def check(self, node: SimSentinelNode, group: Group, primary: SimDataNode) -> None:
+        """Check that a recent fault or command explains an attempt against ``primary``."""
+        if self._faults.is_lossy:
+            return
+        self._checkers.checks_made["false-alarm"] += 1
+        if not serves(primary):
+            return
+        down_after_us = group.settings.down_after_ms * US_PER_MS
+        since_us = self._world.now_us - _HEALTHY_AFTER_PERIODS * down_after_us - SLACK_US
+        had_command = any(each.last_command_us > since_us for each in self._servers.values())
+        if not had_command and self._reachable_since_us(primary, group) <= since_us:
+            self._checkers.fail(
+                "false-alarm", f"{node.name} wants to replace {primary.name}, which is healthy"
+            )
+
+    def _reachable_since_us(self, primary: SimDataNode, group: Group) -> int:
+        """Return since when all Sentinels have been able to find and reach the primary."""
+        fault_free_us = self._faults.fault_free_since_us(primary, self._sentinels)
+        for each in self._sentinels:
+            its_group = each.sentinel.groups.get(group.name) if each.incarnation else None
+            needs_lookup = its_group is not None and not is_ip(its_group.primary.host)
+            # The cache has the right address unless the Sentinel or the primary had a fault.
+            if needs_lookup and (each.incarnation > 1 or primary.fault_free_us):
+                fault_free_us = max(fault_free_us, self._faults.resolves_since_us(each))
+        return fault_free_us

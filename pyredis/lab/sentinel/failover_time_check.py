@@ -1,0 +1,130 @@
+"""The check ``failover-time``: a primary that fails in a healthy group is replaced in time.
+
+Each periodic check that finds a group healthy records a baseline. If the next one finds the primary
+down, it sets a deadline. The promotion or the deadline, whichever comes first, uses up the baseline
+and makes the check. ``liveness.py`` derives the limit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.lab.checks.losses import seconds
+from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.sentinel.group_view import (
+    PERIOD_US,
+    SLACK_US,
+    GroupRecord,
+    GroupView,
+    GroupViews,
+    extensions_of,
+)
+
+if TYPE_CHECKING:
+    from pyredis.lab.checks.fault_timeline import FaultTimeline
+    from pyredis.lab.nodes.node import SimNode
+    from pyredis.lab.nodes.server import SimDataNode
+    from pyredis.lab.run.simulation import Simulation
+
+
+_FAST_EXTENSIONS: Final = frozenset(("fast-failover", "quick-retry"))
+
+
+class _Baseline(NamedTuple):
+    """When a group was last healthy, and its primary then."""
+
+    time_us: int
+    primary: SimDataNode
+
+
+class FailoverTimeCheck:
+    """The check of the time from the failure of a primary to the promotion of a replica."""
+
+    def __init__(self, run: Simulation, faults: FaultTimeline, views: GroupViews) -> None:
+        self._run = run
+        self._world = run.world
+        self._faults = faults
+        self._views = views
+        self._baselines: dict[str, _Baseline] = {}  # by group
+
+    def observe(self, view: GroupView) -> None:
+        """Record that a group is healthy or, if its primary has failed, set the deadline."""
+        record = view.record
+        baseline = self._baselines.get(record.name)
+        if baseline is not None and baseline.primary.state is not ProcessState.UP:
+            deadline_us = baseline.primary.fault_free_us + _failover_limit_us(view)
+            self._world.at(deadline_us, self._on_deadline, record, baseline)
+        elif self._is_healthy(view):
+            primary = self._run.nodes[view.primary_name]
+            self._baselines[record.name] = _Baseline(self._world.now_us, primary)
+
+    def on_promotion(self, record: GroupRecord) -> None:
+        """Check a promotion that a Sentinel has just reported."""
+        if record.name in self._baselines:
+            self._check(record, is_replaced=True)
+
+    def _on_deadline(self, record: GroupRecord, baseline: _Baseline) -> None:
+        if self._baselines.get(record.name) is baseline:
+            self._check(record, is_replaced=False)
+
+    def _check(self, record: GroupRecord, *, is_replaced: bool) -> None:
+        baseline = self._baselines.pop(record.name)
+        view = self._views.of_running(record)
+        is_fast = all(extensions_of(each) >= _FAST_EXTENSIONS for each in view.groups.values())
+        if not view.groups or not is_fast or not self._is_single_failure(view, baseline):
+            return
+        self._run.checkers.checks_made["failover-time"] += 1
+        old = baseline.primary
+        limit_us = _failover_limit_us(view)
+        if not is_replaced or self._world.now_us - old.fault_free_us > limit_us:
+            detail = f"{record.name} has no new primary {seconds(limit_us)} after {old.name} failed"
+            self._run.checkers.fail("failover-time", detail)
+
+    def _is_single_failure(self, view: GroupView, baseline: _Baseline) -> bool:
+        """Return whether the primary failed right after the baseline, and nothing else happened."""
+        healthy_us, old = baseline
+        if old.state is ProcessState.UP or self._faults.is_lossy:
+            return False
+        failed_us = old.fault_free_us
+        hosts = [*self._views.sentinels, *self._views.members(view.record, view.groups)]
+        others = [each for each in hosts if each is not old]
+        detection_us = 2 * view.down_after_us  # The next PING is sent, and then times out.
+        return (
+            healthy_us <= failed_us <= healthy_us + PERIOD_US
+            and self._last_fault_us(others, detection_us) <= healthy_us
+            and all(each.last_command_us < healthy_us for each in others)
+            and view.record.tilt_us <= failed_us
+        )
+
+    def _last_fault_us(self, servers: Sequence[SimNode], detection_us: int) -> int:
+        """Return the last time at which a fault affected these hosts.
+
+        A host that is down counts as a fault until ``detection_us`` after its failure.
+        """
+        running = [each for each in servers if each.state is ProcessState.UP]
+        times_us = [each.fault_free_us + detection_us for each in servers if each not in running]
+        for each in running:
+            times_us.append(self._faults.fault_free_since_us(each, running))
+            times_us.append(self._faults.resolves_since_us(each))
+        return max(times_us)
+
+    def _is_healthy(self, view: GroupView) -> bool:
+        """Return whether the primary accepts writes and any Sentinel could lead a failover."""
+        groups = view.groups.values()
+        if not view.has_majority or any(each.failover.is_active for each in groups):
+            return False
+        if any(len(each.peers) + 1 < len(view.groups) for each in groups) or view.outage():
+            return False
+        primary = view.primary_name
+        ready = [
+            node
+            for node in view.nodes
+            if node.engine.config.replica_priority and view.follows(node, primary)
+        ]
+        return all(any(node in ready for node in self._views.known(each)) for each in groups)
+
+
+def _failover_limit_us(view: GroupView) -> int:
+    next_ping_us = view.down_after_us // 2
+    return next_ping_us + view.down_after_us + SLACK_US
