@@ -107,7 +107,12 @@ class Load(NamedTuple):
 
 
 class SimClient:
-    """One simulated client."""
+    """One simulated client.
+
+    A subclass finds its server in another way by overriding ``_connect`` and ``opened``. For that
+    it has ``_target``, ``_open``, ``_ask``, ``_leave`` and ``_use``. Whenever an operation is due
+    and there is no connection, ``_connect`` is called again, so a subclass need not retry.
+    """
 
     _REDIRECTIONS: tuple[str, ...] = ()  # the errors that it follows
     on_error: Callable[[str, str], None] | None = None
@@ -272,11 +277,16 @@ class SimClient:
 
     def opened(self, endpoint: Endpoint) -> None:
         """Start using a new connection, after checking the server's ROLE if a primary is needed."""
-        self._on_connected(endpoint)
         if self.load.finds_primary:
+            self._on_connected(endpoint)
             self._ask([[b"ROLE"]], self._on_role_reply)
         else:
-            self._ready = True
+            self._use(endpoint)
+
+    def _use(self, endpoint: Endpoint) -> None:
+        """Send the next operations on a new connection, without checking the server's role."""
+        self._on_connected(endpoint)
+        self._ready = True
 
     def _on_connected(self, endpoint: Endpoint) -> None:
         """Count a new connection to a data server, and start observing the server's replies."""

@@ -59,8 +59,7 @@ class SimClusterClient(SimClient):
         if self._owner is None:
             self._ask([[b"CLUSTER", b"SLOTS"]], self._on_slots_reply)
             return
-        self._on_connected(endpoint)
-        self._ready = True
+        self._use(endpoint)
         if self._resend is not None:
             requests, self._resend = self._resend, None
             self._ask(requests, self._on_sent_reply)

@@ -20,23 +20,25 @@ if TYPE_CHECKING:
 class SimSentinelClient(SimClient):
     """A client that asks Sentinels for the address of a monitored primary."""
 
-    _has_address = False  # connected to the server that a Sentinel named, not to a Sentinel
+    _is_asking_sentinel: bool  # set for each connection; False if it leads to the primary
 
     def _connect(self) -> None:
-        self._has_address = False
+        """Connect to the Sentinel whose turn it is."""
+        self._is_asking_sentinel = True
         self._open(self._target, SENTINEL_PORT)
 
     def opened(self, endpoint: Endpoint) -> None:
         """Ask a newly connected Sentinel for the primary, or start work if this is the primary."""
-        if self._has_address:
-            self._on_connected(endpoint)
-            self._ready = True
-        else:
+        if self._is_asking_sentinel:
             group = self.load.group.encode()
             self._ask([[b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", group]], self._on_address_reply)
+        else:
+            self._use(endpoint)
 
     def _on_address_reply(self, reply: Reply) -> None:
         self._leave()
-        if isinstance(reply, list) and len(reply) == 2:
-            self._has_address = True
-            self._open(text(reply[0]), int(reply[1]))
+        if not isinstance(reply, list) or len(reply) != 2:
+            return  # The next operation finds no connection, and so asks the next Sentinel.
+        host, port = reply
+        self._is_asking_sentinel = False
+        self._open(text(host), int(port))
