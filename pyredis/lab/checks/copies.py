@@ -39,7 +39,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from pyredis.lab.checks import peers
-from pyredis.lab.checks.data_copy import Change, DataCopy, ReplicationRecord, ReplicationStatus
+from pyredis.lab.checks.data_copy import Change, DataCopy, ReplicationStatus
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
 from pyredis.lab.checks.losses import Cause, Verdict
 from pyredis.lab.checks.periods import (
@@ -50,7 +50,7 @@ from pyredis.lab.checks.periods import (
     Start,
     StartKind,
 )
-from pyredis.lab.checks.write_sets import WriteId, Writes, add, from_numbers, numbers
+from pyredis.lab.checks.write_sets import WriteId, add, from_numbers, numbers
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import SimClient
@@ -104,15 +104,7 @@ class Copies:
         copy = self.of[node.name]
         was_primary = copy.is_primary
         previous = copy.period
-        copy.is_primary = node.engine.role == "master"
-        copy.ready_us = copy.role_since_us = self._world.now_us
-        copy.replication = ReplicationRecord()
-        for client in self._clients.values():
-            copy.memory.read(client)
-
-        is_restarted_primary = was_primary and copy.is_primary
-        if not is_restarted_primary and not any(copy.memory.held.values()):
-            copy.period = None  # An empty server has inherited nothing.
+        copy.on_ready(self._clients.values())
         if copy.is_primary:
             kind = StartKind.RESTART if was_primary else StartKind.BOOT
             self._begin_period(copy, kind, previous_exit=previous_exit)
@@ -126,8 +118,7 @@ class Copies:
         copy = self.of[node.name]
         if copy.is_ready:
             self._model.on_end(node)
-            copy.files.on_exit()
-            copy.ready_us = None
+            copy.on_exit()
 
     def observe(self, node: SimDataNode) -> None:
         """Record how a server's last batch has changed its writes and its role.
@@ -168,10 +159,11 @@ class Copies:
     # Changes of the role
 
     def _record_status(self, copy: DataCopy, status: ReplicationStatus) -> None:
-        """Record a change of a server's role, replication ID, primary or link."""
+        """Record a demotion, or a change of a server's replication ID, primary or link."""
         record = copy.replication
         if record.status is not None and status.primary_address != record.status.primary_address:
             record.replicaof = self._replicaof_in_batch(copy) if status.primary_address else None
+            # A FAILOVER turns its server into a replica without any REPLICAOF.
             record.is_configured = copy.node.parts.replication.failover.active
         record.status = status
         record.changed_us = self._world.now_us
@@ -184,16 +176,13 @@ class Copies:
             self._record_source(copy, status.replid)
         elif copy.is_primary:
             # A primary can take a new replication ID without beginning a new period.
-            assert copy.period is not None
-            self._periods_by_replid[status.replid] = copy.period
-        copy.is_primary = status.is_primary
+            self._periods_by_replid[status.replid] = copy.own_period
 
     def _record_demotion(self, copy: DataCopy) -> None:
-        assert copy.period is not None
-        copy.role_since_us = self._world.now_us
-        copy.replication.was_synced = True  # Its data are still those of its own period.
+        copy.on_demotion()
+        demotion = copy.own_period.demotion
         for name, client in self._clients.items():
-            copy.period.demotion.migration_verdicts[name] = self._model.migration_verdict(client)
+            demotion.migration_verdicts[name] = self._model.migration_verdict(client)
 
     def _record_source(self, replica: DataCopy, replid: str) -> None:
         """Record from which period a replica's data come, if its replication ID tells."""
@@ -207,8 +196,7 @@ class Copies:
     def _record_promotion(self, copy: DataCopy) -> None:
         old_primary = None if copy.period is None else self.of[copy.period.node].node
         election = self._model.election(copy.node, old_primary, copy.role_since_us)
-        copy.replication.flushed = {}
-        copy.role_since_us = self._world.now_us
+        copy.on_promotion()
         self._begin_period(copy, StartKind.PROMOTION, election)
         self._model.on_new_primary(copy.node, old_primary)
 
@@ -225,8 +213,12 @@ class Copies:
         election: ElectionRecord | None = None,
         *,
         previous_exit: str = "",
+        just_synced: DataCopy | None = None,
     ) -> None:
-        """Give a new primary its period, as a child of the one that its data came from."""
+        """Give a new primary its period, as a child of the one that its data came from.
+
+        ``just_synced`` is a replica that is recorded as the election saw it, before its full sync.
+        """
         parent = copy.period
         shard = self._model.shard(copy.node)
         if election is not None:
@@ -240,11 +232,11 @@ class Copies:
         elif parent is not None and kind is StartKind.RESTART:
             shard = parent.shard  # The loss of its disk may have given the server a new shard ID.
 
-        snapshots = {
-            name: peers.snapshot(self._model, peer, election)
-            for name, peer in self.of.items()
-            if peer is not copy and peer.node.incarnation > 0
-        }
+        snapshots = {}
+        for name, peer in self.of.items():
+            if peer is not copy and peer.node.incarnation > 0:
+                held = peer.held_before_sync() if peer is just_synced else peer.possibly_stored()
+                snapshots[name] = peers.snapshot(self._model, peer, held, election)
         start = Start(
             kind=kind,
             time_us=self._world.now_us,
@@ -269,15 +261,12 @@ class Copies:
             self._record_primary_change(copy, client, change)
         elif change.dropped and self._deleting_command(copy, client) is None:
             if _is_in_full_sync(copy, status):
-                add(copy.replication.flushed, client.name, change.dropped)
-                if not any(copy.memory.held.values()):
-                    copy.replication.was_synced = False
+                copy.on_flush(client.name, change.dropped)
             else:
                 self._check_replica_deletion(copy, client, change.dropped)
 
     def _record_primary_change(self, copy: DataCopy, client: SimClient, change: Change) -> None:
-        period = copy.period
-        assert period is not None
+        period = copy.own_period
         if change.dropped:
             self._record_deletion(copy, client, change.dropped)
         period.shard = self._model.shard(copy.node)  # A new node joins its shard after its start.
@@ -292,8 +281,7 @@ class Copies:
             self._on_write(copy, client)
 
     def _record_deletion(self, primary: DataCopy, client: SimClient, dropped: int) -> None:
-        period = primary.period
-        assert period is not None
+        period = primary.own_period
         writes = [WriteId(client.name, number) for number in numbers(dropped)]
         command = self._deleting_command(primary, client)
         if command is None:
@@ -324,40 +312,33 @@ class Copies:
     def _record_full_sync(self, replica: DataCopy) -> None:
         """Record the writes that a replica had before a full sync and lacks after it."""
         record = replica.replication
-        flushed = record.flushed
-        record.flushed = {}
         gone = [
             WriteId(client, number)
-            for client, writes in flushed.items()
+            for client, writes in record.flushed.items()
             for number in numbers(writes & ~replica.memory.held[client])
         ]
-        if replica.period is None or not gone:
-            return
-        self._detect_reelection(replica, flushed)
-        overwrite = Overwrite(
-            replica.node.name, self._world.now_us, record.replicaof, record.is_configured
-        )
-        for write in gone:
-            replica.period.writes.overwrites.setdefault(write, overwrite)
+        if gone and replica.period is not None:
+            replica.period = self._renew_if_reelected(replica.period, replica)
+            overwrite = Overwrite(
+                replica.node.name, self._world.now_us, record.replicaof, record.is_configured
+            )
+            for write in gone:
+                replica.period.writes.overwrites.setdefault(write, overwrite)
+        record.flushed = {}
 
-    def _detect_reelection(self, replica: DataCopy, flushed: Writes) -> None:
-        """Begin a new period for the source of a full sync if a failover has chosen it again.
+    def _renew_if_reelected(self, period: PrimaryPeriod, replica: DataCopy) -> PrimaryPeriod:
+        """Return ``period``, or a new one if a failover has chosen its primary again.
 
-        Such a failover does not change the role of its winner, so it shows only now.
+        Such a failover does not change the role of its winner, so it shows only when ``replica``
+        has received a full sync from it.
         """
-        assert replica.period is not None
-        source = self.of[replica.period.node]
-        if source.period is not replica.period or not source.is_primary:
-            return
-        election = self._model.reelection(source.node, replica.period.start.time_us)
-        if election is None:
-            return
-        # The snapshot must show the replica as the election saw it, before the sync.
-        after_sync = replica.memory.held
-        replica.memory.held = after_sync | flushed
-        self._begin_period(source, StartKind.REELECTION, election)
-        replica.memory.held = after_sync
-        replica.period = source.period
+        source = self.of[period.node]
+        if source.period is not period or not source.is_primary:
+            return period
+        election = self._model.reelection(source.node, period.start.time_us)
+        if election is not None:
+            self._begin_period(source, StartKind.REELECTION, election, just_synced=replica)
+        return source.own_period
 
     # The commands of the current batch
 

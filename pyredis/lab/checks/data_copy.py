@@ -146,9 +146,54 @@ class DataCopy:
         """Whether the server is a primary that has loaded its files."""
         return self.is_ready and self.is_primary
 
+    @property
+    def own_period(self) -> PrimaryPeriod:
+        """The period of a primary. Unlike a replica, it always has one."""
+        assert self.period is not None
+        return self.period
+
+    def on_ready(self, clients: Iterable[SimClient]) -> None:
+        """Read the role and the writes of a new process that has loaded its files."""
+        was_primary = self.is_primary
+        self.is_primary = self.node.engine.role == "master"
+        self.ready_us = self.role_since_us = self.node.world.now_us
+        self.replication = ReplicationRecord()
+        for client in clients:
+            self.memory.read(client)
+        is_restarted_primary = was_primary and self.is_primary
+        if not is_restarted_primary and not any(self.memory.held.values()):
+            self.period = None  # An empty server has inherited nothing.
+
+    def on_exit(self) -> None:
+        """Record that the process is ending."""
+        self.files.on_exit()
+        self.ready_us = None
+
+    def on_promotion(self) -> None:
+        """Record that the replica has become a primary, which ends any full sync."""
+        self.is_primary = True
+        self.role_since_us = self.node.world.now_us
+        self.replication.flushed = {}
+
+    def on_demotion(self) -> None:
+        """Record that the primary has become a replica."""
+        self.is_primary = False
+        self.role_since_us = self.node.world.now_us
+        self.replication.was_synced = True  # Its data are still those of its own period.
+
+    def on_flush(self, client: str, dropped: int) -> None:
+        """Record that the replica has discarded writes of a client for a full sync."""
+        add(self.replication.flushed, client, dropped)
+        if not any(self.memory.held.values()):
+            self.replication.was_synced = False
+
     def stored(self) -> Writes:
         """Return the writes that the server has in memory or, if it is down, in its files."""
         return self.memory.held if self.is_ready else self.files.load()
+
+    def held_before_sync(self) -> Writes:
+        """Return what a full sync has flushed of each ledger, and the other ledgers as they are."""
+        return {**self.memory.held, **self.replication.flushed}
 
     def possibly_stored(self) -> Writes:
         """Estimate ``stored`` without loading files: assume that they have all of the memory."""

@@ -21,13 +21,15 @@ if TYPE_CHECKING:
     from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel
 
 
-def snapshot(model: FailoverModel, peer: DataCopy, election: ElectionRecord | None) -> PeerSnapshot:
-    """Return the state of ``peer`` now, as another server starts or wins ``election``."""
+def snapshot(
+    model: FailoverModel, peer: DataCopy, held: Writes, election: ElectionRecord | None
+) -> PeerSnapshot:
+    """Return the state of ``peer`` with ``held``, as another server starts or wins ``election``."""
     electable: Writes = {}
     if election is not None and peer.node.name in election.candidates:
-        electable = _received_by(peer, election.candidates[peer.node.name])
+        electable = _received_by(peer, held, election.candidates[peer.node.name])
     return PeerSnapshot(
-        held=dict(peer.possibly_stored()),
+        held=dict(held),
         electable=electable,
         period=peer.period,
         is_primary=peer.is_ready_primary,
@@ -36,10 +38,10 @@ def snapshot(model: FailoverModel, peer: DataCopy, election: ElectionRecord | No
     )
 
 
-def _received_by(peer: DataCopy, time_us: int) -> Writes:
+def _received_by(peer: DataCopy, held: Writes, time_us: int) -> Writes:
     """Return those of a server's writes that had arrived by ``time_us``."""
     received: Writes = {}
-    for client, writes in peer.possibly_stored().items():
+    for client, writes in held.items():
         arrived_us = peer.memory.arrived_us[client]
         late = from_numbers(number for number in numbers(writes) if arrived_us[number] > time_us)
         received[client] = writes & ~late

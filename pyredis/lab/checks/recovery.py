@@ -1,7 +1,8 @@
 """The check that a primary and its replicas, without Sentinel or cluster, recover from faults.
 
 Only an operator changes roles here, so recovery means only this: no FAILOVER still
-pauses writes, and each replica that leads to a running primary has that primary's data.
+pauses writes, and each replica that leads to a running primary has that primary's data. A replica
+that leads to none is exempt from both.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ class ReplicationChecks:
     def _primary_of(self, node: SimDataNode) -> SimDataNode | None:
         """Return the top of a node's replication chain; None for a cycle or a stopped server."""
         nodes = self._run.nodes
-        for _ in nodes:
+        for _ in nodes:  # A chain with more links than there are nodes is a cycle.
             address = node.parts.replication.address
             if address is None:
                 return node
