@@ -33,6 +33,10 @@ if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
 
 _PERIOD_US: Final = 200 * US_PER_MS
+_SUSPICION_TIMEOUTS: Final = 5
+"""For how many node timeouts a fault explains an election: one until a PING times out, two for
+which the failure report is valid, and two for which FAIL then lasts."""
+_ELECTION_DELAY_US: Final = US_PER_S
 
 
 class ClusterFailoverModel(FailoverModel):
@@ -82,10 +86,10 @@ class ClusterFailoverModel(FailoverModel):
                 return self._forced_election(node, time_us)
         if old is None:
             return ElectionRecord({})
-        # A failure report is valid for two node timeouts, and FAIL then lasts at least two more.
         timeout_us = node.engine.config.cluster_node_timeout * US_PER_MS
         is_member = self.shard(old) == self.shard(node)  # not after an erased disk or a RESET
-        suspected_us = now_us - 5 * timeout_us - US_PER_S if is_member else 0
+        suspicion_us = _SUSPICION_TIMEOUTS * timeout_us + _ELECTION_DELAY_US
+        suspected_us = now_us - suspicion_us if is_member else 0
         return ElectionRecord(self._candidates(node, old), suspect=Suspect(old.name, suspected_us))
 
     def _forced_election(self, node: SimDataNode, started_us: int) -> ElectionRecord:

@@ -38,7 +38,6 @@ with a late claim, and then releases it.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.base.quorum import majority
@@ -47,6 +46,7 @@ from pyredis.cluster.model.slots import ALL, SLOTS, describe, of
 from pyredis.cluster.rules.availability import REJOIN_MAX_MS, START_MS
 from pyredis.cluster.rules.manual_failover import pause_ms
 from pyredis.lab.checks.losses import seconds
+from pyredis.lab.cluster.checked_cluster import SLACK_US, uses
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.replication.copies import wait_limit_ms
 
@@ -58,7 +58,6 @@ if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Step
 
-_SLACK_MS: Final = 600  # for the delays of the network, and the period of these checks
 _HEALTHY_PERIOD_US: Final = 2 * US_PER_S  # how often a cluster that is healthy is checked
 
 
@@ -70,8 +69,12 @@ def bounds_ms(config: Config, *, needs_election: bool = False) -> dict[str, int]
     timeout_ms = config.cluster_node_timeout
     link_ms = 3 * timeout_ms // 2 + max(1000, timeout_ms // 4)
     if needs_election:
-        link_ms += 7 * timeout_ms // 2 + 4 * max(2000, 2 * timeout_ms)
-    served_ms = link_ms + 2 * timeout_ms + max(START_MS, min(REJOIN_MAX_MS, timeout_ms))
+        detection_ms = 3 * timeout_ms // 2
+        refusal_ms = 2 * timeout_ms
+        backoff_ms = 4 * max(2000, 2 * timeout_ms)
+        link_ms += detection_ms + refusal_ms + backoff_ms
+    rejoin_ms = max(START_MS, min(REJOIN_MAX_MS, timeout_ms))
+    served_ms = link_ms + 2 * timeout_ms + rejoin_ms
     if "fast-detection" not in config.ha_extensions:
         served_ms += timeout_ms // 2
     sync_ms = 1000 * (config.repl_timeout + 1 + config.repl_diskless_sync_delay)
@@ -95,10 +98,7 @@ class ClusterLiveness:
         self._disturbed_us = 0  # the last fault or command
         self._checked_us = -1
         self._held_us: dict[str, int] = {}  # when each property was last true
-        self._unassigned = 0 if run.scenario.shards else ALL  # slots that need no owner
-        self._forgotten: set[str] = set()  # IDs that some node was told to forget
-        self._introduced: set[str] = set()  # IDs of nodes that were sent CLUSTER MEET
-        self._imports: dict[tuple[str, int], int] = {}  # (node, slot) -> incarnation
+        self._exemptions = _Exemptions(self._nodes, unassigned=0 if run.scenario.shards else ALL)
         for node in self._nodes.values():
             node.on_command = self._on_command
         run.for_each_step(self._expect_step)
@@ -122,13 +122,75 @@ class ClusterLiveness:
         self._is_healthy = False
 
     def _on_command(self, node: SimClusterNode, argv: list[bytes]) -> None:
-        """Record the slots and nodes that an operator's command exempts from the checks."""
+        """Start the bounds again if an operator's command may change the cluster."""
         name, *words = (word.upper() for word in argv)
         if name != b"CLUSTER" or (words and words[0] in (b"INFO", b"NODES", b"MYID")):
             return
         self._disturb()
+        self._exemptions.on_command(node, argv)
+
+    def check(self) -> None:
+        """Run the liveness checks. The simulation calls this several times a second."""
+        now_us = self._world.now_us
+        nodes = self._nodes.values()
+        self._exemptions.forget_imports_of_replicas()
+        has_restart = any(node.booted_us > self._checked_us for node in nodes)
+        if has_restart or not self._faults.is_fault_free:
+            self._disturb()
+        elif self._is_healthy and now_us < self._checked_us + _HEALTHY_PERIOD_US:
+            return
+        self._checked_us = now_us
+        if self._disturbed_us == now_us:
+            return
+        members = self._exemptions.members()
+        if not members:
+            return
+        survey = _Survey(members, self._exemptions)
+        problems = {
+            "one-owner": survey.ownership(),
+            "served": survey.service(),
+            "agreement": survey.agreement(),
+        }
+        for kind, problem in problems.items():
+            self._check_bound(kind, problem, survey)
+        if any(problems.values()):
+            self._is_healthy = False
+            self.last_healthy_since_us = -1
+        elif not self._is_healthy:
+            self._is_healthy = True
+            self.last_healthy_since_us = now_us
+            self._exemptions.on_recovery(survey.unclaimed)
+
+    def _check_bound(self, kind: str, problem: str, survey: _Survey) -> None:
+        now_us = self._world.now_us
+        held_us = self._held_us.get(kind, -1)
+        if not problem:
+            if held_us < self._disturbed_us:  # Each recovery counts once.
+                self._run.checkers.checks_made[kind] += 1
+            # A healthy cluster is presumed to stay so until its next, less frequent check.
+            self._held_us[kind] = now_us + (_HEALTHY_PERIOD_US if self._is_healthy else 0)
+            return
+        spent_us = now_us - max(held_us, self._disturbed_us)
+        bound_us = survey.bound_ms(kind) * US_PER_MS + SLACK_US
+        if spent_us > bound_us:
+            duration = f"for {seconds(spent_us)} without a fault (the bound is {seconds(bound_us)})"
+            self._run.checkers.fail(kind, f"{duration}: {problem}")
+
+
+class _Exemptions:
+    """The nodes and slots that need not recover, because only an operator can restore them."""
+
+    def __init__(self, nodes: dict[str, SimClusterNode], unassigned: int) -> None:
+        self._nodes = nodes
+        self._unassigned = unassigned  # slots that need no owner
+        self._forgotten: set[str] = set()  # IDs that some node was told to forget
+        self._introduced: set[str] = set()  # IDs of nodes that were sent CLUSTER MEET
+        self._imports: dict[tuple[str, int], int] = {}  # (node, slot) -> incarnation
+
+    def on_command(self, node: SimClusterNode, argv: list[bytes]) -> None:
+        """Record the slots and nodes that a CLUSTER command exempts from the checks."""
         cluster = node.cluster
-        match words:
+        match [word.upper() for word in argv[1:]]:
             case [b"MEET", *_]:
                 self._introduced.add(cluster.myself.id)
             case [b"SETSLOT", slot, state, *_] if slot.isdigit():
@@ -154,55 +216,17 @@ class ClusterLiveness:
         elif state == b"NODE" and "keep-keys" not in node.engine.config.ha_extensions:
             self._unassigned |= 1 << (slot % SLOTS)
 
-    def check(self) -> None:
-        """Run the liveness checks. The simulation calls this several times a second."""
-        now_us = self._world.now_us
-        nodes = self._nodes.values()
+    def forget_imports_of_replicas(self) -> None:
+        """Allow a node that has been demoted to lose its IMPORTING marks."""
         for name, slot in list(self._imports):
             if self._nodes[name].cluster.myself.is_replica:
                 del self._imports[name, slot]
-        has_restart = any(node.booted_us > self._checked_us for node in nodes)
-        if has_restart or not self._faults.is_fault_free:
-            self._disturb()
-        elif self._is_healthy and now_us < self._checked_us + _HEALTHY_PERIOD_US:
-            return
-        self._checked_us = now_us
-        if self._disturbed_us == now_us:
-            return
-        members = self._members()
-        if not members:
-            return
-        survey = _Survey(members, self._exempt_slots(members), self._should_import)
-        problems = {
-            "one-owner": survey.ownership(),
-            "served": survey.service(),
-            "agreement": survey.agreement(),
-        }
-        for kind, problem in problems.items():
-            self._check_bound(kind, problem, survey)
-        if any(problems.values()):
-            self._is_healthy = False
-            self.last_healthy_since_us = -1
-        elif not self._is_healthy:
-            self._is_healthy = True
-            self.last_healthy_since_us = now_us
-            self._unassigned &= survey.unclaimed
 
-    def _check_bound(self, kind: str, problem: str, survey: _Survey) -> None:
-        now_us = self._world.now_us
-        held_us = self._held_us.get(kind, -1)
-        if not problem:
-            if held_us < self._disturbed_us:  # Each recovery counts once.
-                self._run.checkers.checks_made[kind] += 1
-            self._held_us[kind] = now_us + (_HEALTHY_PERIOD_US if self._is_healthy else 0)
-            return
-        spent_us = now_us - max(held_us, self._disturbed_us)
-        bound_us = (survey.bound_ms(kind) + _SLACK_MS) * US_PER_MS
-        if spent_us > bound_us:
-            duration = f"for {seconds(spent_us)} without a fault (the bound is {seconds(bound_us)})"
-            self._run.checkers.fail(kind, f"{duration}: {problem}")
+    def on_recovery(self, unclaimed: int) -> None:
+        """End the exemption of the slots that have an owner again."""
+        self._unassigned &= unclaimed
 
-    def _members(self) -> dict[str, SimClusterNode]:
+    def members(self) -> dict[str, SimClusterNode]:
         """Return the nodes that belong to the cluster, by ID."""
         nodes = {node.cluster.myself.id: node for node in self._nodes.values() if node.knows_others}
 
@@ -219,7 +243,7 @@ class ClusterLiveness:
             if node_id not in self._forgotten and has_joined(node_id)
         }
 
-    def _exempt_slots(self, members: dict[str, SimClusterNode]) -> int:
+    def slots(self, members: dict[str, SimClusterNode]) -> int:
         """Return the slots that may stay unclaimed, because only an operator can assign them."""
         exempt = self._unassigned
         electable = 0
@@ -236,10 +260,10 @@ class ClusterLiveness:
             primary = node.cluster.myself.primary
             if primary is not None and primary.id not in alive and can_win:
                 electable |= primary.slots
-        is_detected = all("addresses" in n.engine.config.ha_extensions for n in members.values())
+        is_detected = uses("addresses", *members.values())
         return exempt & ~electable if is_detected else exempt
 
-    def _should_import(self, node: SimClusterNode, slot: int) -> bool:
+    def should_import(self, node: SimClusterNode, slot: int) -> bool:
         """Return whether a node was told to import a slot, and has not restarted since."""
         return self._imports.get((node.name, slot)) == node.incarnation
 
@@ -250,15 +274,10 @@ class _Survey:
     Each check returns a violation, or an empty string.
     """
 
-    def __init__(
-        self,
-        members: dict[str, SimClusterNode],
-        exempt: int,
-        should_import: Callable[[SimClusterNode, int], bool],
-    ) -> None:
+    def __init__(self, members: dict[str, SimClusterNode], exemptions: _Exemptions) -> None:
         self._members = members
-        self._exempt = exempt
-        self._should_import = should_import
+        self._exemptions = exemptions
+        self._exempt = exemptions.slots(members)
         self._primaries = [n for n in members.values() if not n.cluster.myself.is_replica]
         self.unclaimed = ALL
         for node in self._primaries:
@@ -301,7 +320,7 @@ class _Survey:
                 target = self._members.get(member.id)
                 if (
                     target
-                    and self._should_import(target, slot)
+                    and self._exemptions.should_import(target, slot)
                     and slot not in target.cluster.importing
                 ):
                     return f"slot {slot}: {owner.name} replies ASK, {target.name} replies MOVED"

@@ -33,12 +33,23 @@ if TYPE_CHECKING:
 
 _SHARED_CHECKS: Final = ("equal-data", "wait", "lost-write", "down", "client")
 _CALM_TIMEOUTS: Final = 10  # Split votes and slow clocks can take several.
+_DELAYS_PER_TIMEOUT: Final = 10  # Raft needs messages to be an order of magnitude faster.
 _ERASED: Final = Verdict(Cause.NOT_PERSISTED, "every disk that had it was erased")
 
 
 class _Leader(NamedTuple):
     term: int
     name: str
+
+
+class _EntryId(NamedTuple):
+    log_index: int
+    term: int
+
+
+class _Digest(NamedTuple):
+    value: str
+    member: str
 
 
 class RaftCheckers(CommonCheckers):
@@ -48,9 +59,9 @@ class RaftCheckers(CommonCheckers):
         super().__init__(run, report)
         self.members = cast("list[SimRaftNode]", list(run.nodes.values()))
         self.checks_made = dict.fromkeys((*_SHARED_CHECKS, *RAFT_CHECKS), 0)
-        self._disks: dict[str, object] = {}  # by member: the one that its last process has used
+        self._disks: dict[str, object] = {}  # the disk of each member's last process
         self._command = ""  # of an operator, in the current batch
-        self._entries: dict[WriteId, tuple[int, int]] = {}  # the index and the term
+        self._entries: dict[WriteId, _EntryId] = {}  # the log entry that contains each write
         self._justifications: dict[WriteId, Verdict] = {}
         self._begin_group()
         for node in self.members:
@@ -59,7 +70,7 @@ class RaftCheckers(CommonCheckers):
 
     def _begin_group(self) -> None:
         self._properties = Properties(self.members, self.fail)
-        self._digests: dict[int, tuple[str, str]] = {}  # by applied index, with a member
+        self._digests: dict[int, _Digest] = {}  # the first that was seen at each applied index
         self._leader = _Leader(0, "")  # the latest one that has served clients
         self._held: dict[str, int] = {}  # by client: the set of writes in that leader's data
 
@@ -73,6 +84,7 @@ class RaftCheckers(CommonCheckers):
             self._begin_group()  # Nothing connects the members with their past.
         self._disks[node.name] = node.disk
         self._properties.observe(node)
+        # The properties are invariants of every state, so each observed state counts for all.
         for name in RAFT_CHECKS:
             if name != "liveness":
                 self.checks_made[name] += 1
@@ -91,7 +103,9 @@ class RaftCheckers(CommonCheckers):
             held = self._held.get(name, 0)
             earlier = before.get(name, 0)
             for number in numbers(held & ~earlier):
-                self._entries[WriteId(name, number)] = raft.log.last_index, raft.log.last_term
+                self._entries[WriteId(name, number)] = _EntryId(
+                    raft.log.last_index, raft.log.last_term
+                )
             if self._command and not is_new:
                 for number in numbers(earlier & ~held):
                     self._justifications[WriteId(name, number)] = Verdict(
@@ -116,7 +130,7 @@ class RaftCheckers(CommonCheckers):
     def findings_of(self, client: SimClient) -> Findings:
         """Return the client's acknowledged writes that are lost, or that no leader serves."""
         name = client.name
-        (term, leader) = self._leader
+        term, leader = self._leader
         lack = Verdict.violation(f"{leader}, the leader of term {term}, lacks it")
         missing = client.acknowledged_set & ~self._held.get(name, 0)
         verdicts = {
@@ -137,7 +151,10 @@ class RaftCheckers(CommonCheckers):
         return any(each.service.is_serving for each in _running(self.members))
 
     def mark(self, endpoint: Endpoint) -> ReplyPosition:
-        """Return the term and the commit index of a member that is replying."""
+        """Return the term and the commit index of a member that is replying.
+
+        They take the place of a replication ID and an offset: a term also has a single writer.
+        """
         node = endpoint.owner
         assert isinstance(node, SimRaftNode)
         raft = node.service.raft
@@ -164,7 +181,7 @@ class RaftCheckers(CommonCheckers):
             if index > service.raft.commit_index or node.engine.loading or service.storage.error:
                 continue
             own = fingerprint(dbs)
-            first, name = self._digests.setdefault(index, (own, node.name))
+            first, name = self._digests.setdefault(index, _Digest(own, node.name))
             if name != node.name:
                 self.checks_made["equal-data"] += 1
             if first != own:
@@ -204,7 +221,8 @@ class Liveness:
         step_us = max((each.time_us for each in run.scenario.steps), default=0)
         is_calm = complete and now_us - step_us > _CALM_TIMEOUTS * max(timeouts_us)
         is_fast = (
-            not network.settings.loss_ppm and network.settings.delay_max_us < min(timeouts_us) / 10
+            not network.settings.loss_ppm
+            and network.settings.delay_max_us < min(timeouts_us) / _DELAYS_PER_TIMEOUT
         )
         is_whole = not any(each.is_faulty for each in network.routes.values())
         able = [each for each in _running(members) if _can_take_part(each)]
@@ -218,7 +236,7 @@ def _can_take_part(member: SimRaftNode) -> bool:
     """Return whether a running member may vote, has a working disk, and is refused by no peer."""
     storage = member.service.storage
     has_good_disk = not storage.error and member.sync_us <= SLOW_US
-    is_refused = any(link.error.startswith("it replies") for link in member.service.links.values())
+    is_refused = any(link.is_refused for link in member.service.links.values())
     return storage.notes.is_recovered and has_good_disk and not is_refused
 
 

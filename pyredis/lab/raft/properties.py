@@ -14,7 +14,7 @@ implementation of the rules, and finds a violation at the step that causes it.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS
@@ -26,6 +26,10 @@ if TYPE_CHECKING:
 
 Violation = tuple[str, str]
 """The name of a check, and a sentence."""
+
+_CALM_TIMEOUTS: Final = 3
+"""After this many timeouts with a leader, a pre-vote that a member granted earlier is over."""
+_LONELY_TIMEOUTS: Final = 2  # A leader is to step down after one; the second is a margin.
 
 
 class _Seen:
@@ -157,21 +161,70 @@ def electable_without_commit(rafts: Sequence[Raft]) -> Iterator[Violation]:
             yield "leader-completeness", f"{text}, and could get the votes of {', '.join(voters)}"
 
 
-class _Timing:
-    """What one process has heard, and when."""
+class _LeaderContact:
+    """When a process has heard a leader, or has led."""
+
+    def __init__(self) -> None:
+        self._last_us = 0
+        self._steady_since_us = 0  # since when it has done so without a gap or a new term
+        self._reported_ms: int | None = None  # its own record, which changes with each contact
+
+    def update(self, node: SimRaftNode, previous_term: int) -> None:
+        """Record a step of the process."""
+        raft = node.service.raft
+        now_us = node.world.now_us
+        reported_ms = node.service.machine.pre_voting.leader_heard_ms
+        if raft.current_term != previous_term:
+            self._steady_since_us = now_us
+        if raft.role is Role.LEADER or reported_ms != self._reported_ms:
+            if now_us - self._last_us > _gap_us(raft):
+                self._steady_since_us = now_us
+            self._last_us = now_us
+            self._reported_ms = reported_ms
+
+    def is_calm(self, now_us: int, candidate: Raft) -> bool:
+        """Return whether the contact has been so steady that the process must refuse a pre-vote."""
+        calm_us = _CALM_TIMEOUTS * candidate.election_timeout_ms * US_PER_MS
+        is_current = now_us - self._last_us < _gap_us(candidate)
+        return is_current and now_us - self._steady_since_us > calm_us
+
+
+def _gap_us(raft: Raft) -> int:
+    """Return the silence that counts as a gap: half a timeout, since a clock may run fast."""
+    return raft.election_timeout_ms * US_PER_MS // 2
+
+
+class _QuorumSilence:
+    """For how long a leader has run without an answer of a majority, by its own clock."""
+
+    def __init__(self) -> None:
+        self.duration_ms = 0
+        self._answered_ms = 0  # when a majority had last answered
+        self._step_ms = 0  # its last step as a leader
+
+    def update(self, node: SimRaftNode) -> None:
+        """Record a step of the leader."""
+        machine = node.service.machine
+        followers_needed = node.service.raft.majority - 1
+        answered_ms = sorted(machine.quorum.answered_ms.values())[-followers_needed]
+        if answered_ms != self._answered_ms:
+            self._answered_ms = answered_ms
+            self.duration_ms = 0
+        # A leader that runs takes a step at least for each heartbeat. A longer gap is a stall.
+        now_ms = node.service.engine.monotonic_ms
+        self.duration_ms += min(now_ms - self._step_ms, machine.heartbeat_interval_ms)
+        self._step_ms = now_ms
+
+
+class _Process:
+    """What the checks of the extensions know of one process after its previous step."""
 
     def __init__(self, raft: Raft) -> None:
         self.raft = raft
-        self.term = raft.current_term  # after its previous step
-        self.last_index = 0  # likewise
-        # In virtual time:
-        self.heard_us = 0  # when it last heard a leader, or led
-        self.calm_since_us = 0  # since when it has done so without a gap or a new term
-        # By its own clock:
-        self.heard_ms: int | None = None  # when it last heard a leader
-        self.step_ms = 0  # its last step as a leader
-        self.majority_heard_ms = 0  # when a majority had last answered it
-        self.lonely_ms = 0  # for how long it has led since then, not counting stalls
+        self.term = raft.current_term
+        self.last_index = 0
+        self.contact = _LeaderContact()
+        self.silence = _QuorumSilence()
 
 
 class Properties:
@@ -181,7 +234,7 @@ class Properties:
         self._nodes = nodes
         self._violate = violate
         self._figure_3 = Figure3()
-        self._seen: dict[str, _Timing] = {}
+        self._seen: dict[str, _Process] = {}
 
     def observe(self, node: SimRaftNode) -> None:
         """Check a member after a step."""
@@ -190,9 +243,11 @@ class Properties:
             return  # It is silent, and a crash may still take back its last step.
         seen = self._seen.get(node.name)
         if seen is None or seen.raft is not raft:
-            seen = self._seen[node.name] = _Timing(raft)
+            seen = self._seen[node.name] = _Process(raft)
+        seen.contact.update(node, seen.term)
         violations = [*self._figure_3.check(raft), *self._needless_election(node, seen)]
         if raft.role is Role.LEADER and raft.peers:
+            seen.silence.update(node)
             violations += self._lonely_leader(node, seen)
             violations += self._unbounded_queue(node, seen)
         for check, text in violations:
@@ -200,43 +255,21 @@ class Properties:
         seen.term = raft.current_term
         seen.last_index = raft.log.last_index
 
-    def _needless_election(self, node: SimRaftNode, seen: _Timing) -> Iterator[Violation]:
+    def _needless_election(self, node: SimRaftNode, seen: _Process) -> Iterator[Violation]:
         raft = seen.raft
-        machine = node.service.machine
-        now_us = node.world.now_us
-        timeout_us = raft.election_timeout_ms * US_PER_MS
-        is_leader = raft.role is Role.LEADER
-        if raft.current_term != seen.term:
-            seen.calm_since_us = now_us
-        if is_leader or machine.pre_voting.leader_heard_ms != seen.heard_ms:
-            # The margin allows for a clock that runs fast.
-            if now_us - seen.heard_us > timeout_us // 2:
-                seen.calm_since_us = now_us
-            seen.heard_us = now_us
-            seen.heard_ms = machine.pre_voting.leader_heard_ms
         if raft.role is Role.CANDIDATE and raft.current_term > seen.term:
-            calm = self._calm_members(now_us, timeout_us)
-            is_asked = machine.transfer.invited_term == raft.current_term
+            calm = self._calm_members(node.world.now_us, raft)
+            is_asked = node.service.machine.transfer.invited_term == raft.current_term
             if len(calm) >= raft.majority and not is_asked and node.name not in calm:
                 text = f"although {', '.join(calm)} have a leader and hear it"
                 yield "needless-election", f"{node.name} starts term {raft.current_term}, {text}"
 
-    def _lonely_leader(self, node: SimRaftNode, seen: _Timing) -> Iterator[Violation]:
-        machine = node.service.machine
-        followers_needed = seen.raft.majority - 1
-        heard_ms = sorted(machine.quorum.answered_ms.values())[-followers_needed]
-        if heard_ms != seen.majority_heard_ms:
-            seen.majority_heard_ms = heard_ms
-            seen.lonely_ms = 0
-        # A leader that runs takes a step at least for each heartbeat. A longer gap is a stall.
-        now_ms = node.service.engine.monotonic_ms
-        seen.lonely_ms += min(now_ms - seen.step_ms, machine.heartbeat_interval_ms)
-        seen.step_ms = now_ms
-        if seen.lonely_ms > 2 * seen.raft.election_timeout_ms:
+    def _lonely_leader(self, node: SimRaftNode, seen: _Process) -> Iterator[Violation]:
+        if seen.silence.duration_ms > _LONELY_TIMEOUTS * seen.raft.election_timeout_ms:
             text = "after two election timeouts without a majority"
             yield "lonely-leader", f"{node.name} keeps its clients waiting, {text}"
 
-    def _unbounded_queue(self, node: SimRaftNode, seen: _Timing) -> Iterator[Violation]:
+    def _unbounded_queue(self, node: SimRaftNode, seen: _Process) -> Iterator[Violation]:
         service = node.service
         raft = seen.raft
         # One batch may exceed the limit by any amount, so only what precedes it counts.
@@ -247,13 +280,11 @@ class Properties:
             if older_bytes > limit_bytes and not service.is_paused:
                 yield "unbounded-queue", f"{node.name} adds to {older_bytes} uncommitted bytes"
 
-    def _calm_members(self, now_us: int, timeout_us: int) -> list[str]:
-        """Return the members that have heard a leader, or led, for three timeouts without a gap."""
+    def _calm_members(self, now_us: int, candidate: Raft) -> list[str]:
+        """Return the running members that cannot have granted a pre-vote to ``candidate``."""
+        running = (each.name for each in self._nodes if each.state is ProcessState.UP)
         return [
-            each.name
-            for each in self._nodes
-            if (seen := self._seen.get(each.name)) is not None
-            and each.state is ProcessState.UP
-            and now_us - seen.heard_us < timeout_us // 2
-            and now_us - seen.calm_since_us > 3 * timeout_us
+            name
+            for name in running
+            if name in self._seen and self._seen[name].contact.is_calm(now_us, candidate)
         ]

@@ -148,6 +148,7 @@ class SentinelFailoverModel(FailoverModel):
         sdown_us = max(
             (each for each in times if each <= selection.begun_us), default=selection.begun_us
         )
+        # SDOWN takes one down-after. The rest allows for the next PING, and for a new link.
         return sdown_us - 2 * down_after_us - US_PER_S
 
     def _sentinels(self) -> list[SimSentinelNode]:

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 REQUEST_TYPES: Final = {kind.__name__.encode(): kind for kind in REPLY_TYPES}
 _SLOWEST_BYTES_PER_MS: Final = 1000  # A large request may take longer than a small one.
 _RETRIES_PER_TIMEOUT: Final = 20
+_REFUSAL: Final = "it replies: "
 
 
 def words_of(message: Request | Reply) -> list[bytes]:
@@ -108,6 +109,11 @@ class Link:
         self._timeout_ms = NEVER  # when the connection is given up, unless a reply arrives
         self._retry_ms = 0  # the earliest time for the next connection
 
+    @property
+    def is_refused(self) -> bool:
+        """Whether the last failure was a reply of the peer, rather than a fault of the network."""
+        return self.error.startswith(_REFUSAL)
+
     def send(self, request: Request) -> None:
         """Send a request at the next ``flush`` at which the connection is free."""
         self._waiting = request
@@ -165,7 +171,7 @@ class Link:
                 if isinstance(reply, Failure) or not (self._login_replies or call):
                     needs_login = str(reply).startswith(("NOAUTH", "WRONGPASS"))
                     advice = " Check masterauth here." if needs_login else ""
-                    self.close(f"it replies: {reply}{advice}")
+                    self.close(f"{_REFUSAL}{reply}{advice}")
                     return None
                 self._login_replies = max(0, self._login_replies - 1)
                 if not self._login_replies:
