@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.nodes.node import OnReply
 from pyredis.lab.raft.kind import RAFT
+from pyredis.lab.raft.process import RaftProgram
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
@@ -90,6 +92,8 @@ def test_the_first_member_leads_first(seed: int) -> None:
         ("at 2s kill primary; expect settled; expect unavailable-writes == 0", []),
         ("at 2s kill {n1,n2}; expect unavailable-writes == 5", []),
         ("at 2s n1: FLUSHALL", ["ordered"]),
+        ("at 2s n1: DEL ledger:w", ["ordered"]),
+        ("at 2s n1: MULTI; at 2.1s n1: DEL ledger:w; at 2.2s n1: EXEC", ["ordered"]),
         (ERASE_ALL, ["not-persisted"]),
         (f"{ERASE_ALL}; at 3s start {{n1,n2,n3}}", ["not-persisted"]),
         ("at 0.5s kill n3; at 2s kill {n1,n2}; at 2s erase {n1,n2}", ["not-persisted"]),
@@ -99,6 +103,24 @@ def test_only_an_operator_can_lose_writes(lines: str, causes: list[str]) -> None
     outcome = run(f"{WRITES}{lines}; end 6s")
     assert outcome.violations == []
     assert [each.cause for each in outcome.lost] == causes
+
+
+@pytest.mark.parametrize("command", ["GET ledger:w", "DEL other"])
+def test_a_command_that_deletes_no_ledger_justifies_no_loss(
+    command: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    execute = RaftProgram.command
+
+    def flush_too(
+        program: RaftProgram, argv: list[bytes], on_reply: OnReply, connection: str
+    ) -> None:
+        execute(program, argv, on_reply, connection)
+        if argv == command.encode().split():
+            program.engine.feed(program._local[connection], b"FLUSHALL\r\n")
+
+    monkeypatch.setattr(RaftProgram, "command", flush_too)
+    outcome = run(f"{WRITES}at 2s n1: {command}; end 3s")
+    assert [each.kind for each in outcome.violations] == ["lost-write"]
 
 
 def test_a_group_without_a_leader_fails_only_if_it_could_have_one(

@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from pyredis.lab.checks.common import CommonCheckers
+from pyredis.lab.checks.failover_model import OperatorCommand
 from pyredis.lab.checks.fingerprint import fingerprint
 from pyredis.lab.checks.loss_checker import VIOLATION, Findings, grouped
 from pyredis.lab.checks.losses import Cause, Verdict, ledgers
@@ -52,6 +53,35 @@ class _Digest(NamedTuple):
     member: str
 
 
+class _OrderedDeletions:
+    """The operator's commands that the current batch executes, as reasons for a loss."""
+
+    def __init__(self) -> None:
+        self._batch: list[OperatorCommand] = []
+        self._transactions: dict[str, list[OperatorCommand]] = {}  # the open one, by member
+
+    def on_command(self, command: OperatorCommand) -> None:
+        """Record a command that a member has received."""
+        self._batch.append(command)
+        if command.begins_with("MULTI"):
+            self._transactions[command.node] = []
+        elif command.begins_with("EXEC"):
+            self._batch += self._transactions.pop(command.node, [])
+        elif command.node in self._transactions:
+            self._transactions[command.node].append(command)
+
+    def end_batch(self) -> None:
+        """Forget the commands of a batch that has been checked."""
+        self._batch.clear()
+
+    def justification(self, ledger: bytes) -> Verdict | None:
+        """Return why this batch may drop writes from a ledger; None if it may not."""
+        for command in self._batch:
+            if command.empties_database or command.may_delete(ledger):
+                return Verdict(Cause.ORDERED, f"{command.node} received {command.words[0]}")
+        return None
+
+
 class RaftCheckers(CommonCheckers):
     """The observer of all members after each of their batches."""
 
@@ -60,7 +90,7 @@ class RaftCheckers(CommonCheckers):
         self.members = cast("list[SimRaftNode]", list(run.nodes.values()))
         self.checks_made = dict.fromkeys((*_SHARED_CHECKS, *RAFT_CHECKS), 0)
         self._disks: dict[str, object] = {}  # the disk of each member's last process
-        self._command = ""  # of an operator, in the current batch
+        self._deletions = _OrderedDeletions()
         self._entries: dict[WriteId, _EntryId] = {}  # the log entry that contains each write
         self._justifications: dict[WriteId, Verdict] = {}
         self._begin_group()
@@ -76,7 +106,7 @@ class RaftCheckers(CommonCheckers):
 
     def on_command(self, node: SimNode, argv: list[bytes]) -> None:
         """Record an operator's command that a member is about to execute."""
-        self._command = f"{node.name} received {argv[0].decode('utf-8', 'replace').upper()}"
+        self._deletions.on_command(OperatorCommand.of(node.name, self._now_us(), argv))
 
     def _observe(self, node: SimRaftNode) -> None:
         if self._disks and not any(self._has_files(each) for each in self.members):
@@ -90,7 +120,7 @@ class RaftCheckers(CommonCheckers):
                 self.checks_made[name] += 1
         if node.service.is_serving and node.service.raft.current_term >= self._leader.term:
             self._observe_leader(node)
-        self._command = ""
+        self._deletions.end_batch()
 
     def _observe_leader(self, node: SimRaftNode) -> None:
         raft = node.service.raft
@@ -106,25 +136,28 @@ class RaftCheckers(CommonCheckers):
                 self._entries[WriteId(name, number)] = _EntryId(
                     raft.log.last_index, raft.log.last_term
                 )
-            if self._command and not is_new:
-                for number in numbers(earlier & ~held):
-                    self._justifications[WriteId(name, number)] = Verdict(
-                        Cause.ORDERED, self._command
-                    )
             if is_new:
-                for lost in self.findings_of(client).lost:
-                    if lost.cause == VIOLATION:
-                        self.fail("lost-write", str(lost))
+                self._check_inherited_writes(client)
+            elif verdict := self._deletions.justification(client.ledger):
+                for number in numbers(earlier & ~held):
+                    self._justifications[WriteId(name, number)] = verdict
+
+    def _check_inherited_writes(self, client: SimClient) -> None:
+        for lost in self.findings_of(client).lost:
+            if lost.cause == VIOLATION:
+                self.fail("lost-write", str(lost))
 
     def _has_files(self, node: SimRaftNode) -> bool:
         return self._disks.get(node.name) is node.disk
 
     def _holders(self, client: str, number: int) -> Iterator[str]:
         """Yield the members that have the entry of a write in their logs or snapshots."""
-        index, term = self._entries.get(WriteId(client, number), (0, 0))
+        entry = self._entries.get(WriteId(client, number))
+        if entry is None:
+            return  # No leader has executed it.
         for node in filter(self._has_files, self.members):
             log = node.service.raft.log
-            if index < log.snapshot_index or log.term_at(index) == term:
+            if entry.log_index < log.snapshot_index or log.term_at(entry.log_index) == entry.term:
                 yield node.name
 
     def findings_of(self, client: SimClient) -> Findings:
