@@ -11,11 +11,7 @@ An acknowledged write is in one of three states:
 The checker decides that at the end of a run. It also looks at the ledger each time a primary
 executes a client's write, and so sees what a GET of that client would return. A value that goes
 back without a cause is a violation at that moment, even if the writes come back later. At such a
-write it also requires two facts that a later failover would hide:
-
-    - A replica with a healthy link has all writes that are older than a second.
-    - The primary has the client's other keys that existed at an earlier write in its ledger, as far
-      as the workload never deletes them.
+write it also makes the checks of ``write_checks.py``.
 """
 
 from __future__ import annotations
@@ -27,19 +23,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from pyredis.lab.checks.causes import LossAnalysis
 from pyredis.lab.checks.copies import Copies
 from pyredis.lab.checks.data_copy import DataCopy
-from pyredis.lab.checks.losses import LostWrites, Verdict, seconds
+from pyredis.lab.checks.losses import LostWrites, Verdict
 from pyredis.lab.checks.periods import PrimaryPeriod
+from pyredis.lab.checks.write_checks import PermanentKeysCheck, ReplicaLagCheck
 from pyredis.lab.checks.write_sets import WriteId, numbers
-from pyredis.lab.clients.workload import permanent_keys
-from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.failover_model import FailoverModel
     from pyredis.lab.clients.client import SimClient
 
 VIOLATION: Final = "violation"
-_LAG_MAX_US: Final = US_PER_S
-_LAG_SYNCS: Final = 4  # the fsyncs of each server by which a replica may lag in addition
 
 
 class Findings(NamedTuple):
@@ -61,81 +54,19 @@ class LossChecker:
         # By primary and client: the set of missing writes that have been judged already.
         self._judged: dict[tuple[PrimaryPeriod, str], int] = {}
         self._first_causes: dict[WriteId, Verdict] = {}
-        # The permanent keys of its client that existed when a write was executed.
-        self._keys_at: dict[WriteId, frozenset[bytes]] = {}
+        self._replica_lag = ReplicaLagCheck(failover_model, fail)
+        self._permanent_keys = PermanentKeysCheck(failover_model, fail)
 
     def _on_write(self, copy: DataCopy, client: SimClient) -> None:
         """Run the checks that are due whenever a primary has executed a client's write."""
         self._check_value(copy, client)
-        self._check_replicas(copy, client)
+        self._replica_lag.check(copy, client, self.copies.of.values())
         if client.load.mix:
-            self._check_keys(copy, client)
-
-    def _check_replicas(self, primary: DataCopy, client: SimClient) -> None:
-        """Check that replicas with a healthy link have all writes older than a second.
-
-        Otherwise the cause ``not-replicated`` would hide a primary that has stopped replicating.
-        """
-        for replica in self.copies.of.values():
-            if replica.is_primary or not replica.is_ready or replica.period is not primary.period:
-                continue
-            behind = primary.memory.held[client.name] & ~replica.memory.held[client.name]
-            if not behind:
-                continue
-            oldest = next(numbers(behind))
-            written_us = primary.memory.arrived_us[client.name][oldest]
-            since_us = max(written_us, replica.replication.changed_us)
-            limit_us = _LAG_MAX_US + _LAG_SYNCS * (primary.node.sync_us + replica.node.sync_us)
-            is_overdue = primary.node.world.now_us - since_us > limit_us
-            if is_overdue and self._has_healthy_link(replica, primary, since_us):
-                self._fail(
-                    f"{replica.node.name} lacks write {oldest} of {client.name}, although its link "
-                    f"to {primary.node.name} has been healthy since {seconds(since_us)}"
-                )
-
-    def _has_healthy_link(self, replica: DataCopy, primary: DataCopy, since_us: int) -> bool:
-        """Return whether a replica follows a primary directly, unhindered since ``since_us``."""
-        model = self._model
-        replication = replica.node.parts.replication
-        if not replication.link_up or replication.address is None:
-            return False
-        host, port = replication.address
-        linked_us = replica.replication.changed_us
-        return (
-            model.run.node_at(host, str(port)) == primary.node.name
-            and model.faults.reliable_since_us(replica.node, [primary.node]) < since_us
-            and primary.node.fault_free_us < since_us
-            and not model.may_be_stalled(primary.node, linked_us)
-            and not model.may_be_stalled(replica.node, linked_us)
-            and replica.node.disk.room_bytes != 0
-        )
-
-    def _check_keys(self, primary: DataCopy, client: SimClient) -> None:
-        """Check that a primary still has the permanent keys that existed at the previous write."""
-        engine = primary.node.engine
-        held = primary.memory.held[client.name]
-        last = WriteId(client.name, held.bit_length() - 1)
-        earlier = held & ~(1 << last.number)
-        previous = WriteId(client.name, earlier.bit_length() - 1)
-
-        data = engine.ks.dbs[0].data
-        present = frozenset(key for key in permanent_keys(client.hash_tag()) if key in data)
-        self._keys_at[last] = present
-        missing = self._keys_at.get(previous, frozenset()) - present
-        if not missing or engine.config.maxmemory:
-            return
-        if not self._model.has_keys_on_one_node(client):
-            self._keys_at[last] |= missing  # They must be back after the move.
-            return
-        for key in sorted(missing):
-            if not any(command.may_delete(key) for command in self._model.commands):
-                self._fail(f"{primary.node.name} lost the key {key.decode()} of {client.name}")
-                return
+            self._permanent_keys.check(copy, client)
 
     def _check_value(self, primary: DataCopy, client: SimClient) -> None:
         """Judge the client's earlier acknowledged writes that are missing from this primary."""
-        period = primary.period
-        assert period is not None
+        period = primary.own_period
         judged = self._judged.get((period, client.name), 0)
         missing = client.acknowledged_set & ~primary.memory.held[client.name] & ~judged
         if not missing:
@@ -206,8 +137,7 @@ class LossChecker:
         used_last = next(reversed(client.acknowledged.values())).node
         found = None
         for copy in lacking:
-            assert copy.period is not None
-            verdict = self._verdict(copy.period, client, number)
+            verdict = self._verdict(copy.own_period, client, number)
             if verdict is None:
                 continue
             if verdict.is_violation:
@@ -228,8 +158,7 @@ def grouped(client: SimClient, verdicts: Mapping[int, Verdict | None]) -> Iterat
 
 
 def _root(copy: DataCopy) -> PrimaryPeriod:
-    assert copy.period is not None
-    return list(copy.period.lineage())[-1]
+    return list(copy.own_period.lineage())[-1]
 
 
 def _describe(copy: DataCopy) -> str:
