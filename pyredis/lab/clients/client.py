@@ -313,6 +313,11 @@ class SimClient:
     # Requests and replies
 
     def _ask(self, requests: Operation, on_last: Callable[[Reply], None]) -> None:
+        """Send a pipeline, whose last reply goes to ``on_last``. The others matter only as errors.
+
+        The callback also tells which kind of operation this is, so that a subclass can repeat any
+        operation with the same two arguments.
+        """
         assert self._endpoint is not None
         if self._needs_auth:
             self._needs_auth = False

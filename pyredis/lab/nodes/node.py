@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from pyredis.server.inmemory.disk import SimDisk
 
 _SHORT_BLOCK_US: Final = US_PER_MS
+_FIRST_CRON_MAX_US: Final = 100 * US_PER_MS  # Processes that boot together must not tick together.
 _SYNCING: Final = frozenset(("sync", "sync_directory"))
 
 OnReply = Callable[[Reply], None]
@@ -201,7 +202,7 @@ class SimNode:
                 raise  # a mistake in the configuration of the scenario
             self._cannot_start(error)
             return
-        self.world.after(self.rng.randrange(100_000), self._on_cron, self.incarnation)
+        self.world.after(self.rng.randrange(_FIRST_CRON_MAX_US), self._on_cron, self.incarnation)
         self._run_batch(self.program.start)
 
     def is_same_process(self, incarnation: int) -> bool:

@@ -47,6 +47,14 @@ _RTO_MAX_US: Final = 120 * US_PER_S
 _SYN_TRIES: Final = 7
 _FIRST_CLIENT_PORT: Final = 40_000
 
+# One random number makes all choices for a send. Its lowest bits choose the delay. If its highest
+# three bits are zero, the data is split in two, at a place that the bits after the delay's choose.
+_DRAW_BITS: Final = 32
+_DELAY_BITS: Final = 16
+_DELAY_MASK: Final = (1 << _DELAY_BITS) - 1
+_SPLIT_BELOW: Final = 1 << (_DRAW_BITS - 3)
+_SPLIT_PLACE_MASK: Final = 0xFFF
+
 REFUSED: Final = "Connection refused"
 RESET: Final = "Connection reset by peer"
 TIMED_OUT: Final = "Connection timed out"
@@ -141,8 +149,7 @@ class Route:
         self.late_us = 0  # the last arrival of data that took longer than SLOW_US
         self.stalled: dict[Endpoint, None] = {}
         self._bits = world.stream(f"route {source} {target}").getrandbits
-        # 32 random bits: the lower half is for the delay, the upper half for other choices.
-        self.draw: Callable[[], int] = partial(self._bits, 32)
+        self.draw: Callable[[], int] = partial(self._bits, _DRAW_BITS)
         self._free_us = 0  # when the rate allows the next bytes
 
     @property
@@ -157,7 +164,8 @@ class Route:
         """
         settings = self.settings
         low_us = settings.delay_min_us
-        delay_us = low_us + ((bits & 0xFFFF) * (settings.delay_max_us - low_us) >> 16)
+        spread_us = settings.delay_max_us - low_us
+        delay_us = low_us + (((bits & _DELAY_MASK) * spread_us) >> _DELAY_BITS)
         if settings.loss_ppm:
             timeout_us = _RTO_US
             # Each attempt draws 20 bits, which are scaled to a number below a million.
@@ -264,9 +272,8 @@ class Endpoint:
             self._stall(data)
             return
         bits = route.draw()
-        # One send in eight arrives in two pieces; twelve other bits choose where it is split.
-        if bits >> 29 == 0 and len(data) > 1:
-            at = 1 + (bits >> 16 & 0xFFF) % (len(data) - 1)
+        if bits < _SPLIT_BELOW and len(data) > 1:
+            at = 1 + ((bits >> _DELAY_BITS) & _SPLIT_PLACE_MASK) % (len(data) - 1)
             self._schedule(data[:at], route.delay_us(bits, at))
             data = data[at:]
             bits = route.draw()
@@ -528,7 +535,7 @@ class SimNetwork:
         route = self.route(source, host or source)
         endpoint = Endpoint(self, source, route, name, source.next_port)
         endpoint.owner = owner
-        endpoint.peer = endpoint
+        endpoint.peer = endpoint  # until the other host has accepted the connection
         endpoint.is_ipv6 = ":" in target
         if host is None:
             self.world.after(0, endpoint._lose, UNKNOWN_HOST)
