@@ -318,7 +318,7 @@ def check_data(cluster: Cluster) -> None:
         is_kept = "keep-keys" in cluster.settings.ha_extensions
         cluster.log(
             "warning",
-            f"I have keys for slot {slot}, but the slot is assigned to another node. "
+            f"Slot {slot} belongs to another node, although some of its keys are here. "
             + ("Setting it to importing state." if is_kept else "Deleting keys in the slot."),
         )
         if is_kept:

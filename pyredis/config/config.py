@@ -242,8 +242,8 @@ class Config(Settings):
                     callback()
                 except ConfigError as error:
                     self._warned(
-                        "Failed applying new configuration. Possibly related to new "
-                        f"{name} setting. Restoring previous settings."
+                        f"The new value of {name} could not be applied, so CONFIG SET is rolled "
+                        "back."
                     )
                     self.__dict__.update(old)
                     self._restore(called)

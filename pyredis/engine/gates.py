@@ -153,7 +153,7 @@ def replica_disk_error(engine: Engine, session: Session, entry: Entry, argv: lis
             engine.disk_error_logged_ms = engine.monotonic_ms
             engine.log(
                 "warning",
-                "Replica is applying a command even though it is unable to write to disk.",
+                "This replica cannot write to its disk, but keeps applying its primary's commands.",
             )
         return None
     engine.log("warning", "Replica was unable to write command to disk.")

@@ -140,9 +140,9 @@ def abort_attack(engine: Engine, session: Session) -> None:
         engine.attack_logged_ms = engine.monotonic_ms
         engine.log(
             "warning",
-            "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or Host: "
-            "commands to Redis. A web page may be attempting a cross-protocol scripting attack. "
-            f"Connection from {session.address.peer} aborted.",
+            f"Possible SECURITY ATTACK detected: {session.address.peer} sent an HTTP request "
+            "(POST or Host:), and is disconnected. A web page may be trying to reach this server "
+            "through a browser.",
         )
     session.out.clear()
     engine.close(session, "now")

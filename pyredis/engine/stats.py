@@ -62,9 +62,9 @@ class Stats:
         elif _TOO_MANY not in errors:
             self._log(
                 "warning",
-                "Errorstats stopped adding new errors because the number of errors reached the "
-                "limit, may be misuse of lua error_reply, please check INFO ERRORSTATS, this can "
-                "be re-enabled via CONFIG RESETSTAT.",
+                "Errorstats stopped adding new errors: there are too many different error codes. "
+                "Scripts that put variable text first in an error can cause this. CONFIG "
+                "RESETSTAT resumes the counting.",
             )
             self._log("warning", f"Current errors code list: {', '.join(sorted(errors))}")
             self.errors = Counter({_TOO_MANY: 1})

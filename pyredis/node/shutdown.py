@@ -5,7 +5,7 @@ that a subsequent failover loses no writes. SHUTDOWN ABORT cancels the wait. The
 final work, such as saving (``Node.prepare_exit``). If that fails, the server keeps running unless
 the shutdown is forced.
 
-Modeled on Redis' ``prepareForShutdown`` and ``finishShutdown``, with Redis' log messages.
+Modeled on Redis' ``prepareForShutdown`` and ``finishShutdown``.
 """
 
 from __future__ import annotations
@@ -139,7 +139,7 @@ class Shutdown:
         except Error:
             engine.log(
                 "warning",
-                "Errors trying to shut down the server. Check the logs for more information.",
+                "Errors trying to shut down, so the server keeps running. The lines above say why.",
             )
             raise
         engine.end(status)

@@ -283,11 +283,11 @@ def eta_s(elapsed_s: int, loaded_bytes: int, total_bytes: int) -> int:
 
 
 def _load_error(error: RdbError) -> LoadError:
-    """Convert an RdbError to a LoadError, using Redis' log message where one exists."""
+    """Convert an RdbError to a LoadError, which begins as Redis' message does, if it has one."""
     reason = error.reason
     is_about_content = True
     if "unexpected end" in reason:
-        phrase = "Short read or OOM loading DB. Unrecoverable error, aborting now.\n"
+        phrase = "Short read or OOM loading DB. The snapshot cannot be used.\n"
         is_about_content = False
     elif "checksum" in reason:
         phrase = "RDB CRC error\n"

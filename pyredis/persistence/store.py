@@ -39,8 +39,8 @@ def store(
         with contextlib.suppress(OSError):
             disk.remove(temporary)
         raise StoreError(
-            f"Error moving temp DB file {temporary} on the final destination {name} "
-            f"(in server root dir {_folder(disk)}): {error.strerror}"
+            f"Cannot rename the new snapshot {temporary} to {name} in the directory "
+            f"{_folder(disk)}: {error.strerror}"
         ) from error
     try:
         disk.sync_directory()
@@ -53,8 +53,8 @@ def _fill(disk: Disk, temporary: str, chunks: Iterable[bytes], gradual: bool) ->
         file = disk.create(temporary)
     except OSError as error:
         raise StoreError(
-            f"Failed opening the temp RDB file {temporary} (in server root dir "
-            f"{_folder(disk)}) for saving: {error.strerror}"
+            f"Failed opening the temp RDB file {temporary} in the directory {_folder(disk)}: "
+            f"{error.strerror}"
         ) from error
     step = "write"
     unsynced_bytes = 0

@@ -135,8 +135,8 @@ class Diskless:
                 continue
             self._engine.log(
                 "notice",
-                f"Streamed RDB transfer with replica {each.name} succeeded (socket). Waiting for "
-                "REPLCONF ACK from replica to enable streaming",
+                f"Streamed RDB transfer with replica {each.name} succeeded. The command stream "
+                "begins after its first acknowledgement.",
             )
             self._primary.await_ack(each)
         self._child.close_stream()

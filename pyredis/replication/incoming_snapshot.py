@@ -119,8 +119,7 @@ class IncomingSnapshot:
                 self._output.sync_in_background()
         except OSError as error:
             raise IncomingSnapshotError(
-                "Write error or short write writing to the DB dump file needed for MASTER <-> "
-                f"REPLICA synchronization: {error.strerror}"
+                f"Cannot write the primary's snapshot to disk: {error.strerror}"
             ) from error
 
     def _read(self, loading: Loading, data: bytes) -> None:
@@ -200,8 +199,7 @@ class IncomingSnapshot:
             disk.sync_directory()
         except OSError as error:
             raise IncomingSnapshotError(
-                f"Failed trying to rename the temp DB into {name} in MASTER <-> REPLICA "
-                f"synchronization: {error.strerror}"
+                f"Cannot rename the primary's snapshot to {name}: {error.strerror}"
             ) from error
 
     @property

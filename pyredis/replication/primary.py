@@ -12,7 +12,7 @@ The stream consists of the propagated commands in RESP, a SELECT wherever the da
 a periodic PING. Every byte counts in the replication offset. A replica forwards the stream to its
 own replicas unchanged; see ``Primary.append_to_stream``.
 
-Model: Redis' ``replication.c``, ``syncCommand`` to ``replicationCron``; log lines are Redis' own.
+Model: Redis' ``replication.c``, ``syncCommand`` to ``replicationCron``.
 """
 
 from __future__ import annotations
@@ -197,24 +197,30 @@ class Primary:
         return NO_REPLY
 
     def _log_refusal(self, refusal: Refusal, name: str, replid: str, offset: int) -> None:
-        """Log why the replica ``name`` gets a full sync, in Redis' words, which tools look for."""
+        """Log why the replica ``name`` gets a full sync. Tools look for each line's first words."""
         history, log = self.history, self.engine.log
         texts = {
             Refusal.FULL_SYNC_REQUESTED: f"Full resync requested by replica {name}",
-            Refusal.UNKNOWN_REPLID: "Partial resynchronization not accepted: Replication ID "
-            f"mismatch (Replica asked for '{replid}', my replication IDs are '{history.replid}' "
-            f"and '{history.replid2}')",
-            Refusal.PAST_THE_FORK: "Partial resynchronization not accepted: Requested offset for "
-            f"second ID was {offset}, but I can reply up to {history.second_offset}",
-            Refusal.NOT_IN_BACKLOG: f"Unable to partial resync with replica {name} for lack of "
-            f"backlog (Replica request was: {offset}).",
+            Refusal.UNKNOWN_REPLID: (
+                "Partial resynchronization not accepted: Replication ID mismatch. The replica "
+                f"has '{replid}'; this server has '{history.replid}', and had '{history.replid2}' "
+                "before."
+            ),
+            Refusal.PAST_THE_FORK: (
+                f"Partial resynchronization not accepted: the replica wants offset {offset} of "
+                f"the previous replication ID, which ended at {history.second_offset}."
+            ),
+            Refusal.NOT_IN_BACKLOG: (
+                f"Unable to partial resync with replica {name} for lack of backlog: "
+                f"it needs offset {offset}."
+            ),
         }
         log("notice", texts[refusal])
         if refusal is Refusal.NOT_IN_BACKLOG and offset > history.offset:
             log(
                 "warning",
-                f"Warning: replica {name} tried to PSYNC with an offset that is greater than the "
-                "master replication offset.",
+                f"Warning: replica {name} claims to be ahead of this server in the replication "
+                "stream.",
             )
 
     def _accept_partial_resync(self, replica: AttachedReplica, offset: int) -> None:
@@ -229,8 +235,8 @@ class Primary:
         self._attach(replica, Phase.ONLINE)
         self.engine.log(
             "notice",
-            f"Partial resynchronization request from {replica.name} accepted. Sending "
-            f"{len(data)} bytes of backlog starting from offset {offset}.",
+            f"Partial resynchronization request from {replica.name} accepted. It resumes at "
+            f"offset {offset}, and is {len(data)} bytes behind.",
         )
 
     def _accept_full_sync(self, replica: AttachedReplica) -> None:
@@ -241,8 +247,8 @@ class Primary:
             self.ensure_backlog()
             self.engine.log(
                 "notice",
-                f"Replication backlog created, my new replication IDs are '{self.history.replid}' "
-                f"and '{self.history.replid2}'",
+                f"Replication backlog created. The replication ID is '{self.history.replid}', and "
+                f"the previous one '{self.history.replid2}'.",
             )
         self._find_snapshot(replica)
         self.engine.refresh(replica.session)
@@ -286,14 +292,16 @@ class Primary:
         if self._child.purpose == "rdb":  # A child process is writing an RDB file.
             self._join_running_snapshot(replica)
         elif self._diskless.running:
-            log("notice", "Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC")
+            log(
+                "notice",
+                "The replica waits for the next snapshot, since the current one is diskless.",
+            )
         elif self._is_diskless([replica]) and is_delayed:
             log("notice", "Delay next BGSAVE for diskless SYNC")
         elif self._child.purpose:  # Only one child process may run at a time.
             log(
                 "notice",
-                "No BGSAVE in progress, but another BG operation is active. BGSAVE for "
-                "replication delayed",
+                "The replica's snapshot has to wait until another child process ends.",
             )
         else:
             self._start_snapshot([replica])
@@ -310,7 +318,7 @@ class Primary:
                 return
         self.engine.log(
             "notice",
-            "Can't attach the replica to the current BGSAVE. Waiting for next BGSAVE for SYNC",
+            "The replica waits for the next snapshot, since it cannot share the current one.",
         )
 
     def _send_fullresync(self, replica: AttachedReplica, offset: int) -> None:

@@ -569,7 +569,9 @@ class Replica:
         elif line.startswith(_TRANSIENT_ERRORS) or self._failover:
             if self._failover:
                 self._out.append(FailoverRefused(_text(line)))
-            text = f"Master is currently unable to PSYNC but should be in the future: {_text(line)}"
+            text = (
+                f"The primary is not ready for PSYNC yet, so this replica will retry: {_text(line)}"
+            )
             self._abort_attempt("notice", text)
         else:
             self._fall_back_to_sync(line)
@@ -587,7 +589,7 @@ class Replica:
 
     def _fall_back_to_sync(self, line: bytes) -> None:
         if line.startswith(b"-ERR"):
-            text = f"Master does not support PSYNC or is in error state (reply: {_text(line)})"
+            text = f"The primary has refused PSYNC: {_text(line)}"
             self._log("notice", text)
         else:
             self._log("warning", f"Unexpected reply to PSYNC from master: {_text(line)}")

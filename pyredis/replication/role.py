@@ -179,9 +179,8 @@ class Replication(StateMachineComponent):
             self.stream.db_index = max(0, self.primary.selected)
             engine.log(
                 "notice",
-                "Before turning into a replica, using my own master parameters to synthesize a "
-                "cached master: I may be able to synchronize with the new master with just a "
-                "partial transfer.",
+                "This server keeps its replication ID and offset, so that its new primary can "
+                "continue from there without a full synchronization.",
             )
         self._unblock_all()
         self.address = host, port
@@ -247,8 +246,9 @@ class Replication(StateMachineComponent):
             self.history.fork()
             self.engine.log(
                 "notice",
-                f"Setting secondary replication ID to {self.history.replid2}, valid up to offset: "
-                f"{self.history.second_offset}. New replication ID is {self.history.replid}",
+                f"Setting secondary replication ID to {self.history.replid2}, which ends at "
+                f"offset {self.history.second_offset}. The stream continues as "
+                f"{self.history.replid}.",
             )
         self.has_history = False  # This flag is about resuming a link to a primary; we have none.
         self.divergence.clear()

@@ -410,10 +410,9 @@ class Scripting:
                 kind = "FUNCTION" if run.script.is_function else "SCRIPT"
                 engine.log(
                     "warning",
-                    f"Slow script detected: still in execution after "
-                    f"{(now_ns - run.started_ns) // 1_000_000} milliseconds. You can try killing "
-                    f"the script using the {kind} KILL command. "
-                    f"Script name is: {run.script.name.decode('latin-1')}.",
+                    f"Slow script detected: {run.script.name.decode('latin-1')} has been running "
+                    f"for {(now_ns - run.started_ns) // 1000000} ms. {kind} KILL stops it, unless "
+                    "it has written.",
                 )
                 engine.refresh_all()
             with PreservedContext(engine):

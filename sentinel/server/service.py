@@ -114,7 +114,7 @@ class Service(StateMachineComponent):
 
     def on_save_error(self, action: Persist[Lines]) -> None:
         """Log the failed write, and have it repeated."""
-        text = "WARNING: Sentinel was not able to save the new configuration on disk!!!: "
+        text = "WARNING: this Sentinel cannot write its configuration file: "
         self.engine.log("warning", f"{text}{self.save_error}")
         self.machine.saved(self.save_error)
 

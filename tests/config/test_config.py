@@ -125,7 +125,7 @@ def test_subscriber_can_reject_a_change() -> None:
         "port", "Unable to listen on this port. Check server logs."
     )
     assert seen == [50, 1, 10, 6379]
-    assert "Possibly related to new port setting" in log[0]
+    assert "The new value of port could not be applied" in log[0]
 
 
 def test_setting_a_certificate_again_reloads_it() -> None:

@@ -227,7 +227,7 @@ def test_number_of_error_types_is_bounded(client: EngineClient) -> None:
     client("NONE")
     client("EVAL", "return redis.error_reply(ARGV[1])", 0, "E001 of a script")
     client("NONE")
-    assert lines[0].startswith("warning Errorstats stopped adding new errors because")
+    assert lines[0].startswith("warning Errorstats stopped adding new errors: there are too many")
     assert lines[1].startswith("warning Current errors code list: E000, E001, E002,")
     assert len(lines) == 2
     found = fields(client("INFO", "errorstats", "stats"))

@@ -175,7 +175,7 @@ def test_failed_save_aborts_the_shutdown() -> None:
     group.settle()
     assert primary.engine.exit_status is None
     assert requester.replies() == [b"ERR Errors trying to SHUTDOWN. Check logs."]
-    assert primary.logged("Errors trying to shut down the server.")
+    assert primary.logged("Errors trying to shut down, so the server keeps running.")
     assert primary("SET", "b", "1") == b"OK", "writes are accepted again"
     primary.client.send("SHUTDOWN", "SAVE", "FORCE")
     group.wait(1100)

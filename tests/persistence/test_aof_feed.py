@@ -185,7 +185,7 @@ def test_full_disk_rejects_writes_until_space_is_freed() -> None:
     assert sim("PING") == ENOSPC_TEXT
     assert sim("GET", "b") == b"2"
     assert info(sim, "aof_last_write_status") == "err"
-    assert "Short write while writing to the AOF file: (nwritten=10, expected=27)" in sim.log
+    assert "Short write to the AOF: only 10 of 27 bytes were written." in sim.log
     lines = len(sim.log)
     sim.tick(1100)
     assert len(sim.log) == lines  # the error is logged every 30 seconds
@@ -203,7 +203,7 @@ def test_short_write_that_cannot_be_truncated_is_continued() -> None:
     sim.disk.room_bytes = 10
     sim.disk.faults["truncate"] = errno.EIO
     sim("SET", "b", 2)
-    assert any("Could not remove short write" in line for line in sim.log)
+    assert any("could not be cut off" in line for line in sim.log)
     sim.disk.room_bytes = None
     sim.tick(1100)
     assert written(sim) == wire((b"SELECT", b"0"), (b"SET", b"b", b"2"))
@@ -223,7 +223,7 @@ def test_write_error_with_always_exits_without_replying(action: str) -> None:
     sim.disk.faults[action] = errno.EIO
     assert sim.feed(("SET", "a", 1)) == []
     assert sim.engine.exit_status == 1
-    assert "Exiting..." in sim.log[-1]
+    assert "Exiting, because" in sim.log[-1]
 
 
 def test_write_error_with_always_exits_in_the_middle_of_a_pipeline() -> None:

@@ -164,7 +164,7 @@ def test_server_recovers_from_a_full_disk(tmp_path: Path) -> None:
         resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (1500, unlimited))
         client("SET", "b", "x" * 1000)
         until(lambda: client("SET", "c", 1).startswith(b"MISCONF Errors writing to the AOF file"))
-        node.wait_for("Short write while writing to the AOF file")
+        node.wait_for("Short write to the AOF")
         resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (unlimited, unlimited))
         node.wait_for("AOF write error looks solved, Redis can write again.")
         until(lambda: client("SET", "c", 1) == b"OK")
@@ -181,7 +181,7 @@ def test_full_disk_with_always_stops_the_server(tmp_path: Path) -> None:
         with pytest.raises(OSError):
             client.read()
         assert node.finish() == 1
-        assert "Can't recover from AOF write error" in node.log
+        assert "Exiting, because a write to the AOF failed" in node.log
 
 
 def test_server_exits_if_the_aof_directory_cannot_be_created(tmp_path: Path) -> None:

@@ -117,7 +117,7 @@ def test_repeated_failures_cause_a_backoff() -> None:
     for _ in range(12):
         server.tick()
         begin_ms = server.clock.time_ms
-        assert "Background AOF rewrite has repeatedly failed" in server.log[-1]
+        assert "Failed AOF rewrites have triggered the limit" in server.log[-1]
         waits.append(server.log[-1].split()[-2])
         server.tick(int(waits[-1]) * 60_000 - 1000)
         tried = server.node.aof.rewriter.failures

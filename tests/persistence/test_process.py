@@ -79,7 +79,7 @@ def test_signal_does_not_stop_the_server_if_the_save_fails(tmp_path: Path) -> No
         client = node.client()
         client("CONFIG", "SET", "dbfilename", "dump.rdb")
         node.process.send_signal(signal.SIGINT)
-        node.wait_for("Errors trying to shut down the server")
+        node.wait_for("Errors trying to shut down")
         assert client("PING") == b"PONG"
         client("CONFIG", "SET", "dbfilename", "other.rdb")
         node.process.send_signal(signal.SIGINT)

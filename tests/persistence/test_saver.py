@@ -71,11 +71,11 @@ def test_large_files_are_synced_incrementally() -> None:
 @pytest.mark.parametrize(
     ("step", "code", "text"),
     [
-        ("create", errno.EROFS, "Failed opening the temp RDB file temp-1.rdb (in server root dir"),
+        ("create", errno.EROFS, "Failed opening the temp RDB file temp-1.rdb in the directory"),
         ("write", errno.ENOSPC, "Write error while saving DB to the disk(write): No space left"),
         ("sync", errno.EIO, "Write error while saving DB to the disk(fsync)"),
         ("close", errno.EDQUOT, "Write error while saving DB to the disk(close)"),
-        ("rename", errno.EISDIR, "Error moving temp DB file temp-1.rdb on the final destination"),
+        ("rename", errno.EISDIR, "Cannot rename the new snapshot temp-1.rdb to"),
     ],
 )
 def test_a_failure_leaves_the_old_file(step: str, code: int, text: str) -> None:
@@ -105,7 +105,7 @@ def test_directory_stores_files_in_the_working_directory(
     assert (file.size, file.read(100), file.read(9), file.read(9)) == (101, b"a" * 100, b"b", b"")
     file.close()
     (tmp_path / "folder" / "full").mkdir(parents=True)
-    with pytest.raises(StoreError, match="on the final destination folder"):
+    with pytest.raises(StoreError, match="to folder in the directory"):
         store(disk, "folder", "temp-1.rdb", [b"a"])
     with pytest.raises(StoreError, match="Failed opening the temp RDB file"):
         store(disk, "dump.rdb", "missing/temp-1.rdb", [b"a"])
@@ -436,7 +436,7 @@ def test_debug_reload_rejects_invalid_options(server: Server) -> None:
 @pytest.mark.parametrize(
     ("damage", "phrase"),
     [
-        (lambda data: data[:-3], "Short read or OOM loading DB. Unrecoverable error"),
+        (lambda data: data[:-3], "Short read or OOM loading DB. The snapshot cannot be used"),
         (lambda data: data[:-1] + bytes((data[-1] ^ 1,)), "RDB CRC error"),
         (lambda data: b"REDIS0099" + data[9:], "Can't handle RDB format version 99"),
         (lambda data: b"VALKE" + data[5:], "Wrong signature trying to load DB from file"),

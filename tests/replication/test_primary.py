@@ -171,10 +171,10 @@ def test_pings_advance_the_offset_and_newlines_do_not() -> None:
     ("field", "text", "errors"),
     [
         ("?", "Full resync requested by replica", "0"),
-        ("other", "Replication ID mismatch (Replica asked for 'other'", "1"),
-        ("master_replid2", "Requested offset for second ID was 9, but I can reply up to -1", "1"),
-        ("master_replid", "for lack of backlog (Replica request was: 9).", "1"),
-        ("master_replid", "an offset that is greater than the master replication offset", "1"),
+        ("other", "Replication ID mismatch. The replica has 'other'", "1"),
+        ("master_replid2", "offset 9 of the previous replication ID, which ended at -1", "1"),
+        ("master_replid", "for lack of backlog: it needs offset 9.", "1"),
+        ("master_replid", "claims to be ahead of this server", "1"),
     ],
 )
 def test_the_reason_for_a_full_sync_is_logged(field: str, text: str, errors: str) -> None:
@@ -334,7 +334,7 @@ def test_stream_buffered_until_the_first_ack_counts_toward_the_limit() -> None:
     group.wire(replica, primary).up = deque(maxlen=0)  # as if the replica were still loading
     finish_sync(group, primary)
     group.wait(200)
-    assert primary.logged("Waiting for REPLCONF ACK")
+    assert primary.logged("begins after its first acknowledgement")
     for _ in range(100):
         primary("SET", "big", "x" * 1000)
     group.wait(200)

@@ -276,7 +276,7 @@ def test_psync_is_retried_if_the_primary_cannot_sync_yet(reply: bytes) -> None:
     harness = Harness().to_psync()
     harness.now_ms += 300
     assert [type(each) for each in harness.deliver(reply + b"\r\n")] == [Close, Failed]
-    assert "should be in the future: " + reply.decode() in harness.logs[-1]
+    assert "this replica will retry: " + reply.decode() in harness.logs[-1]
     assert harness.machine.deadline() == START_MS + 1000
     assert harness.wait(700) == [Connect(2, "primary", 6379)]
 

@@ -335,7 +335,7 @@ def test_failure_to_keep_the_snapshot_file_preserves_the_old_functions() -> None
     replica.disk.faults["rename"] = errno.EIO
     replica.follow(primary)
     group.wait(300)
-    assert replica.logged("Failed trying to rename the temp DB")
+    assert replica.logged("Cannot rename the primary's snapshot")
     libraries = replica.node.scripting.libraries
     assert list(libraries.libraries) == [b"ours"]
     assert list(libraries.functions) == [b"ours"]

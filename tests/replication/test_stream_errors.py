@@ -59,7 +59,7 @@ def test_disk_error_stops_a_replica_unless_configured_otherwise() -> None:
     assert replica.info("persistence")["rdb_last_bgsave_status"] == "err"
     primary("SET", "a", "1")
     assert replica("GET", "a") == b"1"
-    assert replica.logged("even though it is unable to write to disk")
+    assert replica.logged("cannot write to its disk, but keeps applying")
     replica("CONFIG", "SET", "replica-ignore-disk-write-errors", "no")
     group.wait(12_000)
     assert replica.engine.exit_status is None, "pings do not matter"

@@ -73,8 +73,7 @@ def replicaof(ctx: DataContext, host: bytes, port: bytes) -> Reply:
     ):
         ctx.engine.log(
             "notice",
-            "REPLICAOF would result into synchronization with the master we are already "
-            "connected with. No operation performed.",
+            "REPLICAOF changes nothing: this server already follows that primary.",
         )
         return Simple(b"OK Already connected to specified master")
     node.follow(*address)

@@ -144,9 +144,8 @@ class Evictor:
         if 0 < limit < used:
             engine.log(
                 "warning",
-                f"WARNING: the new maxmemory value set via CONFIG SET ({limit}) is smaller than "
-                f"the current memory usage ({used}). This will result in key eviction and/or the "
-                "inability to accept new write commands depending on the maxmemory-policy.",
+                f"WARNING: maxmemory is now {limit} bytes, but {used} are in use. Until the data "
+                "fits, keys are evicted or writes are refused, as maxmemory-policy says.",
             )
 
     # At the end of a batch, and in the cron

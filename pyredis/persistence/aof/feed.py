@@ -259,8 +259,8 @@ class AofFeed:
                 self.delayed_syncs += 1
                 self.engine.log(
                     "notice",
-                    "Asynchronous AOF fsync is taking too long (disk is busy?). Writing the AOF "
-                    "buffer without waiting for fsync to complete, this may slow down Redis.",
+                    "Asynchronous AOF fsync is taking too long. The next write to the file goes "
+                    "ahead anyway, and may block until the disk catches up.",
                 )
             can_try = force or not self._write_error or monotonic_ms >= self._retry_ms
             if can_try and not self._write(file) and self._policy == ALWAYS:
@@ -316,8 +316,7 @@ class AofFeed:
             if can_log:
                 log(
                     "warning",
-                    f"Short write while writing to the AOF file: (nwritten={written}, "
-                    f"expected={len(data)})",
+                    f"Short write to the AOF: only {written} of {len(data)} bytes were written.",
                 )
             try:
                 file.truncate(self.good_size)
@@ -326,17 +325,15 @@ class AofFeed:
                 if can_log:
                     log(
                         "warning",
-                        "Could not remove short write from the append-only file.  Redis may "
-                        "refuse to load the AOF the next time it starts.  ftruncate: "
-                        f"{failure.strerror}",
+                        "The AOF ends with an incomplete command that could not be cut off, "
+                        f"which may prevent the next start: {failure.strerror}",
                     )
         elif can_log:
             log("warning", f"Error writing to the AOF file: {reason}")
         if self._policy == ALWAYS:
             log(
                 "warning",
-                "Can't recover from AOF write error when the AOF fsync policy is 'always'. "
-                "Exiting...",
+                "Exiting, because a write to the AOF failed and appendfsync is 'always'.",
             )
             self.on_lost()
             return
@@ -369,8 +366,8 @@ class AofFeed:
             except OSError as error:
                 engine.log(
                     "warning",
-                    "Can't persist AOF for fsync error when the AOF fsync policy is 'always': "
-                    f"{error.strerror}. Exiting...",
+                    "Exiting, because an fsync of the AOF failed and appendfsync is 'always': "
+                    f"{error.strerror}",
                 )
                 self.on_lost()
                 return

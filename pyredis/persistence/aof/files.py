@@ -102,8 +102,7 @@ class AofFiles:
             folder.rename(temporary, name)
         except OSError as error:
             raise AofError(
-                f"Error trying to rename the temporary AOF {kind} file {temporary} into {name}: "
-                f"{error.strerror}"
+                f"Cannot rename the new AOF {kind} file {temporary} to {name}: {error.strerror}"
             ) from error
         self._engine.log(
             "notice",
@@ -181,11 +180,10 @@ class AofFiles:
             raise AofError(str(error)) from error
         except OSError as error:
             raise AofError(
-                f"Error trying to move the old AOF file {name} into dir {folder_name}: "
+                f"Cannot move the single-file AOF {name} to the directory {folder_name}: "
                 f"{error.strerror}"
             ) from error
         self._engine.log(
             "notice",
-            f"Successfully migrated an old-style AOF file ({name}) into the AOF directory "
-            f"({folder_name}).",
+            f"Moved the single-file AOF {name} to the directory {folder_name}.",
         )

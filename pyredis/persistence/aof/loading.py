@@ -144,8 +144,7 @@ class AofLoading:
                 file = self._disk.open(part.name)
             except OSError as error:
                 raise AofError(
-                    f"Fatal error: can't open the append log file {part.name} for reading: "
-                    f"{error.strerror}"
+                    f"Fatal error: cannot read the AOF {part.name}: {error.strerror}"
                 ) from error
             with contextlib.closing(file):
                 yield from _FileReplay(self, part.name, file, is_last=is_last).run()
@@ -388,10 +387,9 @@ class _FileReplay:
             return
         if not config.aof_load_truncated:
             raise AofError(
-                f"Unexpected end of file reading the append only file {name}. You can: 1) Make a "
-                "backup of your AOF file, then use pyredis check-aof --fix <filename.manifest>. "
-                "2) Alternatively you can set the 'aof-load-truncated' configuration option to "
-                "yes and restart the server."
+                f"Unexpected end of file reading the append only file {name}. To drop the "
+                "incomplete command, start with 'aof-load-truncated yes', or keep a copy and "
+                "run: pyredis check-aof --fix <filename.manifest>"
             )
         engine.log("warning", f"!!! Warning: short read while loading the AOF file {name}!!!")
         if not self._is_last:
@@ -416,9 +414,10 @@ class _FileReplay:
             self._truncate()
             return
         raise AofError(
-            f"Bad file format reading the append only file {name}: make a backup of your AOF "
-            f"file, then use pyredis check-aof --fix <filename.manifest>\nFound {error.reason} at "
-            f"offset {error.offset}; the file is valid up to offset {self._good}."
+            f"Bad file format reading the append only file {name}. To cut off the damaged part, "
+            "keep a copy and run: pyredis check-aof --fix <filename.manifest>\nFound "
+            f"{error.reason} at offset {error.offset}; the file is valid up to offset "
+            f"{self._good}."
         )
 
     def _truncate(self) -> None:

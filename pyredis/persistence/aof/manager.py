@@ -236,21 +236,20 @@ class AofManager:
             self.rewriter.scheduled = True
             engine.log(
                 "notice",
-                "AOF was enabled but there is already another background operation. An AOF "
-                "background was scheduled to start when possible.",
+                "AOF background was scheduled: the first rewrite waits for the running child "
+                "process.",
             )
         elif engine.ks.unit.depth:
             self.rewriter.scheduled = True
             engine.log(
                 "notice",
-                "AOF was enabled during a transaction. An AOF background was scheduled to start "
-                "when possible.",
+                "AOF background was scheduled: the first rewrite waits for the end of the "
+                "transaction.",
             )
         elif self.rewriting:
             engine.log(
                 "warning",
-                "AOF was enabled but there is already an AOF rewriting in background. Stopping "
-                "background AOF and starting a rewrite now.",
+                "The running AOF rewrite began before the AOF was turned on, so it starts over.",
             )
             self.saver.child.kill()
             self.rewriter.scheduled = True  # starts once the killed child has exited
@@ -258,8 +257,7 @@ class AofManager:
             self._set_state(OFF)
             engine.log(
                 "warning",
-                "Redis needs to enable the AOF but can't trigger a background AOF rewrite "
-                "operation. Check the above logs for more info about the error.",
+                "The AOF stays off, because its first rewrite could not start.",
             )
             return False
         return True

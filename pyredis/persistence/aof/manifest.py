@@ -173,8 +173,7 @@ class Manifest:
             with contextlib.suppress(OSError):
                 disk.remove(temporary)
             raise ManifestError(
-                f"Error trying to rename the temporary AOF manifest file {temporary} into {name}: "
-                f"{error.strerror}"
+                f"Cannot rename the new AOF manifest {temporary} to {name}: {error.strerror}"
             ) from error
         try:
             disk.sync_directory()
@@ -196,7 +195,7 @@ def load(disk: Disk, filename: str) -> Manifest | None:
             data = b"".join(iter(lambda: file.read(1 << 16), b""))
     except OSError as error:
         raise ManifestError(
-            f"Fatal error: can't open the AOF manifest file {name} for reading: {error.strerror}"
+            f"Fatal error: cannot read the AOF manifest {name}: {error.strerror}"
         ) from error
     return decode(data)
 

@@ -309,8 +309,8 @@ class AofRewriter:
         self._not_before_ms = monotonic_ms + 60_000 * self._delay_minutes
         self._engine.log(
             "warning",
-            "Background AOF rewrite has repeatedly failed and triggered the limit, will retry in "
-            f"{self._delay_minutes} minutes",
+            "Failed AOF rewrites have triggered the limit on retries. The next is in "
+            f"{self._delay_minutes} minutes.",
         )
         return True
 

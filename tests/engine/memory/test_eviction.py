@@ -305,7 +305,7 @@ def test_set_maxmemory_warns(client: EngineClient) -> None:
     assert not lines
     client("SET", "k", "x" * 1000)
     client("CONFIG", "SET", "maxmemory", 100)
-    assert lines[0].startswith("warning WARNING: the new maxmemory value set via CONFIG SET (100)")
+    assert lines[0].startswith("warning WARNING: maxmemory is now 100 bytes")
 
 
 # Rejected commands
