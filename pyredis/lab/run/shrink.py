@@ -67,7 +67,11 @@ def signature(violation: Violation, scenario: Scenario) -> tuple[str, ...]:
 
 
 class Shrinker:
-    """A delta-debugging search for a smaller scenario with the same failure."""
+    """A delta-debugging search for a smaller scenario with the same failure.
+
+    A subclass can restrict the search by overriding ``shrink``. It can use ``drop_clients``, and
+    build other reductions with ``minimize``. Both leave their result in ``scenario``.
+    """
 
     def __init__(
         self,
@@ -103,7 +107,7 @@ class Shrinker:
         while True:
             before = self.scenario
             self._drop_faults()
-            self._drop_clients()
+            self.drop_clients()
             self._drop_nodes()
             self._drop_config()
             self._simplify_clients()
@@ -164,16 +168,18 @@ class Shrinker:
             steps = sorted((s for unit in units for s in unit), key=lambda step: step.time_us)
             return replace(self.scenario, steps=tuple(steps))
 
-        self._minimize(list(removable_units(self.scenario.steps)), keep)
-        self._minimize([(step,) for step in self.scenario.steps], keep)
+        self.minimize(list(removable_units(self.scenario.steps)), keep)
+        self.minimize([(step,) for step in self.scenario.steps], keep)
 
-    def _drop_clients(self) -> None:
+    def drop_clients(self) -> None:
+        """Remove the clients that the failure does not need, also from the steps."""
+
         def keep(loads: Sequence[Load]) -> Scenario:
             gone = [load.name for load in self.scenario.loads if load not in loads]
             steps = _steps_without(self.scenario.steps, gone)
             return replace(self.scenario, loads=tuple(loads), steps=steps)
 
-        self._minimize(list(self.scenario.loads), keep)
+        self.minimize(list(self.scenario.loads), keep)
 
     def _drop_nodes(self) -> None:
         if self.scenario.is_raft:
@@ -185,10 +191,10 @@ class Shrinker:
                     self._keep_if_failing(smaller)
 
     def _drop_config(self) -> None:
-        self._minimize(
+        self.minimize(
             list(self.scenario.config), lambda lines: replace(self.scenario, config=tuple(lines))
         )
-        self._minimize(
+        self.minimize(
             list(self.scenario.network),
             lambda lines: replace(self.scenario, network=tuple(lines)),
         )
@@ -201,7 +207,7 @@ class Shrinker:
         """Give the client with this index fewer kinds of commands, a lower rate, and less time."""
         self._change_load(at, mix=())
         families = list(self.scenario.loads[at].mix)
-        self._minimize(families, lambda mix: self._with_load(at, mix=tuple(mix)))
+        self.minimize(families, lambda mix: self._with_load(at, mix=tuple(mix)))
         self._change_load(at, wait=None)
         interval_us = 2 * self.scenario.loads[at].interval_us
         while interval_us < self.scenario.end_us:  # A failure may need no operation at all.
@@ -230,8 +236,12 @@ class Shrinker:
             if self._keep_if_failing(replace(self.scenario, steps=rounded)):
                 return
 
-    def _minimize(self, parts: list[T], build: Callable[[Sequence[T]], Scenario]) -> None:
-        """Delta debugging: remove pieces of the list, large ones first, as long as it fails."""
+    def minimize(self, parts: list[T], build: Callable[[Sequence[T]], Scenario]) -> None:
+        """Remove pieces of ``parts``, large ones first, as long as the failure stays the same.
+
+        ``build`` returns the scenario that has only the given parts. The smallest one that fails
+        becomes ``scenario``.
+        """
         if not parts or self._keep_if_failing(build([])):
             return
         pieces = 2

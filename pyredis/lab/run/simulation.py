@@ -81,7 +81,11 @@ class RunObserver(Protocol):
 
 
 class Simulation:
-    """One simulated run of a scenario with one seed."""
+    """One simulated run of a scenario with one seed.
+
+    A subclass can judge a run differently by overriding ``report``, ``schedule_comparisons`` and
+    ``collect_results``. One that adds hosts extends ``host_names``.
+    """
 
     def __init__(
         self,
@@ -104,13 +108,13 @@ class Simulation:
         self.observer: RunObserver | None = None
         self._step_callbacks: list[Callable[[Step], None]] = []
         self.kind = kind
-        self._outcome = Outcome(seed, self.scenario)
-        self.history = self._outcome.history
+        self.outcome = Outcome(seed, self.scenario)  # complete after ``conclude``
+        self.history = self.outcome.history
         if scenario.faults and len(self.scenario.steps) == len(scenario.steps):
-            self._outcome.remarks.append(
+            self.outcome.remarks.append(
                 "no random fault occurred: the period of 'faults' is too short"
             )
-        self._expectations = ExpectationChecker(self, self.world, self._outcome, self._report)
+        self._expectations = ExpectationChecker(self, self.world, self.outcome, self.report)
         self._without_effect: set[int] = set()  # lines whose steps had no effect
         self._digests: dict[str, _CachedDigest] = {}  # by node
         for setting in self.scenario.network:
@@ -121,7 +125,7 @@ class Simulation:
             self.nodes[name].exit_max_us = _EXIT_MAX_US
         self.clients: dict[str, SimClient] = {}
         self.servers: dict[str, SimNode] = {**self.nodes}
-        self.checkers = kind.make_checkers(self, self._report)
+        self.checkers = kind.make_checkers(self, self.report)
         for load in scenario.loads:
             make = kind.client if load.uses_discovery else SimClient
             self.clients[load.name] = make(
@@ -153,7 +157,7 @@ class Simulation:
         self._schedule_step = world.reserve_order()
         for step in scenario.steps:
             self._schedule_step(step.time_us, self._run_step, step)
-        self._schedule_comparisons()
+        self.schedule_comparisons()
         self._expectations.schedule(scenario.expectations)
 
     def _boot_sentinels_when_ready(self) -> None:
@@ -204,7 +208,7 @@ class Simulation:
 
     def add_step(self, step: Step) -> None:
         """Add a future step. It runs as if it had been the scenario's last line from the start."""
-        self.scenario = self._outcome.scenario = with_steps(self.scenario, [step])
+        self.scenario = self.outcome.scenario = with_steps(self.scenario, [step])
         for callback in self._step_callbacks:
             callback(step)
         self._schedule_step(step.time_us, self._run_step, step)
@@ -223,19 +227,22 @@ class Simulation:
     @property
     def is_over(self) -> bool:
         """Whether the run has reached a violation or the end of the scenario."""
-        return bool(self._outcome.violations) or self.world.now_us >= self.scenario.end_us
+        return bool(self.outcome.violations) or self.world.now_us >= self.scenario.end_us
 
     @portable_sizes()
     def conclude(self) -> Outcome:
         """Check the remaining expectations of a run that ``is_over``, and return the result."""
         self._expectations.conclude()
-        self._outcome.until_us = self.world.now_us
-        self._collect_results()
-        return self._outcome
+        self.outcome.until_us = self.world.now_us
+        self.collect_results()
+        return self.outcome
 
-    def _collect_results(self) -> None:
-        """Make the last checks and collect all results, also after a violation."""
-        outcome = self._outcome
+    def collect_results(self) -> None:
+        """Make the last checks and fill in ``outcome``, also after a violation.
+
+        ``conclude`` calls this. An override must set the trace hash and the counter "acked".
+        """
+        outcome = self.outcome
         checkers = self.checkers
         late = sum(step.time_us > self.world.now_us for step in self.scenario.steps)
         if late:
@@ -303,7 +310,7 @@ class Simulation:
         state = self.servers[action.name].state
         if state not in action.spec.acts_on and line not in self._without_effect:
             self._without_effect.add(line)
-            self._outcome.remarks.append(
+            self.outcome.remarks.append(
                 f"no effect at {self.world.now_us / US_PER_S:g}s: "
                 f"{action}: {action.name} is {state.value}"
             )
@@ -316,7 +323,7 @@ class Simulation:
             self.servers[name].last_command_us = self.world.now_us
 
     def host_names(self) -> list[str]:
-        """Return the names of all servers and clients."""
+        """Return the names of all servers and clients, which network faults can affect."""
         return [*self.servers, *self.clients]
 
     def send(self, command: Command) -> None:
@@ -328,7 +335,7 @@ class Simulation:
             self.trace.add(self.world.now_us, "ask", name, " ".join(argv), show_reply(argv, reply))
             if command.label:
                 self.replies[command.label] = reply
-            elif isinstance(reply, Failure) and self._outcome.succeeded:
+            elif isinstance(reply, Failure) and self.outcome.succeeded:
                 # After a violation, an error is probably only its consequence.
                 self.note_refusal(name, argv, reply)
 
@@ -340,7 +347,7 @@ class Simulation:
 
     def note_refusal(self, name: str, argv: Sequence[str], reason: str) -> None:
         """Add to the run's result that a server has not carried out a command."""
-        self._outcome.refused(self.world.now_us, name, argv, reason)
+        self.outcome.refused(self.world.now_us, name, argv, reason)
 
     def ip_and_port(self, name: str) -> str:
         """Return a data node's ``IP port``, for use as two arguments of a command."""
@@ -349,17 +356,25 @@ class Simulation:
 
     def remark(self, text: str) -> None:
         """Add a remark for the user to the run's result, prefixed with the current time."""
-        self._outcome.remarks.append(f"at {self.world.now_us / US_PER_S:g}s {text}")
+        self.outcome.remarks.append(f"at {self.world.now_us / US_PER_S:g}s {text}")
 
     # Checks
 
-    def _report(self, violation: Violation) -> None:
-        self._outcome.violations.append(violation)
+    def report(self, violation: Violation) -> None:
+        """Record a violation, and stop the run.
+
+        All checks and expectations report here. An override can ignore a violation by not passing
+        it on, and the run then continues.
+        """
+        self.outcome.violations.append(violation)
         self.trace.add(self.world.now_us, "fail", violation.kind, violation.text)
         self.world.stop()
 
-    def _schedule_comparisons(self) -> None:
-        """Begin the periodic comparisons of the nodes' replication streams and data."""
+    def schedule_comparisons(self) -> None:
+        """Begin the periodic comparisons of the nodes' replication streams and data.
+
+        ``start`` calls this. The comparisons only observe, so an override can omit them.
+        """
         period_us = max(US_PER_S, self.scenario.end_us // _STREAM_COMPARISONS)
         self.world.at(period_us, self._compare_streams, period_us)
         self.world.at(_COMPARE_US, self._compare_data)

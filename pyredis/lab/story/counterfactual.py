@@ -116,10 +116,10 @@ class _Trial(Simulation):
         # The data nodes have booted with the seed of the original run.
         self.world.seed += salt << _SEED_BITS
 
-    def _report(self, violation: Violation) -> None:
+    def report(self, violation: Violation) -> None:
         """Go on after a violation."""
 
-    def _schedule_comparisons(self) -> None:
+    def schedule_comparisons(self) -> None:
         """Compare nothing, since a trial has no verdict."""
 
     def _on_send(self, endpoint: Endpoint, data: bytes) -> None:

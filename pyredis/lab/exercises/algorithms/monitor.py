@@ -89,9 +89,10 @@ class _MonitorKind(DeploymentKind):
 class _Run(Simulation):
     """A simulation without the checks that know Sentinel's rules: any design may pass."""
 
-    def _report(self, violation: Violation) -> None:
+    def report(self, violation: Violation) -> None:
+        """Stop only for an unmet expectation or a failure of the student's code."""
         if violation.kind == "expectation" or violation.text.startswith(CODE_FAILURE):
-            super()._report(violation)
+            super().report(violation)
 
 
 class _Aim(NamedTuple):

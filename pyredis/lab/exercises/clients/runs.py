@@ -55,25 +55,25 @@ class ClientRun(Simulation):
             node.on_stream_change = node.on_copy = node.on_ready = node.on_end = None
             node.on_batch = node.on_request = None
         self.session = Session(trial, modules, self.world, self.network, self._on_end)
-        self.history = self._outcome.history = self.session.history
+        self.history = self.outcome.history = self.session.history
 
     def _on_end(self) -> None:
         if finding := self.session.finding:
-            super()._report(Violation(finding.rule, printable(finding.text), self.world.now_us))
+            super().report(Violation(finding.rule, printable(finding.text), self.world.now_us))
         self.world.stop()
 
-    def _report(self, violation: Violation) -> None:
+    def report(self, violation: Violation) -> None:
         """Ignore the checks of the servers: a client can cause what they take for a bug."""
         if violation.kind == "script":
             self.session.end(Finding("scripts end", violation.text.partition(" Virtual")[0]))
 
-    def _schedule_comparisons(self) -> None:
+    def schedule_comparisons(self) -> None:
         """Skip the comparisons of the servers' streams and data."""
 
-    def _collect_results(self) -> None:
+    def collect_results(self) -> None:
         """Skip the last checks, and count no writes of the lab's own clients."""
-        self._outcome.counters["acked"] = 0
-        self._outcome.trace_hash = self.trace.digest()
+        self.outcome.counters["acked"] = 0
+        self.outcome.trace_hash = self.trace.digest()
 
     def host_names(self) -> list[str]:
         """Return the names of all hosts, with those of the student's clients."""
@@ -154,9 +154,9 @@ class _TrialShrinker(Shrinker):
         self.trial = failed.trial
         self._failed = failed
         self._modules = modules
-        super().__init__(self.trial.scenario, self.trial.seed, self._outcome, _SHRINK_RUNS_MAX)
+        super().__init__(self.trial.scenario, self.trial.seed, self._run_trial, _SHRINK_RUNS_MAX)
 
-    def _outcome(self, scenario: Scenario) -> Outcome:
+    def _run_trial(self, scenario: Scenario) -> Outcome:
         session = self._failed
         if scenario != session.trial.scenario:
             session = simulate(self.trial._replace(scenario=scenario), self._modules)
@@ -166,8 +166,8 @@ class _TrialShrinker(Shrinker):
     def shrink(self) -> Scenario:
         """Return the smallest scenario found that breaks the same rule."""
         trial = self.trial
-        self._minimize(list(trial.faults), lambda faults: trial.with_faults(faults).scenario)
-        self._drop_clients()
+        self.minimize(list(trial.faults), lambda faults: trial.with_faults(faults).scenario)
+        self.drop_clients()
         return self.scenario
 
 
