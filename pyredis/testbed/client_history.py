@@ -16,7 +16,7 @@ from pyredis.lab.clients.outages import Gap
 from pyredis.lab.story.phases import SHORTEST_US
 
 if TYPE_CHECKING:
-    from pyredis.lab.clients.client import Load
+    from pyredis.lab.clients.load import Load
     from pyredis.lab.story.format import Loss, Outage
 
 

@@ -12,17 +12,18 @@ responsible primaries has it. They are the first non-empty set of these:
 from __future__ import annotations
 
 from pyredis.lab.checks.losses import LostWrites
-from pyredis.lab.clients.client import SimClient, missing_writes
+from pyredis.lab.clients.client import SimClient
+from pyredis.lab.clients.ledger import missing_writes
 from pyredis.protocol.client.replies import Failure
 from pyredis.testbed.servers import Servers
 
 
 def lost_writes(servers: Servers, client: SimClient) -> list[LostWrites] | None:
     """Return a client's lost writes, or None if no primary can be queried."""
-    acknowledged = dict(client.acknowledged)  # the client keeps writing during the queries
+    acknowledged = dict(client.ledger.acknowledged)  # the client keeps writing during the queries
     if not acknowledged:
         return []
-    key = client.ledger.decode()
+    key = client.ledger.key.decode()
     ledgers = _read_on_primaries(servers, key)
     last = next(reversed(acknowledged.values())).node
     responsible = set(ledgers)

@@ -23,7 +23,7 @@ from pyredis.testbed.last_failover import describe_last_failover
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from pyredis.lab.clients.client import Load
+    from pyredis.lab.clients.load import Load
     from pyredis.lab.run.narrator import Answer
     from pyredis.lab.story.decisions import DecisionRecord
     from pyredis.lab.story.format import Event, Outage, StateChange, Story

@@ -23,8 +23,10 @@ from typing import Any, Final, cast
 
 from pyredis.base.system import IS_LINUX
 from pyredis.lab.checks.outcome import Outcome, Violation
-from pyredis.lab.clients.client import NEVER_US, ReplyPosition, SimClient
+from pyredis.lab.clients.client import SimClient
+from pyredis.lab.clients.connection import Connection, ReplyPosition
 from pyredis.lab.clients.counters import client_count
+from pyredis.lab.clients.load import NEVER_US
 from pyredis.lab.scenario.actions import Action
 from pyredis.lab.scenario.actions.base import ServerAction
 from pyredis.lab.scenario.actions.cluster import ClusterAction
@@ -200,9 +202,10 @@ class RealRun(Servers):
         world = cast(World, self.world)
         network = cast(SimNetwork, self.network)
         for load in self.scenario.loads:
-            make = KINDS[self.kind].client if load.uses_discovery else SimClient
-            self.clients.append(make(world, network, self._trace, load, PORT, self, self.history))
-            self.clients[-1].on_error = partial(self._note, "refused", load.name)
+            make = KINDS[self.kind].connection if load.uses_discovery else Connection
+            connection = make(world, network, load, PORT, self.mark)
+            connection.on_error = partial(self._note, "refused", load.name)
+            self.clients.append(SimClient(world, self._trace, connection, self, self.history))
 
     # Time
 
@@ -332,13 +335,13 @@ class RealRun(Servers):
                 return NO_PRIMARY.format(client.name)
             for each in lost:
                 total += (each.confirmed or 0) if only_confirmed else len(each.numbers)
-        return total if any(client.acknowledged for client in clients) else NOTHING_ACKED
+        return total if any(client.ledger.acknowledged for client in clients) else NOTHING_ACKED
 
     def labelled(self, label: str) -> Reply:
         """Return the reply that an earlier command stored under ``label``. Raises KeyError."""
         return self._replies[label]
 
-    # The ``Observer`` interface, used by clients
+    # Called by the clients when a server replies
 
     def mark(self, endpoint: Any) -> ReplyPosition:
         """Return the replying server and the time. The offset of a real server is unknown."""

@@ -13,7 +13,7 @@ import contextlib
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-from pyredis.lab.clients.client import NEVER_US
+from pyredis.lab.clients.load import NEVER_US
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
 _STOPPED_POLL_US: Final = 20 * US_PER_MS  # A callback that is nearly due must not spin in a stop.

@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.lab.checks.losses import ledgers
 from pyredis.lab.checks.outcome import Outcome, Violation
-from pyredis.lab.clients.client import missing_writes
+from pyredis.lab.clients.ledger import missing_writes
 from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.run.simulation import Simulation
@@ -80,7 +80,7 @@ end 12s
 """
     )
     nodes = {
-        name: list(dict.fromkeys(mark.node for mark in client.acknowledged.values()))
+        name: list(dict.fromkeys(mark.node for mark in client.ledger.acknowledged.values()))
         for name, client in simulation.clients.items()
     }
     assert nodes == {"wa": ["a1", "a2"], "wb": ["b1", "c1"], "wc": ["c1"]}
@@ -89,10 +89,10 @@ end 12s
 def test_a_migrated_write_is_not_reported_as_lost() -> None:
     simulation = run("load w to slot 7 rate 50 from 2s until 4s\nat 3s reshard 7 to b1\nend 5s\n")
     client = simulation.clients["w"]
-    assert client.acknowledged[0].node == "a1"
+    assert client.ledger.acknowledged[0].node == "a1"
     assert not simulation.checkers.findings["w"].lost
     held = ledgers(simulation.nodes["b1"].engine)["w"]
-    assert not missing_writes(held, list(client.acknowledged))
+    assert not missing_writes(held, list(client.ledger.acknowledged))
 
 
 def test_the_shrinker_takes_nodes_out_of_their_shards() -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from pyredis.lab.checks.losses import Cause
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.clients.client import LEDGER
+from pyredis.lab.clients.ledger import LEDGER
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.simulator import KINDS
 from pyredis.lab.world.world import US_PER_S

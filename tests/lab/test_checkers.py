@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pyredis.lab.checks.outcome import Violation
-from pyredis.lab.clients.client import missing_writes
+from pyredis.lab.clients.ledger import missing_writes
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.world.world import US_PER_S
 from pyredis.replication.history import Refusal, ReplicationHistory

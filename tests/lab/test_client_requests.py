@@ -6,8 +6,10 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.clients.client import Load, ReplyPosition, SimClient
-from pyredis.lab.cluster.client import SimClusterClient
+from pyredis.lab.clients.client import SimClient
+from pyredis.lab.clients.connection import Connection, ReplyPosition
+from pyredis.lab.clients.load import Load, Wait
+from pyredis.lab.cluster.client import ClusterConnection
 from pyredis.lab.history.operations import History
 from pyredis.lab.scenario.network_settings import Latency, configure_network
 from pyredis.lab.world.network import Endpoint, SimNetwork
@@ -41,8 +43,9 @@ class Servers:
         configure_network(network.settings, Latency(0, 0))
         for name in "ab":
             network.host(name).ports[6379] = self.accept
-        kind = SimClient if load.slot is None else SimClusterClient
-        self.client = kind(self.world, network, Trace(), load, 6379, self, History())
+        kind = Connection if load.slot is None else ClusterConnection
+        connection = kind(self.world, network, load, 6379, self.mark)
+        self.client = SimClient(self.world, Trace(), connection, self, History())
         self.world.run(until_ms * MS)
 
     def note(self, endpoint: Endpoint, what: str) -> None:
@@ -94,7 +97,7 @@ OWNER = "0 a open, 0 a CLUSTER, 0 a close, 0 a open, 100 a SETBIT"
         ),
         (LOAD, {"a SETBIT": ""}, 500, "0 a open, 100 a SETBIT, 400 a close, 500 b open"),
         (
-            LOAD._replace(wait=(1, 100)),
+            LOAD._replace(wait=Wait(1, 100)),
             {"a WAIT": ""},
             500,
             "0 a open, 100 a SETBIT, 100 a WAIT, 500 a close",
@@ -143,15 +146,15 @@ def test_requests(load: Load, replies: dict[str, str], until_ms: int, expected: 
 
 def test_a_client_follows_sixteen_redirections() -> None:
     servers = Servers(IN_SLOT, {"a SETBIT": "-MOVED_4_:6379"}, 100)
-    assert servers.log.count("100 a SETBIT") == servers.client.errors["MOVED"] == 17
+    assert servers.log.count("100 a SETBIT") == servers.client.connection.errors["MOVED"] == 17
 
 
 def test_the_count_of_a_wait_is_checked_and_recorded() -> None:
-    servers = Servers(LOAD._replace(wait=(12, 10)), {"a WAIT": ":12"}, 200)
+    servers = Servers(LOAD._replace(wait=Wait(12, 10)), {"a WAIT": ":12"}, 200)
     assert servers.waits == [("a", 0, 12), ("a", 1, 12)]
-    assert servers.client.confirmed([0, 1, 2]) == 2
-    refused = Servers(LOAD._replace(wait=(0, 10)), {"a WAIT": "-ERR"}, 100)
-    assert (refused.waits, refused.client.confirmed([0])) == ([], 0)
+    assert servers.client.ledger.confirmed([0, 1, 2]) == 2
+    refused = Servers(LOAD._replace(wait=Wait(0, 10)), {"a WAIT": "-ERR"}, 100)
+    assert (refused.waits, refused.client.ledger.confirmed([0])) == ([], 0)
 
 
 @pytest.mark.parametrize(
@@ -170,4 +173,4 @@ def test_the_count_of_a_wait_is_checked_and_recorded() -> None:
     ],
 )
 def test_a_client_that_was_not_served(replies: dict[str, str], until_ms: int, problem: str) -> None:
-    assert Servers(LOAD._replace(wait=(1, 10)), replies, until_ms).client.problem() == problem
+    assert Servers(LOAD._replace(wait=Wait(1, 10)), replies, until_ms).client.problem() == problem

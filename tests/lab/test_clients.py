@@ -58,9 +58,9 @@ def test_with_a_mix_every_other_operation_is_a_numbered_write() -> None:
         "w"
     ]
     assert 36 <= client.operations <= 40
-    assert client.attempted == client.operations // 2
-    assert list(client.acknowledged) == list(range(client.attempted))
-    mark = client.acknowledged[0]
+    assert client.ledger.attempted == client.operations // 2
+    assert list(client.ledger.acknowledged) == list(range(client.ledger.attempted))
+    mark = client.ledger.acknowledged[0]
     assert mark.node == "a"
     assert 1_000_000 < mark.time_us < 1_500_000
 
@@ -72,10 +72,10 @@ def test_a_client_finds_the_new_primary_after_a_role_change() -> None:
         "at 5s b: REPLICAOF NO ONE\nat 5s a: REPLICAOF b\nat 5s c: REPLICAOF b\nend 14s"
     )
     client = simulation.clients["w"]
-    nodes = [mark.node for mark in client.acknowledged.values()]
+    nodes = [mark.node for mark in client.ledger.acknowledged.values()]
     assert nodes[0] == "a"
     assert nodes[-1] == "b"
-    assert client.errors.get("READONLY") == 1
+    assert client.connection.errors.get("READONLY") == 1
 
 
 def test_a_client_reconnects_after_a_timeout() -> None:
@@ -84,10 +84,10 @@ def test_a_client_reconnects_after_a_timeout() -> None:
         "at 3s pause a\nat 6s resume a\nat 8s kill a\nat 9s start a\nend 14s"
     )
     client = simulation.clients["w"]
-    times = [mark.time_us for mark in client.acknowledged.values()]
+    times = [mark.time_us for mark in client.ledger.acknowledged.values()]
     assert max(times) > 11_000_000
     assert not [time for time in times if 3_100_000 < time < 5_900_000]
-    assert len(client.acknowledged) < client.attempted
+    assert len(client.ledger.acknowledged) < client.ledger.attempted
 
 
 def test_busy_option_limits_the_operations() -> None:
@@ -97,7 +97,7 @@ def test_busy_option_limits_the_operations() -> None:
     )
     client = simulation.clients["w"]
     assert 30 <= client.operations <= 40
-    assert len(client.acknowledged) == client.attempted
+    assert len(client.ledger.acknowledged) == client.ledger.attempted
 
 
 def test_a_lock_is_held_from_the_reply_until_a_millisecond_before_its_ttl() -> None:

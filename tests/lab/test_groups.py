@@ -84,8 +84,8 @@ def test_failed_conditions_report_what_they_found() -> None:
 def test_clients_ask_sentinels_again_when_the_primary_is_lost() -> None:
     simulation = run("load x to mymaster rate 20\nload y to a rate 20\nat 3s kill a\nend 6s\n")
     x, y = simulation.clients["x"], simulation.clients["y"]
-    assert {mark.node for mark in x.acknowledged.values()} > {"a"}
-    assert {mark.node for mark in y.acknowledged.values()} == {"a"}
+    assert {mark.node for mark in x.ledger.acknowledged.values()} > {"a"}
+    assert {mark.node for mark in y.ledger.acknowledged.values()} == {"a"}
 
 
 @pytest.mark.slow

@@ -176,7 +176,7 @@ def test_settled_fails_until_replication_has_recovered(lines: str, message: str)
 
 def test_unanswered_waits_fail_the_run(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
-        "pyredis.lab.clients.client.SimClient._on_wait_reply", lambda client, reply: None
+        "pyredis.lab.clients.drivers.WriteDriver._on_wait_reply", lambda driver, reply: None
     )
     outcome = run(PAIR + "load w to a until 4s wait 1 100ms")
     assert kinds(outcome) == ["client"]

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.clients.client import Load, ReplyPosition
+from pyredis.lab.clients.connection import ReplyPosition
+from pyredis.lab.clients.load import Load
 from pyredis.lab.clients.outages import Gap, outages
 from pyredis.lab.story.phases import describe_outage, find_outages
 from tests.lab.checks.stubs import MS, S, Stub

@@ -23,7 +23,7 @@ from pyredis.base.interfaces.machine import (
     Send,
 )
 from pyredis.base.system import IS_LINUX
-from pyredis.lab.clients.client import Load
+from pyredis.lab.clients.load import Load
 from pyredis.lab.scenario.actions import network
 from pyredis.lab.scenario.actions.network import Delay, Heal, Partition, Release
 from pyredis.lab.story import format as story_format

@@ -53,7 +53,7 @@ class LossAnalysis:
         self._model = model
         self._client = client
         self._write = WriteId(client.name, number)
-        self._acknowledgement = client.acknowledged[number]
+        self._acknowledgement = client.ledger.acknowledged[number]
         self._owners = copies.owners.get(self._write, [])
 
     def missing_on(self, primary: PrimaryPeriod) -> Verdict | None:

@@ -44,7 +44,9 @@ from pyredis.lab.checks.replication_checks import (
     comparable,
 )
 from pyredis.lab.checks.restart_check import RestartCheck
-from pyredis.lab.clients.client import ReplyPosition, SimClient, missing_writes
+from pyredis.lab.clients.client import SimClient
+from pyredis.lab.clients.connection import ReplyPosition
+from pyredis.lab.clients.ledger import missing_writes
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import SimDataNode
 from pyredis.lab.scenario.actions.operator import Command
@@ -127,7 +129,7 @@ class Checkers(CommonCheckers):
     # Replies to clients
 
     def mark(self, endpoint: Endpoint) -> ReplyPosition:
-        """Return the replication state of a server that is replying; implements ``Observer``."""
+        """Return the replication state of a server that is replying to a client."""
         node = endpoint.owner
         assert isinstance(node, SimDataNode)
         stream = node.parts.replication.history
@@ -163,7 +165,7 @@ class Checkers(CommonCheckers):
             return False
         if node.state is ProcessState.DOWN:
             return self._held_before(node, client, number)
-        ledger = bitmap(node.engine.ks.dbs[0].data.get(client.ledger, b""))
+        ledger = bitmap(node.engine.ks.dbs[0].data.get(client.ledger.key, b""))
         return not missing_writes(ledger, [number])
 
     def _held_before(self, node: SimDataNode, client: SimClient, number: int) -> bool:
@@ -226,10 +228,10 @@ class Checkers(CommonCheckers):
             if node.state is not ProcessState.UP:
                 continue
             for client in self._clients.values():
-                value = node.engine.ks.dbs[0].data.get(client.ledger)
+                value = node.engine.ks.dbs[0].data.get(client.ledger.key)
                 if value is None:
                     continue
                 before = bitmap(value)
-                reply = node.ask_now("GET", client.ledger)
+                reply = node.ask_now("GET", client.ledger.key)
                 if reply is None or (isinstance(reply, bytes) and reply != before):
                     self.fail("lost-write", f"{node.name} serves a stale ledger of {client.name}")

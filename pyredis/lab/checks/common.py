@@ -13,7 +13,8 @@ from pyredis.lab.scenario.vocabulary import CHECKS
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.checked_run import CheckedRun
-    from pyredis.lab.clients.client import ReplyPosition, SimClient
+    from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.clients.connection import ReplyPosition
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.world.network import Endpoint
 
@@ -63,7 +64,7 @@ class CommonCheckers:
         raise NotImplementedError
 
     def mark(self, endpoint: Endpoint) -> ReplyPosition:
-        """Return the position of a server that is replying; implements ``Observer``."""
+        """Return the position of a server that is replying to a client."""
         raise NotImplementedError
 
     def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
@@ -97,7 +98,7 @@ class CommonCheckers:
         self.sample()
         self.findings = {name: self.findings_of(each) for name, each in self._clients.items()}
         self.checks_made["lost-write"] += sum(
-            len(each.acknowledged) for each in self._clients.values()
+            len(each.ledger.acknowledged) for each in self._clients.values()
         )
         for found in self.findings.values():
             for lost in found.lost:

@@ -137,7 +137,7 @@ class Copies:
         may_delete_moved_keys = is_promoted and self._model.moves_keys
         deleted_after_promotion = []
         for client in copy.memory.changed(self._clients.values()):
-            if may_delete_moved_keys and client.ledger not in node.engine.ks.dbs[0].data:
+            if may_delete_moved_keys and client.ledger.key not in node.engine.ks.dbs[0].data:
                 deleted_after_promotion.append(client)
             else:
                 self._record_change(copy, client, status)
@@ -352,7 +352,7 @@ class Copies:
         if any(each.words == ("EXEC",) for each in commands):
             commands = self._model.last_transaction(copy.node.name)
         for command in commands:
-            if command.empties_database or command.may_delete(client.ledger):
+            if command.empties_database or command.may_delete(client.ledger.key):
                 return command
         return None
 

@@ -40,16 +40,20 @@ class WritesInMemory:
     def changed(self, clients: Iterable[SimClient]) -> list[SimClient]:
         """Return the clients whose ledgers have changed since their last ``read``."""
         data = self._node.engine.ks.dbs[0].data
-        return [each for each in clients if data.get(each.ledger) != self._ledgers.get(each.ledger)]
+        return [
+            each
+            for each in clients
+            if data.get(each.ledger.key) != self._ledgers.get(each.ledger.key)
+        ]
 
     def read(self, client: SimClient) -> Change:
         """Read a client's ledger from the server, and return the change since the last reading."""
-        value = self._node.engine.ks.dbs[0].data.get(client.ledger)
+        value = self._node.engine.ks.dbs[0].data.get(client.ledger.key)
         ledger = bitmap(value) if isinstance(value, (bytes, bytearray, int)) else b""
         # SETBIT changes a bytearray in place, so the next comparison needs a copy.
-        self._ledgers[client.ledger] = ledger if isinstance(value, bytearray) else value
+        self._ledgers[client.ledger.key] = ledger if isinstance(value, bytearray) else value
 
-        attempted = (1 << client.attempted) - 1
+        attempted = (1 << client.ledger.attempted) - 1
         before = self.held.get(client.name, 0)
         after = from_ledger(ledger) & attempted
         self.held[client.name] = after

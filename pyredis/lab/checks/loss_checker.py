@@ -68,7 +68,7 @@ class LossChecker:
         """Judge the client's earlier acknowledged writes that are missing from this primary."""
         period = primary.own_period
         judged = self._judged.get((period, client.name), 0)
-        missing = client.acknowledged_set & ~primary.memory.held[client.name] & ~judged
+        missing = client.ledger.acknowledged_set & ~primary.memory.held[client.name] & ~judged
         if not missing:
             return
         self._judged[period, client.name] = judged | missing
@@ -103,14 +103,14 @@ class LossChecker:
         for copy in copies:
             self.copies.observe(copy.node)
         serving = self.serving(client)
-        on_all_primaries = client.acknowledged_set if serving else 0
+        on_all_primaries = client.ledger.acknowledged_set if serving else 0
         for copy in serving:
             on_all_primaries &= copy.memory.held[client.name]
 
         verdicts: dict[int, Verdict | None] = {}
         unavailable: Counter[str] = Counter()
         split = 0
-        for number in numbers(client.acknowledged_set & ~on_all_primaries):
+        for number in numbers(client.ledger.acknowledged_set & ~on_all_primaries):
             write = WriteId(client.name, number)
             holders = [copy for copy in copies if write.is_in(copy.stored())]
             keeping = [copy for copy in serving if copy in holders]
@@ -134,7 +134,7 @@ class LossChecker:
         A violation always counts. Next comes the verdict of the primary that the client used last.
         That of any other counts only if no primary keeps the write.
         """
-        used_last = next(reversed(client.acknowledged.values())).node
+        used_last = next(reversed(client.ledger.acknowledged.values())).node
         found = None
         for copy in lacking:
             verdict = self._verdict(copy.own_period, client, number)

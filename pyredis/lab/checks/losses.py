@@ -11,7 +11,8 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import TYPE_CHECKING, NamedTuple
 
-from pyredis.lab.clients.client import LEDGER, SimClient, writer_of
+from pyredis.lab.clients.client import SimClient
+from pyredis.lab.clients.ledger import LEDGER, writer_of
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
@@ -73,17 +74,17 @@ class LostWrites(NamedTuple):
     def of(cls, client: SimClient, numbers: Iterable[int], cause: str, why: str) -> LostWrites:
         """Summarize these lost writes of a client; there must be at least one."""
         ordered = tuple(sorted(numbers))
-        marks = [client.acknowledged[number] for number in ordered]
+        marks = [client.ledger.acknowledged[number] for number in ordered]
         return cls(
             client=client.name,
-            key=client.ledger.decode(),
+            key=client.ledger.key.decode(),
             cause=cause,
             why=why,
             numbers=ordered,
             nodes=tuple(dict.fromkeys(mark.node for mark in marks)),
             first_us=marks[0].time_us,
             last_us=marks[-1].time_us,
-            confirmed=None if client.load.wait is None else client.confirmed(ordered),
+            confirmed=None if client.load.wait is None else client.ledger.confirmed(ordered),
         )
 
     def __str__(self) -> str:

@@ -122,7 +122,7 @@ class RestartCheck:
         durable_us = _durable_until_us(node, self._exits[node.name])
         if durable_us is None:
             return
-        acknowledged = self._clients[client].acknowledged if client in self._clients else {}
+        acknowledged = self._clients[client].ledger.acknowledged if client in self._clients else {}
         memory = self._copies.of[node.name].memory
         arrived_us = memory.arrived_us.get(client, {})
         last_batch_us = max(arrived_us.values(), default=None)

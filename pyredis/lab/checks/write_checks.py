@@ -89,7 +89,7 @@ class PermanentKeysCheck:
         previous = WriteId(client.name, earlier.bit_length() - 1)
 
         data = engine.ks.dbs[0].data
-        present = frozenset(key for key in permanent_keys(client.hash_tag()) if key in data)
+        present = frozenset(key for key in permanent_keys(client.hash_tag) if key in data)
         self._keys_at[last] = present
         missing = self._keys_at.get(previous, frozenset()) - present
         if not missing or engine.config.maxmemory:

@@ -24,11 +24,11 @@ def client_count(what: str, clients: Sequence[SimClient], now_us: int) -> int | 
     Durations are in microseconds. Return None if ``what`` is not one of these counters.
     """
     if what == "acked":
-        return sum(len(client.acknowledged) for client in clients)
+        return sum(len(client.ledger.acknowledged) for client in clients)
     if what == "connections":
-        return sum(client.connected for client in clients)
+        return sum(client.connection.established for client in clients)
     if what == "confirmed":
-        return sum(client.confirmed(client.acknowledged) for client in clients)
+        return sum(client.ledger.confirmed(client.ledger.acknowledged) for client in clients)
     if what == "lost-confirmed" and not any(client.load.wait for client in clients):
         return NO_WAIT
     if what == "outage":

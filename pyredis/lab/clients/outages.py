@@ -11,7 +11,8 @@ from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from pyredis.lab.clients.client import Load, SimClient
+    from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.clients.load import Load
 
 _CONNECTING: Final = 1  # a client's first operation only opens its connection
 

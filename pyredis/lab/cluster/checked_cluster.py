@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.lab.checks.fault_timeline import FaultTimeline
-from pyredis.lab.cluster.client import SimClusterClient
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.world.world import US_PER_MS
 
@@ -23,7 +22,7 @@ class CheckedCluster:
 
     def __init__(self, run: Simulation) -> None:
         self.nodes = cast("dict[str, SimClusterNode]", run.nodes)
-        self.clients = cast("dict[str, SimClusterClient]", run.clients)
+        self.clients = run.clients
         self.faults = FaultTimeline(run.servers, run.network)
         self._run = run
 

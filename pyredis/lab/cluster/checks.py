@@ -29,11 +29,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import events
-from pyredis.lab.clients.client import ReplyPosition
+from pyredis.lab.clients.client import SimClient
+from pyredis.lab.clients.connection import ReplyPosition
 from pyredis.lab.cluster.checked_cluster import (
     CheckedCluster,
 )
-from pyredis.lab.cluster.client import SimClusterClient
 from pyredis.lab.cluster.collision_check import CollisionCheck
 from pyredis.lab.cluster.election_checks import ElectionChecks
 from pyredis.lab.cluster.failover_time_check import FailoverTimeCheck
@@ -114,7 +114,7 @@ class ClusterChecks:
         self._collisions.check()
         self.liveness.check()
 
-    def _on_served(self, client: SimClusterClient, reply: ReplyPosition) -> None:
+    def _on_served(self, client: SimClient, reply: ReplyPosition) -> None:
         node = self._run.nodes[reply.node]
         self._minority.check_write(node, client.name, reply.time_us)
         self._replaced.check_write(node, client.name, reply.time_us)

@@ -7,19 +7,16 @@ there. If the connection is lost or the node cannot serve, it asks the next node
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.cluster.model.slots import tag_of
-from pyredis.lab.clients.client import ReplyPosition, SimClient
+from pyredis.lab.clients.connection import Connection, Pipeline
 from pyredis.protocol.client.replies import Failure, Reply, text
 
 if TYPE_CHECKING:
-    from pyredis.lab.clients.workload import Operation
     from pyredis.lab.world.network import Endpoint
 
 _REDIRECTIONS_MAX: Final = 16  # as in redis-py
-_ASKING: Final = [b"ASKING"]
 
 
 class _Address(NamedTuple):
@@ -27,18 +24,19 @@ class _Address(NamedTuple):
     port: int
 
 
-class SimClusterClient(SimClient):
-    """A client whose keys are in one slot."""
+class _Route(NamedTuple):
+    """How the client came to the node that it uses."""
 
-    _REDIRECTIONS = ("MOVED ", "ASK ")
-    _owner: _Address | None = None  # of the slot, as far as it knows
-    _follows_ask = False  # connected here because of an ASK
-    _redirections = 0  # since the last operation that was served
-    _sent: Operation  # the last operation, without ASKING
-    _on_sent_reply: Callable[[Reply], None]  # the callback for its last reply
-    _resend: Operation | None = None  # to resend once connected
-    on_served: Callable[[SimClusterClient, ReplyPosition], None] | None = None
-    """Called for each acknowledged write."""
+    owner: _Address  # of the slot, as far as the client knows
+    redirections: int = 0  # of the current operation
+    follows_ask: bool = False  # the node is not the owner, and serves only this operation
+
+
+class ClusterConnection(Connection):
+    """A connection to the node that serves one slot."""
+
+    _route: _Route | None = None  # None while the owner is unknown
+    _last_sent: Pipeline  # without ASKING
 
     def hash_tag(self) -> str:
         """Return the hash tag, with braces, that puts a key into this client's slot."""
@@ -47,95 +45,84 @@ class SimClusterClient(SimClient):
 
     # Finding the owner
 
-    def _connect(self) -> None:
-        self._follows_ask = False
-        if self._owner is None:
-            super()._connect()
-        else:
-            self._open(*self._owner)
-
     def opened(self, endpoint: Endpoint) -> None:
         """Handle a new connection: ask for the slot's owner, or resend a redirected operation."""
-        if self._owner is None:
-            self._ask([[b"CLUSTER", b"SLOTS"]], self._on_slots_reply)
+        if self._route is None:
+            self.send(Pipeline([[b"CLUSTER", b"SLOTS"]], self._on_slots_reply))
             return
-        self._use(endpoint)
-        if self._resend is not None:
-            requests, self._resend = self._resend, None
-            self._ask(requests, self._on_sent_reply)
+        self.use(endpoint)
+        if self._route.redirections:
+            pipeline = self._last_sent
+            if self._route.follows_ask:
+                pipeline = pipeline._replace(requests=[[b"ASKING"], *pipeline.requests])
+            super().send(pipeline)
 
     def _on_slots_reply(self, reply: Reply) -> None:
-        self._leave()
-        if not isinstance(reply, list):
-            return
-        for first, last, (host, port, *_), *_ in reply:
-            if first <= self.load.slot <= last:
-                self._owner = _Address(text(host), port)
-                self._connect()
+        if isinstance(reply, list):
+            for first, last, (host, port, *_), *_ in reply:
+                if first <= self.load.slot <= last:
+                    owner = _Address(text(host), port)
+                    self._move_to(owner, _Route(owner))
+                    return
+        self.close()
 
-    def _leave(self) -> None:
-        """Close the connection; the next operation asks the next node for the owner."""
-        super()._leave()
-        self._forget()
+    def _move_to(self, node: _Address, route: _Route) -> None:
+        self.close()
+        self._route = route
+        self.open(node.host, node.port)
 
-    def lost(self, endpoint: Endpoint, reason: str) -> None:
-        """Handle a lost connection, and forget the slot's owner, which may have failed."""
-        if endpoint is self._endpoint:
-            self._forget()
-        super().lost(endpoint, reason)
-
-    def _forget(self) -> None:
-        self._owner = self._resend = None
-        self._redirections = 0
+    def reset(self) -> None:
+        """Also forget the slot's owner, which may have failed."""
+        super().reset()
+        self._route = None
 
     # Following redirections
 
-    def _operate(self) -> None:
-        self._redirections = 0
-        if self._follows_ask:
-            owner = self._owner
-            self._leave()
-            self._owner = owner
-            self._connect()
-        else:
-            super()._operate()
+    def prepare(self) -> bool:
+        """Return whether an operation can be sent now. After an ASK, first return to the owner."""
+        if not super().prepare():
+            return False
+        assert self._route is not None
+        direct = _Route(self._route.owner)
+        if self._route.follows_ask:
+            self._move_to(direct.owner, direct)
+            return False
+        self._route = direct
+        return True
 
-    def _ask(self, requests: Operation, on_last: Callable[[Reply], None]) -> None:
-        self._sent = [each for each in requests if each is not _ASKING]
-        self._on_sent_reply = on_last
-        super()._ask(requests, on_last)
+    def send(self, pipeline: Pipeline) -> None:
+        """Send a pipeline, and keep it in case it is redirected."""
+        self._last_sent = pipeline
+        super().send(pipeline)
 
-    def _acknowledge(self, mark: ReplyPosition) -> None:
-        super()._acknowledge(mark)
-        if self.on_served is not None and self.user is None:  # WAIT may have delayed a recorded one
-            self.on_served(self, mark)
+    def is_redirection(self, reply: Reply) -> bool:
+        """Return whether a reply is MOVED or ASK."""
+        return isinstance(reply, Failure) and reply.startswith(("MOVED ", "ASK "))
 
-    def _note_error(self, reply: Reply) -> None:
+    def handle_error(self, reply: Reply) -> None:
+        """Also follow a redirection, and leave a node that takes the cluster to be down."""
         if not isinstance(reply, Failure):
             return
-        kind, *words = reply.split(" ")
-        if kind not in ("MOVED", "ASK"):
-            super()._note_error(reply)
-            if kind == "CLUSTERDOWN":
-                self._leave()
+        if self.is_redirection(reply):
+            self._follow(reply)
             return
-        self.errors[kind] += 1
-        _slot, target = words
-        self._follow(target, is_ask=kind == "ASK")
+        super().handle_error(reply)
+        if reply.startswith("CLUSTERDOWN"):
+            self.close()
 
-    def _follow(self, target: str, *, is_ask: bool) -> None:
-        """Connect to the "host:port" of a redirection, to send the last operation again."""
-        endpoint = self._endpoint
-        owner = self._owner
-        redirections = self._redirections + 1
-        if endpoint is None or redirections > _REDIRECTIONS_MAX:
-            self._leave()
+    def _follow(self, redirection: Failure) -> None:
+        """Connect to the node that a redirection names, to send the last pipeline again."""
+        assert self.endpoint is not None
+        assert self._route is not None
+        kind, _slot, target = redirection.split(" ")
+        self.errors[kind] += 1
+        redirections = self._route.redirections + 1
+        if redirections > _REDIRECTIONS_MAX:
+            self.close()
             return
         host, _, port = target.rpartition(":")
-        address = _Address(host or endpoint.peer.host.address, int(port))
-        self._leave()
-        self._redirections = redirections
-        self._follows_ask = is_ask
-        self._owner = owner if self._follows_ask else address
-        self._resend = [_ASKING, *self._sent] if self._follows_ask else self._sent
-        self._open(*address)
+        node = _Address(host or self.endpoint.peer.host.address, int(port))
+        if kind == "ASK":
+            self._move_to(node, _Route(self._route.owner, redirections, follows_ask=True))
+        else:
+            self._move_to(node, _Route(node, redirections))

@@ -56,7 +56,7 @@ class ClusterFailoverModel(FailoverModel):
     def serves(self, node: SimDataNode, client: SimClient) -> bool:
         """Return whether a node serves the client's key: as owner without ASK, or as importer."""
         cluster = self._nodes[node.name].cluster
-        slot = slot_of(client.ledger)
+        slot = slot_of(client.ledger.key)
         if _owns(self._nodes[node.name], slot):
             return slot not in cluster.migrating or _has_key(node, client)
         return slot in cluster.importing and _has_key(node, client)
@@ -169,7 +169,7 @@ class ClusterFailoverModel(FailoverModel):
         """Return whether a client's slot is not migrating, and its owner has all of its keys."""
         involved = [each for each in self._primaries() if _is_involved(each, client)]
         return client.name not in self._ever_separated and not _is_moving(
-            involved, slot_of(client.ledger)
+            involved, slot_of(client.ledger.key)
         )
 
     def migration_verdict(
@@ -178,7 +178,7 @@ class ClusterFailoverModel(FailoverModel):
         """Return why a client's keys may be on a node that does not own their slot, or None."""
         if deleter is not None and not _has_key(deleter, client):
             node = self._nodes[deleter.name]
-            slot = slot_of(client.ledger)
+            slot = slot_of(client.ledger.key)
             if _has_lost_import(node, slot, self.run.world.now_us):
                 why = f"a late claim took slot {slot} back from {node.name}, which had imported it"
                 return Verdict(Cause.INTERRUPTED_MOVE, why)
@@ -191,7 +191,7 @@ class ClusterFailoverModel(FailoverModel):
         new = self._nodes[node.name]
         how = "was restarted" if old is node else "was promoted"
         for client in self.run.clients.values():
-            slot = slot_of(client.ledger)
+            slot = slot_of(client.ledger.key)
             involved = [each for each in self._primaries(old) if _is_involved(each, client)]
             is_moving = _is_moving(involved, slot)
             was_moving_at_exit = (new.name, client.name) in self._moving_at_exit
@@ -204,14 +204,14 @@ class ClusterFailoverModel(FailoverModel):
     def on_end(self, node: SimDataNode) -> None:
         """Remember an exiting node's migrating and importing slots, which a restart may forget."""
         for client in self.run.clients.values():
-            if _is_open(self._nodes[node.name], slot_of(client.ledger)):
+            if _is_open(self._nodes[node.name], slot_of(client.ledger.key)):
                 self._moving_at_exit.add((node.name, client.name))
 
     def on_command(self, command: OperatorCommand) -> None:
         """Record the slots that an operator's command has reassigned without moving their keys."""
         node = self._nodes[command.node]
         for client in self.run.clients.values():
-            slot = slot_of(client.ledger)
+            slot = slot_of(client.ledger.key)
             if _may_assign(command, slot) and self._owns_slot_without_key(node, client):
                 why = f"{command}, while another node had keys of slot {slot}"
                 self._begin_separation(client, Verdict(Cause.ORDERED, why))
@@ -221,7 +221,7 @@ class ClusterFailoverModel(FailoverModel):
 
         The target of a migration does not count, unless it claims the slot, too.
         """
-        slot = slot_of(client.ledger)
+        slot = slot_of(client.ledger.key)
         return _owns(node, slot) and any(
             self.shard(other) != self.shard(node)
             and _has_key(other, client)
@@ -238,7 +238,7 @@ class ClusterFailoverModel(FailoverModel):
     def _end_separation_if_settled(self, client: SimClient) -> None:
         """Stop tolerating a client's lost writes once its slot and its keys are in one shard."""
         involved = [each for each in self._primaries() if _is_involved(each, client)]
-        if not involved or _is_moving(involved, slot_of(client.ledger)):
+        if not involved or _is_moving(involved, slot_of(client.ledger.key)):
             self.run.world.after(_PERIOD_US, self._end_separation_if_settled, client)
         else:
             del self._separations[client.name]
@@ -302,9 +302,9 @@ def _is_moving(involved: list[SimClusterNode], slot: int) -> bool:
 
 
 def _has_key(node: SimDataNode, client: SimClient) -> bool:
-    return client.ledger in node.engine.ks.dbs[0].data
+    return client.ledger.key in node.engine.ks.dbs[0].data
 
 
 def _is_involved(node: SimClusterNode, client: SimClient) -> bool:
-    slot = slot_of(client.ledger)
+    slot = slot_of(client.ledger.key)
     return _owns(node, slot) or _is_open(node, slot) or _has_key(node, client)

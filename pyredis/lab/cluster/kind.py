@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.cluster import bootstrap, operator
 from pyredis.lab.cluster.checks import ClusterChecks
-from pyredis.lab.cluster.client import SimClusterClient
+from pyredis.lab.cluster.client import ClusterConnection
 from pyredis.lab.cluster.failover_model import ClusterFailoverModel
 from pyredis.lab.cluster.narrator import ClusterNarrator
 from pyredis.lab.cluster.process import SimClusterNode
@@ -27,7 +27,7 @@ class SimClusterKind(DeploymentKind):
     name = "cluster"
     safeguards = SAFEGUARDS
     narrator = ClusterNarrator()
-    client = SimClusterClient
+    connection = ClusterConnection
 
     def make_node(
         self, run: Simulation, name: str, number: int, directives: Iterable[str]

@@ -35,7 +35,7 @@ def check_moved_writes(
         return
     fault_free_us = run.faults.fault_free_since_us(new, run.nodes.values())
     for client in run.clients.values():
-        slot = slot_of(client.ledger)
+        slot = slot_of(client.ledger.key)
         owners = copies.owners.get(WriteId(client.name, _FIRST_WRITE), [])
         has_moved = len(owners) > 1
         if not has_moved or slot not in old.cluster.migrating:

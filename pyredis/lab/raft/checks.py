@@ -19,7 +19,8 @@ from pyredis.lab.checks.fingerprint import fingerprint
 from pyredis.lab.checks.loss_checker import VIOLATION, Findings, grouped
 from pyredis.lab.checks.losses import Cause, Verdict, ledgers
 from pyredis.lab.checks.write_sets import WriteId, from_ledger, numbers
-from pyredis.lab.clients.client import ReplyPosition, SimClient
+from pyredis.lab.clients.client import SimClient
+from pyredis.lab.clients.connection import ReplyPosition
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.raft.process import SimRaftNode
 from pyredis.lab.raft.properties import Properties
@@ -138,7 +139,7 @@ class RaftCheckers(CommonCheckers):
                 )
             if is_new:
                 self._check_inherited_writes(client)
-            elif verdict := self._deletions.justification(client.ledger):
+            elif verdict := self._deletions.justification(client.ledger.key):
                 for number in numbers(earlier & ~held):
                     self._justifications[WriteId(name, number)] = verdict
 
@@ -165,13 +166,13 @@ class RaftCheckers(CommonCheckers):
         name = client.name
         term, leader = self._leader
         lack = Verdict.violation(f"{leader}, the leader of term {term}, lacks it")
-        missing = client.acknowledged_set & ~self._held.get(name, 0)
+        missing = client.ledger.acknowledged_set & ~self._held.get(name, 0)
         verdicts = {
             each: self._justifications.get(WriteId(name, each), lack) for each in numbers(missing)
         }
         unavailable: Counter[str] = Counter()
         if not self.has_primary(client):
-            for number in numbers(client.acknowledged_set & ~missing):
+            for number in numbers(client.ledger.acknowledged_set & ~missing):
                 holders = [f"{each} (in its log)" for each in self._holders(name, number)]
                 if holders:
                     unavailable[", ".join(holders)] += 1

@@ -3,7 +3,7 @@
 ``DeploymentKind`` itself describes plain replication. Each protocol derives from it, as in
 ``lab/raft/kind.py``, and ``lab/simulator.py`` lists them. A protocol gives:
 
-    nodes and clients     ``make_node``, ``make_sentinel``, ``client``
+    nodes and clients     ``make_node``, ``make_sentinel``, ``connection``
     checks                ``attach_checks``, and a ``failover_model`` or ``make_checkers``
     safeguards            the rules that ``--without`` can disable
     cards and sentences   a ``narrator``
@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.checks.failover_model import FailoverModel
 from pyredis.lab.checks.recovery import ReplicationChecks
-from pyredis.lab.clients.client import SimClient
+from pyredis.lab.clients.connection import Connection
 from pyredis.lab.nodes.server import SimDataNode
 from pyredis.lab.run.narrator import Narrator
 from pyredis.lab.scenario.actions.cluster import ClusterAction
@@ -54,8 +54,8 @@ class DeploymentKind:
     """The protocol rules that ``--without`` can disable."""
     narrator: Narrator = Narrator()
     """What the story and the page say about the nodes and their decisions."""
-    client: type[SimClient] = SimClient
-    """The class of clients that discover their server through Sentinels or cluster nodes."""
+    connection: type[Connection] = Connection
+    """How clients connect if they discover their server through Sentinels or cluster nodes."""
 
     def check_config(self, config: Config) -> None:
         """Validate the directives that only this kind knows. Raises LineError."""

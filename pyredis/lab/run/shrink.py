@@ -27,7 +27,7 @@ from typing import Any, Final, TypeVar
 
 from pyredis.config.file import FatalConfigError
 from pyredis.lab.checks.outcome import Outcome, Violation
-from pyredis.lab.clients.client import Load
+from pyredis.lab.clients.load import Load
 from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.conditions import EventCount, ValueCondition, mentions
 from pyredis.lab.scenario.faults import draw_faults

@@ -26,6 +26,7 @@ from pyredis.data.keyspace.digest import data_digest
 from pyredis.lab.checks.loss_checker import VIOLATION
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import SimClient
+from pyredis.lab.clients.connection import Connection
 from pyredis.lab.clients.counters import client_count
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import PORT, SimDataNode
@@ -127,9 +128,10 @@ class Simulation:
         self.servers: dict[str, SimNode] = {**self.nodes}
         self.checkers = kind.make_checkers(self, self.report)
         for load in scenario.loads:
-            make = kind.client if load.uses_discovery else SimClient
-            self.clients[load.name] = make(
-                self.world, self.network, self.trace, load, PORT, self.checkers, self.history
+            make = kind.connection if load.uses_discovery else Connection
+            connection = make(self.world, self.network, load, PORT, self.checkers.mark)
+            self.clients[load.name] = SimClient(
+                self.world, self.trace, connection, self.checkers, self.history
             )
         for number, name in enumerate(scenario.sentinels, len(self.nodes) + 1):
             node = kind.make_sentinel(self, name, number, directives(scenario, name))
@@ -269,7 +271,7 @@ class Simulation:
         outcome.counters = {
             "full-syncs": self.nodes_count("full-syncs"),
             "partial-syncs": self.nodes_count("partial-syncs"),
-            "acked": sum(len(client.acknowledged) for client in self.clients.values()),
+            "acked": sum(len(client.ledger.acknowledged) for client in self.clients.values()),
             "lost-writes": sum(len(lost.numbers) for lost in outcome.lost),
             "split-writes": sum(found.split for found in findings.values()),
             "events": self.trace.count,
@@ -426,7 +428,7 @@ class Simulation:
         return self._count_missing_writes(what, clients)
 
     def _count_missing_writes(self, what: str, clients: Sequence[SimClient]) -> int | str:
-        if not any(client.acknowledged for client in clients):
+        if not any(client.ledger.acknowledged for client in clients):
             return NOTHING_ACKED
         findings = [self.checkers.findings_of(client) for client in clients]
         losses = [lost for found in findings for lost in found.lost]

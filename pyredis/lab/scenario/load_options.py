@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from pyredis.lab.clients.cache import CacheSettings
-from pyredis.lab.clients.client import Load
+from pyredis.lab.clients.load import Load, Wait
 from pyredis.lab.clients.recording import FUNCTIONS, Calls
 from pyredis.lab.clients.workload import CLUSTER_MIX, CORE_MIX, DEFAULT_MIX, FAMILIES, MODULE_MIX
 from pyredis.lab.scenario.scope import Scope
@@ -83,7 +83,7 @@ def _wait(scope: Scope, words: Words, load: Load) -> Load:
     count = words.next("a number of replicas")
     if not re.fullmatch(r"\d{1,9}", count):
         scope.fail("a number of replicas", count)
-    return load._replace(wait=(int(count), words.time() // US_PER_MS))
+    return load._replace(wait=Wait(int(count), words.time() // US_PER_MS))
 
 
 def _busy(scope: Scope, words: Words, load: Load) -> Load:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pyredis.lab.clients.client import Load
+from pyredis.lab.clients.load import Load
 from pyredis.lab.scenario.actions import Action
 from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.conditions import Condition, Count, Down

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from pyredis.lab.clients.client import NEVER_US, Load
+from pyredis.lab.clients.load import NEVER_US, Load
 from pyredis.lab.scenario.actions import parse_actions
 from pyredis.lab.scenario.actions.operator import Command, PauseActor, ResumeActor
 from pyredis.lab.scenario.conditions import LabelledReply, parse_condition

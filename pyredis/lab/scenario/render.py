@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
-from pyredis.lab.clients.client import NEVER_US, TIMEOUT_US, Load
+from pyredis.lab.clients.load import NEVER_US, TIMEOUT_US, Load
 from pyredis.lab.scenario.actions.targets import show_set
 from pyredis.lab.scenario.model import Expectation, Scenario, Step
 from pyredis.lab.scenario.tokenizer import quote, show_time

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Final, NoReturn
 
-from pyredis.lab.clients.client import Load
+from pyredis.lab.clients.load import Load
 from pyredis.protocol.nodes import SLOTS
 
 _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_]*")

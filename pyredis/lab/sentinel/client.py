@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.lab.clients.client import SimClient
+from pyredis.lab.clients.connection import Connection, Pipeline
 from pyredis.lab.scenario.groups import SENTINEL_PORT
 from pyredis.protocol.client.replies import Reply, text
 
@@ -17,28 +17,29 @@ if TYPE_CHECKING:
     from pyredis.lab.world.network import Endpoint
 
 
-class SimSentinelClient(SimClient):
-    """A client that asks Sentinels for the address of a monitored primary."""
+class SentinelConnection(Connection):
+    """A connection that asks Sentinels for the address of a monitored primary."""
 
     _is_asking_sentinel: bool  # set for each connection; False if it leads to the primary
 
-    def _connect(self) -> None:
+    def connect(self) -> None:
         """Connect to the Sentinel whose turn it is."""
         self._is_asking_sentinel = True
-        self._open(self._target, SENTINEL_PORT)
+        self.open(self.next_target, SENTINEL_PORT)
 
     def opened(self, endpoint: Endpoint) -> None:
         """Ask a newly connected Sentinel for the primary, or start work if this is the primary."""
         if self._is_asking_sentinel:
             group = self.load.group.encode()
-            self._ask([[b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", group]], self._on_address_reply)
+            request = [b"SENTINEL", b"GET-MASTER-ADDR-BY-NAME", group]
+            self.send(Pipeline([request], self._on_address_reply))
         else:
-            self._use(endpoint)
+            self.use(endpoint)
 
     def _on_address_reply(self, reply: Reply) -> None:
-        self._leave()
+        self.close()
         if not isinstance(reply, list) or len(reply) != 2:
             return  # The next operation finds no connection, and so asks the next Sentinel.
         host, port = reply
         self._is_asking_sentinel = False
-        self._open(text(host), int(port))
+        self.open(text(host), int(port))

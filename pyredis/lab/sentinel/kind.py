@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.base.interfaces.system import ManualClock
 from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.sentinel.checks import GroupChecks
-from pyredis.lab.sentinel.client import SimSentinelClient
+from pyredis.lab.sentinel.client import SentinelConnection
 from pyredis.lab.sentinel.failover_model import SentinelFailoverModel
 from pyredis.lab.sentinel.narrator import SentinelNarrator
 from pyredis.lab.sentinel.process import SimSentinelNode
@@ -28,7 +28,7 @@ class SimSentinelKind(DeploymentKind):
     name = "sentinels"
     safeguards = SAFEGUARDS
     narrator = SentinelNarrator()
-    client = SimSentinelClient
+    connection = SentinelConnection
 
     def make_sentinel(
         self, run: Simulation, name: str, number: int, directives: Iterable[str]

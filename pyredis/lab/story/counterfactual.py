@@ -29,7 +29,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast
 
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.clients.client import NEVER_US
+from pyredis.lab.clients.load import NEVER_US
 from pyredis.lab.clients.outages import outages
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.simulator import KINDS, Runner
@@ -172,7 +172,7 @@ class _Trial(Simulation):
         slack_us = 2 * client.load.interval_us
         span = range(loss["from"] - slack_us, loss["until"] + slack_us)
         count = sum(
-            client.acknowledged[number].time_us in span
+            client.ledger.acknowledged[number].time_us in span
             for lost in self.checkers.findings_of(client).lost
             for number in lost.numbers
         )

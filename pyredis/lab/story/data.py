@@ -1,7 +1,7 @@
 """What the data nodes of a simulation hold: the clients' writes, a backlog and some keys.
 
 The page draws each server's stream from this. Which writes a server has is read from its ledgers
-(``clients/client.py``), and not inferred from its offset: a server that restarts from its AOF has
+(``clients/ledger.py``), and not inferred from its offset: a server that restarts from its AOF has
 all writes and the offset 0. All servers are sampled at the same instant, or a replica would seem
 to lag by the age of its sample.
 """
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.lab.checks.losses import bitmap, ledgers
-from pyredis.lab.clients.client import LEDGER
+from pyredis.lab.clients.ledger import LEDGER
 from pyredis.lab.run.narrator import ID_DIGITS, State, stream_state
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.protocol.client.replies import text
@@ -116,7 +116,7 @@ def set_bits(bits: bytes) -> list[list[int]]:
 def acknowledgements(clients: Iterable[SimClient]) -> Iterator[Acks]:
     """Yield the clients' acknowledged writes, in series with one server and replication ID."""
     for client in clients:
-        marks = client.acknowledged
+        marks = client.ledger.acknowledged
         origins = {number: (mark.node, mark.replid) for number, mark in marks.items()}
         for (node, replid), series in groupby(origins, key=origins.__getitem__):
             numbers = list(series)

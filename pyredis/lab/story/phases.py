@@ -25,7 +25,8 @@ from pyredis.lab.story.queries import is_raft_member, length_us
 from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
-    from pyredis.lab.clients.client import Load, SimClient
+    from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.clients.load import Load
     from pyredis.lab.story.format import Event, Outage, Phase, Reason, State, Story
 
 SHORTEST_US: Final = 200 * US_PER_MS

@@ -392,12 +392,12 @@ def _losses(outcome: Outcome, client: SimClient, ever_on: _Holders | None) -> It
     def copies_if_lost(number: int) -> _Copies | None:
         if number not in lost:
             return None
-        node = client.acknowledged[number].node
+        node = client.ledger.acknowledged[number].node
         if ever_on is None:
             return _Copies(node, None)
         return _Copies(node, [each for each in ever_on(client.name, number) if each != node])
 
-    for copies, series in groupby(client.acknowledged, copies_if_lost):
+    for copies, series in groupby(client.ledger.acknowledged, copies_if_lost):
         if copies is not None:
             numbers = list(series)
             yield {
@@ -405,8 +405,8 @@ def _losses(outcome: Outcome, client: SimClient, ever_on: _Holders | None) -> It
                 "count": len(numbers),
                 "ranges": [list(each) for each in ranges(numbers)],
                 "node": copies.acknowledged_by,
-                "from": client.acknowledged[numbers[0]].time_us,
-                "until": client.acknowledged[numbers[-1]].time_us,
+                "from": client.ledger.acknowledged[numbers[0]].time_us,
+                "until": client.ledger.acknowledged[numbers[-1]].time_us,
                 "reached": copies.others,
             }
 

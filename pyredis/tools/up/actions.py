@@ -14,7 +14,7 @@ from concurrent.futures import Future
 from queue import SimpleQueue
 from typing import Final, NoReturn
 
-from pyredis.lab.clients.client import Load
+from pyredis.lab.clients.load import Load
 from pyredis.lab.scenario.actions import Action, parse_actions
 from pyredis.lab.scenario.actions.base import DOWN, PAUSED, UP, NodeAction, ServerAction
 from pyredis.lab.scenario.actions.network import Cut, Heal, NetworkAction, RouteAction, RouteChange

@@ -16,7 +16,7 @@ import time
 from typing import Final
 
 from pyredis.cluster.model.slots import tag_of
-from pyredis.lab.clients.client import Load
+from pyredis.lab.clients.load import Load
 from pyredis.local import GROUP_NAME, NodeSpec
 from pyredis.protocol.client.blocking import Client, ClientError, TransportError
 from pyredis.protocol.client.replies import Failure

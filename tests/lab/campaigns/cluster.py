@@ -24,7 +24,7 @@ from typing import Final
 
 from pyredis.cluster.model.slots import tag_of
 from pyredis.config import ha_extensions
-from pyredis.lab.clients.client import Load
+from pyredis.lab.clients.load import Load, Wait
 from pyredis.lab.clients.workload import CLUSTER_MIX
 from pyredis.lab.scenario.actions.cluster import Repair
 from pyredis.lab.scenario.actions.disk import FreeDisk
@@ -168,7 +168,7 @@ class _ScenarioGenerator(Maintenance):
                 finds_primary=True,
                 slot=slot,
                 mix=CLUSTER_MIX if self.chance(3) else (),
-                wait=(1, self.rng.randrange(20, 200)) if self.chance(3) else None,
+                wait=Wait(1, self.rng.randrange(20, 200)) if self.chance(3) else None,
                 interval_us=self.rng.randrange(30, 150) * US_PER_MS,
                 start_us=2 * US_PER_S,
                 end_us=self.end_us,

@@ -20,7 +20,7 @@ from collections.abc import Iterable, Iterator
 from random import Random
 from typing import Final
 
-from pyredis.lab.clients.client import Load
+from pyredis.lab.clients.load import Load, Wait
 from pyredis.lab.clients.workload import DEFAULT_MIX, MODULE_MIX
 from pyredis.lab.scenario.actions.disk import Erase
 from pyredis.lab.scenario.actions.network import Heal
@@ -205,7 +205,7 @@ def _loads(
             start_us=rng.randrange(500, 1000) * US_PER_MS,
             end_us=end_us,
             mix=mix + extra,
-            wait=(1 + rng.randrange(2), rng.randrange(10, 300)) if rng.randrange(2) else None,
+            wait=Wait(1 + rng.randrange(2), rng.randrange(10, 300)) if rng.randrange(2) else None,
         )
 
 

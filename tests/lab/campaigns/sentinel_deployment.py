@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from random import Random
 from typing import Final
 
-from pyredis.lab.clients.client import Load
+from pyredis.lab.clients.load import Load, Wait
 from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.model import NodeDirective, Step
 from pyredis.lab.scenario.network_settings import Latency, NetworkSetting, PacketLoss
@@ -147,7 +147,7 @@ class Deployment(FaultGenerator):
         """
         loads = []
         for number, name in enumerate(self.groups):
-            wait = self.one_of(None, (1, self.rng.randrange(20, 200)))
+            wait = self.one_of(None, Wait(1, self.rng.randrange(20, 200)))
             loads.append(
                 Load(f"x{number}", self.sentinels, finds_primary=True, group=name, wait=wait)
             )

@@ -16,7 +16,7 @@ from typing import Any
 
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
 from pyredis.lab.checks.losses import Verdict
-from pyredis.lab.clients.client import ReplyPosition
+from pyredis.lab.clients.connection import ReplyPosition
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.network import NetworkSettings, Route, SimNetwork
@@ -164,26 +164,31 @@ class StubDataNode(StubHost):
         return [b"slave", host.encode(), port, b"connected" if replication.link_up else b"sync", 0]
 
 
-class StubClient:
-    """A client that has sent the writes 0 to 15."""
+class StubLedger:
+    """The ledger of a client that has sent the writes 0 to 15."""
 
     def __init__(self, name: str) -> None:
-        self.name = name
-        self.ledger = f"ledger:{name}".encode()
+        self.key = f"ledger:{name}".encode()
         self.attempted = 16
-        self.load = Stub(mix=(), wait=None, group="")
         self.acknowledged: dict[int, ReplyPosition] = {}
-        self.complaint = ""
 
     @property
     def acknowledged_set(self) -> int:
         return sum(1 << number for number in self.acknowledged)
 
-    def acknowledge(self, number: int, node: str, time_us: int) -> None:
-        self.acknowledged[number] = ReplyPosition(node, time_us, "", 0)
 
-    def hash_tag(self) -> str:
-        return ""
+class StubClient:
+    """A client whose writes a test acknowledges."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.hash_tag = ""
+        self.ledger = StubLedger(name)
+        self.load = Stub(mix=(), wait=None, group="")
+        self.complaint = ""
+
+    def acknowledge(self, number: int, node: str, time_us: int) -> None:
+        self.ledger.acknowledged[number] = ReplyPosition(node, time_us, "", 0)
 
     def problem(self) -> str:
         return self.complaint

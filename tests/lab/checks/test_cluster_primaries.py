@@ -8,7 +8,7 @@ import pytest
 
 from pyredis.cluster.model import events
 from pyredis.cluster.model.events import FailoverMode
-from pyredis.lab.clients.client import ReplyPosition
+from pyredis.lab.clients.connection import ReplyPosition
 from tests.lab.checks.clusters import SLOT, ClusterRun
 from tests.lab.checks.stubs import DOWN, MS, NOW, PASSED, PAUSED, SKIPPED, S, Stub, StubDataNode
 

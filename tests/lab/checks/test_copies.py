@@ -63,13 +63,13 @@ class TestReadingALedger:
         assert run.of["d"].memory.held == {"w": 0b10_1000_0001}
 
     def test_a_write_that_was_never_sent_is_ignored(self, run: TrackedGroup) -> None:
-        run.w.attempted = 9
+        run.w.ledger.attempted = 9
         run.d.data[b"ledger:w"] = b"\x81\x40"
         run.copies.observe(run.d)
         assert run.of["d"].memory.held == {"w": 0b1000_0001}
 
     def test_the_last_write_that_was_sent_counts(self, run: TrackedGroup) -> None:
-        run.w.attempted = 10
+        run.w.ledger.attempted = 10
         run.d.data[b"ledger:w"] = b"\x81\x40"
         run.copies.observe(run.d)
         assert run.of["d"].memory.held == {"w": 0b10_1000_0001}

@@ -434,7 +434,7 @@ def test_lost_writes_as_text() -> None:
         "4 writes of w (0-2, 4), acknowledged by a and b from 1.000 s to 5.000 s: cause: why"
     )
     client.load.wait = (1, 100)
-    client.confirmed = len
+    client.ledger.confirmed = len
     assert str(LostWrites.of(client, [2, 3], "cause", "why")) == (
         "2 writes of w (2-3), acknowledged by b from 3.000 s to 4.000 s, 2 confirmed by WAIT: "
         "cause: why"

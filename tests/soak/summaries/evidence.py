@@ -90,7 +90,7 @@ class Evidence:
                 self.ever[node.name, client] |= _bits(ledger)
 
     def _ledger(self, node: Any, client: str) -> bytes:
-        value = node.engine.ks.dbs[0].data.get(self.run.clients[client].ledger, b"")
+        value = node.engine.ks.dbs[0].data.get(self.run.clients[client].ledger.key, b"")
         return b"%d" % value if isinstance(value, int) else bytes(value)
 
     def memory(self, name: str, client: str) -> set[int]:

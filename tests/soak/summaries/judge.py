@@ -341,7 +341,7 @@ class Judge:
         yield from self._require(there >= int(count), f"only {there} are on just these servers")
 
     def _cache(self, client: str, hits: str, misses: str) -> Iterator[str]:
-        errors = sum(self._evidence.run.clients[client].errors.values())
+        errors = sum(self._evidence.run.clients[client].connection.errors.values())
         unexplained = int(hits) + int(misses) - len(self._evidence.services[client])
         yield from self._require(0 <= unexplained <= errors, "it had another number of replies")
 

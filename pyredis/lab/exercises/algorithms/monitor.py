@@ -27,7 +27,7 @@ from pyredis.lab.run.narrator import Clock, Content, Names, Narrator, State
 from pyredis.lab.run.shrink import removable_units, signature
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.sentinel.client import SimSentinelClient
+from pyredis.lab.sentinel.client import SentinelConnection
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.story.recorder import record_run
 from pyredis.lab.world.world import US_PER_S
@@ -75,7 +75,7 @@ class _MonitorKind(DeploymentKind):
 
     name = SENTINELS.name
     narrator = _MonitorNarrator()
-    client = SimSentinelClient
+    connection = SentinelConnection
 
     def __init__(self, modules: Modules) -> None:
         self._modules = modules

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.clients.client import NEVER_US
+from pyredis.lab.clients.load import NEVER_US
 
 _LOG_LINES: Final = 8
 

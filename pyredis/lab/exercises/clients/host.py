@@ -20,7 +20,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.protocol.client.replies import Failure, Reply, ReplyReader, show, text
 
 if TYPE_CHECKING:
-    from pyredis.lab.clients.client import Load
+    from pyredis.lab.clients.load import Load
     from pyredis.lab.exercises.clients.session import Session
     from pyredis.lab.world.network import Endpoint
 
