@@ -10,6 +10,7 @@ import pytest
 
 from pyredis.lab.checks.losses import Cause
 from pyredis.lab.cluster.process import SimClusterNode
+from pyredis.lab.run.addresses import expand_text
 from pyredis.lab.run.simulation import Simulation
 from tests.lab.losses import (
     CLUSTER,
@@ -31,7 +32,7 @@ def unobserved(name: str, *argv: str) -> Plant:
     def plant(simulation: Simulation) -> None:
         node = simulation.servers[name]
         observer, node.on_request = node.on_request, None
-        node.ask_now(*map(simulation.resolve, argv))
+        node.ask_now(*(expand_text(simulation, word) for word in argv))
         node.on_request = observer
 
     return plant

@@ -294,7 +294,10 @@ def play(lines: list[str]) -> Iterator[str]:
 @pytest.mark.parametrize("path", TRANSCRIPTS)
 def test_transcript(path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("pyredis.lab.exercises.isolation._WARNINGS", {})  # they differ by system
+    # The warnings about the isolation of a submission differ by system.
+    monkeypatch.setattr(
+        "pyredis.lab.exercises.isolation.IsolatedModule._shortcomings", lambda *_: ()
+    )
     for name in ("FORCE_COLOR", "TTY_COMPATIBLE"):
         monkeypatch.delenv(name, raising=False)
     printed = play(path.read_text("utf-8").splitlines())
