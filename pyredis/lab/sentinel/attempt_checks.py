@@ -38,6 +38,8 @@ class QuorumCheck:
         self._world = run.world
         # By group and Sentinel: when the primary's SDOWN ended, or None while it lasts.
         self._sdown_until_us: defaultdict[str, dict[str, int | None]] = defaultdict(dict)
+        # By group and Sentinel: its config epoch after it last dropped an SDOWN without an answer.
+        self._dropped_in_epoch: defaultdict[str, dict[str, int]] = defaultdict(dict)
 
     def on_sdown(self, node: SimSentinelNode, group: Group) -> None:
         """Record that a Sentinel has marked the primary as SDOWN."""
@@ -47,14 +49,25 @@ class QuorumCheck:
         """Record that the primary answers a Sentinel again."""
         self._sdown_until_us[group.name][node.name] = self._world.now_us
 
+    def on_detection_restarted(self, node: SimSentinelNode, group: Group) -> None:
+        """Record a switch, a reset or a restart, which ends an SDOWN without ``ClearedSdown``."""
+        until_us = self._sdown_until_us[group.name]
+        was_down = node.name in until_us and until_us[node.name] is None
+        if was_down and not group.primary.is_down:
+            until_us[node.name] = self._world.now_us
+            self._dropped_in_epoch[group.name][node.name] = group.config_epoch
+
     def check(self, node: SimSentinelNode, group: Group, primary: str) -> None:
         """Check that a quorum agrees with a Sentinel that wants to replace ``primary``."""
         self._checkers.checks_made["quorum"] += 1
         oldest_us = self._world.now_us - _SDOWN_VALIDITY_US
+        # A Sentinel that has missed a switch may still get a delayed report about the old primary.
+        dropped_in_epoch = self._dropped_in_epoch[group.name]
+        ahead = {name for name, epoch in dropped_in_epoch.items() if epoch > group.config_epoch}
         agreeing = [
             name
             for name, until_us in self._sdown_until_us[group.name].items()
-            if until_us is None or until_us >= oldest_us
+            if until_us is None or until_us >= oldest_us or name in ahead
         ]
         if len(agreeing) < group.settings.quorum:
             detail = f"only {', '.join(agreeing)} saw SDOWN (quorum: {group.settings.quorum})"
@@ -130,7 +143,7 @@ class FalseAlarmCheck:
         for each in self._sentinels:
             its_group = each.sentinel.groups.get(group.name) if each.incarnation else None
             needs_lookup = its_group is not None and not is_ip(its_group.primary.host)
-            # The cache has the right address unless the Sentinel or the primary had a fault.
+            # The DNS cache has the right address unless the Sentinel or the primary had a fault.
             if needs_lookup and (each.incarnation > 1 or primary.fault_free_us):
                 fault_free_us = max(fault_free_us, self._faults.resolves_since_us(each))
         return fault_free_us

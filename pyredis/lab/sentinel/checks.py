@@ -37,8 +37,11 @@ from pyredis.sentinel.model.events import (
     Elected,
     ElectionStarted,
     GroupEvent,
+    GroupReset,
     MarkedSdown,
     Member,
+    MonitoringStarted,
+    PrimarySwitched,
     ReplicaSelected,
     Role,
     VoteGranted,
@@ -113,6 +116,8 @@ class GroupChecks:
                 self._quorum.on_sdown(node, group)
             case ClearedSdown() if event.member.role is Role.PRIMARY:
                 self._quorum.on_sdown_cleared(node, group)
+            case PrimarySwitched() | GroupReset() | MonitoringStarted():
+                self._quorum.on_detection_restarted(node, group)
             case ElectionStarted():
                 self._on_attempt(node, group, event)
             case Elected():

@@ -12,7 +12,10 @@ from pyredis.sentinel.model.events import (
     Elected,
     ElectionStarted,
     EpochAdvanced,
+    GroupReset,
     MarkedSdown,
+    MonitoringStarted,
+    PrimarySwitched,
     ReplicaSelected,
     TiltExited,
     VoteGranted,
@@ -350,6 +353,25 @@ class TestQuorumHasSeenSdown:
         run.world.now_us = NOW
         start_election(run)
         assert run.result("quorum") == NO_QUORUM
+
+    @pytest.mark.parametrize("kind", [PrimarySwitched, GroupReset, MonitoringStarted])
+    def test_a_switch_reset_or_restart_ends_an_sdown(self, run: SentinelRun, kind: type) -> None:
+        run.decide(run.t, MarkedSdown, member=PRIMARY)
+        run.world.now_us = NOW - 6 * S - 1
+        run.decide(run.t, kind)
+        run.world.now_us = NOW
+        run.decide(run.t, kind)  # This does not end it a second time.
+        start_election(run)
+        assert run.result("quorum") == NO_QUORUM
+
+    def test_it_still_counts_for_a_sentinel_that_missed_the_switch(self, run: SentinelRun) -> None:
+        run.decide(run.t, MarkedSdown, member=PRIMARY)
+        run.world.now_us = S
+        run.t.group.config_epoch = 1
+        run.decide(run.t, PrimarySwitched)
+        run.world.now_us = NOW
+        start_election(run)
+        assert run.result("quorum") == PASSED
 
     def test_the_recovery_of_a_replica_ends_nothing(self, run: SentinelRun) -> None:
         run.decide(run.t, MarkedSdown, member=PRIMARY, group=run.t.group.name)
