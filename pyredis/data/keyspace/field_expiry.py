@@ -5,12 +5,12 @@ A primary deletes the field, emits `hexpired` and propagates an HDEL per field. 
 hash, it deletes the key too (event `del`, propagated by the same HDEL). A replica only hides the
 field and waits for the primary's HDEL. Commands from the primary ignore expiry.
 
-Only fields that a command names are deleted this way. Commands that list a hash skip expired fields
-but leave them for the active expire cycle. As in Redis, HLEN therefore includes expired fields, and
-a hash can exist although all of its fields have expired.
+Most commands delete only the fields that they name; `sampled` and `delete_all_expired` delete all
+that have expired. Commands that list a hash skip expired fields but leave them for the active
+expire cycle. As in Redis, HLEN therefore includes expired fields, and a hash can exist although all
+of its fields have expired.
 
-These functions are called only for hashes that have `deadlines`. Cost: O(1) to check a field and
-O(log n) to delete it.
+Cost: O(1) to check a field and O(log n) to delete it.
 """
 
 from __future__ import annotations
@@ -83,7 +83,7 @@ def sampled(db: Database, key: bytes, value: Hash) -> Hash | None:
     if alive is value.fields:
         return value
     if db.ks.may_expire:
-        delete_expired(db, key, value, list(value.fields.keys() - alive.keys()))
+        delete_expired(db, key, value, [field for field in value.fields if field not in alive])
     else:
         other = Hash()
         other.fields = dict(alive)
