@@ -19,7 +19,11 @@ if TYPE_CHECKING:
 
 
 class SlotUsage:
-    """The totals of each slot since the measuring was last turned on."""
+    """The totals of each slot since the server started.
+
+    As in Redis, a total grows while its metric is enabled, and survives a change of the setting.
+    It is also kept when the slot moves to another node.
+    """
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -36,19 +40,20 @@ class SlotUsage:
         if "cpu" in enabled:
             metrics[b"cpu-usec"] = lambda slot: self._spent_ns[slot] // 1000
         if "net" in enabled:
-            metrics[b"network-bytes-in"] = self._bytes_in.__getitem__
-            metrics[b"network-bytes-out"] = self._bytes_out.__getitem__
+            metrics[b"network-bytes-in"] = lambda slot: self._bytes_in[slot]
+            metrics[b"network-bytes-out"] = lambda slot: self._bytes_out[slot]
         return metrics
 
     def _apply_setting(self) -> None:
-        for totals in (self._spent_ns, self._bytes_in, self._bytes_out):
-            totals.clear()
         enabled = self._engine.config.cluster_slot_stats_enabled
         self._engine.observe_calls(self._record, wanted=bool(enabled))
 
     def _record(self, call: Call) -> None:
         if keys := call.entry.keys(call.argv):
             slot = slot_of(keys[0])
-            self._spent_ns[slot] += call.spent_ns
-            self._bytes_in[slot] += call.request_bytes
-            self._bytes_out[slot] += call.reply_bytes
+            enabled = self._engine.config.cluster_slot_stats_enabled
+            if "cpu" in enabled:
+                self._spent_ns[slot] += call.spent_ns
+            if "net" in enabled:
+                self._bytes_in[slot] += call.request_bytes
+                self._bytes_out[slot] += call.reply_bytes
