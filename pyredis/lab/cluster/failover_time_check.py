@@ -1,6 +1,6 @@
 """The check ``failover-time``: a primary that dies in a healthy cluster is replaced in time.
 
-**The limit**, with T = ``cluster-node-timeout``, is the sum of:
+**The limit**, with T = ``cluster-node-timeout``, is the sum of ``SLACK_US`` and:
 
     T                always                      A PING times out.
     T/2              after a power cut           No link closes, so only the next PING shows it.
@@ -68,7 +68,8 @@ class FailoverTimeCheck:
     def _are_undisturbed(self, nodes: list[SimClusterNode], since_us: int) -> bool:
         """Return whether nodes were healthy at ``since_us``, and had no fault or command since."""
         faults = self._run.faults
-        if faults.is_lossy or not 0 <= self._liveness.last_healthy_since_us <= since_us:
+        healthy_since_us = self._liveness.last_healthy_since_us
+        if faults.is_lossy or healthy_since_us is None or healthy_since_us > since_us:
             return False
         return all(
             max(faults.fault_free_since_us(each, nodes), each.last_command_us) <= since_us

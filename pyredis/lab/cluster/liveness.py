@@ -38,6 +38,7 @@ with a late claim, and then releases it.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.base.quorum import majority
@@ -68,36 +69,65 @@ def bounds_ms(config: Config, *, needs_election: bool = False) -> dict[str, int]
     """
     timeout_ms = config.cluster_node_timeout
     link_ms = 3 * timeout_ms // 2 + max(1000, timeout_ms // 4)
+    election_ms = 0
     if needs_election:
         detection_ms = 3 * timeout_ms // 2
         refusal_ms = 2 * timeout_ms
         backoff_ms = 4 * max(2000, 2 * timeout_ms)
-        link_ms += detection_ms + refusal_ms + backoff_ms
+        election_ms = detection_ms + refusal_ms + backoff_ms
     rejoin_ms = max(START_MS, min(REJOIN_MAX_MS, timeout_ms))
-    served_ms = link_ms + 2 * timeout_ms + rejoin_ms
+    served_ms = link_ms + election_ms + 2 * timeout_ms + rejoin_ms
     if "fast-detection" not in config.ha_extensions:
         served_ms += timeout_ms // 2
     sync_ms = 1000 * (config.repl_timeout + 1 + config.repl_diskless_sync_delay)
     return {
-        "one-owner": link_ms + timeout_ms,
+        "one-owner": link_ms + election_ms + timeout_ms,
         "served": served_ms,
         "agreement": served_ms + sync_ms,
     }
 
 
+class _Stopwatch:
+    """How long one property has been false while nothing has disturbed the cluster."""
+
+    def __init__(self) -> None:
+        self._holds_until_us: int | None = None  # None if it has never been true
+
+    def hold_until(self, time_us: int) -> None:
+        """Record that the property is true, and counts as true until ``time_us``."""
+        self._holds_until_us = time_us
+
+    def has_held_since(self, time_us: int) -> bool:
+        """Return whether the property has counted as true at ``time_us`` or later."""
+        return self._holds_until_us is not None and self._holds_until_us >= time_us
+
+    def elapsed_us(self, now_us: int, disturbed_us: int) -> int:
+        """Return the time since the property last held, but at most since ``disturbed_us``."""
+        if self._holds_until_us is None:
+            return now_us - disturbed_us
+        return now_us - max(self._holds_until_us, disturbed_us)
+
+
 class ClusterLiveness:
-    """The liveness checks of one run."""
+    """The liveness checks of one run.
+
+    A cluster is either recovering or healthy. A recovering one is surveyed at every ``check``, and
+    becomes healthy when all properties hold. A healthy one is surveyed less often, until a property
+    is false or it is disturbed. A disturbance (a fault, a restart or an operator's command) also
+    starts all bounds again.
+    """
 
     def __init__(self, run: Simulation, faults: FaultTimeline) -> None:
         self._run = run
         self._world = run.world
         self._faults = faults
         self._nodes = cast("dict[str, SimClusterNode]", run.nodes)
-        self.last_healthy_since_us = -1  # since when all properties held at the last check, or -1
-        self._is_healthy = False  # they did, and nothing has disturbed the cluster since then
-        self._disturbed_us = 0  # the last fault or command
-        self._checked_us = -1
-        self._held_us: dict[str, int] = {}  # when each property was last true
+        # When the cluster last became healthy. A failed survey clears this; a disturbance does not.
+        self.last_healthy_since_us: int | None = None
+        self._is_healthy = False
+        self._disturbed_us = 0  # the time of the last disturbance
+        self._checked_us: int | None = None  # the time of the last check that was due
+        self._stopwatches: defaultdict[str, _Stopwatch] = defaultdict(_Stopwatch)  # by property
         self._exemptions = _Exemptions(self._nodes, unassigned=0 if run.scenario.shards else ALL)
         for node in self._nodes.values():
             node.on_command = self._on_command
@@ -132,16 +162,29 @@ class ClusterLiveness:
     def check(self) -> None:
         """Run the liveness checks. The simulation calls this several times a second."""
         now_us = self._world.now_us
-        nodes = self._nodes.values()
         self._exemptions.forget_imports_of_replicas()
-        has_restart = any(node.booted_us > self._checked_us for node in nodes)
-        if has_restart or not self._faults.is_fault_free:
+        if self._has_node_started() or not self._faults.is_fault_free:
             self._disturb()
-        elif self._is_healthy and now_us < self._checked_us + _HEALTHY_PERIOD_US:
+        if not self._is_due():
             return
         self._checked_us = now_us
-        if self._disturbed_us == now_us:
-            return
+        undisturbed_for_us = now_us - self._disturbed_us
+        if undisturbed_for_us > 0:  # Otherwise the nodes have had no time to react.
+            self._survey()
+
+    def _has_node_started(self) -> bool:
+        """Return whether a node has started since the last check."""
+        if self._checked_us is None:
+            return True
+        return any(node.booted_us > self._checked_us for node in self._nodes.values())
+
+    def _is_due(self) -> bool:
+        if self._checked_us is None or not self._is_healthy:
+            return True
+        return self._world.now_us >= self._checked_us + _HEALTHY_PERIOD_US
+
+    def _survey(self) -> None:
+        """Evaluate the properties, and decide whether the cluster is healthy."""
         members = self._exemptions.members()
         if not members:
             return
@@ -152,25 +195,28 @@ class ClusterLiveness:
             "agreement": survey.agreement(),
         }
         for kind, problem in problems.items():
-            self._check_bound(kind, problem, survey)
+            if problem:
+                self._check_bound(kind, problem, survey)
+            else:
+                self._record_success(kind)
         if any(problems.values()):
             self._is_healthy = False
-            self.last_healthy_since_us = -1
+            self.last_healthy_since_us = None
         elif not self._is_healthy:
             self._is_healthy = True
-            self.last_healthy_since_us = now_us
+            self.last_healthy_since_us = self._world.now_us
             self._exemptions.on_recovery(survey.unclaimed)
 
+    def _record_success(self, kind: str) -> None:
+        stopwatch = self._stopwatches[kind]
+        if not stopwatch.has_held_since(self._disturbed_us):  # Each recovery counts once.
+            self._run.checkers.checks_made[kind] += 1
+        # A healthy cluster is presumed to stay so until its next, less frequent check.
+        presumed_us = _HEALTHY_PERIOD_US if self._is_healthy else 0
+        stopwatch.hold_until(self._world.now_us + presumed_us)
+
     def _check_bound(self, kind: str, problem: str, survey: _Survey) -> None:
-        now_us = self._world.now_us
-        held_us = self._held_us.get(kind, -1)
-        if not problem:
-            if held_us < self._disturbed_us:  # Each recovery counts once.
-                self._run.checkers.checks_made[kind] += 1
-            # A healthy cluster is presumed to stay so until its next, less frequent check.
-            self._held_us[kind] = now_us + (_HEALTHY_PERIOD_US if self._is_healthy else 0)
-            return
-        spent_us = now_us - max(held_us, self._disturbed_us)
+        spent_us = self._stopwatches[kind].elapsed_us(self._world.now_us, self._disturbed_us)
         bound_us = survey.bound_ms(kind) * US_PER_MS + SLACK_US
         if spent_us > bound_us:
             duration = f"for {seconds(spent_us)} without a fault (the bound is {seconds(bound_us)})"
@@ -182,7 +228,7 @@ class _Exemptions:
 
     def __init__(self, nodes: dict[str, SimClusterNode], unassigned: int) -> None:
         self._nodes = nodes
-        self._unassigned = unassigned  # slots that need no owner
+        self._unassigned = unassigned  # the bit set of the slots that need no owner
         self._forgotten: set[str] = set()  # IDs that some node was told to forget
         self._introduced: set[str] = set()  # IDs of nodes that were sent CLUSTER MEET
         self._imports: dict[tuple[str, int], int] = {}  # (node, slot) -> incarnation
@@ -213,7 +259,7 @@ class _Exemptions:
             self._imports[node.name, slot] = node.incarnation
         elif state == b"STABLE":
             self._imports.pop((node.name, slot), None)
-        elif state == b"NODE" and "keep-keys" not in node.engine.config.ha_extensions:
+        elif state == b"NODE" and not uses("keep-keys", node):
             self._unassigned |= 1 << (slot % SLOTS)
 
     def forget_imports_of_replicas(self) -> None:
@@ -246,22 +292,27 @@ class _Exemptions:
     def slots(self, members: dict[str, SimClusterNode]) -> int:
         """Return the slots that may stay unclaimed, because only an operator can assign them."""
         exempt = self._unassigned
-        electable = 0
-        alive = {node.cluster.myself.id for node in self._nodes.values()}
         for node in self._nodes.values():
             if node.cluster.myself.id in self._forgotten:
                 exempt |= node.cluster.myself.slots
         for node in members.values():
-            voters = node.cluster.voters()
-            lost = [voter for voter in voters if voter.id not in members]
-            for voter in lost:
+            for voter in _lost_voters(node, members):
                 exempt |= voter.slots
-            can_win = len(voters) - len(lost) >= majority(len(voters)) and _is_electable(node)
+        if uses("addresses", *members.values()):  # Otherwise no erased primary is replaced.
+            exempt &= ~self._recoverable_slots(members)
+        return exempt
+
+    def _recoverable_slots(self, members: dict[str, SimClusterNode]) -> int:
+        """Return the slots of erased primaries that have a replica which can win an election."""
+        existing_ids = {node.cluster.myself.id for node in self._nodes.values()}
+        slots = 0
+        for node in members.values():
             primary = node.cluster.myself.primary
-            if primary is not None and primary.id not in alive and can_win:
-                electable |= primary.slots
-        is_detected = uses("addresses", *members.values())
-        return exempt & ~electable if is_detected else exempt
+            if primary is None or primary.id in existing_ids:
+                continue
+            if _has_majority(node, members) and _is_electable(node):
+                slots |= primary.slots
+        return slots
 
     def should_import(self, node: SimClusterNode, slot: int) -> bool:
         """Return whether a node was told to import a slot, and has not restarted since."""
@@ -285,61 +336,74 @@ class _Survey:
 
     def bound_ms(self, kind: str) -> int:
         """Return how long the liveness check ``kind`` may keep failing in the current situation."""
-        members = self._members
-        needs_election = any(
-            voter.id not in members for node in members.values() for voter in node.cluster.voters()
-        )
-        waits_ms = (
-            data_wait_ms(node)
-            for node in members.values()
-            if node.cluster.myself.shard.id not in members
-            and _is_electable(node)
-            and "best-copy" in node.engine.config.ha_extensions
-            and node.cluster.server.silence_ms() is None
-        )
-        return max(waits_ms, default=0) + max(
-            bounds_ms(node.engine.config, needs_election=needs_election)[kind]
-            + (0 if kind == "one-owner" else _pause_ms(node))
-            for node in members.values()
-        )
+        nodes = self._members.values()
+        needs_election = any(_lost_voters(node, self._members) for node in nodes)
+        slowest_ms = 0
+        for node in nodes:
+            bound_ms = bounds_ms(node.engine.config, needs_election=needs_election)[kind]
+            if kind != "one-owner":  # A slot has an owner even while writes are paused.
+                bound_ms += _pause_ms(node)
+            slowest_ms = max(slowest_ms, bound_ms)
+        waits_ms = [data_wait_ms(node) for node in nodes if self._waits_for_better_copy(node)]
+        return slowest_ms + max(waits_ms, default=0)
+
+    def _waits_for_better_copy(self, node: SimClusterNode) -> bool:
+        """Return whether ``best-copy`` delays a node: it has restarted, and its primary is lost."""
+        if node.cluster.myself.shard.id in self._members:
+            return False
+        has_restarted = node.cluster.server.silence_ms() is None
+        return has_restarted and _is_electable(node) and uses("best-copy", node)
 
     def ownership(self) -> str:
         """Check that each slot has one owner, on which all nodes agree (``one-owner``)."""
         if missing := self.unclaimed & ~self._exempt:
             return f"no node claims the slots {describe(missing)}"
         for owner in self._primaries:
-            myself = owner.cluster.myself
-            for node in self._members.values():
-                known = node.cluster.nodes.get(myself.id)
-                believed = 0 if known is None else known.slots & ~self.unclaimed
-                if differing := (believed ^ myself.slots) & ~_ignored_slots(node):
-                    return (
-                        f"{owner.name} and {node.name} disagree about slots {describe(differing)}"
-                    )
-            for slot, member in owner.cluster.migrating.items():
-                target = self._members.get(member.id)
-                if (
-                    target
-                    and self._exemptions.should_import(target, slot)
-                    and slot not in target.cluster.importing
-                ):
-                    return f"slot {slot}: {owner.name} replies ASK, {target.name} replies MOVED"
+            if problem := self._disputed_slots(owner):
+                return problem
+            if problem := self._circular_ask(owner):
+                return problem
+        return ""
+
+    def _disputed_slots(self, owner: SimClusterNode) -> str:
+        """Check that every node attributes to a primary exactly the slots that it claims."""
+        myself = owner.cluster.myself
+        for node in self._members.values():
+            known = node.cluster.nodes.get(myself.id)
+            believed = 0 if known is None else known.slots & ~self.unclaimed
+            differing = (believed ^ myself.slots) & ~_ignored_slots(node)
+            if differing:
+                return f"{owner.name} and {node.name} disagree about slots {describe(differing)}"
+        return ""
+
+    def _circular_ask(self, owner: SimClusterNode) -> str:
+        """Check that the targets of a primary's migrations do not send its clients back."""
+        for slot, member in owner.cluster.migrating.items():
+            target = self._members.get(member.id)
+            if target is None or not self._exemptions.should_import(target, slot):
+                continue
+            if slot not in target.cluster.importing:
+                return f"slot {slot}: {owner.name} replies ASK, {target.name} replies MOVED"
         return ""
 
     def service(self) -> str:
         """Check that every node is in the state ok, and no primary pauses writes (``served``)."""
         for node in self._members.values():
+            if self._needs_operator(node):
+                continue
             cluster = node.cluster
-            voters = node.cluster.voters()
-            present = sum(voter.id in self._members for voter in voters)
-            is_blocked = self.unclaimed & self._exempt and (
-                node.engine.config.cluster_require_full_coverage or present < majority(len(voters))
-            )
-            if not cluster.is_ok and not is_blocked and not _ignored_slots(node):
+            if not cluster.is_ok and not _ignored_slots(node):
                 return f"{node.name} is not in the state ok"
-            if cluster.myself.is_voter and not is_blocked and _pause_ms(node):
+            if cluster.myself.is_voter and _pause_ms(node):
                 return f"{node.name} pauses writes"
         return ""
+
+    def _needs_operator(self, node: SimClusterNode) -> bool:
+        """Return whether a node cannot serve until an operator assigns the exempt slots."""
+        if not self.unclaimed & self._exempt:
+            return False
+        needs_all_slots = node.engine.config.cluster_require_full_coverage
+        return needs_all_slots or not _has_majority(node, self._members)
 
     def agreement(self) -> str:
         """Check that all nodes agree on roles, health and epochs, and replicas are linked."""
@@ -347,16 +411,35 @@ class _Survey:
             return "two primaries have the same config epoch"
         for node in self._members.values():
             myself = node.cluster.myself
-            if _role(myself) in self._members and not node.parts.replication.link_up:
+            if _primary_id(myself) in self._members and not node.parts.replication.link_up:
                 return f"{node.name} is not connected to its primary"
             for node_id, other in self._members.items():
                 known = node.cluster.nodes.get(node_id)
-                role = _role(other.cluster.myself)
                 if known is None or known.health is not Health.OK:
                     return f"{node.name} does not know or does not reach {other.name}"
-                if _role(known) != role and (not role or role in self._members):
+                if self._has_wrong_role(known, other.cluster.myself):
                     return f"{node.name} is wrong about the role of {other.name}"
         return ""
+
+    def _has_wrong_role(self, known: KnownNode, actual: KnownNode) -> bool:
+        """Return whether a peer's entry for a node contradicts the node's own, ``actual``."""
+        if actual.primary is not None:
+            # Nodes need not agree about a primary that has left the cluster.
+            return actual.primary.id in self._members and _primary_id(known) != actual.primary.id
+        if actual.is_replica:  # It does not know its primary itself.
+            return False
+        return known.is_replica or known.primary is not None
+
+
+def _lost_voters(node: SimClusterNode, members: dict[str, SimClusterNode]) -> list[KnownNode]:
+    """Return the voters in a node's view that no longer belong to the cluster."""
+    return [voter for voter in node.cluster.voters() if voter.id not in members]
+
+
+def _has_majority(node: SimClusterNode, members: dict[str, SimClusterNode]) -> bool:
+    """Return whether a majority of the voters in a node's view still belong to the cluster."""
+    voters = len(node.cluster.voters())
+    return voters - len(_lost_voters(node, members)) >= majority(voters)
 
 
 def _slot_numbers(arguments: list[bytes]) -> list[int]:
@@ -375,14 +458,12 @@ def _slots_in_ranges(limits: list[int]) -> int:
 
 def _ignored_slots(node: SimClusterNode) -> int:
     """Return the slots whose owner this node does not keep track of."""
-    return 0 if "open-slots" in node.engine.config.ha_extensions else of(node.cluster.importing)
+    return 0 if uses("open-slots", node) else of(node.cluster.importing)
 
 
-def _role(node: KnownNode) -> str:
-    """Return the ID of a replica's primary, "?" if that is unknown, and "" for a primary."""
-    if node.primary is not None:
-        return node.primary.id
-    return "?" if node.is_replica else ""
+def _primary_id(node: KnownNode) -> str | None:
+    """Return the ID of a node's primary, or None if it has none or that is unknown."""
+    return None if node.primary is None else node.primary.id
 
 
 def is_fresh(node: SimClusterNode, after_ms: int = 0) -> bool:

@@ -466,7 +466,7 @@ class TestFailoverTime:
         assert run.result("failover-time") == SKIPPED
 
     def test_the_cluster_was_not_healthy(self, run: ClusterRun) -> None:
-        run.liveness.last_healthy_since_us = -1
+        run.liveness.last_healthy_since_us = None
         elect_d(run)
         assert run.result("failover-time") == SKIPPED
 

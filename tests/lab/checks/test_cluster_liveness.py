@@ -613,7 +613,7 @@ class TestWhatRestartsTheBound:
 def test_a_healthy_cluster_is_checked_every_2_s_and_counted_once(run: ClusterRun) -> None:
     liveness = run.liveness
     assert liveness.is_settled() is False
-    assert liveness.last_healthy_since_us == -1
+    assert liveness.last_healthy_since_us is None
     check_at(run, NOW)
     assert run.result("served") == SKIPPED
     for now_us in (NOW + 1, NOW + 1 + 2 * S):
@@ -625,7 +625,7 @@ def test_a_healthy_cluster_is_checked_every_2_s_and_counted_once(run: ClusterRun
     assert liveness.is_settled()
     check_at(run, NOW + 4 * S + 1)
     assert liveness.is_settled() is False
-    assert liveness.last_healthy_since_us == -1
+    assert liveness.last_healthy_since_us is None
     assert_fails_after_bound(run, unclaimed("0-3"), NOW + 4 * S + 1)
 
 
