@@ -24,7 +24,7 @@ _NOT_SUPPORTED: Final = (errno.ENOTSUP, errno.ENOTTY, errno.EINVAL)
 
 
 def join(base: str, path: str) -> str:
-    """Return ``path`` relative to ``base``, unless it is absolute, with forward slashes."""
+    """Return ``path`` appended to ``base``, unless it is absolute, with forward slashes."""
     return with_slashes(os.path.join(base, path))
 
 

@@ -43,7 +43,7 @@ class Check(TypedDict):
 
 
 class Grade(TypedDict):
-    """The verdict on one submission. Its texts have no control characters."""
+    """The verdict on one submission. Its messages and notes have no control characters."""
 
     exercise: str
     passed: bool  # all checks

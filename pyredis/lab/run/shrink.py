@@ -84,7 +84,7 @@ class Shrinker:
     ) -> None:
         """Run the scenario once to find its failure. Raises ValueError if it succeeds.
 
-        ``run`` runs a scenario with the seed; the search calls it at most ``runs_max`` times.
+        ``run`` runs a scenario with the seed; shrinking calls it up to ``runs_max`` more times.
         """
         self.runs = 0
         self._run = run

@@ -10,9 +10,9 @@ from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.world.dns import expand_addresses, initial_address
 
 LAB_DIRECTIVES: Final = ("enable-debug-command yes",)
-"""Lines that the lab adds to every configuration, in the simulator and on real processes."""
+"""Lines that the lab adds for every data node, in the simulator and on real processes."""
 REDIS_RULES: Final = "ha-extensions none"
-"""The first line of every server: a scenario that wants extensions must ask for them."""
+"""Precedes the scenario's lines for every server, so a scenario must ask for extensions."""
 CLUSTER_DEFAULTS: Final = ("repl-diskless-sync-delay 0",)
 SENTINEL_DIRECTIVES: Final = (f"port {SENTINEL_PORT}",)
 SENTINEL_DEFAULTS: Final = (

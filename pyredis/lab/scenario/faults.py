@@ -3,6 +3,9 @@
 All faults are repaired by the end of the block, so later expectations can require a healthy group.
 There are two exceptions: a clock stays wrong, and a promoted server stays the primary. The result
 is an ordinary scenario, which can be printed, rerun and shrunk.
+
+The ``heal`` that ends one network fault ends all partitions and delays. It therefore cuts short
+those that overlap with it, including the ones that the scenario itself lists.
 """
 
 from __future__ import annotations
