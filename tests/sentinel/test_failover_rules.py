@@ -9,7 +9,7 @@ import pytest
 from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.resp import Error
 from pyredis.replication.copies import Holding
-from pyredis.sentinel.extensions import best_copy, early_demotion
+from pyredis.sentinel.extensions import early_demotion, holdings
 from pyredis.sentinel.extensions.quick_retry import QuickRetry
 from pyredis.sentinel.model import histories
 from pyredis.sentinel.model.actions import Exit
@@ -75,7 +75,7 @@ def orders(rig: Rig, node: MonitoredNode) -> list[str]:
 def test_the_evidence_for_a_replicas_data(rig: Rig, facts: Any, expected: Holding) -> None:
     rig.group.replids = ["ours"]
     rig.report(rig.replica1, **facts)
-    assert best_copy.holding(rig.group, rig.replica1) is expected
+    assert holdings.holding(rig.group, rig.replica1) is expected
 
 
 def test_the_server_that_the_primary_follows_has_taken_over(rig: Rig) -> None:
@@ -101,10 +101,10 @@ def test_an_offset_beyond_the_fork_of_the_primary_is_useless(rig: Rig) -> None:
     rig.report(rig.primary, replica_position=("old", 10))
     rig.report(rig.replica1, replids=("old",), offset=20)
     rig.report(rig.replica2, replids=("new", "old"), offset=15)
-    assert best_copy.useful_offset(rig.group, rig.replica1) == 10
-    assert best_copy.useful_offset(rig.group, rig.replica2) == 15
+    assert holdings.useful_offset(rig.group, rig.replica1) == 10
+    assert holdings.useful_offset(rig.group, rig.replica2) == 15
     rig.report(rig.primary, is_primary=False)
-    assert best_copy.useful_offset(rig.group, rig.replica1) == 20
+    assert holdings.useful_offset(rig.group, rig.replica1) == 20
 
 
 @pytest.mark.parametrize(
@@ -132,9 +132,9 @@ def test_a_promoted_replica_has_taken_over_if_it_had_the_most_data(rig: Rig) -> 
     rig.report(rig.replica1, is_primary=True, replica_position=("ours", 10))
     for copied, expected in ((("ours", 10), False), (("other", 9), False), (("ours", 9), True)):
         rig.report(rig.replica2, replica_position=copied)
-        assert best_copy.has_taken_over(rig.group, rig.replica1) is expected
+        assert holdings.has_taken_over(rig.group, rig.replica1) is expected
     rig.replica2.down_since_ms = rig.now
-    assert not best_copy.has_taken_over(rig.group, rig.replica1), (
+    assert not holdings.has_taken_over(rig.group, rig.replica1), (
         "there is no replica to compare with"
     )
 

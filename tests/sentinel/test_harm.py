@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.sentinel.extensions import best_copy
+from pyredis.sentinel.extensions import holdings
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import MonitoredNode
 from tests.soak import harm
@@ -39,7 +39,7 @@ def test_the_promotion_of_a_detached_replica_is_found(monkeypatch: pytest.Monkey
     def has_taken_over(group: Group, node: MonitoredNode) -> bool:
         return node.report.is_primary and node is not group.primary
 
-    monkeypatch.setattr(best_copy, "has_taken_over", has_taken_over)
+    monkeypatch.setattr(holdings, "has_taken_over", has_taken_over)
     assert harm.harmed_keys(harm.draw("sentinel", 59)) == {5000, 5500, 6000, 6500}
 
 

@@ -12,8 +12,8 @@ from pyredis.base.timers import NEVER
 from pyredis.protocol.client.replies import Failure, Status
 from pyredis.protocol.resp import Error
 from pyredis.sentinel import scheduler
-from pyredis.sentinel.extensions.best_copy import has_taken_over
 from pyredis.sentinel.extensions.fast_failover import FastFailover
+from pyredis.sentinel.extensions.holdings import has_taken_over
 from pyredis.sentinel.model import identity, names
 from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.events import ReconfigurationReason, SwitchReason

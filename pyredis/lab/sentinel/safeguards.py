@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.base.quorum import majority
 from pyredis.lab.run.safeguards import BOUNDED_WAIT, Safeguard
 from pyredis.sentinel import configuration, toolkit
-from pyredis.sentinel.extensions import best_copy, fast_failover, quick_retry
+from pyredis.sentinel.extensions import fast_failover, holdings, quick_retry
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.instances import Instance
 from pyredis.sentinel.model.votes import Refusal, Vote
@@ -180,7 +180,7 @@ SAFEGUARDS: Final = (
     Safeguard(
         "restart-is-no-promotion",
         "A replica that restarts as a primary was not promoted, and may be empty.",
-        place=best_copy,
+        place=holdings,
         function="has_taken_over",
         unprotected=restart_as_promotion,
     ),
@@ -212,7 +212,7 @@ SAFEGUARDS: Final = (
         place=selection,
         function="sort_key",
         unprotected=by_priority_only,
-        also=((best_copy, "useful_offset", lambda group, node: 0),),
+        also=((holdings, "useful_offset", lambda group, node: 0),),
     ),
     Safeguard(
         "fresh-info",
