@@ -63,13 +63,18 @@ class FastDetection(Extension):
                 must_poll |= self._poll_ms(node) <= cluster.now_ms
                 due_ms = min(due_ms, self._poll_ms(node))
         if must_poll:
-            self._polled_ms = cluster.now_ms
-            healthy = [
-                node for node in cluster.voters() if node.health is Health.OK and node.is_connected
-            ]
-            for witness in sorted(healthy, key=lambda node: node.id)[:WITNESSES]:
-                heartbeats.ping(cluster, witness)
+            self._poll_witnesses()
         return due_ms
+
+    def _poll_witnesses(self) -> None:
+        """Ping the witnesses, whose PONGs carry their failure reports."""
+        cluster = self.cluster
+        self._polled_ms = cluster.now_ms
+        healthy = [
+            node for node in cluster.voters() if node.health is Health.OK and node.is_connected
+        ]
+        for witness in sorted(healthy, key=lambda node: node.id)[:WITNESSES]:
+            heartbeats.ping(cluster, witness)
 
     def _hasten_recovery(self) -> None:
         """Shorten the waits of a node that joins the cluster or returns to it."""

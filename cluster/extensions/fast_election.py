@@ -74,25 +74,34 @@ class FastElection(Extension):
             self._schedule()
         attempt = cluster.election = attempts[-1]
         if attempt.epoch is None:
-            since_ms = attempt.scheduled_ms
-            attempt.start_ms = max(cluster.now_ms, since_ms + self._delay_ms(since_ms))
-            attempt.rank = election.rank(cluster)
-            self._asked_ms = attempt.start_ms
+            self._revise_start(attempt)
             if cluster.now_ms < attempt.start_ms:
                 return attempt.start_ms
             election.request_votes(cluster, attempt)
             # The winner becomes a voter in place of a primary that may have voted in this epoch.
             epochs.record_vote(cluster, cluster.myself)
-        # The FAIL message may not have reached the silent voters yet, or their link was down.
         if cluster.now_ms >= next_retry_ms(attempt.start_ms, self._asked_ms, NEVER):
-            self._asked_ms = cluster.now_ms
-            if attempt.epoch == cluster.current_epoch:
-                silent = [node for node in cluster.voters() if node.id not in attempt.votes]
-                flags = messages.FORCEACK if cluster.manual_failover.is_electing else 0
-                cluster.send(silent, messages.AUTH_REQUEST, message_flags=flags)
+            self._ask_again(attempt)
         return min(self._end_ms(), next_retry_ms(attempt.start_ms, self._asked_ms, NEVER))
 
+    def _revise_start(self, attempt: Election) -> None:
+        """Set the start of an attempt from what we know now about siblings and other shards."""
+        since_ms = attempt.scheduled_ms
+        attempt.start_ms = max(self.cluster.now_ms, since_ms + self._delay_ms(since_ms))
+        attempt.rank = election.rank(self.cluster)
+        self._asked_ms = attempt.start_ms
+
+    def _ask_again(self, attempt: Election) -> None:
+        """Repeat the request to silent voters, which may have lacked the FAIL message or a link."""
+        cluster = self.cluster
+        self._asked_ms = cluster.now_ms
+        if attempt.epoch == cluster.current_epoch:
+            silent = [node for node in cluster.voters() if node.id not in attempt.votes]
+            flags = messages.FORCEACK if cluster.manual_failover.is_electing else 0
+            cluster.send(silent, messages.AUTH_REQUEST, message_flags=flags)
+
     def _schedule(self) -> None:
+        """Begin a new attempt, and report the last one as timed out."""
         cluster, attempts = self.cluster, self._attempts
         if attempts and (last := attempts[-1]).epoch is not None:
             needed = majority(len(cluster.voters()))
@@ -128,12 +137,20 @@ class FastElection(Extension):
         plain_ms += election.RANK_DELAY_MS * election.rank(cluster)
         if election.is_data_too_old(cluster, after_ms=since_ms + plain_ms - cluster.now_ms):
             return plain_ms  # Haste would elect a replica that Redis may bar during its delay.
-        ties = sum(n.offset == cluster.offset() and n.id < cluster.myself.id for n in rivals)
-        steps = 2 * (election.rank(cluster, rivals) + ties) + self._shard_rank()
-        if not steps and all((node.last_message_ms or 0) >= since_ms for node in rivals):
+        steps = 2 * self._replica_rank(rivals) + self._shard_rank()
+        knows_offsets = all(
+            node.last_message_ms is not None and node.last_message_ms >= since_ms for node in rivals
+        )
+        if steps == 0 and knows_offsets:
             return 0
         no_data_ms = 0 if cluster.offset() else NO_DATA_MS
         return int(self._base_ms() * (1 + self._jitter + steps)) + no_data_ms
+
+    def _replica_rank(self, rivals: list[KnownNode]) -> int:
+        """Return how many rivals have more data than we do, or as much and a smaller ID."""
+        cluster = self.cluster
+        ties = sum(n.offset == cluster.offset() and n.id < cluster.myself.id for n in rivals)
+        return election.rank(cluster, rivals) + ties
 
     def _shard_rank(self) -> int:
         """Return how many other shards are about to hold an election, and go before ours."""

@@ -45,7 +45,7 @@ class KeepKeys(Extension):
         self.unconfirmed = 0  # the slots that we have lost only according to an UPDATE
         self._unconfirmed_epoch = 0  # our config epoch when the first of these was lost
         self._slots = 0  # our slots when we last looked, in order to notice a change
-        self._quiet_ms = 0  # until when broadcasts are held back; 0 if they are not
+        self._quiet_until_ms: int | None = None  # set while broadcasts are held back
         self._released = 0  # the slots that our primary has released
         self._claim_epoch = 0  # of the claim that is being applied
         self._imported: dict[KnownNode, tuple[int, int]] = {}  # source -> slots, time of the last
@@ -60,12 +60,14 @@ class KeepKeys(Extension):
             self.unconfirmed = 0
         if isinstance(decision, events.SlotImported | events.RoleChanged):
             self._slots = self.cluster.myself.slots
-            self._quiet_ms = 0
+            self._quiet_until_ms = None
 
     def _just_imported(self, source: KnownNode) -> int:
         """Return our slots that came from ``source`` within a node timeout and are not leaving."""
         cluster = self.cluster
-        imported, at_ms = self._imported.get(source, (0, 0))
+        if source not in self._imported:
+            return 0
+        imported, at_ms = self._imported[source]
         if not imported or cluster.now_ms > at_ms + cluster.node_timeout_ms:
             return 0
         return imported & cluster.myself.slots & ~slots.of(cluster.migrating)
@@ -89,13 +91,7 @@ class KeepKeys(Extension):
         if lost and lost == myself.shard.slots and claimant.is_successor_of(myself.shard):
             self.unconfirmed = 0
             return lost
-        for slot, target in cluster.migrating.items():
-            is_target = claimant is target or claimant.is_successor_of(target)
-            if is_target and slots.contains(lost, slot) and cluster.server.count_keys(slot):
-                cluster.log(
-                    "warning", f"{claimant.id} has claimed slot {slot}, which has keys here"
-                )
-                cluster.importing[slot] = claimant
+        self._mark_unfinished_migrations(claimant, lost)
         if is_first_hand:
             # A delayed, older header confirms nothing.
             if self.unconfirmed and self._claim_epoch >= claimant.config_epoch:
@@ -107,6 +103,17 @@ class KeepKeys(Extension):
             self.unconfirmed |= lost
             heartbeats.ping(cluster, claimant)  # its PONG will carry its own claim
         return 0
+
+    def _mark_unfinished_migrations(self, claimant: KnownNode, lost: int) -> None:
+        """Case 1: mark a slot IMPORTING if its target has claimed it while it has keys here."""
+        cluster = self.cluster
+        for slot, target in cluster.migrating.items():
+            is_target = claimant is target or claimant.is_successor_of(target)
+            if is_target and slots.contains(lost, slot) and cluster.server.count_keys(slot):
+                cluster.log(
+                    "warning", f"{claimant.id} has claimed slot {slot}, which has keys here"
+                )
+                cluster.importing[slot] = claimant
 
     def _confirm(self, claimant: KnownNode) -> int:
         """Return the unconfirmed slots that ``claimant`` does claim, and take back the others."""
@@ -133,22 +140,29 @@ class KeepKeys(Extension):
         """Track the slots that our shard gains and releases, and delay broadcasts (case 5)."""
         cluster, myself = self.cluster, self.cluster.myself
         if self._slots != myself.slots:
-            gained = myself.slots & ~self._slots
-            released = self._slots & ~myself.slots
-            is_single = gained.bit_count() == 1 and cluster.cron_runs > 0  # not from nodes.conf
-            if is_single and cluster.server.count_keys(gained.bit_length() - 1):
-                self._quiet_ms = cluster.now_ms + QUIET_MS
-            if released:  # A target stops outbidding us when it sees that.
-                cluster.must_announce = True
-            self._slots = myself.slots
-        if self._quiet_ms:
-            cluster.must_announce = cluster.now_ms >= self._quiet_ms
+            self._note_changed_slots()
+        if self._quiet_until_ms is not None:
+            cluster.must_announce = cluster.now_ms >= self._quiet_until_ms
             if cluster.must_announce:
-                self._quiet_ms = 0
+                self._quiet_until_ms = None
         if self.unconfirmed:
             self.unconfirmed &= ~myself.shard.slots
         self._released = myself.shard.released
         return NEVER
+
+    def _note_changed_slots(self) -> None:
+        """Keep quiet about a new slot that has keys (case 5), and announce released slots."""
+        cluster, myself = self.cluster, self.cluster.myself
+        gained = myself.slots & ~self._slots
+        released = self._slots & ~myself.slots
+        is_from_nodes_conf = cluster.cron_runs == 0
+        if gained.bit_count() == 1 and not is_from_nodes_conf:
+            [slot] = slots.members(gained)
+            if cluster.server.count_keys(slot):
+                self._quiet_until_ms = cluster.now_ms + QUIET_MS
+        if released:  # A target stops outbidding us when it sees that.
+            cluster.must_announce = True
+        self._slots = myself.slots
 
     def on_promotion(self, old: KnownNode) -> None:
         """Case 4: do not claim the slots that ``old`` had released."""

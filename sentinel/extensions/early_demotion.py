@@ -57,16 +57,9 @@ class EarlyDemotion(Extension):
         if node.is_down or not is_outdated(group, node):
             return NEVER
         poll_ms = toolkit.poll(group, now_ms, node, changed_ms)
-        is_primary_known = group.primary.has_reported(group.switched_ms)
-        is_known = is_primary_known and node.has_reported(changed_ms + 1)
-        is_safe = reconfigure.primary_looks_sane(group, now_ms) and is_in_majority(group, now_ms)
-        if not (is_known and is_safe and group.may_reconfigure(node)):
+        if not self._may_skip_wait(now_ms, node, changed_ms):
             return poll_ms
-        # Each SLAVEOF disconnects clients, so the Sentinels take turns, and repeat it slowly.
-        at_ms = max(node.role_since_ms, node.up_since_ms)
-        at_ms += toolkit.TURN_MS * toolkit.rank(group, now_ms)
-        if node.commanded_ms > max(group.switched_ms, link.commands.since_ms):
-            at_ms = max(at_ms, node.commanded_ms + group.shared.periods.ping_ms)
+        at_ms = self._turn_at_ms(now_ms, node)
         if now_ms < at_ms:
             return min(at_ms, poll_ms)
         if node.report.is_primary:
@@ -75,6 +68,30 @@ class EarlyDemotion(Extension):
             reason = ReconfigurationReason.WRONG_PRIMARY
         node_commands.point_at(group, now_ms, node, group.primary, reason)
         return NEVER
+
+    def _may_skip_wait(self, now_ms: int, node: MonitoredNode, changed_ms: int) -> bool:
+        """Return whether our view of the primary, the server and the elections is up to date."""
+        group = self.group
+        return (
+            group.primary.has_reported(group.switched_ms)
+            and node.has_reported(changed_ms + 1)  # strictly after its last change
+            and reconfigure.primary_looks_sane(group, now_ms)
+            and is_in_majority(group, now_ms)
+            and group.may_reconfigure(node)
+        )
+
+    def _turn_at_ms(self, now_ms: int, node: MonitoredNode) -> int:
+        """Return when this Sentinel may send SLAVEOF to a server.
+
+        Each SLAVEOF disconnects clients, so the Sentinels take turns, and repeat it slowly.
+        """
+        group = self.group
+        noticed_at_ms = max(node.role_since_ms, node.up_since_ms)
+        turn_at_ms = noticed_at_ms + toolkit.TURN_MS * toolkit.rank(group, now_ms)
+        is_repeated = node.commanded_ms > max(group.switched_ms, node.link.commands.since_ms)
+        if is_repeated:
+            return max(turn_at_ms, node.commanded_ms + group.shared.periods.ping_ms)
+        return turn_at_ms
 
 
 def is_outdated(group: Group, node: MonitoredNode) -> bool:

@@ -156,19 +156,29 @@ class FastFailover(Extension):
         return NEVER
 
     def _announce(self, now_ms: int) -> None:
-        """Pass a new primary on at once; to Redis' Sentinels a little later.
-
-        They open no connection within a second of their last attempt at the dead primary. With a
-        ``down-after`` of a second they would see the new one as down, and replace it too.
-        """
+        """Pass a new primary on, once for each switch."""
         group = self.group
         if self._announced_ms == group.switched_ms:
             return
         self._announced_ms = group.switched_ms
         group.send_hello_now()
-        for node in group.replicas.values():  # the old primary is as silent as before the switch
+        self._restore_silence()
+        self._delay_hello_to_redis(now_ms)
+
+    def _restore_silence(self) -> None:
+        """Count the old primary as silent for as long as it was before the switch."""
+        group = self.group
+        for node in group.replicas.values():
             if node.link.ping_pending_since_ms and node.last_down_ms > node.link.valid_reply_ms:
                 node.link.ping_pending_since_ms = node.last_down_ms - group.settings.down_after_ms
+
+    def _delay_hello_to_redis(self, now_ms: int) -> None:
+        """Tell Redis' Sentinels of a dead primary's successor a little later.
+
+        They open no connection within a second of their last attempt at the dead primary. With a
+        ``down-after`` of a second they would see the new one as down, and replace it too.
+        """
+        group = self.group
         is_dead = any(node.awaits_demotion and not node.link.is_open for node in group.nodes())
         if is_dead and not all(peer.link.is_pyredis for peer in group.peers.values()):
             for member in group.members():

@@ -53,27 +53,11 @@ class QuickRetry(Extension):
         self._run_id = ""  # of the target, when it was selected
 
     def act(self, now_ms: int) -> int:
-        group, attempt = self.group, self.group.failover
-        if not group.primary.is_down:
-            self.splits = self.failures = self.retry_ms = 0
-            self.lacks_replica = False
-        if group.vote != self._vote:
-            self._vote = group.vote
-            self._wait_for(now_ms, "" if group.vote.leader == group.my_id else group.vote.leader)
-        if attempt.state is State.WAIT_START and attempt.mode is not Mode.FORCED:
-            self._check_election(now_ms)
-        elif attempt.state is State.RECONF_SLAVES:
-            self._check_new_primary(now_ms)
-        elif attempt.target is not None and attempt.mode is not Mode.COORDINATED:
-            self._check_target(now_ms)
-        if attempt.state is State.SELECT_SLAVE and self.failed and not self._eligible(now_ms):
-            causes = "; ".join(f"{node.name} {cause}" for node, cause in self.failed.items())
-            group.abort(now_ms, AbortReason.ALL_TARGETS_FAILED, causes)
-        if self.lacks_replica and any(node.report.is_synced for node in self._eligible(now_ms)):
-            # A replica that has found its primary again suggests that the primary is back, and
-            # has clients. Our own next attempt to connect must come before an election.
-            self.lacks_replica = False
-            self.retry_ms = now_ms + group.shared.periods.ping_ms + toolkit.TURN_MS
+        if not self.group.primary.is_down:
+            self._reset_backoff()
+        self._note_vote(now_ms)
+        self._check_attempt(now_ms)
+        self._note_synced_replica(now_ms)
         return self._watch_leader(now_ms)
 
     def delay(self, now_ms: int) -> Delay | None:
@@ -81,7 +65,9 @@ class QuickRetry(Extension):
         if not toolkit.may_start(group, now_ms):
             return None
         # An attempt that cannot succeed is put off, but for no longer than Redis' wait after one.
-        since_ms = max(group.odown_since_ms or 0, group.failover.started_ms)
+        since_ms = group.failover.started_ms
+        if group.odown_since_ms is not None:
+            since_ms = max(since_ms, group.odown_since_ms)
         end_ms = since_ms + 2 * group.settings.failover_timeout_ms
         voters = 1 + len(toolkit.responsive_peers(group, now_ms))
         if voters < (needed := election.votes_needed(group)):
@@ -103,17 +89,7 @@ class QuickRetry(Extension):
         if attempt.is_active:
             return
         self.lacks_replica = transition is Transition.NO_REPLICA and not self.failed
-        if transition is Transition.NOT_ELECTED and not self.leader:
-            self.splits += 1
-            range_ms = toolkit.TURN_MS * 2 ** min(self.splits, SPLITS_MAX)
-            self.retry_ms = now_ms + group.shared.rng.randrange(range_ms)
-        # An operator's failed attempt must not delay the response to a real failure.
-        elif attempt.mode is Mode.AUTOMATIC and (
-            self.failed or transition is Transition.PROMOTION_FAILED
-        ):
-            delay_ms = group.shared.periods.ping_ms * 2 ** min(self.failures, FAILURES_MAX)
-            self.retry_ms = now_ms + min(delay_ms, 2 * group.settings.failover_timeout_ms)
-            self.failures += 1
+        self._back_off(now_ms, transition)
         self.failed = {}
         if not self.leader:
             group.last_attempt_ms = None  # our backoff replaces the plain wait
@@ -122,7 +98,52 @@ class QuickRetry(Extension):
         if self.group.failover.is_undecided:  # or our voters would wait for 30 seconds
             self.group.abort(now_ms, AbortReason.TILT, "this Sentinel entered TILT")
 
+    # The backoff
+
+    def _reset_backoff(self) -> None:
+        self.splits = 0
+        self.failures = 0
+        self.retry_ms = 0
+        self.lacks_replica = False
+
+    def _back_off(self, now_ms: int, ending: Transition) -> None:
+        """Put off the next attempt if this one ended in a split vote or a failed promotion."""
+        group = self.group
+        has_failed_promotion = bool(self.failed) or ending is Transition.PROMOTION_FAILED
+        if ending is Transition.NOT_ELECTED and not self.leader:
+            self.splits += 1
+            range_ms = toolkit.TURN_MS * 2 ** min(self.splits, SPLITS_MAX)
+            self.retry_ms = now_ms + group.shared.rng.randrange(range_ms)
+        # An operator's failed attempt must not delay the response to a real failure.
+        elif has_failed_promotion and group.failover.mode is Mode.AUTOMATIC:
+            delay_ms = group.shared.periods.ping_ms * 2 ** min(self.failures, FAILURES_MAX)
+            self.retry_ms = now_ms + min(delay_ms, 2 * group.settings.failover_timeout_ms)
+            self.failures += 1
+
+    def _note_synced_replica(self, now_ms: int) -> None:
+        """Replace the wait for a replica with a short backoff once one is in sync."""
+        group = self.group
+        if self.lacks_replica and any(node.report.is_synced for node in self._eligible(now_ms)):
+            # A replica that has found its primary again suggests that the primary is back, and
+            # has clients. Our own next attempt to connect must come before an election.
+            self.lacks_replica = False
+            self.retry_ms = now_ms + group.shared.periods.ping_ms + toolkit.TURN_MS
+
     # Our own attempt
+
+    def _check_attempt(self, now_ms: int) -> None:
+        """Leave the present state of our attempt if it cannot succeed."""
+        group = self.group
+        attempt = group.failover
+        if attempt.state is State.WAIT_START and attempt.mode is not Mode.FORCED:
+            self._check_election(now_ms)
+        elif attempt.state is State.RECONF_SLAVES:
+            self._check_new_primary(now_ms)
+        elif attempt.target is not None and attempt.mode is not Mode.COORDINATED:
+            self._check_target(now_ms)
+        if attempt.state is State.SELECT_SLAVE and self.failed and not self._eligible(now_ms):
+            causes = "; ".join(f"{node.name} {cause}" for node, cause in self.failed.items())
+            group.abort(now_ms, AbortReason.ALL_TARGETS_FAILED, causes)
 
     def _check_election(self, now_ms: int) -> None:
         """Concede if we have voted for a later candidate, if another has won, or if none can."""
@@ -144,21 +165,31 @@ class QuickRetry(Extension):
     def _check_target(self, now_ms: int) -> None:
         """Select again if the target will not become the primary that we have chosen."""
         group = self.group
-        attempt = self.group.failover
-        target = self.group.target
-        is_waiting = attempt.state is State.WAIT_PROMOTION and not target.report.is_primary
-        # A primary that is promoted again (``failed_handover.py``) is SDOWN although it answers.
-        is_down = target.is_down and not group.is_responsive(now_ms, target)
-        # A replica that restarts may report the primary role too, but without its data.
-        is_lost = is_down or target.run_id != self._run_id
-        if is_waiting and target.shows_result and not is_lost:
+        target = group.target
+        if self._is_lost(now_ms, target):
+            group.change_state(now_ms, Transition.TARGET_LOST)
+            return
+        is_waiting = group.failover.state is State.WAIT_PROMOTION and not target.report.is_primary
+        if is_waiting and target.shows_result:
             error = target.command_error
             self.failed[target] = f"replied: {error}" if error else "is still a replica"
-        # The command went down with its connection. The target may be selected again.
-        is_dropped = target.commanded_ms < target.link.commands.since_ms < (target.info_ms or 0)
-        is_early = now_ms - attempt.started_ms < group.settings.failover_timeout_ms
-        if is_lost or target in self.failed or (is_waiting and is_dropped and is_early):
+        if target in self.failed or (is_waiting and self._should_resend(now_ms, target)):
             group.change_state(now_ms, Transition.TARGET_LOST)
+
+    def _is_lost(self, now_ms: int, target: MonitoredNode) -> bool:
+        """Return whether the target has restarted or died since we selected it."""
+        # A replica that restarts may report the primary role too, but without its data.
+        if target.run_id != self._run_id:
+            return True
+        # A primary that is promoted again (``failed_handover.py``) is SDOWN although it answers.
+        return target.is_down and not self.group.is_responsive(now_ms, target)
+
+    def _should_resend(self, now_ms: int, target: MonitoredNode) -> bool:
+        """Return whether the command went down with its connection, and time is left to retry."""
+        deadline_ms = self.group.failover.started_ms + self.group.settings.failover_timeout_ms
+        if target.info_ms is None or now_ms >= deadline_ms:
+            return False
+        return target.commanded_ms < target.link.commands.since_ms < target.info_ms
 
     def _check_new_primary(self, now_ms: int) -> None:
         """Stop reconfiguring replicas if their new primary has failed too."""
@@ -174,6 +205,13 @@ class QuickRetry(Extension):
         return selection.select(self.group, now_ms, mode).eligible
 
     # Another Sentinel's attempt
+
+    def _note_vote(self, now_ms: int) -> None:
+        """Start to wait for the Sentinel that has just received our vote."""
+        group = self.group
+        if group.vote != self._vote:
+            self._vote = group.vote
+            self._wait_for(now_ms, "" if group.vote.leader == group.my_id else group.vote.leader)
 
     def _wait_for(self, now_ms: int, leader: str) -> None:
         self.leader = leader
