@@ -61,6 +61,7 @@ class _NodeRecord:
     """What a node's earlier decisions mean for its next ones."""
 
     decisions_read: int = 0
+    incarnation: int = 0  # of the process that made the last of these decisions
     last_primary: SimClusterNode | None = None  # whom it followed when it last was a replica
     is_in_manual_failover: bool = False  # It may request votes although its primary is healthy.
     is_unelected: bool = False  # Its last promotion was a TAKEOVER.
@@ -126,7 +127,11 @@ class ClusterChecks:
         record = self._records[node.name]
         unread = node.decisions[record.decisions_read :]
         record.decisions_read = len(node.decisions)
-        for _, decision in unread:
+        for time_us, decision in unread:
+            # A process that dies within a batch leaves decisions that are read after the restart.
+            if record.incarnation != node.incarnation and time_us >= node.booted_us:
+                record.incarnation = node.incarnation
+                record.is_in_manual_failover = False  # It has ended with the previous process.
             self._on_decision(node, decision)
         self._elections.check_vote(node)
         self._elections.check_epoch(node)

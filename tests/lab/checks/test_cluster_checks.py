@@ -393,6 +393,22 @@ class TestReplicaNoFailover:
         run.win(run.d, epoch=6)
         assert run.result("choice") == SKIPPED
 
+    def test_a_restart_ends_a_forced_failover(self, run: ClusterRun) -> None:
+        run.start_failover(run.d, FailoverMode.FORCE)
+        run.d.incarnation += 1
+        run.d.booted_us = NOW
+        run.win(run.d, epoch=6)
+        assert run.result("choice") == PASSED
+
+    def test_a_forced_win_may_be_reported_after_a_restart(self, run: ClusterRun) -> None:
+        run.start_failover(run.d, FailoverMode.FORCE)
+        run.d.record(NOW, events.ElectionWon, epoch=6)
+        run.world.now_us += S
+        run.d.incarnation += 1
+        run.d.booted_us = NOW + S
+        run.d.on_change(run.d)
+        assert run.result("choice") == SKIPPED
+
     def test_forcing_covers_only_one_election(self, run: ClusterRun) -> None:
         run.start_failover(run.d, FailoverMode.FORCE)
         run.win(run.d, epoch=5)
