@@ -113,9 +113,7 @@ class ClusterFailoverModel(FailoverModel):
         shutdown = self.last_command(old.name, old.booted_us, "SHUTDOWN")
         if shutdown is None:
             return None
-        settings = [each.upper().split() for each in self.run.scenario.directives(old.name)]
-        settings += [list(each.words[2:]) for each in self.commands if each.node == old.name]
-        is_asked = "FAILOVER" in shutdown.words or ["AUTO-FAILOVER-ON-SHUTDOWN", "YES"] in settings
+        is_asked = "FAILOVER" in shutdown.words or old.engine.config.auto_failover_on_shutdown
         return shutdown if is_asked else None
 
     def _candidates(self, node: SimDataNode, old: SimDataNode) -> dict[str, int]:

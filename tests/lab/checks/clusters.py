@@ -64,6 +64,7 @@ class ClusterRun(StubRun):
             node.clock = Stub(monotonic_us=lambda: 7000)
             vars(node.engine).update(monotonic_ms=7)
             vars(node.config).update(
+                auto_failover_on_shutdown=False,
                 cluster_node_timeout=2000,
                 cluster_replica_no_failover=False,
                 cluster_replica_validity_factor=10,

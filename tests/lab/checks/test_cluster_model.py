@@ -134,24 +134,27 @@ class TestPromotion:
 
     def test_the_setting_alone_requests_no_handover(self, run: ModeledCluster) -> None:
         run.d.record(99 * S, events.ManualFailoverCaughtUp)
-        run.model.commands += [ENABLE_AUTO_FAILOVER]
+        run.a.config.auto_failover_on_shutdown = True
         election = run.model.election(run.d, old=run.a, since_us=0)
         assert election == handover(None)
 
     def test_a_shutdown_with_the_setting_requests_a_handover(self, run: ModeledCluster) -> None:
         run.d.record(99 * S, events.ManualFailoverCaughtUp)
+        run.a.config.auto_failover_on_shutdown = True
         run.model.commands += [ENABLE_AUTO_FAILOVER, SHUTDOWN]
         election = run.model.election(run.d, old=run.a, since_us=0)
         assert election == handover(SHUTDOWN)
 
     def test_the_shutdown_of_another_node_is_no_request(self, run: ModeledCluster) -> None:
         run.d.record(99 * S, events.ManualFailoverCaughtUp)
+        run.a.config.auto_failover_on_shutdown = True
         run.model.commands += [ENABLE_AUTO_FAILOVER, SHUTDOWN]
         election = run.model.election(run.d, old=None, since_us=0)
         assert election == handover(None)
 
     def test_the_setting_of_another_node_does_not_count(self, run: ModeledCluster) -> None:
         run.d.record(99 * S, events.ManualFailoverCaughtUp)
+        run.b.config.auto_failover_on_shutdown = True
         run.model.commands += [ENABLE_AUTO_FAILOVER._replace(node="b"), SHUTDOWN]
         election = run.model.election(run.d, old=run.a, since_us=0)
         assert election == handover(None)
@@ -159,9 +162,25 @@ class TestPromotion:
     def test_the_setting_may_be_in_the_configuration_file(self, run: ModeledCluster) -> None:
         run.d.record(99 * S, events.ManualFailoverCaughtUp)
         run.scenario.lines = {"a": ["auto-failover-on-shutdown yes"]}
+        run.a.config.auto_failover_on_shutdown = True
         run.model.commands += [SHUTDOWN]
         election = run.model.election(run.d, old=run.a, since_us=0)
         assert election == handover(SHUTDOWN)
+
+    def test_the_setting_may_be_set_together_with_another(self, run: ModeledCluster) -> None:
+        run.d.record(99 * S, events.ManualFailoverCaughtUp)
+        run.a.config.auto_failover_on_shutdown = True
+        set_both = command("a", S, "CONFIG SET AUTO-FAILOVER-ON-SHUTDOWN YES MAXMEMORY 0")
+        run.model.commands += [set_both, SHUTDOWN]
+        election = run.model.election(run.d, old=run.a, since_us=0)
+        assert election == handover(SHUTDOWN)
+
+    def test_a_setting_that_was_turned_off_does_not_count(self, run: ModeledCluster) -> None:
+        run.d.record(99 * S, events.ManualFailoverCaughtUp)
+        disable = command("a", 2 * S, "CONFIG SET AUTO-FAILOVER-ON-SHUTDOWN NO")
+        run.model.commands += [ENABLE_AUTO_FAILOVER, disable, SHUTDOWN]
+        election = run.model.election(run.d, old=run.a, since_us=0)
+        assert election == handover(None)
 
     def test_shutdown_failover_needs_no_setting(self, run: ModeledCluster) -> None:
         run.d.record(99 * S, events.ManualFailoverCaughtUp)
