@@ -286,7 +286,7 @@ class Copies:
         command = self._deleting_command(primary, client)
         if command is None:
             is_sent = all(self._has_owner_outside(period.shard, write) for write in writes)
-            justification = self._model.migration_verdict(client, primary.node, is_sent=is_sent)
+            justification = self._model.removal_verdict(client, primary.node, is_sent=is_sent)
         else:
             justification = Verdict(Cause.ORDERED, str(command))
         add(period.writes.ever_deleted, client.name, dropped)

@@ -2,7 +2,7 @@
 
 ``FailoverModel`` describes plain replication, where only an operator changes roles. Sentinel and
 cluster derive from it, in ``pyredis/lab/sentinel/failover_model.py`` and
-``pyredis/lab/cluster/failover_model.py``.
+``pyredis/lab/cluster/failover_model/model.py``.
 """
 
 from __future__ import annotations
@@ -152,13 +152,17 @@ class FailoverModel:
         """Return whether all keys of a simulated client must now be on one and the same primary."""
         return True
 
-    def migration_verdict(
-        self, client: SimClient, deleter: SimDataNode | None = None, *, is_sent: bool = False
-    ) -> Verdict | None:
-        """Return why a slot migration may have separated the client's slot from its keys, or None.
+    def migration_verdict(self, client: SimClient) -> Verdict | None:
+        """Return why a migration may have separated the client's slot from its keys, or None."""
+        return None
 
-        ``deleter`` is the primary that has just deleted or replaced the ledger, if any. ``is_sent``
-        says whether another shard has received all writes that were removed.
+    def removal_verdict(
+        self, client: SimClient, primary: SimDataNode, *, is_sent: bool
+    ) -> Verdict | None:
+        """Return why a migration may have made a primary remove writes of a client, or None.
+
+        ``primary`` has just deleted or replaced the ledger. ``is_sent`` says whether another shard
+        has received all writes that were removed.
         """
         return None
 

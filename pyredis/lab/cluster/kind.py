@@ -9,7 +9,7 @@ from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.cluster import bootstrap, operator
 from pyredis.lab.cluster.checks import ClusterChecks
 from pyredis.lab.cluster.client import ClusterConnection
-from pyredis.lab.cluster.failover_model import ClusterFailoverModel
+from pyredis.lab.cluster.failover_model.model import ClusterFailoverModel
 from pyredis.lab.cluster.narrator import ClusterNarrator
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.cluster.safeguards import SAFEGUARDS

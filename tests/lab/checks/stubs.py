@@ -282,10 +282,11 @@ class ScriptedModel(FailoverModel):
     def has_keys_on_one_node(self, client: Any) -> bool:
         return not self.is_moving
 
-    def migration_verdict(
-        self, client: Any, deleter: Any = None, *, is_sent: bool = False
-    ) -> Verdict | None:
-        self.calls.append(("migration", deleter, {"is_sent": is_sent}))
+    def migration_verdict(self, client: Any) -> Verdict | None:
+        return self.separation
+
+    def removal_verdict(self, client: Any, primary: Any, *, is_sent: bool) -> Verdict | None:
+        self.calls.append(("migration", primary, {"is_sent": is_sent}))
         return self.separation
 
     def on_new_primary(self, node: Any, old: Any) -> None:

@@ -11,7 +11,7 @@ import pytest
 from pyredis.cluster.model import events
 from pyredis.cluster.model.events import FailoverMode
 from pyredis.lab.checks.failover_model import ElectionRecord, OperatorCommand, Suspect
-from pyredis.lab.cluster.failover_model import ClusterFailoverModel
+from pyredis.lab.cluster.failover_model.model import ClusterFailoverModel
 from tests.lab.checks.clusters import SLOT, ClusterRun
 from tests.lab.checks.stubs import DOWN, MS, NOW, PAUSED, UP, S, Stub, StubDataNode, command
 
@@ -304,7 +304,10 @@ def verdict(
     run: ModeledCluster, deleter: StubDataNode | None = None, *, is_sent: bool = False
 ) -> str | None:
     """Return why the client's slot may be separated from its keys, as text."""
-    found = run.model.migration_verdict(run.w, deleter, is_sent=is_sent)
+    if deleter is None:
+        found = run.model.migration_verdict(run.w)
+    else:
+        found = run.model.removal_verdict(run.w, deleter, is_sent=is_sent)
     return None if found is None else f"{found.cause.value}: {found.why}"
 
 

@@ -182,7 +182,8 @@ def test_plain_replication_moves_no_keys_and_elects_nobody(run: StubRun) -> None
     assert model.moves_keys is False
     assert model.serves(run.a, run.w)
     assert model.has_keys_on_one_node(run.w)
-    assert model.migration_verdict(run.w, run.a) is None
+    assert model.migration_verdict(run.w) is None
+    assert model.removal_verdict(run.w, run.a, is_sent=False) is None
     assert model.reelection(run.a, 0) is None
 
 
