@@ -170,8 +170,10 @@ def test_a_process_limits_itself_as_far_as_it_can(monkeypatch: pytest.MonkeyPatc
 
     found: dict[int, tuple[int, int]] = {}
     monkeypatch.setattr(resource, "setrlimit", set_limit)
-    monkeypatch.setattr(limits, "_confine", list)  # nothing could undo it
-    assert limits.limit_self(5, 3) == ["cpu", "writes", "processes"]
+    monkeypatch.setattr(limits, "_can_confine", lambda: False)  # nothing could undo it
+    assert limits.limit_self(5, 3) == limits.Restrictions(
+        has_memory_limit=False, is_confined=False, can_import_all=True
+    )
     assert found.pop(resource.RLIMIT_CPU) == (5, 6)
     assert found.pop(resource.RLIMIT_AS) == (3 << 20, 3 << 20)
     assert list(found.values()) == [(0, 0)] * 3
