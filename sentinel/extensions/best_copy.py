@@ -4,7 +4,7 @@
 or has the best priority. The primary returns a moment later with its data on disk, and is emptied
 too. Scenario: ``best-copy.txt``.
 
-**Here** the rule of ``pyredis/replication/copies.py`` decides; ``holdings.py`` tells it what each
+**Here** the rule of ``pyredis/replication/copies.py`` decides; ``model/holdings.py`` says what each
 server holds, as far as INFO shows. A primary that has restarted empty under ``startup-guard`` is
 down at once, before the replicas copy it. The choice is among the replicas that the plain rules
 would promote: if these exclude all, the group stays down, as in Redis.
@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from pyredis.base.timers import NEVER
 from pyredis.replication import copies
 from pyredis.sentinel import toolkit
-from pyredis.sentinel.extensions import holdings
+from pyredis.sentinel.model import holdings
 from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import AbortReason, SdownReason
 from pyredis.sentinel.model.failover import Mode, Selection, State

@@ -9,9 +9,9 @@ import pytest
 from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.resp import Error
 from pyredis.replication.copies import Holding
-from pyredis.sentinel.extensions import early_demotion, holdings
+from pyredis.sentinel.extensions import early_demotion
 from pyredis.sentinel.extensions.quick_retry import QuickRetry
-from pyredis.sentinel.model import histories
+from pyredis.sentinel.model import histories, holdings
 from pyredis.sentinel.model.actions import Exit
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.failover import Mode, State

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.sentinel.extensions import holdings
+from pyredis.sentinel.model import holdings
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import MonitoredNode
 from tests.soak import harm

@@ -13,10 +13,10 @@ from pyredis.protocol.client.replies import Failure, Status
 from pyredis.protocol.resp import Error
 from pyredis.sentinel import scheduler
 from pyredis.sentinel.extensions.fast_failover import FastFailover
-from pyredis.sentinel.extensions.holdings import has_taken_over
 from pyredis.sentinel.model import identity, names
 from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.events import ReconfigurationReason, SwitchReason
+from pyredis.sentinel.model.holdings import has_taken_over
 from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, PENDING_MAX, REPLY_MAX_BYTES
 from pyredis.sentinel.model.messages import Hello

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Final
 from pyredis.base.quorum import majority
 from pyredis.lab.run.safeguards import BOUNDED_WAIT, Safeguard
 from pyredis.sentinel import configuration, toolkit
-from pyredis.sentinel.extensions import fast_failover, holdings, quick_retry
+from pyredis.sentinel.extensions import fast_failover, quick_retry
+from pyredis.sentinel.model import holdings
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.instances import Instance
 from pyredis.sentinel.model.votes import Refusal, Vote

@@ -1,4 +1,4 @@
-"""What each server holds, as far as its last INFO shows. ``best_copy.py`` ranks servers by this.
+"""What each server holds, as far as its last INFO shows. ``best-copy`` ranks servers by this.
 
 The first line that applies to a server gives its ``Holding``:
 
