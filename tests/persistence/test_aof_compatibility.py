@@ -249,7 +249,8 @@ CASES: dict[str, list[tuple[object, ...]]] = {
 
 @pytest.fixture
 def redis(redis_server: str) -> Iterator[RedisProcess]:
-    server = RedisProcess("--appendonly", "yes", "--hz", "10")
+    # With everysec, a running fsync postpones writes, so the file could lag behind the replies.
+    server = RedisProcess("--appendonly", "yes", "--appendfsync", "no", "--hz", "10")
     yield server
     server.close()
 

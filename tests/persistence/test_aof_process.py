@@ -19,7 +19,9 @@ from tests.support.systems import unix_module
 
 resource = unix_module("resource")
 
-ON = ("--appendonly", "yes")
+# These tests kill a server, or read its files, right after a reply. With everysec, a running fsync
+# postpones writes, so the files could lack the last commands.
+ON = ("--appendonly", "yes", "--appendfsync", "no")
 
 
 def running(
@@ -127,7 +129,7 @@ def test_disabling_the_aof_kills_the_child(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_rewrite_under_concurrent_writes_loses_no_data(tmp_path: Path) -> None:
-    with running(tmp_path) as node:
+    with running(tmp_path, "--appendfsync", "everysec") as node:
         stop = threading.Event()
 
         def write(name: str) -> None:
@@ -147,6 +149,8 @@ def test_rewrite_under_concurrent_writes_loses_no_data(tmp_path: Path) -> None:
         stop.set()
         for thread in threads:
             thread.join()
+        client("SET", "last", 1)
+        assert client("WAITAOF", 1, 0, 0) == [1, 0]
         digest = client("DEBUG", "DIGEST")
     with running(tmp_path) as node:
         assert node.client()("DEBUG", "DIGEST") == digest
@@ -157,7 +161,7 @@ def test_rewrite_under_concurrent_writes_loses_no_data(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_server_recovers_from_a_full_disk(tmp_path: Path) -> None:
-    with running(tmp_path) as node:
+    with running(tmp_path, "--appendfsync", "everysec") as node:
         client = node.client()
         client("SET", "a", "x" * 1000)
         unlimited = resource.RLIM_INFINITY
@@ -235,9 +239,7 @@ def test_no_client_is_served_before_the_data_is_loaded() -> None:
             return [client.request("DBSIZE")]
         return None
 
-    with local.LocalServer(
-        "--appendonly", "yes", "--metrics-port", str(local.free_port())
-    ) as server:
+    with local.LocalServer(*ON, "--metrics-port", str(local.free_port())) as server:
         server.call("SET", "key", "value")
         server.kill()
         server.launch()
