@@ -52,9 +52,8 @@ def test_a_failed_start_shows_the_log() -> None:
 
 @pytest.mark.slow
 def test_the_life_of_a_server(tmp_path: Path) -> None:
-    with local.LocalServer(
-        "--appendonly", "yes", "--appendfsync", "always", folder=tmp_path
-    ) as server:
+    options = "--appendonly", "yes", "--appendfsync", "always"  # so that the kill loses no write
+    with local.LocalServer(*options, folder=tmp_path) as server:
         server.call("SET", "a", 1)
         with pytest.raises(ResponseError, match="WRONGTYPE"):
             server.call("LPOP", "a")

@@ -19,9 +19,10 @@ from tests.support.systems import unix_module
 
 resource = unix_module("resource")
 
-# These tests kill a server, or read its files, right after a reply. With everysec, a running fsync
+# Many tests kill a server, or read its files, right after a reply. With everysec, a running fsync
 # postpones writes, so the files could lack the last commands.
 ON = ("--appendonly", "yes", "--appendfsync", "no")
+EVERYSEC = ("--appendfsync", "everysec")  # for tests that wait until their writes are in the file
 
 
 def running(
@@ -54,7 +55,7 @@ def rewrite(client: WireClient) -> None:
 def test_redis_loads_our_aof(tmp_path: Path, form: str) -> None:
     preamble = "no" if form == "commands" else "yes"
     release = "--announced-version", processes.system_release()
-    with running(tmp_path, "--aof-use-rdb-preamble", preamble, *release) as node:
+    with running(tmp_path, *EVERYSEC, "--aof-use-rdb-preamble", preamble, *release) as node:
         client = node.client()
         fill(client)
         if form != "increment":
@@ -129,7 +130,7 @@ def test_disabling_the_aof_kills_the_child(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_rewrite_under_concurrent_writes_loses_no_data(tmp_path: Path) -> None:
-    with running(tmp_path, "--appendfsync", "everysec") as node:
+    with running(tmp_path, *EVERYSEC) as node:
         stop = threading.Event()
 
         def write(name: str) -> None:
@@ -149,6 +150,7 @@ def test_rewrite_under_concurrent_writes_loses_no_data(tmp_path: Path) -> None:
         stop.set()
         for thread in threads:
             thread.join()
+        # WAITAOF waits only up to the last write of its own connection.
         client("SET", "last", 1)
         assert client("WAITAOF", 1, 0, 0) == [1, 0]
         digest = client("DEBUG", "DIGEST")
@@ -161,7 +163,7 @@ def test_rewrite_under_concurrent_writes_loses_no_data(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_server_recovers_from_a_full_disk(tmp_path: Path) -> None:
-    with running(tmp_path, "--appendfsync", "everysec") as node:
+    with running(tmp_path, *EVERYSEC) as node:
         client = node.client()
         client("SET", "a", "x" * 1000)
         unlimited = resource.RLIM_INFINITY
