@@ -45,6 +45,7 @@ from pyredis.lab.scenario.actions.network import (
     Partition,
     Release,
     SetNetwork,
+    Throttle,
 )
 from pyredis.lab.scenario.actions.operator import (
     Command,
@@ -227,6 +228,8 @@ class Operator:
         match action:
             case Partition() | Hold() | Release() | Delay() | Heal():
                 self._group.change_routes(action)
+            case Throttle():
+                raise NotImplementedError(action.spec.runs_on.why_not_real)
             case Cut():
                 self._group.cut(*names_of(action.hosts()))
             case SetNetwork(setting):

@@ -43,6 +43,7 @@ from pyredis.lab.scenario.actions.network import (
     Partition,
     Release,
     SetNetwork,
+    Throttle,
 )
 from pyredis.lab.scenario.actions.operator import Command, PauseActor, ResumeActor, Switch, TimeOut
 from pyredis.lab.scenario.actions.process import KillChild
@@ -114,6 +115,7 @@ EFFECTS: Final[dict[type[Action], Effect]] = {
     Hold: Effect("hold a to {b,c}", _NOT_ARRIVED, after=[WRITE]),
     Release: Effect("release a to {b,c}", _ARRIVED, before=["hold a to {b,c}", WRITE]),
     Delay: Effect("delay a to {b,c} 1m", _NOT_ARRIVED, after=[WRITE]),
+    Throttle: Effect("throttle a to {b,c} 5", _NOT_ARRIVED, after=[WRITE]),
     Heal: Effect("heal", _ARRIVED, before=["partition a", WRITE]),
     Cut: Effect("cut {b,c}", _BOTH_RECONNECTED),
     SetNetwork: Effect("network delay 1m..1m", _NOT_ARRIVED, after=[WRITE]),

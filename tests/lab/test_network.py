@@ -386,3 +386,32 @@ def test_a_new_address_resets_connections_and_keeps_the_name(net: Net) -> None:
     net.network.readdress("s")
     assert [net.network.find(each) for each in ("10.0.0.1", "10.1.0.1", "s")] == [None, host, host]
     assert net.client.events[-1] == RESET
+
+
+def test_a_throttled_route_delivers_bit_by_bit_and_closes_after_the_last_byte(net: Net) -> None:
+    net.network.throttle(["c"], ["s"], 1000)
+    net.endpoint.send(b"x" * 500)
+    net.endpoint.close()
+    net.run_ms(210)
+    assert (len(net.server.data), net.server.events) == (200, [])
+    net.run_ms(300)
+    assert (len(net.server.data), net.server.events) == (500, [CLOSED])
+
+
+def test_connections_take_turns_on_a_throttled_route(net: Net) -> None:
+    second = net.connect()
+    net.run_ms(100)
+    net.network.throttle(["c"], ["s"], 1000)
+    net.endpoint.send(b"x" * 500)
+    second.send(b"ping")
+    net.run_ms(30)
+    assert net.server.data == b"x" * 20 + b"ping"
+
+
+def test_data_stays_in_order_when_a_throttle_ends(net: Net) -> None:
+    net.network.throttle(["c"], ["s"], 1000)
+    net.endpoint.send(b"x" * 500)
+    net.network.heal()
+    net.endpoint.send(b"end")
+    net.run_ms(30)
+    assert net.server.data == b"x" * 500 + b"end"

@@ -139,7 +139,7 @@ class SimNode:
         self.number = number
         self.host = network.host(name)
         self.host.node = self
-        self.clock = SimClock(world)
+        self.clock = self.make_clock()
         self.path = f"/etc/{name}.conf"
         self._directives = tuple(directives)
         self.disk: NodeDisk
@@ -178,6 +178,15 @@ class SimNode:
         self._cron_missed = False
         self._in_batch = False
 
+    def make_clock(self) -> SimClock:
+        """Create the host's clock, which stands still during a batch."""
+        return SimClock(self.world)
+
+    @property
+    def now_us(self) -> int:
+        """The virtual time that the process has reached, with the waits of its current batch."""
+        return max(self.world.now_us, self._held_until_us)
+
     # The process
 
     def boot(self) -> None:
@@ -193,7 +202,6 @@ class SimNode:
         )
         self.trace.add(self.world.now_us, "up", self.name, self.incarnation)
         self._cron_missed = False
-        self._held_until_us = 0
         self._is_held = False
         try:
             self.program = self._make()
@@ -274,6 +282,7 @@ class SimNode:
         self.program.ended()
         self.host.ports.clear()
         self._inbox.clear()
+        self._held_until_us = 0
         self._is_held = False
 
     def pause(self) -> None:
@@ -302,7 +311,7 @@ class SimNode:
 
     def hold(self, duration_us: int) -> None:
         """Block the process for ``duration_us``, from the end of the current batch."""
-        self._held_until_us = max(self._held_until_us, self.world.now_us) + duration_us
+        self._held_until_us = self.now_us + duration_us
 
     def _on_disk_action(self, action: str) -> None:
         self.trace.add(self.world.now_us, "disk", self.name, action)

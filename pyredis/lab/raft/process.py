@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.nodes.server import DataProgram, SimDataNode
+from pyredis.lab.world.clock import SimClock
 from pyredis.raft.rules import Raft
 from pyredis.raft.server.node import RaftKind, RaftNode
 
@@ -22,6 +23,10 @@ class SimRaftNode(SimDataNode):
     rules: type[Raft] = Raft
     server: RaftProgram
     is_inspected = False  # a condition of the scenario is being evaluated
+
+    def make_clock(self) -> SimClock:
+        """Create a clock that advances during a sync, for which a member's timers must allow."""
+        return SimClock(self)
 
     def make_server(self) -> RaftProgram:
         """Create the program for a new boot. Raises FatalConfigError or StartError."""

@@ -39,6 +39,7 @@ from pyredis.lab.scenario.actions.network import (
     Partition,
     Release,
     SetNetwork,
+    Throttle,
 )
 from pyredis.lab.scenario.actions.operator import (
     Command,
@@ -198,6 +199,8 @@ def _apply_to_network(run: Simulation, action: NetworkAction) -> None:
             network.release(names_of(sources), names_of(targets))
         case Delay(sources, targets, lag_us):
             network.delay(names_of(sources), names_of(targets), lag_us)
+        case Throttle(sources, targets, bytes_per_s):
+            network.throttle(names_of(sources), names_of(targets), bytes_per_s)
         case Heal():
             network.heal()
         case Cut():

@@ -98,9 +98,9 @@ def parse_network_setting(scope: Scope, words: Words) -> NetworkSetting:
         case "loss":
             return PacketLoss(_parse_loss_ppm(scope, words))
         case "rate":
-            return Bandwidth(_parse_size(scope, words, least=0))
+            return Bandwidth(parse_size(scope, words, least=0))
         case "buffer":
-            return Window(_parse_size(scope, words, least=1))
+            return Window(parse_size(scope, words, least=1))
         case "timeout":
             return TcpTimeout(words.positive_time())
         case unknown:
@@ -115,7 +115,8 @@ def _parse_loss_ppm(scope: Scope, words: Words) -> int:
     return round(percent * _PPM_PER_PERCENT)
 
 
-def _parse_size(scope: Scope, words: Words, least: int) -> int:
+def parse_size(scope: Scope, words: Words, least: int) -> int:
+    """Parse a number of bytes, which must not be below ``least``. Raises ScenarioError."""
     expected = "a size such as 64kb or 10mb"
     text = words.next(expected)
     try:

@@ -2,14 +2,15 @@
 
 A host has two clocks. The monotonic clock (``monotonic_*``) can run too fast or too slow (drift, in
 parts per million). The wall clock (``now_*``) has the same drift, and can also jump. Both stand
-still while a server processes a batch of events, because virtual time does.
+still while a server processes a batch of events, because virtual time does. A member of a Raft
+group is the exception: it sees the time that its syncs take.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Protocol
 
-from pyredis.lab.world.world import US_PER_MS, World
+from pyredis.lab.world.world import US_PER_MS
 
 EPOCH_MS: Final = 1_700_000_000_000
 """The initial value of the wall clock: 14 November 2023."""
@@ -20,12 +21,20 @@ _BASE_MS: Final = EPOCH_MS - UPTIME_MS  # the wall clock when the host was boote
 _BASE_US: Final = _BASE_MS * US_PER_MS
 
 
+class TimeSource(Protocol):
+    """What a clock is derived from; usually the ``World``."""
+
+    @property
+    def now_us(self) -> int:
+        """The virtual time."""
+
+
 class SimClock:
     """The ``Clock`` of one simulated host."""
 
     __slots__ = ("_base_us", "_since_us", "_world", "drift_ppm", "offset_us")
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: TimeSource) -> None:
         self._world = world
         self.offset_us = 0  # the sum of all jumps of the wall clock
         self.drift_ppm = 0

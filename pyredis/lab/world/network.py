@@ -16,6 +16,8 @@ the receiver's kernel, and is read together with it.
 retransmission after the route reopens. With exponential backoff, that can take as long as the
 route was blocked. A connection that makes no progress for ``give_up_us`` times out.
 
+**Throttled routes** pass data in packets, at a limited rate; see ``bottleneck.py``.
+
 **Flow control.** At most ``window_bytes`` can be in flight or unread by the receiving program. The
 rest stays with the sending program (``unsent_bytes``). This is how a server notices a slow client.
 
@@ -34,6 +36,7 @@ from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from pyredis.lab.world.bottleneck import Bottleneck
 from pyredis.lab.world.dns import SimResolver, canonical, initial_address
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 
@@ -131,6 +134,7 @@ class Route:
         "_bits",
         "_free_us",
         "blocked",
+        "bottleneck",
         "draw",
         "fault_free_us",
         "lag_us",
@@ -145,6 +149,7 @@ class Route:
         self.settings = settings
         self.blocked = False
         self.lag_us = 0  # added to every delay while the route is slow
+        self.bottleneck = Bottleneck(world)
         self.fault_free_us = 0  # the time from which no fault affects this route
         self.late_us = 0  # the last arrival of data that took longer than SLOW_US
         self.stalled: dict[Endpoint, None] = {}
@@ -154,8 +159,8 @@ class Route:
 
     @property
     def is_faulty(self) -> bool:
-        """Whether the route is blocked or has an injected delay."""
-        return self.blocked or self.lag_us > 0
+        """Whether the route is blocked, is throttled, or has an injected delay."""
+        return self.blocked or self.lag_us > 0 or self.bottleneck.bytes_per_s > 0
 
     def delay_us(self, bits: int, size: int) -> int:
         """Return the transit time of ``size`` bytes sent now, and charge them to the rate limit.
@@ -267,6 +272,19 @@ class Endpoint:
 
     def _transmit(self, data: bytes) -> None:
         self.flight_bytes += len(data)
+        bottleneck = self.route.bottleneck
+        if bottleneck.bytes_per_s or self in bottleneck.queues:
+            bottleneck.add(self, data)
+        else:
+            self._propagate(data)
+
+    def on_crossed(self, packet: bytes) -> None:
+        """Pass on data that has crossed the route's bottleneck, and a close that waits for it."""
+        self._propagate(packet)
+        if not self.open and self not in self.route.bottleneck.queues:
+            self._propagate_close()
+
+    def _propagate(self, data: bytes) -> None:
         route = self.route
         if route.blocked or self._stalled is not None:
             self._stall(data)
@@ -303,6 +321,7 @@ class Endpoint:
         """Deliver data to the peer's owner."""
         peer = self.peer
         if not peer.open:
+            self.route.bottleneck.drop(self)  # Without acknowledgements, TCP sends no more.
             if peer.vanished:
                 peer.vanished = False  # later data waits for the same timer
                 self._probe(_RTO_US)
@@ -381,6 +400,10 @@ class Endpoint:
             return
         self._close_here()
         self.network.note("close", self.name, self.host.name)
+        if self not in self.route.bottleneck.queues:
+            self._propagate_close()
+
+    def _propagate_close(self) -> None:
         if self.route.blocked or self._stalled is not None:
             self._stall(None)
         else:
@@ -396,6 +419,7 @@ class Endpoint:
         """Drop this endpoint without notifying the peer, because the host has lost power."""
         if self.open:
             self._close_here()
+            self.route.bottleneck.drop(self)
             self._stalled = None
             self.vanished = True
 
@@ -411,6 +435,7 @@ class Endpoint:
             self.network.world.after(wait_us, self._probe, min(wait_us * 2, 1 << 62))
 
     def _lose(self, reason: str) -> None:
+        self.route.bottleneck.drop(self)
         if self.open:
             self._close_here()
             self.network.note("lost", self.name, self.host.name, reason)
@@ -569,13 +594,21 @@ class SimNetwork:
         for source, target in product(sources, targets):
             self.route(self.host(source), self.host(target)).lag_us = lag_us
 
+    def throttle(self, sources: Iterable[str], targets: Iterable[str], bytes_per_s: int) -> None:
+        """Limit the rate of every route from ``sources`` to ``targets``; 0 lifts the limit."""
+        for source, target in product(sources, targets):
+            self.route(self.host(source), self.host(target)).bottleneck.bytes_per_s = bytes_per_s
+
     def heal(self) -> None:
-        """Open all blocked routes, and give slow routes their normal delay."""
+        """Open all blocked routes, and give slow routes their normal delay and rate."""
         for route in self.routes.values():
             self._unblock(route, at_once=False)
             if route.lag_us:  # bytes that were sent just now are still late
                 route.fault_free_us = max(route.fault_free_us, self.world.now_us + route.lag_us)
                 route.lag_us = 0
+            if route.bottleneck.bytes_per_s:  # The packet that is crossing it is still late.
+                route.fault_free_us = max(route.fault_free_us, self.world.now_us + SLOW_US)
+                route.bottleneck.bytes_per_s = 0
 
     def release(self, sources: Iterable[str], targets: Iterable[str]) -> None:
         """Open the routes from ``sources`` to ``targets``, and send the waiting data at once."""

@@ -144,7 +144,10 @@ class Dataset:
     def _load(self, loading: Loading) -> bool:
         """Read a part of the snapshot. Return whether it is complete and installed."""
         try:
-            if loading.step() is not None:
+            pause_s = loading.step()
+            if pause_s:
+                self._engine.host.sleep(pause_s)  # for key-load-delay
+            if pause_s is not None:
                 return False
             self._saver.install_dataset(loading)
         except LoadError as error:

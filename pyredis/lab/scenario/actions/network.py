@@ -11,6 +11,7 @@ from pyredis.lab.scenario.actions.base import (
     SCENARIOS_ONLY,
     BaseAction,
     Spec,
+    simulator_only,
 )
 from pyredis.lab.scenario.actions.targets import (
     Replacements,
@@ -19,7 +20,7 @@ from pyredis.lab.scenario.actions.targets import (
     parse_target,
     show_set,
 )
-from pyredis.lab.scenario.network_settings import NetworkSetting, parse_network_setting
+from pyredis.lab.scenario.network_settings import NetworkSetting, parse_network_setting, parse_size
 from pyredis.lab.scenario.tokenizer import Words, show_time
 
 if TYPE_CHECKING:
@@ -121,6 +122,28 @@ class Delay(RouteAction):
 
 
 @dataclass(frozen=True)
+class Throttle(RouteAction):
+    """Lets only so many bytes a second pass in one direction."""
+
+    spec = Spec(
+        "throttle NODES to NODES SIZE",
+        runs_on=simulator_only("only 'network rate' can limit the bandwidth"),
+        undone_by=(Heal,),
+        disturbs=True,
+    )
+
+    bytes_per_s: int
+
+    @classmethod
+    def parse(cls, scope: Scope, words: Words) -> Self:
+        sources, targets = _parse_sides(scope, words)
+        return cls(sources, targets, parse_size(scope, words, least=1))
+
+    def __str__(self) -> str:
+        return f"{super().__str__()} {self.bytes_per_s}"
+
+
+@dataclass(frozen=True)
 class Cut(BaseAction):
     """Resets all connections of a node, or those between two."""
 
@@ -165,7 +188,7 @@ class SetNetwork(BaseAction):
 
 
 RouteChange = Partition | Hold | Release | Delay | Heal
-NetworkAction = RouteChange | Cut | SetNetwork
+NetworkAction = RouteChange | Throttle | Cut | SetNetwork
 
 
 def _parse_sides(scope: Scope, words: Words) -> tuple[tuple[Target, ...], tuple[Target, ...]]:
