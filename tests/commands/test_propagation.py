@@ -15,8 +15,8 @@ from compat.differential.generate import Template
 from compat.differential.propagation import NO_DATABASE, FeedTap
 from compat.wire import ReplyError
 from pyredis.commands.table import command_table
+from pyredis.data.keyspace.fingerprint import fingerprint
 from pyredis.engine.context import Context
-from pyredis.lab.checks.fingerprint import fingerprint
 from pyredis.protocol.specs.registry import Entry
 from tests.commands.modules.examples import EXAMPLES as FAMILY_EXAMPLES
 from tests.support import EngineClient, new_client

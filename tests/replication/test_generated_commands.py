@@ -9,7 +9,7 @@ import pytest
 from compat.differential.generate import Generator
 from compat.differential.sequences import CLIENTS_MAX, Argv, Step, text
 from pyredis.commands.table import command_table
-from pyredis.lab.checks.fingerprint import fingerprint
+from pyredis.data.keyspace.fingerprint import fingerprint
 from pyredis.protocol.resp import encode_command
 from tests.support.group import Group, Member
 

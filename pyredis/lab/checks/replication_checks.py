@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from pyredis.data.keyspace.fingerprint import fingerprint
 from pyredis.lab.checks.common import CommonCheckers
-from pyredis.lab.checks.fingerprint import fingerprint
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.nodes.server import SimDataNode
 from pyredis.lab.world.network import Endpoint

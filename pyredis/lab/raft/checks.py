@@ -13,9 +13,9 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
+from pyredis.data.keyspace.fingerprint import fingerprint
 from pyredis.lab.checks.common import CommonCheckers
 from pyredis.lab.checks.failover_model import OperatorCommand
-from pyredis.lab.checks.fingerprint import fingerprint
 from pyredis.lab.checks.loss_checker import VIOLATION, Findings, grouped
 from pyredis.lab.checks.losses import Cause, Verdict, ledgers
 from pyredis.lab.checks.write_sets import WriteId, from_ledger, numbers

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 import pytest
 
+from pyredis.data.keyspace.fingerprint import fingerprint
 from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.checks.failover_model import ElectionRecord
-from pyredis.lab.checks.fingerprint import fingerprint
 from pyredis.lab.checks.outcome import Violation
 from pyredis.lab.checks.replication_checks import comparable
 from pyredis.lab.nodes.server import SimDataNode

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.data.keyspace.digest import data_digest
-from pyredis.lab.checks.fingerprint import fingerprint
+from pyredis.data.keyspace.fingerprint import fingerprint
 from tests.support import EngineClient, new_client
 
 SAME = (
