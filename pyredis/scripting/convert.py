@@ -23,7 +23,7 @@ is already encoded (``Wire``).
 from __future__ import annotations
 
 from itertools import chain
-from math import copysign, isnan
+from math import copysign, isnan, nan
 from typing import Any, Final
 
 from pyredis.protocol.doubles import format_double
@@ -52,6 +52,8 @@ _LISTS: Final = frozenset((list, tuple, PushReply, Records, Replies))
 def arguments(values: tuple[Any, ...]) -> tuple[bytes, ...] | None:
     """Convert Lua values to command arguments; return None if any is not a string or number."""
     texts = []
+    # Formatting a float is slow, and a script often repeats one, such as the current time.
+    last_number, last_text = nan, b""
     for value in values:
         if type(value) is bytes:
             texts.append(value)
@@ -59,10 +61,13 @@ def arguments(values: tuple[Any, ...]) -> tuple[bytes, ...] | None:
             texts.append(b"%d" % value)
         elif type(value) is not int and type(value) is not float:
             return None
+        elif value == last_number and value:  # 0 equals -0, but has another text
+            texts.append(last_text)
         elif isnan(value):
             texts.append(b"-nan" if copysign(1, value) < 0 else b"nan")  # C shows a NaN's sign
         else:
-            texts.append(format_double(float(value)))
+            last_number, last_text = value, format_double(float(value))
+            texts.append(last_text)
     return tuple(texts)
 
 
