@@ -11,6 +11,7 @@ called so far are called again, so that they can undo their work.
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from functools import cache
 from posixpath import join, normpath
 from typing import Any, NamedTuple
 
@@ -86,6 +87,11 @@ def _join(base: str, path: str) -> str:
     return normpath(join(base, path))
 
 
+@cache  # every server subscribes to the same names
+def _without_aliases(*names: str) -> frozenset[str]:
+    return frozenset(BY_NAME[name].name for name in names)
+
+
 class Config(Settings):
     """All settings of one server, initialized to their defaults.
 
@@ -100,7 +106,7 @@ class Config(Settings):
         resolve_dir: Callable[[str, str], str] = _join,
         warn: Callable[[str], None] | None = None,
     ) -> None:
-        self.__dict__.update(_DEFAULTS)
+        self.__dict__ = _DEFAULTS.copy()
         self.dir = self.home = directory  # home: the working directory at startup
         # Repeatable directives that are not in the table:
         self.users: list[tuple[str, ...]] = []  # name, rules ...
@@ -109,7 +115,7 @@ class Config(Settings):
         self.sentinel_lines: list[SentinelLine] = []
         self.resolve_dir = resolve_dir
         self._warn = warn
-        self._callbacks: dict[str, list[Callback]] = {}
+        self._subscribers: list[tuple[frozenset[str], Callback]] = []
 
     def subscribe(self, names: Iterable[str], callback: Callback) -> None:
         """Register `callback` to be called after CONFIG SET changes any of the named directives.
@@ -118,8 +124,11 @@ class Config(Settings):
         them by raising ConfigError, and is then called again with the old values restored. Raises
         KeyError for an unknown directive.
         """
-        for name in names:
-            self._callbacks.setdefault(BY_NAME[name].name, []).append(callback)
+        self._subscribers.append((_without_aliases(*names), callback))
+
+    def unsubscribe_all(self) -> None:
+        """Forget all callbacks, when the server has stopped."""
+        self._subscribers.clear()
 
     def show(self, name: str) -> str:
         """Return a directive's value as CONFIG GET prints it. Raises KeyError if unknown."""
@@ -234,8 +243,8 @@ class Config(Settings):
     def _apply(self, touched: dict[str, Directive], old: dict[str, Any]) -> None:
         called: list[Callback] = []
         for name, row in touched.items():
-            for callback in self._callbacks.get(row.name, ()):
-                if callback in called:
+            for names, callback in self._subscribers:
+                if row.name not in names or callback in called:
                     continue
                 called.append(callback)
                 try:

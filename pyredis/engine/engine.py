@@ -311,6 +311,12 @@ class Engine(Hooks):
         """
         hotpath.serve(self, ((session, data),), hotpath.reraise)
 
+    def dismantle(self) -> None:
+        """Break the reference cycles of an engine that has stopped; see ``Node.dismantle``."""
+        self.config.unsubscribe_all()
+        self.ks.dbs.clear()
+        vars(self).clear()
+
     # Effects of commands
 
     def track_read_keys(self, entry: Entry, argv: list[bytes]) -> None:

@@ -112,6 +112,15 @@ class Node:
         """
         return 0
 
+    def dismantle(self) -> None:
+        """Break the reference cycles of a node that has stopped. It is unusable afterwards.
+
+        The engine and its components refer to each other, so otherwise only the cyclic garbage
+        collector could free them. That matters to a test suite, which has a node for each test.
+        """
+        self.engine.dismantle()
+        vars(self).clear()
+
 
 class DataNode(Node):
     """A server that stores data, as a primary or a replica."""
@@ -203,3 +212,11 @@ class DataNode(Node):
         self.saver.prepare_exit(save=wanted.save, nosave=wanted.nosave, force=wanted.force)
         # An AOF write failure that broke the fsync guarantee has already stopped the server.
         return 1 if self.aof.has_unsynced_writes else 0
+
+    def dismantle(self) -> None:
+        """Also break the cycles between each component and its own parts."""
+        self.scripting.dismantle()
+        primary = self.replication.primary
+        for part in (self.saver, self.aof, self.scripting, self.replication, primary):
+            vars(part).clear()
+        super().dismantle()

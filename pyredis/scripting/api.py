@@ -19,8 +19,9 @@ from pyredis.scripting.arithmetic import (
     pack_float,
     unpack_double,
 )
-from pyredis.scripting.calls import BAD_ARGUMENTS, NO_ARGUMENTS
+from pyredis.scripting.calls import BAD_ARGUMENTS, NO_ARGUMENTS, Calls
 from pyredis.scripting.convert import arguments
+from pyredis.scripting.sandbox import Sandbox
 
 if TYPE_CHECKING:
     from pyredis.scripting.manager import Scripting
@@ -32,6 +33,20 @@ def version_number(version: str) -> int:
     """Encode a version as an integer, for example 7.2.4 as 0x00070204."""
     major, minor, patch = (int(part) for part in version.split("."))
     return major << 16 | minor << 8 | patch
+
+
+def new_sandbox(
+    scripting: Scripting, random_numbers: RandomNumbers, *, for_functions: bool
+) -> Sandbox:
+    """Return a new Lua state whose ``redis`` object acts on this server."""
+
+    def offer(sandbox: Sandbox) -> dict[str, Callable[..., Any]]:
+        calls = Calls(scripting, sandbox)
+        api = make_api(scripting, random_numbers)
+        return api | {"command": calls.command, "call_table": calls.call_table}
+
+    deprecated_api = scripting.engine.config.lua_enable_deprecated_api
+    return Sandbox(offer, for_functions=for_functions, deprecated_api=deprecated_api)
 
 
 def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, Callable[..., Any]]:

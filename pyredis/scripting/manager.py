@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.base.defects import traceback_lines
 from pyredis.base.interfaces.machine import Address
-from pyredis.base.starting import importing, load
+from pyredis.base.starting import load
 from pyredis.engine.context import PreservedContext
 from pyredis.engine.gates import MASTERDOWN, MISCONF, NOREPLICAS, READONLY, GateOrder, link_down
 from pyredis.engine.memory.eviction import OOM
@@ -132,10 +132,7 @@ class Scripting:
     def libraries(self) -> Libraries:
         """The function libraries."""
         if self._libraries is None:
-            with importing():
-                from pyredis.scripting.functions import Libraries
-
-            self._libraries = Libraries(self)
+            self._libraries = load("pyredis.scripting.functions").Libraries(self)
         return self._libraries
 
     def _eval_sandbox(self) -> Sandbox:
@@ -149,26 +146,18 @@ class Scripting:
         return self._functions
 
     def _new_sandbox(self, *, for_functions: bool) -> Sandbox:
-        with importing():
-            from pyredis.scripting.api import make_api
-            from pyredis.scripting.arithmetic import RandomNumbers
-            from pyredis.scripting.calls import Calls
-            from pyredis.scripting.sandbox import Sandbox
-
         if self._random_numbers is None:
-            self._random_numbers = RandomNumbers()
-        random_numbers = self._random_numbers
-
-        def offer(sandbox: Sandbox) -> dict[str, Callable[..., Any]]:
-            calls = Calls(self, sandbox)
-            api = make_api(self, random_numbers)
-            return api | {"command": calls.command, "call_table": calls.call_table}
-
-        return Sandbox(
-            offer,
-            for_functions=for_functions,
-            deprecated_api=self.engine.config.lua_enable_deprecated_api,
+            self._random_numbers = load("pyredis.scripting.arithmetic").RandomNumbers()
+        sandbox: Sandbox = load("pyredis.scripting.api").new_sandbox(
+            self, self._random_numbers, for_functions=for_functions
         )
+        return sandbox
+
+    def dismantle(self) -> None:
+        """Free the Lua states of a server that has stopped; see ``Node.dismantle``."""
+        for sandbox in (self._eval, self._functions):
+            if sandbox is not None:
+                sandbox.close()
 
     def forget_functions(self) -> None:
         """Discard the Lua state of the function libraries, after they have been flushed."""

@@ -24,11 +24,6 @@ from pyredis.scripting.run import FAILED, HOOK_INTERVAL, NO_MEMORY, WAITING, Scr
 
 MEMORY_MAX_BYTES: Final = 1 << 30
 RESERVE_BYTES: Final = 32 << 20
-CHUNKS: Final = (
-    "base bit boot catching cjson cmsgpack deprecated encode functions math redis sandbox struct "
-    "table wide".split()
-)
-"""The names of the files in ``lua/``."""
 _FEW: Final = 1000  # up to this many keys and arguments are passed directly
 _CACHED_DUMP_MAX_BYTES: Final = 16 << 10
 
@@ -38,16 +33,13 @@ def _no_attributes(target: object, name: object, setting: bool) -> NoReturn:
 
 
 @cache
-def _compiled_chunks() -> dict[bytes, bytes]:
-    """Return the bytecode of the files in ``lua/`` by name, compiled once for the process."""
-    lua = load("lupa.lua51").LuaRuntime(encoding=None)
-    compile_ = lua.execute(
-        b'return function(text) return string.dump(assert(loadstring(text, "=(redis)"))) end'
-    )
+def _compiled_chunk(name: bytes) -> bytes:
+    """Return the bytecode of a file in ``lua/``, compiled once for the process."""
     # The module's loader reads as an import does, so a test's fake file system has no effect.
     read = __spec__.loader.get_data  # type: ignore[union-attr]
-    folder = __file__.removesuffix("sandbox.py")
-    return {name.encode(): compile_(read(f"{folder}lua/{name}.lua")) for name in CHUNKS}
+    text = read(f"{__file__.removesuffix('sandbox.py')}lua/{name.decode()}.lua")
+    lua = load("lupa.lua51").LuaRuntime(encoding=None)
+    return bytes(lua.execute(b'return string.dump(assert(loadstring(..., "=(redis)")))', text))
 
 
 @lru_cache(maxsize=256)
@@ -85,7 +77,6 @@ class Sandbox:
             max_memory=MEMORY_MAX_BYTES,
         )
         self.errors = lupa.LuaError
-        chunks = _compiled_chunks()
         self.table_from = self.lua.table_from
         self.used_bytes: Callable[[], int] = self.lua.get_memory_used
         self._waiting: Any = None  # a value that Lua is to fetch, or what is left of a list
@@ -93,16 +84,20 @@ class Sandbox:
         callables = offer(self)
         self._tick = callables["tick"]
         callables |= {"adapt": self._adapt, "take": self._take, "slice": self._slice}
-        callables |= {"is_interrupt": self._is_interrupt, "chunk": lambda name: chunks[name]}
+        callables |= {"is_interrupt": self._is_interrupt, "chunk": _compiled_chunk}
         self._compile, self._script, self._function, self._library = self.lua.execute(
-            chunks[b"boot"],
+            _compiled_chunk(b"boot"),
             lambda name: callables[name.decode()],
-            chunks[b"sandbox"],
+            _compiled_chunk(b"sandbox"),
             HOOK_INTERVAL,
             (MEMORY_MAX_BYTES - RESERVE_BYTES) // 1024,
             deprecated_api,
             for_functions,
         )
+
+    def close(self) -> None:
+        """Release the Lua state, whose callables refer back to this object. It is unusable then."""
+        vars(self).clear()
 
     def fits(self, bytes_wanted: int) -> bool:
         """Return whether Lua can allocate this many bytes and keep its safety margin of memory."""

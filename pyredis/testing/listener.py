@@ -124,8 +124,8 @@ class Listener:
         """Close all sockets and join the thread. Call this without the runtime's lock."""
         with self.runtime.lock:
             self._stopped = True
-            for port in self.ports:
-                port.close()
+            while self.ports:
+                self.ports.pop().close()
             for bridge in list(self.bridges):
                 bridge.close()
             self._wake()

@@ -48,6 +48,7 @@ from pyredis.testing.recorder import Command, CommandRecorder
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
+    from pyredis.protocol.specs.registry import Table
     from pyredis.testing.listener import Port
     from pyredis.testing.runtime import Runtime
 
@@ -106,7 +107,6 @@ class InProcessNode:
         self.initial_files: dict[str, bytes] = {}  # more files to install, by path
         self.host = host or InProcessHost()
         self.recorder = CommandRecorder() if records else None
-        self.faults = Faults(runtime, [self])
         self.armed: list[NodeFault] = []  # the faults in effect, oldest first
         self.blocked: list[Proxy] = []  # those that wait for the reply of a blocking command
         self.log: deque[str] = deque(maxlen=_LOG_LINES)
@@ -119,6 +119,7 @@ class InProcessNode:
         self.channels: dict[Channel, None] = {}
         self.parts: Node  # the components of the current or last start
         self.engine: Engine
+        self._table: Table  # the engine's, which ``commands`` needs even after ``dismantle``
         self.disk: SimDisk
         self.files: MemoryFiles
         self._is_installed = False
@@ -186,6 +187,7 @@ class InProcessNode:
                 if self.runtime.order is not None:
                     self.runtime.order.install(self.parts.engine.table)
             engine = self.engine = self.parts.engine
+            self._table = engine.table
             engine.poll_clients = lambda: self._serve_while_busy(engine)
             load_and_start(self.parts)
         except FatalConfigError as error:
@@ -210,6 +212,16 @@ class InProcessNode:
         self.disk.kill()
         for callback in self.on_stop:
             callback()
+
+    def dismantle(self) -> None:
+        """Break the reference cycles of a node that is down for good. Its records remain."""
+        if hasattr(self, "parts"):  # it may never have started
+            self.parts.dismantle()
+            del self.parts, self.engine
+        del self.host
+        self.ports.clear()
+        self.after_batch.clear()
+        self.on_stop.clear()
 
     def restart(self) -> None:
         """Save and stop if the node is up, and start again. Raises UsageError if either fails."""
@@ -324,7 +336,7 @@ class InProcessNode:
     @property
     def commands(self) -> list[Command]:
         """The last commands from clients, oldest first."""
-        return [] if self.recorder is None else self.recorder.commands(self.engine.table)
+        return [] if self.recorder is None else self.recorder.commands(self._table)
 
     # Connections
 
@@ -486,6 +498,11 @@ class InProcessNode:
         self._cron_wall_ms = 0
 
     # Faults
+
+    @property
+    def faults(self) -> Faults:
+        """The public interface to the node's faults."""
+        return Faults(self.runtime, [self])
 
     def armed_of(self, *kinds: Kind) -> list[NodeFault]:
         """Return the faults of these kinds that are in effect, oldest first."""

@@ -151,9 +151,9 @@ class Runtime:
         if self.listener is not None and not self._running:
             self.listener.catch_up()
 
-    def seed_of(self, node: InProcessNode, starts: int) -> bytes:
+    def seed_of(self, node: InProcessNode, starts: int) -> bytes | int:
         """Return the seed for a node's IDs and timers. Servers must not share a replication ID."""
-        return urandom(8)
+        return int.from_bytes(urandom(8))  # bytes would have to be hashed first
 
     def notice_input(self, node: InProcessNode, data: bytes) -> None:
         """Look at what a client sends to a node. Only a group has a use for that."""
@@ -224,6 +224,17 @@ class Runtime:
             self.run()
             self.clock.rewind()
         self.stop_listening()
+
+    def dismantle(self) -> None:
+        """Stop all nodes for good, so that they are freed without the cyclic garbage collector."""
+        with self.lock:
+            if self._running:
+                return  # a slow script has yet to notice the end of its node, and needs the engine
+            while self.nodes:
+                node = self.nodes.pop()
+                node.kill()
+                node.dismantle()
+            self.ready.clear()
 
     def stop_listening(self) -> None:
         """Close all sockets and join the thread. Call this without the lock."""

@@ -200,6 +200,7 @@ class Server(ServerHandle, Closing):
             super().__init__(Runtime(self._order), sock, host, settings)
             self._fault_owner = self._runtime
             self._node.host = SocketLinks(self._node)
+            cleanup.callback(self._runtime.dismantle)
             cleanup.callback(self._close_clients)
             cleanup.callback(self._runtime.close)
             with self._runtime.lock:

@@ -90,7 +90,7 @@ def movable(old: Path, new: Path, monkeypatch: pytest.MonkeyPatch) -> SimServer:
     server = SimServer(Directory())  # type: ignore[arg-type]
     server.engine.config.subscribe(("dir",), lambda: monkeypatch.chdir(new))
     # The callback that changes the directory must run first.
-    server.engine.config._callbacks["dir"].reverse()
+    server.engine.config._subscribers.reverse()
     server.engine.config.enable_protected_configs = "yes"
     return server
 

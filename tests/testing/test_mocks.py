@@ -10,7 +10,6 @@ from unittest import mock
 
 import pytest
 
-from pyredis.scripting.sandbox import CHUNKS
 from pyredis.testing.originals import unpatched
 from tests.support import ROOT
 from tests.testing.conftest import RunPytest
@@ -41,10 +40,6 @@ def test_a_patch_that_ends_meanwhile_stays_ended() -> None:
     with unpatched():
         patch.stop()
     assert open is real
-
-
-def test_the_list_of_lua_files_is_complete() -> None:
-    assert sorted(each.stem for each in (ROOT / "pyredis/scripting/lua").glob("*.lua")) == CHUNKS
 
 
 @pytest.mark.slow

@@ -16,6 +16,7 @@ and reads and writes the ACL file.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from pyredis.config.kinds import ConfigError, decode, encode
@@ -34,6 +35,14 @@ _UNCHANGED: Final = (
 
 class AclError(Exception):
     """A failure to create, load or save users. The message is the one that Redis gives."""
+
+
+@cache  # users are never changed in place, so servers can share this one
+def _initial_default(vocabulary: Vocabulary, *, all_channels: bool) -> User:
+    user = User(DEFAULT, vocabulary, all_channels=all_channels)
+    for rule in (b"+@all", b"~*", b"&*", b"on", b"nopass"):
+        user.apply(rule)
+    return user
 
 
 class Acl:
@@ -67,10 +76,7 @@ class Acl:
         return User(name, self.vocabulary, all_channels=self._all_channels)
 
     def _default_user(self) -> User:
-        user = self._new_user(DEFAULT)
-        for rule in (b"+@all", b"~*", b"&*", b"on", b"nopass"):
-            user.apply(rule)
-        return user
+        return _initial_default(self.vocabulary, all_channels=self._all_channels)
 
     def authenticate(self, name: bytes, password: bytes) -> bool:
         """Return whether the user exists, is enabled and accepts this password."""

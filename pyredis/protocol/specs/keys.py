@@ -125,6 +125,7 @@ def find_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
     return found
 
 
+@cache  # every server asks for each command that it runs
 def key_position(spec: Spec) -> KeyPosition:
     """Return the position of a command's keys, from which ``keys_at`` finds them quickly."""
     if not spec.keys:

@@ -52,6 +52,8 @@ class FakeServer:
     # The servers that clients have selected by address. Tests clear this by fakeredis' name for it.
     _servers_map: ClassVar[dict[str, FakeServer]] = {}
 
+    _finalizer: weakref.finalize[[], FakeServer] | None = None
+
     def __init__(
         self,
         version: Version = None,
@@ -64,7 +66,7 @@ class FakeServer:
         announced = "" if release is NEWEST else f"announced-version {release.name}\n"
         text = announced + config_text(config or {})
         self._node = InProcessNode(Runtime(), text, records=False)
-        weakref.finalize(self, self._node.runtime.clock.rewind)
+        self._finalizer = weakref.finalize(self, self._node.runtime.clock.rewind)
         self._has_booted = False
         self._outage: Fault | None = None
         for name, value in (config or {}).items():
@@ -74,6 +76,12 @@ class FakeServer:
                     self._node.initial_files[fsdecode(value)] = read_file(value)
         if config:
             self.started_node()  # report a mistake here, not at the first command
+
+    def __del__(self) -> None:
+        # The cyclic collector calls the finalizer before any ``__del__``. The node must then go on,
+        # since another object of the same cycle may still send a command in its own ``__del__``.
+        if self._finalizer is not None and self._finalizer.alive:
+            self._node.runtime.dismantle()
 
     @property
     def connected(self) -> bool:
