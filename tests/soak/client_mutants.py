@@ -1,30 +1,33 @@
-"""Plant faults in the model clients, and count the wrong ones that the grader fails.
+"""Grade mutants of the model clients, and run those with full marks under random faults.
 
-A mutant is *wrong* if a long search finds a run that it fails: the grade, and then three times as
-many runs with other seeds. A mutant that fails without any fault says nothing about the search, and
-is left out.
+A mutant is wrong if it fails a random run that all solutions of its exercise pass. The exit status
+is 1 if such a mutant has full marks. ``--count`` applies to each exercise.
 """
 
 from __future__ import annotations
 
 import argparse
-import ast
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from random import Random
+from functools import partial
+from itertools import chain, zip_longest
 
-from pyredis.lab.exercises.clients.exercise import Client
+from pyredis.lab.exercises.clients import runs
+from pyredis.lab.exercises.clients.exercise import Client, Trial
+from pyredis.lab.exercises.clients.session import loaded
 from pyredis.lab.exercises.grading import grade
-from pyredis.lab.exercises.library import find_exercise
+from pyredis.lab.exercises.library import all_exercises
+from pyredis.lab.exercises.marks import load_locally
 from pyredis.lab.simulator import reduced_gc
 from tests.lab.exercises.clients import CORRECT
-from tests.soak.mutation import faults
+from tests.lab.exercises.clients.random_faults import random_trial
+from tests.lab.exercises.mutation import runner
+from tests.lab.exercises.mutation.operators import Mutant, draw_mutants
 
-_OTHER_SECRETS = ("a", "b", "c")
-# Faults in what a client sends, which those of Python's syntax do not reach
-_COMMAND_FAULTS = (
+# These change the commands and the Lua scripts, which are only strings in Python's syntax.
+_COMMAND_CHANGES = (
     (r"if [^\n]*? then", "if true then"),
     (r"if [^\n]*? then", "if false then"),
     (r'"WAIT", 1', '"WAIT", 0'),
@@ -34,49 +37,71 @@ _COMMAND_FAULTS = (
 )
 
 
-def mutants(source: str) -> Iterator[tuple[str, str]]:
-    """Yield a description and the code of each mutant of a solution."""
-    for fault in faults.find("solution.py", source):
-        yield str(fault), ast.unparse(faults.plant(source, fault))
-    for pattern, new in _COMMAND_FAULTS:
-        for found in re.finditer(pattern, source):
-            yield f"{found[0]!r} -> {new!r}", source[: found.start()] + new + source[found.end() :]
+def solutions_of(exercise: Client) -> dict[str, str]:
+    """Return the code of each solution, by its design."""
+    return {design: code for (name, design), code in CORRECT.items() if name == exercise.name}
 
 
-def failed_level(exercise: Client, code: str, secret: str) -> int:
-    """Return the number of the first level that a grade fails; 0 if it fails none."""
-    for number, level in enumerate(exercise.level, 1):
-        part = replace(exercise, level=(level,))
-        if not grade(part, code, secret=secret, explain=False)["passed"]:
-            return number
-    return 0
+def command_mutants(solutions: Mapping[str, str]) -> Iterator[Mutant]:
+    """Yield the mutants that send another command or script."""
+    for pattern, new in _COMMAND_CHANGES:
+        for design, source in solutions.items():
+            for found in re.finditer(pattern, source):
+                changed = source[: found.start()] + new + source[found.end() :]
+                yield Mutant(design, f"{found[0]!r} -> {new!r}", changed)
+
+
+def mutants_of(exercise: Client, seed: int) -> Iterator[Mutant]:
+    """Yield changes of the Python code and of the commands in turn."""
+    solutions = solutions_of(exercise)
+    pairs = zip_longest(draw_mutants(solutions, seed), command_mutants(solutions))
+    return (mutant for mutant in chain.from_iterable(pairs) if mutant is not None)
+
+
+def first_failure(exercise: Client, mutant: Mutant) -> str:
+    """Grade a mutant up to its first failure. Return that, or "" if it gets full marks."""
+    for level in exercise.level:
+        result = grade(replace(exercise, level=(level,)), mutant.source, explain=False)
+        if not result["passed"]:
+            return f"{level.name}: {result['message']}"
+    return ""
+
+
+def failure_in(trial: Trial, source: str) -> str:
+    """Return what a client does wrong in one run, or ""."""
+    load = partial(load_locally, source, "client.py")
+    with loaded(load, trial, runs.addresses(trial)) as modules:
+        finding = runs.simulate(trial, modules).finding
+    return finding.text if finding else ""
+
+
+def random_failure(exercise: Client, run_count: int, mutant: Mutant) -> str:
+    """Return the first failure of a mutant in a random run that the solutions pass, or ""."""
+    for seed in range(1, run_count + 1):
+        trial = random_trial(exercise, seed)
+        failure = failure_in(trial, mutant.source)
+        if failure and not any(failure_in(trial, code) for code in solutions_of(exercise).values()):
+            return f"seed {seed}: {failure}"
+    return ""
 
 
 def main() -> int:
-    """Judge mutants in a random order, and return the exit status."""
+    """Try the mutants of each exercise, and return the exit status."""
     parser = argparse.ArgumentParser("python -m tests.soak client-mutants", description=__doc__)
-    parser.add_argument("--count", type=int, default=30, help="how many wrong ones to find (30)")
-    parser.add_argument("--only", default="", help="a regular expression for the exercises' names")
+    runner.add_options(parser, count=24)
+    parser.add_argument("--only", default="", help="a part of an exercise's name")
+    parser.add_argument("--runs", type=int, default=60, help="random runs for each mutant (60)")
     options = parser.parse_args()
-    chosen = {key: code for key, code in CORRECT.items() if re.search(options.only, key[0])}
-    cases = [(*key, *mutant) for key, code in chosen.items() for mutant in mutants(code)]
-    Random(1).shuffle(cases)
-    caught = missed = 0
+    statuses = []
     with reduced_gc():
-        for name, design, what, code in cases:
-            exercise = find_exercise(name)
-            assert isinstance(exercise, Client)
-            level = failed_level(exercise, code, "")
-            if level == 1:
-                continue
-            is_missed = not level and any(failed_level(exercise, code, s) for s in _OTHER_SECRETS)
-            caught, missed = caught + bool(level), missed + is_missed
-            verdict = f"fails level {level}" if level else "MISSED" if is_missed else "is right"
-            print(f"{name} {design}, {what}: {verdict}", flush=True)
-            if caught + missed == options.count:
-                break
-    print(f"The grader fails {caught} of {caught + missed} wrong mutants.")
-    return int(15 * missed > caught + missed)
+        for exercise in all_exercises():
+            if isinstance(exercise, Client) and options.only in exercise.name:
+                print(f"\n{exercise.name}")
+                grader = partial(first_failure, exercise)
+                judge = partial(random_failure, exercise, options.runs)
+                mutants = mutants_of(exercise, options.seed)
+                statuses.append(runner.run_mutants(mutants, grader, judge, options))
+    return max(statuses)
 
 
 if __name__ == "__main__":

@@ -49,6 +49,7 @@ class Level:
 
     name: str
     faults: tuple[str, ...] = ()  # each has the steps of one fault and its repair
+    variants: tuple[str, ...] = ()  # further faults, of which each run has one
     pauses: int = 0  # how often a client's process stops where it could go on, in percent
     aims: tuple[str, ...] = ()  # kinds of fault to aim at each command, in further runs
     grace: tuple[float, ...] = ()  # the start and end of a period in which registers may lose data
@@ -57,6 +58,13 @@ class Level:
     runs: int = 3
     points: float = 1
     hint: str
+
+    def with_variant(self, number: int) -> Level:
+        """Return the level with one variant among its faults. Consecutive numbers take turns."""
+        if not self.variants:
+            return self
+        variant = self.variants[number % len(self.variants)]
+        return replace(self, faults=(*self.faults, variant), variants=())
 
 
 class Trial(NamedTuple):
@@ -128,6 +136,7 @@ class Client(Exercise):
 
     def trial(self, level: Level, seed: int) -> Trial:
         """Return a run of a level without an aim. The seed delays each fault by up to 100 ms."""
+        level = level.with_variant(seed)
         rng = World(seed).stream("faults")
         faults = []
         for text in level.faults:
@@ -159,10 +168,13 @@ class Client(Exercise):
         if not self.level or not are_valid:
             raise ExerciseError("at least one [[level]] is needed, with runs, and grace [FROM, TO]")
         for level in self.level:
-            lacks_faults = AimKind.FAULTS in level.aims and not level.faults
+            faults = (*level.faults, *level.variants)
+            if level.runs < len(level.variants):
+                raise ExerciseError(f"the level {level.name!r} needs a run for each variant")
+            lacks_faults = AimKind.FAULTS in level.aims and not faults
             if lacks_faults or not set(level.aims).issubset(AimKind):
                 raise ExerciseError(f"aims must be some of {', '.join(AimKind)} (with faults)")
-            parse_scenario("\n".join((self.setup, *level.faults)), f"the level {level.name!r}")
+            parse_scenario("\n".join((self.setup, *faults)), f"the level {level.name!r}")
 
     def _details(self) -> Iterator[str]:
         yield _INTERFACE

@@ -128,9 +128,10 @@ class FaultSearch:
 
     def trial(self, level: Level, seed: int) -> Trial:
         """Return the run of a level that has this seed."""
-        trial = self._exercise.trial(level, seed)
         aims = self._aims(level)
-        aim = aims[seed % len(aims)]
+        number = seed % len(aims)
+        trial = self._exercise.trial(level.with_variant(number), seed)
+        aim = aims[number]
         if aim is None:
             return trial
         if aim.kind is not AimKind.FAULTS:

@@ -26,6 +26,8 @@ from pyredis.lab.story.format import dumps, loads
 from pyredis.lab.story.summary import summary_text
 from pyredis.tools.lab import main
 from tests.lab.exercises.clients import CORRECT, MISTAKES, Mistake
+from tests.lab.exercises.clients.random_faults import random_trial
+from tests.soak.client_mutants import failure_in
 
 NAMES = sorted({name for name, _ in CORRECT})
 
@@ -78,6 +80,26 @@ def test_a_mistake_fails_its_level(mistake: Mistake) -> None:
     verdict = grade(only_level(mistake.exercise, mistake.level), mistake.code, explain=False)
     assert mistake.says in verdict["message"]
     assert verdict["hint"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("name", "design"), CORRECT)
+def test_a_solution_passes_the_random_runs_that_judge_mutants(name: str, design: str) -> None:
+    for seed in range(1, 5):
+        assert failure_in(random_trial(client(name), seed), CORRECT[name, design]) == ""
+
+
+def test_each_variant_has_a_run_under_any_secret() -> None:
+    exercise = client("client-sentinel")
+    level = exercise.level[1]
+    trial = exercise.trial(level, 1)
+    load = partial(load_locally, CORRECT[exercise.name, "majority"], "own.py")
+    with loaded(load, trial, runs.addresses(trial)) as modules:
+        search = runs.FaultSearch(exercise, modules)
+        for first_seed in range(1, 13):
+            seeds = search.seeds(level, first_seed)[: level.runs]
+            faults = [search.trial(level, seed).level.faults[-1] for seed in seeds]
+            assert faults == list(level.variants)
 
 
 @pytest.mark.sample(1)
