@@ -13,8 +13,8 @@ A test gets the marker ``redis`` if it compares with Redis 8.8 through the fixtu
 unless that release is installed, which ``python -m compat.environments`` does.
 
 ``.ci/run`` adds the tests with the marker ``gate``: those that carry it, all that are marked
-``redis``, and a fixed sample of each file's other slow tests. ``make test-long`` runs all slow
-tests.
+``redis``, and a fixed sample of each file's other slow tests. That sample leaves out the tests
+marked ``long``, which take about half a minute or more. ``make test-long`` runs all slow tests.
 
 A quick test that cannot run on every system is marked ``linux`` or ``unix``, with the reason.
 """
@@ -97,6 +97,8 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     for item in items:
         if item.get_closest_marker("needs") or "redis_server" in item.fixturenames:
             item.add_marker("slow")
+        if item.get_closest_marker("long"):
+            item.add_marker("slow")
         if "reference_server" in item.fixturenames:
             item.add_marker("redis")
         if item.get_closest_marker("redis"):
@@ -125,7 +127,8 @@ def _mark_gate_sample(items: list[pytest.Function]) -> None:
     """
     by_file: defaultdict[Path, list[pytest.Function]] = defaultdict(list)
     for item in items:
-        if item.get_closest_marker("slow") and not item.get_closest_marker("gate"):
+        markers = {marker.name for marker in item.iter_markers()}
+        if "slow" in markers and markers.isdisjoint({"gate", "long"}):
             by_file[item.path].append(item)
     for tests in by_file.values():
         tests.sort(key=lambda test: zlib.crc32(test.name.encode()))

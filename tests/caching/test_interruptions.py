@@ -129,6 +129,7 @@ def interrupt(cache, driver, number, fault, is_late):
     ids=lambda fault: type(fault).__name__,
 )
 @pytest.mark.parametrize("name", operations({}))
+@pytest.mark.sample(9)
 def test_a_fault_at_any_step_leaves_nothing_behind(manual, stored, name, fault, is_late):
     for number in itertools.count():
         stored.flushall()

@@ -43,6 +43,7 @@ def run_with_retry(judge: Judge, steps: list[Step], small: bool) -> None:
         judge.run(steps, small)
 
 
+@pytest.mark.slow
 def test_corpus_sequences_match_redis(judge: Judge) -> None:
     for _source, steps in corpus(CORPUS):
         for small in (False, True):

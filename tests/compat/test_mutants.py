@@ -132,6 +132,7 @@ def test_sort_that_accepts_any_text_as_a_number_is_detected(
     assert is_found(judge, ["SORT", "RPUSH", "SADD"])
 
 
+@pytest.mark.slow
 def test_correct_commands_pass(judge: Judge) -> None:
     """Unmodified commands show no difference, so the other tests fail only for the injected bug."""
     names = sorted({word for row in MUTANTS for word in row[:2]})

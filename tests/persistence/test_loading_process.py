@@ -76,6 +76,7 @@ def replies(client: WireClient) -> dict[str, Any]:
     return {f"{at} {text}": client(*text.split(" ")) for at, text in enumerate(COMMANDS)}
 
 
+@pytest.mark.slow
 def test_replies_while_loading_match_redis(folder: Path, reference_server: str) -> None:
     results = []
     for _, client in both(folder, reference_server):

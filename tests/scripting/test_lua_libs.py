@@ -17,6 +17,7 @@ from tests.support import EngineClient, Twin, new_client
 
 
 @pytest.mark.parametrize("name", ["cjson", "cmsgpack", "struct", "bit", "basics"])
+@pytest.mark.sample(1)
 def test_library_matches_redis(twin: Twin, name: str) -> None:
     twin("SCRIPT", "FLUSH")
     for script in corpus(name):

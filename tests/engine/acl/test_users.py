@@ -448,6 +448,7 @@ def test_identical_denials_share_a_log_entry() -> None:
     assert not log.entries
 
 
+@pytest.mark.slow
 def test_time_per_rule_does_not_grow_with_the_number_of_rules(client: EngineClient) -> None:
     with at_most_lines(10_000_000):  # a quadratic algorithm would take hundreds of millions
         rules = [f"+select|{number}" for number in range(20_000)]

@@ -216,6 +216,7 @@ def resolver(
     return names
 
 
+@pytest.mark.slow
 def test_busy_driver_does_not_starve_links(bench: Bench) -> None:
     """Refused links that reconnect immediately fill every batch, but none of them waits long."""
     driver, port, count = bench.driver, free_port(), 2 * BATCH_MAX
