@@ -192,6 +192,14 @@ class TransferAbandoned(Decision):
 
 
 @dataclass(frozen=True, slots=True)
+class TransferDeclined(Decision):
+    """The member was asked to take over, but could not serve at once."""
+
+    def __str__(self) -> str:
+        return "declines to take over: it has not applied its log yet"
+
+
+@dataclass(frozen=True, slots=True)
 class GroupFounded(Decision):
     """A member without files may vote, because no member has ever seen a term."""
 

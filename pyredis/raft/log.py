@@ -1,6 +1,6 @@
 """The log in memory: entries numbered from 1, of which a snapshot may have replaced the first."""
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 from typing import Final
 
@@ -13,12 +13,15 @@ _ENTRY_BYTES: Final = 64  # what an entry counts beside its command, so that tin
 class Log:
     """A list of entries. All methods take O(1) time for each entry that they add or return.
 
-    The entries up to ``snapshot_index`` are committed, and exist only as the snapshot.
+    The entries up to ``snapshot_index`` are committed, and the snapshot includes them. The last
+    of them, those after ``base_index``, are the *tail*: they are kept for followers that lag.
     """
 
     def __init__(self, snapshot_index: int = 0, snapshot_term: int = 0) -> None:
         self.snapshot_index = snapshot_index
         self.snapshot_term = snapshot_term
+        self.base_index = snapshot_index  # of the entry before the first one that is kept
+        self._base_term = snapshot_term
         self.last_index = snapshot_index  # 0 if there has never been an entry
         self._entries: list[Entry] = []
         self._total_bytes = [0]  # the running total before the first entry, and after each
@@ -26,9 +29,9 @@ class Log:
 
     def __getitem__(self, index: int) -> Entry:
         """Return the entry at an index. Raises IndexError if the log does not hold it."""
-        if not self.snapshot_index < index <= self.last_index:
+        if not self.base_index < index <= self.last_index:
             raise IndexError(f"the log has no entry {index}")
-        return self._entries[index - self.snapshot_index - 1]
+        return self._entries[index - self.base_index - 1]
 
     @property
     def last_term(self) -> int:
@@ -37,18 +40,18 @@ class Log:
 
     def term_at(self, index: int) -> int:
         """Return the term of the entry at an index, or 0 if the log has no such entry."""
-        if self.snapshot_index < index <= self.last_index:
-            return self._entries[index - self.snapshot_index - 1].term
-        return self.snapshot_term if index == self.snapshot_index else 0
+        if self.base_index < index <= self.last_index:
+            return self._entries[index - self.base_index - 1].term
+        return self._base_term if index == self.base_index else 0
 
     def entries_from(self, index: int, max_bytes: int = MESSAGE_MAX_BYTES) -> tuple[Entry, ...]:
         """Return the entries from an index on: as many as fit into one message, but at least one.
 
         The result is empty if the log does not hold the entry at ``index``.
         """
-        if not self.snapshot_index < index <= self.last_index:
+        if not self.base_index < index <= self.last_index:
             return ()
-        start = index - self.snapshot_index - 1
+        start = index - self.base_index - 1
         end = bisect_right(self._total_bytes, self._total_bytes[start] + max_bytes, start) - 1
         return tuple(self._entries[start : max(end, start + 1)])
 
@@ -65,10 +68,10 @@ class Log:
         """
         if index <= self.snapshot_index:
             raise IndexError(f"entry {index} is committed, and cannot be deleted")
-        kept = index - self.snapshot_index - 1
+        kept = index - self.base_index - 1
         del self._entries[kept:]
         del self._total_bytes[kept + 1 :]
-        self.last_index = self.snapshot_index + len(self._entries)
+        self.last_index = self.base_index + len(self._entries)
         self._changed_index = min(self._changed_index, index)
 
     # For storage and snapshots. The rules need none of the following but ``take_changes``.
@@ -76,7 +79,7 @@ class Log:
     def take_changes(self) -> tuple[int, tuple[Entry, ...]]:
         """Return the first index that has changed since the last call, and the entries from it."""
         index, self._changed_index = self._changed_index, self.last_index + 1
-        return index, tuple(self._entries[index - self.snapshot_index - 1 :])
+        return index, tuple(self._entries[index - self.base_index - 1 :])
 
     def repeat_changes(self, index: int, entries: Iterable[Entry]) -> None:
         """Repeat the changes that ``take_changes`` has returned."""
@@ -86,19 +89,34 @@ class Log:
         self._changed_index = self.last_index + 1
 
     def bytes_after(self, index: int) -> int:
-        """Return the size of the entries after an index, which must not precede the snapshot."""
-        return self._total_bytes[-1] - self._total_bytes[index - self.snapshot_index]
+        """Return the size of the entries after an index, which must not precede the base."""
+        return self._total_bytes[-1] - self._total_bytes[index - self.base_index]
+
+    def index_before_last(self, size_bytes: int) -> int:
+        """Return the first index after which at most this size of entries follows. O(log n)."""
+        return self.base_index + bisect_left(self._total_bytes, self._total_bytes[-1] - size_bytes)
 
     def compact(self, index: int, term: int) -> None:
-        """Drop the entries that a snapshot replaces; its last one has this index and term.
+        """Note a new snapshot, whose last entry has this index and term.
 
-        If the log has no such entry, it belongs to another history, and all of it is dropped.
+        The entries up to it become the tail. If the log has no such entry, it belongs to another
+        history, and all of it is dropped.
         """
-        is_same_history = self.term_at(index) == term
-        dropped = index - self.snapshot_index if is_same_history else len(self._entries)
-        del self._entries[:dropped]
-        del self._total_bytes[:dropped]
+        if self.term_at(index) != term:
+            self._entries.clear()
+            self._total_bytes = [0]
+            self.base_index = self.last_index = index
+            self._base_term = term
         self.snapshot_index = index
         self.snapshot_term = term
-        self.last_index = index + len(self._entries)
         self._changed_index = min(max(self._changed_index, index + 1), self.last_index + 1)
+
+    def trim(self, index: int) -> None:
+        """Drop the entries of the tail up to an index."""
+        index = min(index, self.snapshot_index)
+        dropped = index - self.base_index
+        if dropped > 0:
+            self._base_term = self.term_at(index)
+            self.base_index = index
+            del self._entries[:dropped]
+            del self._total_bytes[:dropped]

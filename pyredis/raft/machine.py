@@ -6,18 +6,22 @@ Nothing here knows Redis or sockets; ``server/service.py`` is the driver.
 
 from typing import Any, Final
 
-from pyredis.base.timers import NEVER
 from pyredis.raft import messages
 from pyredis.raft.actions import Action, Refusal, Send, StepDown, SteppedDown
 from pyredis.raft.extensions.pre_vote import PreVoting
 from pyredis.raft.extensions.quorum import Quorum
 from pyredis.raft.extensions.recovery import Phase, Recovery
 from pyredis.raft.extensions.snapshots import SnapshotFiles, Snapshots
+from pyredis.raft.extensions.timeouts import Timeouts
 from pyredis.raft.extensions.transfer import Transfer
+from pyredis.raft.log import MESSAGE_MAX_BYTES
 from pyredis.raft.messages import AppendEntries, InstallSnapshot, Reply, Request
 from pyredis.raft.rules import Raft, Role
 
 HEARTBEATS_PER_TIMEOUT: Final = 10
+CATCH_UP_BYTES: Final = 4 << 20
+"""The size of the entries in one request to a follower that is far behind."""
+_LIVE_TIMEOUTS: Final = 5  # After so long a silence, no entries are kept for a follower.
 
 _FromLeader = AppendEntries | InstallSnapshot
 
@@ -41,6 +45,7 @@ class Machine:
         self.transfer = Transfer(raft, self.quorum)
         self.recovery = Recovery(raft, is_recovered)
         self.snapshots = Snapshots(raft, files)
+        self.timeouts = Timeouts(raft, self.pre_voting, self.quorum, self.transfer)
         self.leading_term = 0  # the term that this member leads, or 0
         self._heartbeat_ms = now_ms  # when the next heartbeat, or the next ``Recover``, is due
 
@@ -64,9 +69,8 @@ class Machine:
         raft = self.raft
         raft.now_ms = now_ms
         if now_ms >= self.transfer.deadline_ms:
-            self.transfer.end()
+            self.transfer.on_deadline()
         if self.leading_term:
-            self.quorum.discount_stall(max(0, now_ms - self._heartbeat_ms))
             if now_ms >= self.quorum.deadline_ms:
                 self.quorum.on_deadline()
             elif now_ms >= self._heartbeat_ms:
@@ -117,7 +121,7 @@ class Machine:
             reply = self.snapshots.on_install_snapshot(request)
         if request.term == self.raft.current_term:
             self.pre_voting.on_leader_heard()
-            self.transfer.deadline_ms = NEVER
+            self.transfer.end()
             self.recovery.check_log()
         return reply
 
@@ -142,7 +146,7 @@ class Machine:
             case messages.Recover():
                 self.recovery.on_reply(peer, reply)
             case messages.TimeoutNow():
-                pass  # The successor's RequestVote follows.
+                self.transfer.on_reply(peer, request, reply)
         self._observe_role()
 
     # For the leader's driver
@@ -156,6 +160,27 @@ class Machine:
         else:
             self.raft.on_command(command)
         return self.quorum.begin_round()
+
+    def filled(self, peer: str, request: Request) -> Request:
+        """Return a request that is about to leave, with more entries if the peer is far behind.
+
+        Each request costs a round trip and a sync. The rules keep theirs short all the same, since
+        they make one for each batch, even for a peer that is down or whose log may not match.
+        """
+        if type(request) is not AppendEntries or request.term != self.leading_term:
+            return request
+        log, index = self.raft.log, request.prev_log_index
+        is_matching = index == self.raft.match_index[peer] and index >= log.base_index
+        if request.entries and is_matching and log.bytes_after(index) > MESSAGE_MAX_BYTES:
+            return request._replace(entries=log.entries_from(index + 1, CATCH_UP_BYTES))
+        return request
+
+    def live_followers(self) -> list[str]:
+        """Return the peers for which this member keeps entries; none unless it leads."""
+        if not self.leading_term:
+            return []
+        since_ms = self.raft.now_ms - _LIVE_TIMEOUTS * self.raft.election_timeout_ms
+        return [peer for peer, at_ms in self.quorum.answered_ms.items() if at_ms > since_ms]
 
     def step_down(self, reason: StepDown) -> None:
         """Become a follower. That is safe at any time."""
@@ -177,6 +202,8 @@ class Machine:
             self.quorum.begin_term()
             self.pre_voting.supporters.clear()
             self._heartbeat_ms = raft.now_ms + self.heartbeat_interval_ms
+        else:
+            self.transfer.on_step_down()
 
     def take(self) -> list[Action]:
         """Return and clear the actions. Raises OSError if the snapshot cannot be read."""
@@ -186,8 +213,8 @@ class Machine:
 
     def _sendable(self, action: Action) -> Action:
         """Return an action, but with the snapshot in place of entries that the log has dropped."""
-        if type(action) is not Send or type(action.request) is not AppendEntries:
-            return action
-        if self.leading_term and action.request.prev_log_index < self.raft.log.snapshot_index:
-            return Send(action.peer, self.snapshots.part_for(action.peer))
+        if self.leading_term and type(action) is Send and type(action.request) is AppendEntries:
+            request = self.snapshots.sendable(action.peer, action.request)
+            if request is not action.request:
+                return Send(action.peer, request)
         return action

@@ -40,6 +40,15 @@ CHECKS = {
     "pre-vote": "needless-election",
     "check-quorum": "lonely-leader",
     "backpressure": "unbounded-queue",
+    "long-request": "expectation",
+    "long-batch": "expectation",
+    "hang-limit": "expectation",
+    "own-stall": "expectation",
+    "log-tail": "expectation",
+    "snapshot-threshold": "expectation",
+    "missed-messages": "expectation",
+    "ready-successor": "expectation",
+    "last-address": "expectation",
 }
 ERASE_ALL = "at 2s kill {n1,n2,n3}; at 2s erase {n1,n2,n3}"
 WRITES = "raft 3; load w to primary rate 10 until 1.55s; "

@@ -5,7 +5,6 @@ from random import Random
 import pytest
 
 from pyredis.lab.raft.safeguards import SAFEGUARDS
-from pyredis.raft.extensions.quorum import Quorum
 from pyredis.raft.extensions.recovery import Phase, Recovery
 from pyredis.raft.log import Log
 from pyredis.raft.messages import RecoverReply
@@ -40,12 +39,24 @@ IN_THE_SERVER = {
     "check-quorum": ("lonely-leader", 1),
     "backpressure": ("unbounded-queue", 67),
 }
+# The removal of these is shown by their scenarios, in test_lab.py.
+IN_SCENARIOS = [
+    "long-request",
+    "long-batch",
+    "hang-limit",
+    "own-stall",
+    "log-tail",
+    "snapshot-threshold",
+    "missed-messages",
+    "ready-successor",
+    "last-address",
+]
 SEEDS_TRIED = 200
 TIMEOUT_MS = 100
 
 
 def test_every_safeguard_has_a_search() -> None:
-    assert [each.name for each in SAFEGUARDS] == [*IN_THE_RULES, *IN_THE_SERVER]
+    assert [each.name for each in SAFEGUARDS] == [*IN_THE_RULES, *IN_THE_SERVER, *IN_SCENARIOS]
 
 
 @pytest.mark.sample(2)
@@ -54,16 +65,6 @@ def test_random_faults(seed: int) -> None:
     result = simulate(seed)
     assert not result.problems, "\n".join([*result.problems, *result.story])
     assert result.acknowledged > 20
-
-
-def test_a_stall_is_not_discounted_once_answers_have_followed_it() -> None:
-    raft = Raft("a", ["b", "c"], TIMEOUT_MS, Random(0), current_term=1, voted_for=None, log=Log())
-    quorum = Quorum(raft)
-    quorum.begin_term()
-    raft.now_ms = 5000
-    quorum.on_answer("b", sent_round=0)
-    quorum.discount_stall(4990)
-    assert quorum.deadline_ms == raft.now_ms + TIMEOUT_MS
 
 
 def test_a_recovery_that_was_interrupted_in_a_later_term_ends() -> None:

@@ -63,6 +63,7 @@ _SENTENCES: Final = {
     "TransferAbandoned": Sentence(
         "stayed the leader, as no follower had taken over", is_major=True
     ),
+    "TransferDeclined": Sentence("declined to take over, as it had not applied its log"),
     "GroupFounded": Sentence("learned from all members that the group is new"),
     "Recovered": Sentence(
         "had caught up after the loss of its files, and could vote again", is_major=True

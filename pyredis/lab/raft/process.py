@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.nodes.server import DataProgram, SimDataNode
+from pyredis.lab.raft.keepalive import SimKeepalive
 from pyredis.lab.world.clock import SimClock
 from pyredis.raft.rules import Raft
 from pyredis.raft.server.node import RaftKind, RaftNode
@@ -72,6 +73,11 @@ class RaftProgram(DataProgram):
         self.parts.service.observers.append(
             lambda decision: node.decisions.append((node.world.now_us, decision))
         )
+
+    def start(self) -> None:
+        """Start the member, and what stands for its threads."""
+        super().start()
+        SimKeepalive(self._sim_node).start()
 
     def make_kind(self) -> RaftKind:
         """Return the builder of a member."""

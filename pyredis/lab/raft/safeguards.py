@@ -16,8 +16,12 @@ from pyredis.raft.actions import Refusal
 from pyredis.raft.extensions.pre_vote import PreVoting
 from pyredis.raft.extensions.quorum import Quorum
 from pyredis.raft.extensions.recovery import Recovery
+from pyredis.raft.extensions.snapshots import Snapshots
 from pyredis.raft.rules import Raft, Role
-from pyredis.raft.server import storage
+from pyredis.raft.server import dataset, storage
+from pyredis.raft.server.dataset import Dataset
+from pyredis.raft.server.keepalive import LongBatches, LongRequests
+from pyredis.raft.server.links import Link
 from pyredis.raft.server.service import Service
 from pyredis.raft.server.storage import Storage
 
@@ -44,6 +48,10 @@ def _always(*arguments: object) -> bool:
 def _never(*arguments: object) -> bool:
     """Answer no without checking the condition."""
     return False
+
+
+def _do_nothing(*arguments: object) -> None:
+    """Skip the step."""
 
 
 def _keep_effects(service: Service) -> None:
@@ -153,6 +161,17 @@ def _refuse_held(output: HeldOutput) -> None:
 def _lead_on(quorum: Quorum) -> None:
     """Extend the deadline instead of stepping down."""
     quorum.deadline_ms += quorum._raft.election_timeout_ms
+
+
+def _keep_no_tail(snapshots: Snapshots, followers: list[str], **sizes: int) -> None:
+    """Drop all entries that the snapshot includes."""
+    log = snapshots._raft.log
+    log.trim(log.snapshot_index)
+
+
+def _always_by_name(link: Link) -> str:
+    """Look up the peer's name for each connection."""
+    return link._name
 
 
 SAFEGUARDS: Final = (
@@ -303,5 +322,68 @@ SAFEGUARDS: Final = (
         place=Service,
         function="_is_congested",
         unprotected=_never,
+    ),
+    Safeguard(
+        "long-request",
+        "Arriving bytes count as signs of life, or no large request would cross a slow link.",
+        place=LongRequests,
+        function="report",
+        unprotected=_do_nothing,
+    ),
+    Safeguard(
+        "long-batch",
+        "A busy member sends signs of life, or a slow sync or script would depose a leader.",
+        place=LongBatches,
+        function="sign_of_life",
+        unprotected=_do_nothing,
+    ),
+    Safeguard(
+        "hang-limit",
+        "These signs end, or a leader whose disk hangs would never be replaced.",
+        place=LongBatches,
+        function="_hangs",
+        unprotected=_never,
+    ),
+    Safeguard(
+        "own-stall",
+        "A member's own stall is not a peer's silence, or slow syncs would spoil every election.",
+        place=Service,
+        function="_discount_stall",
+        unprotected=_do_nothing,
+    ),
+    Safeguard(
+        "log-tail",
+        "Entries are kept behind a snapshot, or a follower would need one snapshot after another.",
+        place=Snapshots,
+        function="trim_tail",
+        unprotected=_keep_no_tail,
+    ),
+    Safeguard(
+        "snapshot-threshold",
+        "The log may grow as large as the snapshot, or large data would be written all the time.",
+        place=Storage,
+        function="_measure_snapshot",
+        unprotected=_do_nothing,
+    ),
+    Safeguard(
+        "missed-messages",
+        "Subscribers are closed when entries are skipped, or they would miss messages unawares.",
+        place=dataset,
+        function="close_listeners",
+        unprotected=_do_nothing,
+    ),
+    Safeguard(
+        "ready-successor",
+        "A member that is loading does not take over, or clients would wait for its data.",
+        place=Dataset,
+        function="is_nearly_current",
+        unprotected=_always,
+    ),
+    Safeguard(
+        "last-address",
+        "A peer's last address is tried if its name fails, or an election would need DNS.",
+        place=Link,
+        function="_next_host",
+        unprotected=_always_by_name,
     ),
 )

@@ -12,7 +12,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.lab.run.narrator import Content, MessageReader, Narrator
-from pyredis.protocol.client.replies import Failure, Reply, ReplyReader, show, text
+from pyredis.protocol.client.replies import Failure, Push, Reply, ReplyReader, show, text
 
 if TYPE_CHECKING:
     from pyredis.lab.story.format import Event, Heartbeats
@@ -212,7 +212,8 @@ class MessageRecorder:
             data = data.lstrip(b"\n")  # keep-alives, while the snapshot is prepared
         stream.values.receive(data)
         for reply in stream.values.replies():
-            is_push = isinstance(reply, list) and reply[:1] == [b"message"]
+            is_message = isinstance(reply, list) and reply[:1] == [b"message"]
+            is_push = is_message or isinstance(reply, Push)
             name, request = unanswered.popleft() if unanswered and not is_push else ("", None)
             content = self._reply(name, reply, stream.receiver)
             if request:  # The reply to an event is an event too, even if it repeats the last one.

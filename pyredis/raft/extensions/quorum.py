@@ -25,12 +25,12 @@ class Quorum:
         self.confirmed_round = 0  # the latest that a majority has answered
         self.deadline_ms = NEVER  # when the leader steps down, unless more answers arrive
         self.answered_ms: dict[str, int] = {}  # by peer: the time of its last answer
-        self._answered_round: dict[str, int] = {}
+        self.answered_round: dict[str, int] = {}  # by peer: the latest that it has answered
 
     def begin_term(self) -> None:
         """Give a new leader an election timeout in which to hear from its followers."""
         self.answered_ms = dict.fromkeys(self._raft.peers, self._raft.now_ms)
-        self._answered_round = dict.fromkeys(self._raft.peers, 0)
+        self.answered_round = dict.fromkeys(self._raft.peers, 0)
         self.deadline_ms = 0 if self._raft.peers else NEVER
         self._count()
 
@@ -44,13 +44,13 @@ class Quorum:
     def on_answer(self, peer: str, sent_round: int) -> None:
         """Note that a peer has answered a request of this term, and is in this term itself."""
         self.answered_ms[peer] = self._raft.now_ms
-        self._answered_round[peer] = max(self._answered_round[peer], sent_round)
+        self.answered_round[peer] = max(self.answered_round[peer], sent_round)
         self._count()
 
     def _count(self) -> None:
         needed = self._raft.majority - 1  # The leader is a member too.
         if needed:
-            self.confirmed_round = sorted(self._answered_round.values())[-needed]
+            self.confirmed_round = sorted(self.answered_round.values())[-needed]
             majority_heard_ms = sorted(self.answered_ms.values())[-needed]
             silence_end_ms = majority_heard_ms + self._raft.election_timeout_ms
             self.deadline_ms = max(self.deadline_ms, silence_end_ms)
@@ -58,9 +58,7 @@ class Quorum:
     def discount_stall(self, stall_ms: int) -> None:
         """Allow for a time in which the leader itself was stalled, and has asked nobody."""
         if self.deadline_ms != NEVER:
-            # Answers that have arrived since the stall have renewed the deadline already.
-            latest_ms = self._raft.now_ms + self._raft.election_timeout_ms
-            self.deadline_ms = min(self.deadline_ms + stall_ms, latest_ms)
+            self.deadline_ms += stall_ms
 
     def on_deadline(self) -> None:
         """Step down, because the majority is silent."""

@@ -3,8 +3,13 @@
 Each member replaces the start of its log with a snapshot from time to time. The rules do not know
 that. When they send entries that no longer exist, this module sends the snapshot in their place, a
 part at a time. When the follower has installed it, the rules are told that those entries arrived.
+
+A snapshot costs as much as the whole data, so it is the last resort. Each member keeps a short tail
+of the entries that its snapshot includes. A leader keeps more while a follower needs them, above
+all those after the snapshot that it is sending: without them, the follower would need the next one.
 """
 
+from collections.abc import Iterable
 from typing import Final, NamedTuple, Protocol
 
 from pyredis.base.interfaces.system import Input
@@ -17,7 +22,9 @@ from pyredis.raft.messages import (
 )
 from pyredis.raft.rules import Raft
 
-PART_BYTES: Final = 256 << 10
+PART_BYTES: Final = 1 << 20
+NEEDED_MIN_BYTES: Final = 64 << 20
+"""The size of the tail that a leader keeps for a follower that needs it, however small the data."""
 
 
 class SnapshotFiles(Protocol):
@@ -53,16 +60,45 @@ class Snapshots:
         self._raft = raft
         self._files = files
         self.sending: dict[str, Outgoing] = {}  # by peer
+        self._needed_after: dict[str, int] = {}  # by peer: the index after which it needs entries
+
+    def trim_tail(self, followers: Iterable[str], spare_bytes: int, threshold_bytes: int) -> None:
+        """Drop the tail, except for the last ``spare_bytes`` and for what ``followers`` need.
+
+        ``threshold_bytes`` is the size of the log at which a snapshot is taken. A transfer begins
+        at most that far behind. If it is faster than the writes, they add less than that again.
+        """
+        log = self._raft.log
+        newer_bytes = log.bytes_after(log.snapshot_index)
+        limit_bytes = max(2 * threshold_bytes, NEEDED_MIN_BYTES)
+        limit_index = log.index_before_last(newer_bytes + limit_bytes)
+        index = log.index_before_last(newer_bytes + spare_bytes)
+        for peer in followers:
+            needed_after = self._needed_after.get(peer, index)
+            if limit_index <= needed_after < index:
+                index = needed_after
+        log.trim(max(index, 1))  # An empty member is to get the snapshot, and not all of history.
 
     # On the leader
+
+    def sendable(self, peer: str, request: AppendEntries) -> AppendEntries | InstallSnapshot:
+        """Return a request, or the snapshot if the log has dropped its entries. Raises OSError."""
+        if request.prev_log_index < self._raft.log.base_index:
+            part = self.part_for(peer)
+            self._needed_after[peer] = part.last_included_index
+            return part
+        if peer in self.sending:
+            self.stop(peer)
+        self._needed_after[peer] = request.prev_log_index
+        return request
 
     def part_for(self, peer: str) -> InstallSnapshot:
         """Return the part of the snapshot that a peer needs next. Raises OSError."""
         raft, log = self._raft, self._raft.log
         if peer in self.sending:
             part = self.sending[peer].last_part
-            # A transfer that has not got anywhere yet may as well use the latest snapshot.
-            if part.offset or part.last_included_index == log.snapshot_index:
+            # A snapshot is of use only as long as the log has the entries that follow it.
+            if part.last_included_index >= log.base_index:
                 return part
             self.stop(peer)
         start = InstallSnapshot(

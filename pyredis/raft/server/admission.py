@@ -62,6 +62,8 @@ class Admission:
         elif not uses_data(entry, argv):
             return None
         if not service.machine.leading_term:
+            if service.is_paused and service.machine.transfer.is_active and not session.in_script:
+                return POSTPONED  # The refusal is to name the successor.
             return self._on_follower(session, flags_of(engine, session, entry, argv))
         # A blocked command that only reads would start anew after a pause, with its whole timeout.
         is_waiting = session.blocked is not None and not (session.postponed or entry.write)
@@ -75,11 +77,12 @@ class Admission:
         may_read = session.readonly or session.in_script
         if may_read and "write" not in flags and not flags >= {"pubsub", "may_replicate"}:
             return None
+        self._service.former_clients.on_refusal(session)
         return self._service.not_the_leader()
 
 
 def only_raft(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
     """The one gate of a peer's connection, which pauses, loading and size limits must not stop."""
-    if entry.spec.name != "RAFT CALL":
+    if entry.spec.name not in ("RAFT CALL", "RAFT ALIVE"):
         return Error("ERR this connection is a Raft peer's, and accepts only RAFT CALL")
     return Error(engine.busy) if engine.busy else None

@@ -18,6 +18,7 @@ from pyredis.engine.sessions.session import Block
 from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply, Simple, Wire
 from pyredis.protocol.specs.registry import CommandGroup, Handler, Override, Table
 from pyredis.raft.messages import TimeoutNow
+from pyredis.raft.rules import Role
 from pyredis.raft.server import status
 from pyredis.raft.server.admission import LOCAL, only_raft
 from pyredis.raft.server.links import REQUEST_TYPES, host_and_port, message_of, words_of
@@ -99,6 +100,7 @@ def hello(ctx: RaftContext, *words: bytes) -> Reply:
     session.restricted = only_raft
     session.name = b"raft-" + encode(sender)
     ctx.engine.refresh(session)
+    ctx.node.service.long_requests.watch(session, sender)
     return OK
 
 
@@ -115,6 +117,22 @@ def call(ctx: RaftContext, group_id: bytes, name: bytes, *words: bytes) -> Reply
     if ctx.session.name != b"raft-" + encode(sender):
         raise Error("ERR the request names another sender than RAFT HELLO did")
     return words_of(ctx.node.service.on_request(decode(group_id), request))
+
+
+@_declare("RAFT ALIVE", 5, "group term role")
+def alive(ctx: RaftContext, group_id: bytes, term: bytes, role: bytes) -> Reply:
+    """Used between members: says that the sender is busy, and has not failed."""
+    service = ctx.node.service
+    peer = service.long_requests.peer_of(ctx.session)
+    if peer is None:
+        raise Error("ERR RAFT ALIVE is for a connection that has sent RAFT HELLO")
+    try:
+        peer_role = Role(decode(role))
+    except ValueError:
+        raise Error("ERR the role must be follower, candidate or leader") from None
+    service.check_group(decode(group_id))
+    service.on_sign_of_life(peer, integer(term), peer_role)
+    return OK
 
 
 # The commands with which clients find a primary
@@ -176,6 +194,8 @@ def _debug(handler: Handler) -> Handler:
     def debug(ctx: RaftContext, name: bytes, *arguments: bytes) -> Any:
         if name.upper() in _DEBUG_WRITES:
             raise Error(b"ERR DEBUG %b would change the data outside Raft's log" % name.upper())
+        if name.upper() == b"SLEEP":
+            ctx.node.long_batches.freeze()
         return handler(ctx, name, *arguments)
 
     return debug

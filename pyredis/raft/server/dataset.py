@@ -20,6 +20,8 @@ from pyredis.persistence.loading import SLICE_NS, LoadError, Loading
 from pyredis.persistence.saver import RETRY_DELAY_MS
 from pyredis.persistence.store import StoreError, store
 from pyredis.protocol.resp import encode_command
+from pyredis.raft.log import MESSAGE_MAX_BYTES
+from pyredis.raft.server.clients import close_listeners
 from pyredis.raft.server.storage import snapshot_name
 from pyredis.replication.incoming_stream import BrokenStreamError, IncomingStream
 
@@ -107,6 +109,12 @@ class Dataset:
         """Whether the data is not usable, because a snapshot is being read."""
         return self._loading is not None
 
+    def is_nearly_current(self) -> bool:
+        """Return whether the rest of the log can be applied in a moment."""
+        if self.is_loading or self.applied_index < self._log.snapshot_index:
+            return False
+        return self._log.bytes_after(self.applied_index) <= MESSAGE_MAX_BYTES
+
     def rebuild(self) -> None:
         """Discard the data, and begin to load the snapshot. ``advance`` does the rest."""
         engine, log = self._engine, self._log
@@ -132,7 +140,9 @@ class Dataset:
         """Load the snapshot, and apply the entries up to an index, for a few milliseconds."""
         engine = self._engine
         if self.applied_index < self._log.snapshot_index:
-            self.rebuild()  # The leader has sent a snapshot.
+            # The leader has sent a snapshot, which lacks the messages of the entries in it.
+            close_listeners(engine)
+            self.rebuild()
         if self._loading is not None and not self._load(self._loading):
             return
         end_ns = engine.clock_ns() + SLICE_NS
@@ -196,10 +206,19 @@ class Dataset:
 
     # Snapshots
 
+    @property
+    def snapshot_threshold_bytes(self) -> int:
+        """The size of the log at which a snapshot is taken.
+
+        It is at least the size of the last snapshot (dissertation, 5.1.2). So the work of writing
+        snapshots grows with the writes, and not with the writes times the size of the data.
+        """
+        return max(self._engine.config.raft_log_max_size, self._storage.snapshot_bytes)
+
     def is_snapshot_due(self, commit_index: int) -> bool:
         """Return whether a snapshot should be started now."""
         engine, log = self._engine, self._log
-        is_long = log.bytes_after(log.snapshot_index) > engine.config.raft_log_max_size
+        is_long = log.bytes_after(log.snapshot_index) > self.snapshot_threshold_bytes
         if not (is_long or self.is_snapshot_wanted) or self._saver.child.purpose or self.is_loading:
             return False
         # A member that is catching up would take one snapshot after another.

@@ -9,6 +9,13 @@ A request is a command on the peer's client port, and its reply is an array:
 A connection has at most one request in flight. One more may wait behind it, and a newer request
 takes that one's place. Raft tolerates the loss, because the newer request says all that the older
 one did. So a slow peer causes no queue, and the entries of many batches reach it in one message.
+
+A connection is given up when the peer has been silent for an election timeout. A request may take
+any time, as long as the peer shows that it is at work (``keepalive.py``).
+
+Followers exchange nothing until the leader fails, and DNS may fail with it. So each member connects
+to its peers at its start, and tries a peer's last address when its name fails. If another member
+has that address by then, it refuses the HELLO.
 """
 
 from __future__ import annotations
@@ -19,15 +26,23 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from pyredis.base.interfaces import machine as net
 from pyredis.base.timers import NEVER
 from pyredis.config.config import encode
-from pyredis.protocol.client.replies import Failure, ReplyReader
+from pyredis.protocol.client.replies import Failure, Push, ReplyReader
 from pyredis.protocol.resp import encode_command
-from pyredis.raft.messages import REPLY_TYPES, Entry, Reply, Request
+from pyredis.raft.messages import (
+    REPLY_TYPES,
+    AppendEntries,
+    AppendEntriesReply,
+    Entry,
+    InstallSnapshot,
+    Reply,
+    Request,
+)
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
+    from pyredis.raft.machine import Machine
 
 REQUEST_TYPES: Final = {kind.__name__.encode(): kind for kind in REPLY_TYPES}
-_SLOWEST_BYTES_PER_MS: Final = 1000  # A large request may take longer than a small one.
 _RETRIES_PER_TIMEOUT: Final = 20
 _REFUSAL: Final = "it replies: "
 
@@ -83,6 +98,27 @@ def host_and_port(member: str) -> tuple[str, int]:
     return host.strip("[]"), int(port)
 
 
+def _remainder(waiting: Request | None, answered: Request, reply: Reply) -> Request | None:
+    """Return a waiting request without what the peer has just stored.
+
+    Each heartbeat repeats all that is not acknowledged, so a long request would be sent twice.
+    """
+    if type(waiting) is InstallSnapshot and waiting is answered:
+        return None
+    if type(waiting) is not AppendEntries or type(answered) is not AppendEntries:
+        return waiting
+    assert isinstance(reply, AppendEntriesReply)
+    last_index = answered.prev_log_index + len(answered.entries)
+    stored = last_index - waiting.prev_log_index
+    if not (reply.success and answered.entries and waiting.term == answered.term and stored > 0):
+        return waiting
+    return waiting._replace(
+        prev_log_index=last_index,
+        prev_log_term=answered.entries[-1].term,
+        entries=waiting.entries[stored:],
+    )
+
+
 class Call(NamedTuple):
     """A request that waits for its reply."""
 
@@ -91,14 +127,20 @@ class Call(NamedTuple):
 
 
 class Link:
-    """The connection to one peer, which is opened when there is something to send."""
+    """The connection to one peer."""
 
-    def __init__(self, engine: Engine, me: str, peer: str, actions: list[net.Action]) -> None:
+    def __init__(
+        self, engine: Engine, machine: Machine, peer: str, actions: list[net.Action]
+    ) -> None:
         """``actions`` is where the link actions are put, for the end of the batch."""
         self._engine = engine
-        self._me = me
+        self._machine = machine
         self.peer = peer
         self._actions = actions
+        self._name, self.port = host_and_port(peer)
+        self._host = self._name  # to connect to: the name, or ``_known_address``
+        self._address = ""  # the IP address of the current connection
+        self._known_address = ""  # the IP address at which the peer has last accepted a login
         self.number = 0  # of the link; 0 while there is none
         self.error = ""  # the last failure, until a request succeeds
         self._reader = ReplyReader()
@@ -106,13 +148,19 @@ class Link:
         self._in_flight: Call | None = None
         self._waiting: Request | None = None
         self._waiting_until_ms = 0
-        self._timeout_ms = NEVER  # when the connection is given up, unless a reply arrives
-        self._retry_ms = 0  # the earliest time for the next connection
+        self._timeout_ms = NEVER  # when the connection is given up, if the peer stays silent
+        # When the last connection ended. At first, that is long enough ago to connect at once.
+        self._closed_ms = engine.monotonic_ms - engine.config.raft_election_timeout
 
     @property
     def is_refused(self) -> bool:
         """Whether the last failure was a reply of the peer, rather than a fault of the network."""
         return self.error.startswith(_REFUSAL)
+
+    @property
+    def last_host(self) -> str:
+        """The IP address at which the peer was last reached, or else its name."""
+        return self._known_address or self._name
 
     def send(self, request: Request) -> None:
         """Send a request at the next ``flush`` at which the connection is free."""
@@ -124,42 +172,84 @@ class Link:
 
     def deadline(self) -> int:
         """Return the monotonic time by which ``flush`` must be called."""
-        return self._retry_ms if self._waiting is not None and not self.number else self._timeout_ms
+        return self._timeout_ms if self.number else self._connect_ms()
 
-    def flush(self, group_id: str, round_: int, new_number: Callable[[], int]) -> None:
+    def _connect_ms(self) -> int:
+        """Return when the next connection is to be opened."""
+        timeout_ms = self._engine.config.raft_election_timeout
+        if self._waiting is not None:
+            return self._closed_ms + timeout_ms // _RETRIES_PER_TIMEOUT
+        return NEVER if self._known_address else self._closed_ms + timeout_ms
+
+    def on_sign_of_life(self) -> None:
+        """Go on waiting for a reply, since the peer is at work."""
+        if self._in_flight is not None:
+            self._timeout_ms = self._after_timeout()
+            self._machine.raft.now_ms = self._engine.monotonic_ms
+            self._machine.timeouts.await_reply(self.peer, self._in_flight.request)
+        elif self._login_replies and self._address:
+            self._timeout_ms = self._after_timeout()
+
+    def discount_stall(self, stall_ms: int) -> None:
+        """Allow for a time in which this member has neither sent nor read anything."""
+        self._waiting_until_ms += stall_ms
+        if self._timeout_ms != NEVER:
+            self._timeout_ms += stall_ms
+
+    def flush(self, group_id: str, new_number: Callable[[], int]) -> None:
         """Give up a silent connection, open a new one, or send the request that waits."""
         now_ms = self._engine.monotonic_ms
         if now_ms >= self._timeout_ms:
             self.close("no reply within an election timeout")
-        if self._waiting is None or self._login_replies or self._in_flight is not None:
-            return
-        if self.number:
+        if not self.number:
+            if now_ms >= self._waiting_until_ms:
+                self._waiting = None  # If it still matters, a timer of the rules has repeated it.
+            if now_ms >= self._connect_ms():
+                self._connect(new_number())
+        elif self._waiting is not None and self._in_flight is None and not self._login_replies:
             request, self._waiting = self._waiting, None
-            name = type(request).__name__.encode()
-            data = encode_command([b"RAFT", b"CALL", group_id.encode(), name, *words_of(request)])
-            self._actions.append(net.Send(self.number, data))
-            self._in_flight = Call(request, round_)
-            self._timeout_ms = self._after_timeout() + len(data) // _SLOWEST_BYTES_PER_MS
-        elif now_ms >= self._waiting_until_ms:
-            self._waiting = None  # If it still matters, a timer of the rules has repeated it.
-        elif now_ms >= self._retry_ms:
-            self.number = new_number()
-            self._reader = ReplyReader()
-            self._login_replies = 1
-            self._timeout_ms = self._after_timeout()
-            is_tls = self._engine.config.tls_replication
-            self._actions.append(net.Connect(self.number, *host_and_port(self.peer), is_tls))
+            self._call(group_id, request)
 
-    def on_connected(self) -> None:
-        """Log in as a replica would, and introduce this member."""
+    def _connect(self, number: int) -> None:
+        self.number = number
+        self._reader = ReplyReader()
+        self._login_replies = 1
+        self._timeout_ms = self._after_timeout()
+        is_tls = self._engine.config.tls_replication
+        self._actions.append(net.Connect(number, self._host, self.port, is_tls))
+
+    def _call(self, group_id: str, request: Request) -> None:
+        if not self.error:  # A connection that keeps breaking may never last for a long request.
+            request = self._machine.filled(self.peer, request)
+        name = type(request).__name__.encode()
+        data = encode_command([b"RAFT", b"CALL", group_id.encode(), name, *words_of(request)])
+        self._actions.append(net.Send(self.number, data))
+        self._in_flight = Call(request, self._machine.quorum.round)
+        self._timeout_ms = self._after_timeout()
+
+    def login(self) -> list[bytes]:
+        """Return the encoded commands that log in as a replica would, and introduce this member."""
         config = self._engine.config
         commands = [
-            ["RAFT", "HELLO", self._me, self.peer, str(config.databases), *config.raft_nodes]
+            [
+                "RAFT",
+                "HELLO",
+                self._machine.raft.me,
+                self.peer,
+                str(config.databases),
+                *config.raft_nodes,
+            ]
         ]
         if config.masterauth:
             commands.insert(0, ["AUTH", config.masteruser or "default", config.masterauth])
-        data = b"".join(encode_command([*map(encode, words)]) for words in commands)
-        self._actions.append(net.Send(self.number, data))
+        return [encode_command([*map(encode, words)]) for words in commands]
+
+    def on_connected(self, address: net.Address | None) -> None:
+        """Log in."""
+        self._address = host_and_port(address.peer)[0] if address else self._host
+        commands = self.login()
+        self._actions.append(net.Send(self.number, b"".join(commands)))
+        self._timeout_ms = self._after_timeout()
         self._login_replies = len(commands)
 
     def on_received(self, data: bytes) -> tuple[Call, Reply] | None:
@@ -167,6 +257,9 @@ class Link:
         self._reader.receive(data)
         try:
             for reply in self._reader.replies():
+                if isinstance(reply, Push):
+                    self.on_sign_of_life()
+                    continue
                 call = self._in_flight
                 if isinstance(reply, Failure) or not (self._login_replies or call):
                     needs_login = str(reply).startswith(("NOAUTH", "WRONGPASS"))
@@ -176,9 +269,11 @@ class Link:
                 self._login_replies = max(0, self._login_replies - 1)
                 if not self._login_replies:
                     self._timeout_ms = NEVER
+                    self._known_address = self._address
                 if call is not None:
                     message = message_of(REPLY_TYPES[type(call.request)], reply)
                     self._in_flight = None
+                    self._waiting = _remainder(self._waiting, call.request, message)
                     self.error = ""
                     return call, message
         except ValueError as error:
@@ -196,12 +291,19 @@ class Link:
             self._actions.append(net.Close(self.number))
         if self._waiting is None and self._in_flight is not None:
             self._waiting = self._in_flight.request
+        self._host = self._next_host()
+        self._address = ""
         self.number = 0
         self._login_replies = 0
         self._in_flight = None
         self._timeout_ms = NEVER
-        pause_ms = engine.config.raft_election_timeout // _RETRIES_PER_TIMEOUT
-        self._retry_ms = engine.monotonic_ms + pause_ms
+        self._closed_ms = engine.monotonic_ms
+
+    def _next_host(self) -> str:
+        """Return where to connect after the current connection. Failed logins take turns."""
+        if not (self._login_replies and self._known_address):
+            return self._host
+        return self._known_address if self._host == self._name else self._name
 
     def forget(self) -> None:
         """Close the connection, and drop the requests."""

@@ -14,6 +14,7 @@ from pyredis.protocol.resp import Error
 from pyredis.raft import rules
 from pyredis.raft.server import status
 from pyredis.raft.server.commands import command_table
+from pyredis.raft.server.keepalive import LongBatches
 from pyredis.raft.server.links import host_and_port
 from pyredis.raft.server.service import Service
 from pyredis.raft.server.storage import LOG, FolderError, Storage
@@ -76,6 +77,7 @@ class Handover:
             raise Error("ERR FAILOVER target HOST and PORT is not a replica.")
         service.raft.now_ms = service.engine.monotonic_ms
         service.machine.transfer.begin(candidates, timeout_ms or service.raft.election_timeout_ms)
+        service.finish_step()
 
     def abort(self) -> None:
         """Give up. A follower that has been asked already may still take over. Raises Error."""
@@ -94,6 +96,7 @@ class RaftNode(DataNode):
     def __init__(self, engine: Engine, storage: Storage, me: str, kind: type[rules.Raft]) -> None:
         super().__init__(engine)
         service = self.service = Service(self.saver, storage, me, kind)
+        self.long_batches = LongBatches(service, self.scripting)
         self.handover = Handover(service)
         self.last_decisions: deque[str] = deque(maxlen=_DECISIONS_KEPT)
         self._announced: str | None = None  # the last leader that subscribers were told of
@@ -101,7 +104,7 @@ class RaftNode(DataNode):
         self.link_users.append(service)
         self.saver.is_unsettled = lambda: service.is_unsettled
         log = storage.log
-        self.memory.not_counted.append(lambda: log.bytes_after(log.snapshot_index))
+        self.memory.not_counted.append(lambda: log.bytes_after(log.base_index))
         self.sections = {
             **self.sections,
             "replication": Section(
@@ -152,7 +155,9 @@ class RaftNode(DataNode):
                 )
             wanted = wanted._replace(nosave=True)
         self.child.kill()
-        return super().prepare_exit(wanted)
+        exit_status = super().prepare_exit(wanted)
+        self.service.former_clients.on_exit()
+        return exit_status
 
 
 class RaftContext(DataContext):

@@ -1,10 +1,12 @@
-"""A member of a Raft group as a process: a data server that finds itself, and locks its folder."""
+"""A member of a Raft group as a process: its address, the lock on its folder, and its threads."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import socket
+import threading
+import time
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
@@ -14,9 +16,14 @@ from pyredis.raft.server import status
 from pyredis.raft.server.node import RaftKind, RaftNode
 from pyredis.server.data_node import DataServer
 from pyredis.server.metrics.samples import Sample
+from pyredis.server.net.tls import TLSError, client_context
+from pyredis.server.process.host import TcpLine
 
 if TYPE_CHECKING:
+    import asyncio
+
     from pyredis.config.config import Config
+    from pyredis.raft.server.links import Link
     from pyredis.server.metrics.samples import Source
 
 _WILDCARDS: Final = frozenset(("*", "::*", "0.0.0.0", "::"))
@@ -43,6 +50,61 @@ def listens_on(config: Config, host: str) -> bool:
     if _WILDCARDS.intersection(bound):
         return any(map(_is_local, _addresses(host)))
     return any(_addresses(address) & _addresses(host) for address in bound)
+
+
+class KeepaliveThread(threading.Thread):
+    """Sends one peer signs of life while the event loop is stalled; see ``keepalive.py``.
+
+    It shares no socket with the loop, and so needs no lock.
+    """
+
+    def __init__(self, node: RaftNode, link: Link, loop: asyncio.AbstractEventLoop) -> None:
+        super().__init__(name="raft-keepalive", daemon=True)
+        self._node = node
+        self._link = link
+        self._loop = loop
+        self._connection: TcpLine | None = None
+
+    def run(self) -> None:
+        """Probe the event loop once in a heartbeat interval, until it is closed."""
+        node = self._node
+        interval_s = node.service.machine.heartbeat_interval_ms / 1000
+        while True:
+            time.sleep(interval_s)
+            has_run = threading.Event()
+            try:
+                self._loop.call_soon_threadsafe(has_run.set)
+            except RuntimeError:  # The loop is closed.
+                return
+            while not has_run.wait(interval_s):
+                if command := node.long_batches.sign_of_life(node.engine.clock_ns() // 1_000_000):
+                    self._send(command)
+
+    def _send(self, command: bytes) -> None:
+        """Send a command, and wait for its reply. Failures are for the peer's link to report."""
+        commands = [command]
+        try:
+            if self._connection is None:
+                self._connection = self._connect()
+                commands = [*self._link.login(), command]
+            self._connection.send(b"".join(commands))
+            is_accepted = all(self._connection.read_line() == b"+OK" for _ in commands)
+        except (OSError, TLSError):
+            is_accepted = False
+        if not is_accepted and self._connection is not None:
+            self._connection.close()
+            self._connection = None
+
+    def _connect(self) -> TcpLine:
+        """Open a connection like that of the link. Raises OSError or TLSError."""
+        config = self._node.engine.config
+        # If an old connection is dead, there must be time left for a new one.
+        timeout_s = config.raft_election_timeout / 2 / 1000
+        context = client_context(config) if config.tls_replication else None
+        source = (config.bind_source_addr, 0) if config.bind_source_addr else None
+        sock = socket.create_connection((self._link.last_host, self._link.port), timeout_s, source)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return TcpLine(context.wrap_socket(sock) if context else sock, timeout_s)
 
 
 class RaftServer(DataServer):
@@ -79,6 +141,12 @@ class RaftServer(DataServer):
             return False
         self.node.service.on_leader_change.append(self._on_role)
         return True
+
+    def ready(self) -> None:
+        """Start the member, and the threads that speak for it while it is busy."""
+        super().ready()
+        for link in self.node.service.links.values():
+            KeepaliveThread(self.node, link, self.loop).start()
 
     def _is_primary(self) -> bool:
         return bool(self.node.service.machine.leading_term)

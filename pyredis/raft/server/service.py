@@ -7,8 +7,8 @@ The leader runs a command at once, as any server does. At the end of the batch:
 3. The log is synced (``storage.py``), and only then are requests sent (``links.py``).
 
 The output leaves when the entry is committed, and a majority has answered a request that was sent
-after the batch. If the leader is deposed first, it closes its clients, who thus learn that the
-outcome is unknown.
+after the batch. If the leader is deposed first, it closes these clients, who thus learn that the
+outcome is unknown (``clients.py``).
 
 Running first and logging the effects is the design of Amazon MemoryDB (Taleb and others, 2024).
 """
@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces import machine as net
 from pyredis.base.quorum import epoch_limit
+from pyredis.base.timers import NEVER
 from pyredis.engine.gates import GateOrder
 from pyredis.engine.held_output import HeldOutput
 from pyredis.engine.hooks import BeforeReplyOrder
@@ -29,7 +30,9 @@ from pyredis.raft import actions, rules
 from pyredis.raft.extensions.recovery import Phase
 from pyredis.raft.machine import Machine, UnavailableError
 from pyredis.raft.server.admission import Admission, only_raft
+from pyredis.raft.server.clients import FormerClients
 from pyredis.raft.server.dataset import Dataset, Effects
+from pyredis.raft.server.keepalive import LongRequests
 from pyredis.raft.server.links import Link
 from pyredis.raft.server.storage import Notes, Storage
 
@@ -41,6 +44,7 @@ if TYPE_CHECKING:
 
 _PAUSE: Final = "raft"
 _FOREVER_MS: Final = 1 << 62
+_SPARE_TAIL_DIVISOR: Final = 8  # Each member keeps a tail of raft-log-max-size, divided by this.
 
 
 class Service(StateMachineComponent):
@@ -67,11 +71,15 @@ class Service(StateMachineComponent):
         self.dataset = Dataset(saver, storage)
         self.effects = Effects(engine)
         self.output = HeldOutput(engine)
-        self.links = {peer: Link(engine, me, peer, self.link_actions) for peer in peers}
+        self.links = {peer: Link(engine, self.machine, peer, self.link_actions) for peer in peers}
+        interval_ms = self.machine.heartbeat_interval_ms
+        self.long_requests = LongRequests(engine, interval_ms, self._await_request)
+        self.former_clients = FormerClients(engine)
+        self.machine.transfer.can_serve = self.dataset.is_nearly_current
         self.group_id = notes.group_id
         self.is_started = False
         self.is_serving = False  # This member leads, and has applied all entries of earlier terms.
-        self.is_paused = False  # It leads, but commands that use the data must wait.
+        self.is_paused = False  # It leads or hands over, and commands that use the data must wait.
         self.on_leader_change: list[Callable[[], None]] = []
         self._saver = saver
         self._link_numbers = count(1).__next__
@@ -82,6 +90,8 @@ class Service(StateMachineComponent):
         self._is_settling = False  # see ``settle``
         self._must_rebuild = False  # once the script that is running has ended
         self._disk_retry_ms = 0
+        self._batch_gap_max_ms = 2 * interval_ms  # A longer time between two batches is a stall.
+        self._next_batch_ms = NEVER
         self.handlers |= {actions.Send: self._send, actions.Save: storage.add}
         self.effects.set_role(is_primary=False)
         engine.ks.replays_exactly = True
@@ -97,14 +107,15 @@ class Service(StateMachineComponent):
         self.dataset.rebuild()
         self.schedule()
         self.engine.before_reply.set(BeforeReplyOrder.AOF, self._end_batch, wanted=True)
+        self.engine.on_batch_start.append(self._notice_stall)
+        self.engine.cron_jobs.append(self._trim_tail)
         self.engine.on_exit.append(self._on_exit)
 
     # Steps of the state machine
 
     def on_request(self, group_id: str, request: Request) -> Reply:
         """Return the reply to a peer's request, which is sent after the sync. Raises Error."""
-        if group_id and self.group_id and group_id != self.group_id:
-            raise Error("ERR this member has the files of another group with the same addresses")
+        self.check_group(group_id)
         if getattr(request, "term", 0) > epoch_limit(self.raft.current_term):
             raise Error("ERR that term would leave too few for later elections")
         if self.storage.error:
@@ -121,6 +132,11 @@ class Service(StateMachineComponent):
             self.group_id = group_id
         return reply
 
+    def check_group(self, group_id: str) -> None:
+        """Raise Error if a peer with this group ID belongs to another group."""
+        if group_id and self.group_id and group_id != self.group_id:
+            raise Error("ERR this member has the files of another group with the same addresses")
+
     def deliver(self, event: net.Event) -> None:
         """Handle an event on the connection to a peer."""
         assert not isinstance(event, net.Tick | net.Accepted)
@@ -128,7 +144,7 @@ class Service(StateMachineComponent):
         if link is None:
             return
         if isinstance(event, net.Connected):
-            link.on_connected()
+            link.on_connected(event.address)
         elif isinstance(event, net.Lost):
             link.close(event.reason)
         elif answered := link.on_received(event.data):
@@ -139,6 +155,8 @@ class Service(StateMachineComponent):
                 self._on_unreadable_snapshot(error)
             self.finish_step()
             self.engine.unblocker.ack_received = True  # for clients in WAIT
+        elif link.is_refused and not link.number and link.peer in self.machine.snapshots.sending:
+            self.machine.snapshots.stop(link.peer)  # The next attempt uses the latest snapshot.
 
     def finish_step(self) -> None:
         """Perform the state machine's actions, and follow a change of its role."""
@@ -169,6 +187,38 @@ class Service(StateMachineComponent):
         self.engine.log("warning", f"Raft: cannot read the snapshot: {error.strerror}")
         self.machine.step_down(actions.StepDown.DISK_FAILED)
 
+    # Slow peers, and stalls of this member: see ``extensions/timeouts.py``
+
+    def on_sign_of_life(self, peer: str, term: int, role: rules.Role) -> None:
+        """Note that a peer with this term and role is in a long batch."""
+        self.links[peer].on_sign_of_life()
+        if role is not rules.Role.FOLLOWER and term >= self.raft.current_term:
+            self._await_request(peer)
+
+    def _await_request(self, peer: str) -> None:
+        self.raft.now_ms = self.engine.monotonic_ms
+        self.machine.timeouts.await_request(peer)
+
+    def _notice_stall(self) -> None:
+        """Move all timers by the time for which a batch is overdue."""
+        now_ms = self.engine.monotonic_ms
+        stall_ms = now_ms - self._next_batch_ms
+        self._next_batch_ms = now_ms + self._batch_gap_max_ms
+        if stall_ms > 0:
+            self._discount_stall(stall_ms)
+
+    def _discount_stall(self, stall_ms: int) -> None:
+        self.machine.timeouts.discount_stall(stall_ms)
+        for link in self.links.values():
+            link.discount_stall(stall_ms)
+
+    def _trim_tail(self) -> None:
+        self.machine.snapshots.trim_tail(
+            self.machine.live_followers(),
+            spare_bytes=self.engine.config.raft_log_max_size // _SPARE_TAIL_DIVISOR,
+            threshold_bytes=self.dataset.snapshot_threshold_bytes,
+        )
+
     # Taking and leaving office
 
     def _change_leadership(self) -> None:
@@ -194,24 +244,25 @@ class Service(StateMachineComponent):
         self.effects.set_role(is_primary=True)
 
     def _leave_office(self) -> None:
-        """Close the clients, and take back the effects that are not known to be committed."""
+        """Answer or close the clients, and take back the effects that may not be committed."""
         engine = self.engine
+        engine.close_unit()
         self.output.discard()
-        for session in list(engine.sessions.values()):
-            is_exiting = session.blocked is not None and session.blocked.entry.name == "shutdown"
-            if not (session.trusted or is_exiting):
-                session.out.clear()
-                engine.close(session, "now")
-                engine.waiters.release(session)
-        self._resume()
-        if self.is_serving:
-            self.is_serving = False
-            engine.close_unit()
-            self.effects.set_role(is_primary=False)
-            # A slow script goes on writing, so its effects can only be taken back after its end.
-            self._must_rebuild = engine.ks.unit.depth > 0
-            if self.effects.seal() or self.dataset.applied_index > self._own_commit_index:
-                self._take_back_effects()
+        self.former_clients.on_step_down()
+        if not self._must_pause():
+            self._resume()
+        if not self.is_serving:
+            return
+        self.is_serving = False
+        self.effects.set_role(is_primary=False)
+        # A slow script goes on writing, so its effects can only be taken back after its end.
+        self._must_rebuild = engine.ks.unit.depth > 0
+        is_ahead = self.effects.seal() or self.dataset.applied_index > self._own_commit_index
+        if is_ahead or self._must_rebuild:
+            self.former_clients.close_affected()
+        if is_ahead:
+            self._take_back_effects()
+        engine.tracking.flush()  # If this member is cut off, no invalidation will ever follow.
 
     def _take_back_effects(self) -> None:
         self.engine.log("notice", "Raft: building the data anew, without the uncommitted writes.")
@@ -243,11 +294,11 @@ class Service(StateMachineComponent):
         self._pause()
 
     def _must_pause(self) -> bool:
+        if self.machine.transfer.is_active:
+            return True  # That lasts until the next leader is known, so that refusals can name it.
         if not self.machine.leading_term:
             return False
-        if not self.is_serving or self._is_settling or self.machine.transfer.is_active:
-            return True
-        return self._is_congested()
+        return not self.is_serving or self._is_settling or self._is_congested()
 
     def _is_congested(self) -> bool:
         """Return whether slow followers have let entries and replies pile up, to be committed."""
@@ -278,11 +329,15 @@ class Service(StateMachineComponent):
             return self.engine.monotonic_ms
         if self.storage.error:
             return self._disk_retry_ms
-        return min([self.machine.deadline(), *[link.deadline() for link in self.links.values()]])
+        links_ms = [link.deadline() for link in self.links.values()]
+        return min(self._next_batch_ms, self.machine.deadline(), *links_ms)
 
     def catch_up(self) -> None:
         """Run the timers, apply committed entries, and let waiting commands go on if they may."""
         now_ms, dataset = self.engine.monotonic_ms, self.dataset
+        if now_ms > self._next_batch_ms:
+            self._notice_stall()  # The clock has been read again after a long command.
+        self.long_requests.report(now_ms)
         if self._must_rebuild:
             self._must_rebuild = False
             self._take_back_effects()
@@ -320,7 +375,7 @@ class Service(StateMachineComponent):
             transfer.proceed()
             self.finish_step()
         for link in self.links.values():
-            link.flush(self.group_id, self.machine.quorum.round, self._link_numbers)
+            link.flush(self.group_id, self._link_numbers)
 
     def _owes_replies(self) -> bool:
         # A monitor is no reason to wait: it gets new lines even while the data is paused.
@@ -368,6 +423,7 @@ class Service(StateMachineComponent):
         self._own_commit_index = min(self._own_commit_index, self._commit_index)
         self.machine.step_down(actions.StepDown.DISK_FAILED)
         self.finish_step()
+        self.machine.transfer.end()
         for link in self.links.values():
             link.forget()
         for session in engine.sessions.values():

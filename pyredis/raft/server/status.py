@@ -51,6 +51,7 @@ def raft_info(service: Service) -> Fields:
     yield "raft_applied_index", min(service.dataset.applied_index, raft.commit_index)
     yield "raft_snapshot_index", log.snapshot_index
     yield "raft_log_bytes", log.bytes_after(log.snapshot_index)
+    yield "raft_tail_bytes", log.bytes_after(log.base_index) - log.bytes_after(log.snapshot_index)
     yield "raft_held_bytes", service.output.size_bytes
     yield "raft_last_write_status", "err" if service.storage.error else "ok"
     if not service.machine.leading_term:

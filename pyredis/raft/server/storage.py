@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgpack
 
 from pyredis.data.codec.crc import crc64
-from pyredis.persistence.store import StoreError, store
+from pyredis.persistence.store import SYNC_INTERVAL_BYTES, StoreError, store
 from pyredis.raft.actions import Save
 from pyredis.raft.log import Log
 from pyredis.raft.messages import Entry, InstallSnapshot
@@ -112,6 +112,7 @@ class Storage:
         self.log = Log()
         self.notes = Notes()
         self.error = ""  # why the last ``flush`` has failed; "" if it has succeeded
+        self.snapshot_bytes = 0  # the size of the snapshot with which the log begins
         self.torn_bytes = 0  # at the end of the log that was read
         self._unsaved: list[Save] = []
         self._file: Output | None = None  # None if the whole log has to be written anew
@@ -141,6 +142,7 @@ class Storage:
         if snapshot_index and not self.folder.exists(snapshot_name(snapshot_index)):
             raise FolderError(f"the log needs {snapshot_name(snapshot_index)}, which is missing")
         self.log = Log(snapshot_index, snapshot_term)
+        self._measure_snapshot()
         for notes, saves in records:
             self.notes = Notes(*notes)
             for current_term, voted_for, first_index, entries in saves:
@@ -225,6 +227,10 @@ class Storage:
 
     # Snapshots: see ``SnapshotFiles`` in ``extensions/snapshots.py``
 
+    def _measure_snapshot(self) -> None:
+        with contextlib.suppress(OSError):  # The size only decides when the next one is due.
+            self.snapshot_bytes = self.folder.size(snapshot_name(self.log.snapshot_index))
+
     def open_snapshot(self) -> Input:
         """Open the snapshot with which the log begins. Raises OSError."""
         return self.folder.open(snapshot_name(self.log.snapshot_index))
@@ -248,7 +254,9 @@ class Storage:
             if part.done and incoming.crc and any(part.data[-8:]):
                 raise OSError(errno.EIO, "the leader's is damaged; write, then BGREWRITEAOF")
             file.write(part.data)
-            file.sync()  # A single sync at the end could take longer than an election timeout.
+            # A single sync at the end could take so long that this member seems to hang.
+            if part.done or file.size // SYNC_INTERVAL_BYTES > part.offset // SYNC_INTERVAL_BYTES:
+                file.sync()
         except OSError:
             self._stop_receiving()
             self.remove(_INCOMING)
@@ -267,4 +275,5 @@ class Storage:
     def adopt(self, index: int, term: int) -> None:
         """Drop the entries that a durable snapshot replaces. The next ``flush`` records that."""
         self.log.compact(index, term)
+        self._measure_snapshot()
         self.close()

@@ -265,7 +265,7 @@ class Link:
         self._is_resolving = False
         self._addresses: deque[AddressInfo] = deque()
         self._sock: socket.socket | None = None
-        self._unsent: deque[bytes] = deque()
+        self._unsent: deque[bytes | memoryview] = deque()
         self._waits_for_writable = False
         self._is_connected = False
         self._is_open = False  # connected, and with TLS the handshake is over
@@ -440,7 +440,7 @@ class Link:
                 if sent == len(unsent[0]):
                     unsent.popleft()
                 else:
-                    unsent[0] = unsent[0][sent:]
+                    unsent[0] = memoryview(unsent[0])[sent:]  # Copies would take quadratic time.
         except (BlockingIOError, InterruptedError):
             pass
         except OSError:

@@ -1,0 +1,119 @@
+"""Signs of life, by which a member tells a slow peer from a dead one (``extensions/timeouts.py``).
+
+*A long request* takes time to cross a link, and no heartbeat can pass it. So its receiver counts
+the arriving bytes as heartbeats, and tells the sender that they arrive.
+
+*A long batch* stops the event loop, in a sync, a script or the copying of a large value. So the
+shell watches the loop from outside, and meanwhile sends the peers, on connections of its own:
+
+    RAFT ALIVE <group ID> <term> <role>
+
+That ends when the work seems to hang: a script after ``busy-reply-threshold``, and anything else
+after ``STALL_MAX_MS``. A process that is killed or stopped falls silent at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from pyredis.protocol.resp import encode_command
+from pyredis.raft.extensions.timeouts import STALL_MAX_MS
+
+if TYPE_CHECKING:
+    from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
+    from pyredis.raft.server.service import Service
+    from pyredis.scripting.manager import Scripting
+
+_RECEIVING: Final = b">1\r\n+RECEIVING\r\n"  # a push message of RESP3, since it is no reply
+
+
+@dataclass(slots=True)
+class _Arrival:
+    """What is known of the request that is arriving on a peer's connection."""
+
+    peer: str
+    report_ms: int | None = None  # the earliest time of the next report; None between requests
+    received_bytes: int = 0  # on the connection, at the last report
+
+
+class LongRequests:
+    """Watches the connections of the peers for requests that are slow to arrive."""
+
+    def __init__(
+        self, engine: Engine, interval_ms: int, on_progress: Callable[[str], None]
+    ) -> None:
+        """``on_progress`` is called with the sender, at most once in ``interval_ms``."""
+        self._engine = engine
+        self._interval_ms = interval_ms
+        self._on_progress = on_progress
+        self._arrivals: dict[Session, _Arrival] = {}
+        engine.on_disconnect.append(self._forget)
+
+    def watch(self, session: Session, peer: str) -> None:
+        """Add the connection of a peer."""
+        self._arrivals[session] = _Arrival(peer)
+
+    def peer_of(self, session: Session) -> str | None:
+        """Return the peer whose connection this is, or None for a client's."""
+        arrival = self._arrivals.get(session)
+        return arrival.peer if arrival else None
+
+    def _forget(self, session: Session) -> None:
+        self._arrivals.pop(session, None)
+
+    def report(self, now_ms: int) -> None:
+        """Report each incomplete request that has grown, here and to its sender."""
+        for session, arrival in self._arrivals.items():
+            if not session.has_input:
+                arrival.report_ms = None
+            elif arrival.report_ms is None:
+                arrival.report_ms = now_ms + self._interval_ms
+            elif now_ms >= arrival.report_ms and session.received_bytes > arrival.received_bytes:
+                arrival.report_ms = now_ms + self._interval_ms
+                arrival.received_bytes = session.received_bytes
+                session.out.append(_RECEIVING)
+                self._engine.queue_output(session)
+                self._on_progress(arrival.peer)
+
+
+class LongBatches:
+    """Decides whether a member whose event loop is stalled is still at work."""
+
+    def __init__(self, service: Service, scripting: Scripting) -> None:
+        self._service = service
+        self._engine = service.engine
+        self._scripting = scripting
+        self._script_seen_ms = 0  # when a script was last seen to run within its threshold
+        self._frozen_batch_ms: int | None = None
+
+    def freeze(self) -> None:
+        """Give no sign of life in this batch. DEBUG SLEEP is meant to imitate a frozen server."""
+        self._frozen_batch_ms = self._engine.monotonic_ms
+
+    def sign_of_life(self, now_ms: int) -> bytes | None:
+        """Return the command for the peers, or None if the member should be silent.
+
+        The shell calls this once in a heartbeat interval while the loop is stalled. It may do so
+        from other threads: a value that is read too early or too late only moves a peer's timer.
+        """
+        service = self._service
+        is_frozen = self._frozen_batch_ms == self._engine.monotonic_ms
+        if is_frozen or service.storage.error or self._hangs(now_ms):
+            return None
+        term, role = service.raft.current_term, service.raft.role.value
+        words = "RAFT", "ALIVE", service.group_id, str(term), role
+        return encode_command([word.encode() for word in words])
+
+    def _hangs(self, now_ms: int) -> bool:
+        script = self._scripting.run
+        if script is None:
+            # After its scripts, a batch still has the full time for its sync.
+            return now_ms - max(self._engine.monotonic_ms, self._script_seen_ms) > STALL_MAX_MS
+        threshold_ms = self._engine.config.busy_reply_threshold or STALL_MAX_MS
+        if now_ms - script.started_ns // 1_000_000 > threshold_ms:
+            return True
+        self._script_seen_ms = now_ms
+        return False
