@@ -10,6 +10,7 @@ python -m compat --raft                    run every sequence on a Raft group to
 from __future__ import annotations
 
 import argparse
+import re
 import sys
 import time
 from random import Random
@@ -28,6 +29,10 @@ _NO_FEED_EVERY = 5
 """Every nth sequence runs without replicas, like most servers."""
 _FAILOVER_EVERY = 100
 """After every nth sequence, the leader of a Raft group is killed."""
+_DIFFERS_IN_RAFT = re.compile(
+    r"CONFIG SET .*hll-sparse-max-bytes|(ZADD|ZINCRBY) .* -0 |STORE .* WEIGHTS (.* )?[-0]", re.I
+)
+"""A Raft group refuses this setting. The others may give the score -0, which it stores as 0."""
 _TRANSIENT_SHARE = 0.0005
 """The tolerated fraction of sequences with a non-reproducible (timing) difference."""
 _SHOWN = 10
@@ -131,6 +136,8 @@ class Run:
     def one(self, steps: list[Step], small: bool, origin: str, wire: bool) -> None:
         """Run one command sequence; if it shows a difference, minimize and print it."""
         self.judge.followers = [self.reference]
+        if self.options.raft:
+            steps = [step for step in steps if not _DIFFERS_IN_RAFT.search(text([step]))]
         if self.options.raft and "set_repl" in text(steps):
             wire = False  # A Raft group refuses that.
         if wire and self.node is not None:

@@ -60,6 +60,9 @@ _NOT_WITH_RAFT = {
     "replica-ignore-maxmemory": "only the leader may change the data",
     "import-mode": "the leader must delete the expired keys that it meets",
     "rdb-version": "a snapshot must keep all of the data",
+    "hll-sparse-max-bytes": "a logged command must give the same bytes on every member",
+    "stream-idmp-duration": "it could differ between the members; use XCFGSET",
+    "stream-idmp-maxsize": "it could differ between the members; use XCFGSET",
 }
 
 
@@ -185,6 +188,11 @@ class Config(Settings):
             row = BY_NAME[name]
             if getattr(self, row.attribute) != row.default:
                 raise ConfigError(f"{name} cannot be changed in a Raft group: {reason}")
+
+    @property
+    def replays_exactly(self) -> bool:
+        """Whether this is a member of a Raft group, whose data must not depend on encodings."""
+        return bool(self.raft_nodes)
 
     def _settled(self, row: Directive, value: Any) -> Any:
         return self.resolve_dir(self.dir, value) if row.name == "dir" else value

@@ -181,6 +181,8 @@ def _is_strict(ctx: NodeContext) -> bool:
 
     Its value ``clients`` exempts the primary, the AOF, and users with ``skip-sanitize-payload``.
     """
+    if ctx.session.trusted and ctx.ks.replays_exactly:
+        return False  # A Raft follower must accept whatever its leader has accepted.
     mode = ctx.config.sanitize_dump_payload
     if mode != "clients" or ctx.session.trusted:
         return mode == "yes"

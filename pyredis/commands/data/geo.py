@@ -24,7 +24,7 @@ from operator import itemgetter
 from typing import Final, NamedTuple
 
 from pyredis.commands.args import double, integer, syntax_error
-from pyredis.commands.data.zsets import zadd
+from pyredis.commands.data.zsets import zadd, zset_of
 from pyredis.data.structures import geohash
 from pyredis.data.structures.geohash import Box, Circle, Found, Polygon, Position, Shape
 from pyredis.data.structures.zset import ZSet
@@ -399,14 +399,12 @@ def _run_search(ctx: Context, zset: ZSet | None, query: _Query) -> Reply:
 def _store(ctx: Context, key: bytes, found: list[Found], query: _Query) -> int:
     """Replace the key with a sorted set of the results, or delete it if none. Return the count."""
     db = ctx.db
-    config = ctx.config
     if found:
         pairs = {
             member: distance_m / query.unit_m if query.store_distances else score
             for distance_m, score, member, _ in found
         }
-        zset = ZSet.of(pairs, config.zset_max_listpack_entries, config.zset_max_listpack_value)
-        db.replace(key, zset)
+        db.replace(key, zset_of(ctx, pairs))
         db.changed(key, "geosearchstore" if query.center_from else "georadiusstore", len(found))
     elif db.remove(key) is not None:  # even if expired: the event is "del"
         db.changed(key, "del")

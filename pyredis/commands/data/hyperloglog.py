@@ -72,10 +72,14 @@ def pfadd(ctx: Context, key: bytes, *elements: bytes) -> Reply:
     value = _created(ctx, key) if old is None else editable(db, key, old)
     limit = ctx.config.hll_sparse_max_bytes
     count = 1 if old is None else 0
+    # A sparse value may turn out to be corrupt after the first elements have been added.
+    backup = value[:] if len(elements) > 1 and hll.is_sparse(value) else None
     try:
         # Hashing is slow, and a repetition adds nothing.
         count += hll.add_all(value, list(dict.fromkeys(elements)), limit)
     except hll.Corrupt:
+        if backup is not None:
+            value[:] = backup  # A failed command is not propagated, so it must change nothing.
         raise Error(_CORRUPT) from None
     if not count:
         return 0

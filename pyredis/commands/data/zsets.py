@@ -34,6 +34,14 @@ _SCORED_PICKS_MAX: Final = INT64_MAX // 2
 # Shared with the other modules of sorted sets
 
 
+def zset_of(ctx: Context, pairs: Mapping[bytes, float] | Iterable[tuple[bytes, float]]) -> ZSet:
+    """Return a new sorted set of (member, score) pairs, encoded as the settings say."""
+    if ctx.ks.replays_exactly:
+        pairs = {member: score or 0.0 for member, score in dict(pairs).items()}
+    config = ctx.config
+    return ZSet.of(pairs, config.zset_max_listpack_entries, config.zset_max_listpack_value)
+
+
 def store(
     ctx: Context,
     key: bytes,
@@ -45,8 +53,7 @@ def store(
     If there are no pairs, the key is deleted.
     """
     db = ctx.db
-    config = ctx.config
-    zset = ZSet.of(pairs, config.zset_max_listpack_entries, config.zset_max_listpack_value)
+    zset = zset_of(ctx, pairs)
     if zset.scores:
         db.replace(key, zset)
         db.changed(key, event)
@@ -118,6 +125,8 @@ def zadd(ctx: Context, key: bytes, score: bytes, member: bytes, *more: bytes) ->
         zset = _create(ctx, key, member, 1)
     elif not (zset.skiplist or (member in zset.scores and ctx.config.zset_max_listpack_entries)):
         _convert_for(ctx, zset, member)
+    if not number and ctx.ks.replays_exactly:
+        number = 0.0  # This drops the sign; see ``data/structures/zset.py``.
     done = zset.add(member, number)
     if done:
         db.changed(key, "zadd")
@@ -204,6 +213,8 @@ def _increment(
     if not conditions.admit(old, score):
         return None
     _convert_for(ctx, zset, member)
+    if not score and ctx.ks.replays_exactly:
+        score = 0.0
     if zset.add(member, score):
         ctx.db.changed(key, "zincr")
     return score
@@ -221,6 +232,8 @@ def _set_scores(
     conditional = any(conditions)
     add = zset.add
     held = zset.scores
+    if ctx.ks.replays_exactly:
+        scores = [score or 0.0 for score in scores]
     if len(members) > ctx.config.zset_max_listpack_entries:
         zset.skiplist = True  # as in Redis since 7.2, even if no member is new
     for member, score in zip(members, scores, strict=True):

@@ -393,6 +393,8 @@ class PackedZSet(Packed):
                 return None
             members.add(data[end:middle])
             end = middle + 8
+        if limits.replays_exactly and encode_double(-0.0) in data[pos:end]:
+            return None  # The general decoder keeps the sign, which ``unpack`` would drop.
         return (PackedZSet(NO_STAMP + data[pos:end]), end) if len(members) == count else None
 
     def unpack(self) -> ZSet:
@@ -416,6 +418,7 @@ class _NoLimits:
 
     hash_max_listpack_entries = set_max_listpack_entries = sys.maxsize
     zset_max_listpack_entries = list_max_listpack_size = sys.maxsize
+    replays_exactly = False
 
 
 _DECODERS: Final = {

@@ -96,6 +96,8 @@ def _zset_of_entries(
         if max(map(len, spelled)) > _SCORE_BYTES_MAX:
             raise ValueError("sorted set with an invalid score")
         scores = parse_doubles(spelled)
+        if limits.replays_exactly:  # The sign of a zero must not depend on the limit above.
+            scores = [score or 0.0 for score in scores]
     else:
         scores = list(map(float, entries))
     return _zset_taking(members, scores, source, compact_max, skiplist)
@@ -109,6 +111,7 @@ def _zset_of(
     skiplist = (
         len(members) > limits.zset_max_listpack_entries
         or max(map(len, members), default=0) > limits.zset_max_listpack_value
+        or (limits.replays_exactly and "-0.0" in map(str, scores))
     )
     return _zset_taking(members, scores, source, NO_DUPLICATES, skiplist)
 

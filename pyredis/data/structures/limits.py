@@ -20,3 +20,8 @@ class Limits(Protocol):
     set_max_listpack_value: int
     zset_max_listpack_entries: int
     zset_max_listpack_value: int
+
+    @property
+    def replays_exactly(self) -> bool:
+        """Whether the content of a value must be the same under any limits, as in a Raft group."""
+        ...

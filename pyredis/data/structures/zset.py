@@ -16,7 +16,9 @@ then by the bytes of the member, which is Redis' order.
 An entry is (score, member). A rank is a zero-based index from the lowest entry. Rank intervals are
 half-open and lie within 0 .. len. A score is never NaN (the caller rejects it) but may be infinite,
 and 0.0 == -0.0. As in Redis, a small set drops the sign of zero, because a listpack stores integral
-scores as integers, while a large set replies "-0".
+scores as integers, while a large set replies "-0". The members of a Raft group may use different
+encodings for one set. So there, commands always drop the sign, and a set that is loaded with the
+score -0 counts as large.
 
 With 100 000 members of 12 bytes, an entry uses 139 bytes: 45 for the member, 24 for the score, 52
 for the slot in `scores` (30 to 60, depending on the dict's load) and 18 in `order`. A KeyIndex adds
