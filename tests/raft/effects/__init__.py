@@ -1,0 +1,1 @@
+"""The fuzzer of logged effects: ``python -m tests.raft.effects``."""
