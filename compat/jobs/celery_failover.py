@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 
 from celery import Celery
 
@@ -23,6 +24,17 @@ def double(x):
     return 2 * x
 
 
+def wait_for_acknowledgments():
+    """Wait until the worker holds no task.
+
+    A worker that loses its broker while it holds one can exit, also under Redis' own Sentinel.
+    """
+    deadline = time.monotonic() + 30
+    while app.backend.client.hlen("unacked"):
+        assert time.monotonic() < deadline, "the worker does not acknowledge its task"
+        time.sleep(0.01)
+
+
 def main():
     worker = subprocess.Popen(
         [sys.executable, *"-m celery -A celery_failover worker --pool solo -l CRITICAL".split()],
@@ -30,6 +42,7 @@ def main():
     )
     try:
         assert double.delay(1).get(timeout=30) == 2
+        wait_for_acknowledgments()
         worker.send_signal(signal.SIGSTOP)
         # The worker's pending BRPOP takes one task, which would be lost with its connection.
         double.delay(0)
