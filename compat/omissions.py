@@ -107,7 +107,7 @@ NOT_IN_REDIS: Final = {
     "pyredis": """
         announced-version aof-position-enabled auto-failover-on-shutdown cluster-secret ha-data-wait
         ha-extensions metrics-bind metrics-port raft-election-timeout raft-ignore-errors-until
-        raft-log-max-size raft-nodes
+        raft-group-name raft-log-max-size raft-nodes
         rdb-version startup-guard
     """,
 }

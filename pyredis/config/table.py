@@ -140,6 +140,12 @@ def optional(**options: Unpack[DirectiveOptions]) -> Any:
     return _row(Text(unset_by_empty=True), "", options)
 
 
+def _check_group_name(name: str) -> str | None:
+    # In an announcement of a new leader, a space ends the name.
+    is_word = name and name.isprintable() and " " not in name
+    return None if is_word else "the name must be one word of printable characters"
+
+
 def special(kind: Kind[Any], default: object, **options: Unpack[DirectiveOptions]) -> Any:
     return _row(kind, default, options)
 
@@ -447,6 +453,13 @@ class Settings:
         (),
         change=AT_START,
         note="Makes this server a member of a Raft group. Lists all members, as HOST:PORT.",
+    )
+    raft_group_name: str = special(
+        Text(check=_check_group_name),
+        "mymaster",
+        change=AT_START,
+        note="The name under which clients ask the members of a Raft group for the leader, as they "
+        "would ask Sentinels for a primary.",
     )
     raft_election_timeout: int = number(
         1000,

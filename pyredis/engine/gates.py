@@ -264,7 +264,9 @@ def _client_gates(engine: Engine, session: Session) -> tuple[Gate, ...]:
 def _trusted_gates(engine: Engine, session: Session) -> tuple[Gate, ...]:
     """Return the few checks for commands that were accepted earlier, as by the primary."""
     found: list[Gate] = []
-    if session.restricted is not None:  # a Raft peer, which may send only its own commands
+    if session.peer_gate is not None:
+        found.append(session.peer_gate)
+    if session.restricted is not None:  # Of the trusted sessions, only a Raft peer has a user.
         found.append(session.restricted)
     if session.from_primary and (
         GateOrder.SNAPSHOT in engine.gates or GateOrder.AOF in engine.gates

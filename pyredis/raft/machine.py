@@ -110,6 +110,8 @@ class Machine:
             return self.pre_voting.on_pre_vote(request)
         if isinstance(request, messages.TimeoutNow):
             return self.transfer.on_timeout_now(request)
+        if isinstance(request, messages.HandOver):
+            return messages.HandOverReply(raft.current_term)  # The driver begins the transfer.
         assert isinstance(request, messages.RequestVote)
         return raft.on_request_vote(request)
 

@@ -97,6 +97,19 @@ class TimeoutNowReply(NamedTuple):
     term: int
 
 
+class HandOver(NamedTuple):
+    """A follower passes on an operator's wish that the leader of this term transfer its office."""
+
+    term: int
+    follower_id: str
+
+
+class HandOverReply(NamedTuple):
+    """The receiver's term."""
+
+    term: int
+
+
 class Recover(NamedTuple):
     """A member without files asks what it may have missed or forgotten."""
 
@@ -113,9 +126,14 @@ class RecoverReply(NamedTuple):
     last_log_term: int
 
 
-Request = AppendEntries | RequestVote | PreVote | InstallSnapshot | TimeoutNow | Recover
+Request = AppendEntries | RequestVote | PreVote | InstallSnapshot | TimeoutNow | HandOver | Recover
 Reply = (
-    AppendEntriesReply | RequestVoteReply | InstallSnapshotReply | TimeoutNowReply | RecoverReply
+    AppendEntriesReply
+    | RequestVoteReply
+    | InstallSnapshotReply
+    | TimeoutNowReply
+    | HandOverReply
+    | RecoverReply
 )
 
 REPLY_TYPES: dict[type[Request], type[Reply]] = {
@@ -124,5 +142,6 @@ REPLY_TYPES: dict[type[Request], type[Reply]] = {
     PreVote: RequestVoteReply,
     InstallSnapshot: InstallSnapshotReply,
     TimeoutNow: TimeoutNowReply,
+    HandOver: HandOverReply,
     Recover: RecoverReply,
 }

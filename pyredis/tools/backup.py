@@ -10,8 +10,6 @@ from __future__ import annotations
 import argparse
 import os
 import secrets
-import shutil
-import tempfile
 from collections.abc import Iterable
 from contextlib import closing, suppress
 from functools import partial
@@ -27,7 +25,14 @@ from pyredis.protocol.client.info import parse_info, parse_pairs
 from pyredis.protocol.hash_slots import slot_of
 from pyredis.tools.cluster.inspector import Inspector
 from pyredis.tools.cluster.views import disputed, uncovered
-from pyredis.tools.console import Arguments, ToolError, exit_on_signals, reading_replies, reason
+from pyredis.tools.console import (
+    Arguments,
+    ToolError,
+    exit_on_signals,
+    new_folder,
+    reading_replies,
+    reason,
+)
 from pyredis.tools.files.rdb_view import read_keys
 from pyredis.tools.login import SERVER, add_sentinel_login, add_server, locate_with_data_login
 
@@ -178,10 +183,7 @@ def back_up(entry: Target, sentinel_password: str, folder: str) -> None:
     """Create a backup at the absolute path ``folder``. Raises ToolError, ClientError or OSError."""
     with reading_replies(entry.name):
         sources = _sources(entry, sentinel_password)
-    parent = os.path.dirname(folder)
-    os.makedirs(parent, exist_ok=True)
-    temporary = tempfile.mkdtemp(prefix=".unfinished-backup-", dir=parent)  # it is private
-    try:
+    with new_folder(folder, ".unfinished-backup-") as temporary:
         for number, source in enumerate(sources, 1):
             path = os.path.join(temporary, source.name)
             count = _fetch(source, f"{path}.rdb")
@@ -191,11 +193,6 @@ def back_up(entry: Target, sentinel_password: str, folder: str) -> None:
         # A key that has moved from a later shard to an earlier one would be in no snapshot.
         if sources[0].slots and _shards(entry) != sources:
             raise ToolError("Slots or primaries have changed during the backup. Try again.")
-        files.sync_directory(temporary)
-        files.rename(temporary, folder)  # this fails if another backup has taken the name
-        files.sync_directory(parent)
-    finally:
-        shutil.rmtree(temporary, ignore_errors=True)
 
 
 def main(arguments: list[str], program: str = "pyredis backup") -> int:

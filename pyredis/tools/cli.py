@@ -48,6 +48,9 @@ COMMANDS: Final = {
     "backup": Command(
         "pyredis.tools.backup", "fetch a snapshot from each primary of a node, group or cluster"
     ),
+    "restore": Command(
+        "pyredis.tools.restore", "found a Raft group from an RDB file, or from one member's folder"
+    ),
     "cluster": Command(
         "pyredis.tools.cluster.command", "create, check, repair and reshard a cluster"
     ),

@@ -10,8 +10,10 @@ import argparse
 import contextlib
 import io
 import os
+import shutil
 import signal
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, BinaryIO, Final, NoReturn, TextIO
@@ -191,6 +193,24 @@ def free_path(path: str) -> str:
         free = f"{path}-{number}"
         number = number + 1
     return free
+
+
+@contextlib.contextmanager
+def new_folder(path: str, temporary_prefix: str) -> Iterator[str]:
+    """Yield a private folder, which is moved to the absolute ``path`` if the block succeeds.
+
+    Otherwise it is removed. Raises OSError, also if another program has filled ``path`` meanwhile.
+    """
+    parent = os.path.dirname(path)
+    os.makedirs(parent, exist_ok=True)
+    temporary = tempfile.mkdtemp(prefix=temporary_prefix, dir=parent)
+    try:
+        yield temporary
+        files.sync_directory(temporary)
+        files.rename(temporary, path)
+        files.sync_directory(parent)
+    finally:
+        shutil.rmtree(temporary, ignore_errors=True)
 
 
 def exit_on_signals() -> None:

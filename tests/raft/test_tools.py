@@ -8,6 +8,7 @@ import pytest
 from pyredis import local
 from pyredis.raft import rules
 from pyredis.testbed.probe import load_rules
+from pyredis.testing.groups.raft import RaftGroup, _service
 from pyredis.tools import cli
 from tests.raft import verdicts
 from tests.sentinel.groups import until
@@ -101,17 +102,17 @@ class Raft(rules.Raft):
 
 
 @pytest.mark.slow
-def test_group_keeps_its_files_and_its_password(
+def test_group_keeps_its_files_its_name_and_its_password(
     start: Start, tmp_path: Path, capsys: Capture
 ) -> None:
     options = "raft", "--keep", str(tmp_path / "kept"), "--requirepass", "secret"
-    group = start(*options)
+    group = start(*options, "--raft-group-name", "orders")
     assert pasted(group, "from redis.sentinel")["r"].set("a", "1")  # type: ignore[attr-defined]
     old = run(capsys, "up stop primary").split()[0]
     run(capsys, "up start")
     assert run(capsys, f"up switch {old}") == f"{old} is the primary now"
     assert group.end() == 0
-    start(*options, port=group.port)
+    start(*options, "--raft-group-name", "orders", port=group.port)
     assert run(capsys, "cli GET a") == "1"
 
 
@@ -143,6 +144,18 @@ def test_tools_find_the_group_from_a_follower(tmp_path: Path, capsys: Capture) -
         assert "AOF" not in report
         entry.call("ACL", "SETUSER", "default", "-raft|ping")
         assert "Not checked: Whether the followers reach" in run(capsys, f"doctor {name}", 1)
+
+
+@pytest.mark.slow
+def test_doctor_finds_a_member_with_other_data(capsys: Capture) -> None:
+    with RaftGroup() as group:
+        group.client().set("balance", "100")
+        group.settle()
+        command = f"doctor 127.0.0.1:{group.primary.port}"
+        assert "Yes, it would survive" in run(capsys, command)
+        follower = group.replicas[0]
+        _service(follower).engine.ks.dbs[0].replace(b"balance", b"900")
+        assert f"another on 127.0.0.1:{follower.port}." in run(capsys, command, 1)
 
 
 @pytest.mark.slow

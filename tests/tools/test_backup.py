@@ -132,8 +132,8 @@ def test_the_manual_backs_up_uploads_and_restores(
 ) -> None:
     text = (ROOT / "docs/backup.md").read_text("utf-8")
     if program != local.PYREDIS:
-        text = text.replace("$ pyredis-server", f"$ {program[0]}")
-        text = re.sub("(?<!raft) -d --port", f" -d --server {program[0]} --port", text)
+        text = re.sub(r"\$ pyredis-server(?!.*--raft-nodes)", f"$ {program[0]}", text)
+        text = text.replace(" -d --port", f" -d --server {program[0]} --port")
     monkeypatch.setenv("RCLONE_CONFIG_STORE_TYPE", "alias")  # a local folder is the remote
     monkeypatch.setenv("RCLONE_CONFIG_STORE_REMOTE", str(tmp_path / "store"))
     # With a temporary folder of their own, the tools do not see the user's groups.

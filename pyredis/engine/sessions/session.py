@@ -152,6 +152,7 @@ class Session:
         "obuf_soft_since_ms",
         "out",
         "patterns",
+        "peer_gate",
         "postponed",
         "query_peak_bytes",
         "queued",
@@ -193,6 +194,7 @@ class Session:
         self.authenticated = True
         self.trusted = False  # the primary or the AOF loader: its commands were already accepted
         self.restricted: Gate | None = None  # the ACL check of a user with limited permissions
+        self.peer_gate: Gate | None = None  # confines a trusted Raft peer to its own commands
         self.resp3 = False
         self.db = db
         self.reader = RequestReader()

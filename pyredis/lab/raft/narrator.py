@@ -220,6 +220,8 @@ def describe_request(request: messages.Request, to: str, names: Names) -> Conten
             return Content(kind, f"asked {to} whether it would vote for it", fields)
         case messages.InstallSnapshot():
             return Content(kind, f"sent {to} a part of its snapshot", fields)
+        case messages.HandOver():
+            return Content(kind, f"asked {to} to hand over", fields)
         case messages.TimeoutNow():
             return Content(kind, f"asked {to} to take over", fields, is_major=True)
     return Content(kind, f"asked {to} for its term and the end of its log", fields, topic=kind)

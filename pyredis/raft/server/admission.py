@@ -78,11 +78,11 @@ class Admission:
         if may_read and "write" not in flags and not flags >= {"pubsub", "may_replicate"}:
             return None
         self._service.former_clients.on_refusal(session)
-        return self._service.not_the_leader()
+        return self._service.not_the_leader(session)
 
 
 def only_raft(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
-    """The one gate of a peer's connection, which pauses, loading and size limits must not stop."""
+    """The gate of a peer's connection, which pauses, loading and size limits must not stop."""
     if entry.spec.name not in ("RAFT CALL", "RAFT ALIVE"):
         return Error("ERR this connection is a Raft peer's, and accepts only RAFT CALL")
     return Error(engine.busy) if engine.busy else None

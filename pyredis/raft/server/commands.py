@@ -1,4 +1,4 @@
-"""The command table of a member: a data node's, with RAFT, a part of SENTINEL, and some changes."""
+"""The command table of a member: a data node's, with RAFT, SENTINEL and some changes."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from pyredis.config.config import decode, encode
 from pyredis.engine.sessions.session import Block
 from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply, Simple, Wire
 from pyredis.protocol.specs.registry import CommandGroup, Handler, Override, Table
-from pyredis.raft.messages import TimeoutNow
+from pyredis.raft.messages import HandOver
 from pyredis.raft.rules import Role
-from pyredis.raft.server import status
+from pyredis.raft.server import discovery, status
 from pyredis.raft.server.admission import LOCAL, only_raft
-from pyredis.raft.server.links import REQUEST_TYPES, host_and_port, message_of, words_of
+from pyredis.raft.server.links import REQUEST_TYPES, message_of, words_of
 from pyredis.server.assembly import StartError
 
 if TYPE_CHECKING:
@@ -30,36 +30,35 @@ if TYPE_CHECKING:
 command = CommandGroup("server")
 
 _POLL_MS: Final = 50
-_POSITIONS: Final = 1 << 40  # With its mark, a cursor still fits into the numbers of JavaScript.
 _COPY_IDS: Final = 1021  # the largest prime that fits into ten bits
 _MEMBER_IDS: Final = 8  # A group has fewer members than this.
+_CURSOR_MARKS: Final = _COPY_IDS * _MEMBER_IDS
 _DEBUG_WRITES: Final = frozenset(b"LOADAOF POPULATE RELOAD REPLICATE".split())
 
 
-def _declare(name: str, arity: int, usage: str = "") -> Callable[[Handler], Handler]:
+def _declare(
+    name: str, arity: int, usage: str = "", flags: str = ""
+) -> Callable[[Handler], Handler]:
     return command(
         name,
         arity=arity,
         usage=usage,
-        flags="admin noscript loading stale",
+        flags=f"admin noscript loading stale {flags}",
         since="1.0.0",
         complexity="O(1)",
     )
 
 
 @_declare("RAFT", -2)
-@_declare("SENTINEL", -2)
 def container(ctx: RaftContext) -> Reply:
     """Describes the Raft group, or carries a message between its members."""
-    raise Error(b"ERR wrong number of arguments for '%b' command" % ctx.argv[0].lower())
+    raise Error("ERR wrong number of arguments for 'raft' command")
 
 
 @_declare("RAFT HELP", 2)
-@_declare("SENTINEL HELP", 2)
 def help_(ctx: RaftContext) -> Reply:
     """Describes the subcommands."""
-    assert ctx.session.last_command is not None
-    return help_reply(ctx, ctx.session.last_command.spec.name.split()[0])
+    return help_reply(ctx, "RAFT")
 
 
 @_declare("RAFT WHY", 2)
@@ -74,10 +73,25 @@ def ping(ctx: RaftContext) -> Reply:
     service = ctx.node.service
     if service.raft.leader_id not in service.links:
         raise Error("ERR this member follows no leader, so it calls its peers anyway")
-    for link in service.links.values():
-        link.error = status.NO_REPLY_YET
-        link.send(TimeoutNow(0, service.raft.me))  # A request of a past term has no effect.
+    status.ping_peers(service)
     return OK
+
+
+@_declare("RAFT CHECK", 3, "id", flags="may_replicate no_multi")
+def check(ctx: RaftContext, check_id: bytes) -> Reply:
+    """Makes every member hash its data as of this place in the log. RAFT DIGEST has the results."""
+    service = ctx.node.service
+    if not (service.is_serving or ctx.session.from_primary):
+        raise service.not_the_leader(ctx.session)
+    ctx.node.digests.start(check_id)
+    ctx.propagate(b"RAFT", b"CHECK", check_id)
+    return OK
+
+
+@_declare("RAFT DIGEST", 3, "id")
+def digest(ctx: RaftContext, check_id: bytes) -> Reply:
+    """Returns this member's result of a recent RAFT CHECK, or null if it has none yet."""
+    return ctx.node.digests.results.get(check_id)
 
 
 @_declare("RAFT HELLO", -6, "sender receiver databases member [member ...]")
@@ -96,8 +110,7 @@ def hello(ctx: RaftContext, *words: bytes) -> Reply:
     if ctx.ks.unit.depth or not ctx.node.service.is_started:
         raise Error("ERR RAFT HELLO is not possible now")
     session.trusted = session.no_evict = True
-    session.user = None
-    session.restricted = only_raft
+    session.peer_gate = only_raft
     session.name = b"raft-" + encode(sender)
     ctx.engine.refresh(session)
     ctx.node.service.long_requests.watch(session, sender)
@@ -107,7 +120,7 @@ def hello(ctx: RaftContext, *words: bytes) -> Reply:
 @_declare("RAFT CALL", -5, "group type field [field ...]")
 def call(ctx: RaftContext, group_id: bytes, name: bytes, *words: bytes) -> Reply:
     """Used between members: handles one of Raft's requests, and returns the reply."""
-    if ctx.session.restricted is not only_raft:
+    if ctx.session.peer_gate is None:
         raise Error("ERR RAFT CALL is for a connection that has sent RAFT HELLO")
     try:
         request = message_of(REQUEST_TYPES[name], words)
@@ -116,7 +129,10 @@ def call(ctx: RaftContext, group_id: bytes, name: bytes, *words: bytes) -> Reply
     sender = next(field for field in request if isinstance(field, str))
     if ctx.session.name != b"raft-" + encode(sender):
         raise Error("ERR the request names another sender than RAFT HELLO did")
-    return words_of(ctx.node.service.on_request(decode(group_id), request))
+    reply = ctx.node.service.on_request(decode(group_id), request)
+    if isinstance(request, HandOver):
+        discovery.on_hand_over(ctx, request)
+    return words_of(reply)
 
 
 @_declare("RAFT ALIVE", 5, "group term role")
@@ -133,54 +149,6 @@ def alive(ctx: RaftContext, group_id: bytes, term: bytes, role: bytes) -> Reply:
     service.check_group(decode(group_id))
     service.on_sign_of_life(peer, integer(term), peer_role)
     return OK
-
-
-# The commands with which clients find a primary
-
-
-def _check_name(name: bytes) -> None:
-    if decode(name) != status.GROUP_NAME:
-        raise Error("ERR No such master with that name")
-
-
-@_declare("SENTINEL MASTERS", 2)
-@_declare("SENTINEL PRIMARIES", 2)
-def masters(ctx: RaftContext) -> Reply:
-    """Returns a list with one primary: the leader, under the name mymaster."""
-    return [status.as_primary(ctx.node.service)]
-
-
-@_declare("SENTINEL MASTER", 3, "master-name")
-@_declare("SENTINEL PRIMARY", 3, "master-name")
-def master(ctx: RaftContext, name: bytes) -> Reply:
-    """Describes the leader."""
-    _check_name(name)
-    return status.as_primary(ctx.node.service)
-
-
-@_declare("SENTINEL GET-MASTER-ADDR-BY-NAME", 3, "master-name")
-@_declare("SENTINEL GET-PRIMARY-ADDR-BY-NAME", 3, "master-name")
-def get_master_addr_by_name(ctx: RaftContext, name: bytes) -> Reply:
-    """Returns the address of the leader, or null if this member knows none."""
-    leader = ctx.node.service.raft.leader_id
-    if leader is None or decode(name) != status.GROUP_NAME:
-        return NULL_ARRAY
-    return [str(part).encode() for part in host_and_port(leader)]
-
-
-@_declare("SENTINEL REPLICAS", 3, "master-name")
-@_declare("SENTINEL SLAVES", 3, "master-name")
-def replicas(ctx: RaftContext, name: bytes) -> Reply:
-    """Returns no replica, so that clients read from the leader. They would not send READONLY."""
-    _check_name(name)
-    return []
-
-
-@_declare("SENTINEL SENTINELS", 3, "master-name")
-def sentinels(ctx: RaftContext, name: bytes) -> Reply:
-    """Describes the other members, all of which answer these commands too."""
-    _check_name(name)
-    return status.as_sentinels(ctx.node.service)
 
 
 # The commands of a data node that work differently here
@@ -205,18 +173,19 @@ def _scan(handler: Handler) -> Handler:
     """Mark cursors with the member and its copy of the data. Any other begins the scan anew.
 
     A cursor is a position in one member's memory. A scan may repeat elements, but must miss none.
+    The mark adds only four digits, since Lua prints no number with more than 14 exactly.
     """
 
     def scan(ctx: RaftContext, *arguments: bytes) -> Any:
         at = 0 if ctx.argv[0].upper() == b"SCAN" else 1  # The others begin with a key.
         own_mark = _cursor_mark(ctx)
-        mark, position = divmod(parse_cursor(arguments[at]), _POSITIONS)
+        position, mark = divmod(parse_cursor(arguments[at]), _CURSOR_MARKS)
         if mark != own_mark:
             position = 0
         cursor, page = handler(ctx, *arguments[:at], b"%d" % position, *arguments[at + 1 :])
         if int(cursor) == 0:  # The scan is complete.
             return [b"0", page]
-        return [b"%d" % (own_mark * _POSITIONS + int(cursor)), page]
+        return [b"%d" % (int(cursor) * _CURSOR_MARKS + own_mark), page]
 
     return scan
 
@@ -239,7 +208,7 @@ def _index_of_request(ctx: RaftContext) -> int:
     """Return the entry that has all effects up to this request's first run. Raises Error."""
     service, blocked = ctx.node.service, ctx.session.blocked
     if not service.machine.leading_term:
-        raise service.not_the_leader()
+        raise service.not_the_leader(ctx.session)
     if blocked is not None:
         return int(blocked.block.parsed)
     last_index = service.raft.log.last_index
@@ -312,7 +281,8 @@ def _replace_with(handler: Handler) -> Override:
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     """Build a member's command table, with its own statistics. Raises StartError."""
     overrides = {name: _replace_with(handler) for name, handler in _REPLACED.items()}
-    modules = *command_modules(), sys.modules[__name__]
+    modules = *command_modules(), sys.modules[__name__], discovery
+    overrides["PUBLISH"] = discovery.reserving_event_channels
     overrides |= {"DEBUG": _debug} | dict.fromkeys(("SCAN", "HSCAN", "SSCAN", "ZSCAN"), _scan)
     table = Table.of(*modules, overrides=overrides)
     for old, new in renamed:

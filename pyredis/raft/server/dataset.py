@@ -101,6 +101,7 @@ class Dataset:
         self._rebuilt_index = 0  # of that entry
         self.rebuilt_ms = 0  # the wall time of the last ``rebuild``
         self._snapshot_retry_ms = 0
+        self.failure = ""  # why this member has stopped, if it has
         self.applied_index = 0  # the last entry whose effects the data has
         self.is_snapshot_wanted = False  # by a client, whatever the size of the log
 
@@ -200,6 +201,7 @@ class Dataset:
 
     def _stop(self, reason: str) -> None:
         """Exit, because this member cannot have the same data as the others."""
+        self.failure = reason
         advice = "If the others are healthy, give it an empty dir, and it copies their data."
         self._engine.log("warning", f"Raft: this member stops, as it {reason}. {advice}")
         self._engine.end(1, send_replies=False)

@@ -14,6 +14,7 @@ from pyredis.protocol.resp import Error
 from pyredis.raft import rules
 from pyredis.raft.server import status
 from pyredis.raft.server.commands import command_table
+from pyredis.raft.server.digests import Digests
 from pyredis.raft.server.keepalive import LongBatches
 from pyredis.raft.server.links import host_and_port
 from pyredis.raft.server.service import Service
@@ -97,6 +98,7 @@ class RaftNode(DataNode):
         super().__init__(engine)
         service = self.service = Service(self.saver, storage, me, kind)
         self.long_batches = LongBatches(service, self.scripting)
+        self.digests = Digests(self.saver)
         self.handover = Handover(service)
         self.last_decisions: deque[str] = deque(maxlen=_DECISIONS_KEPT)
         self._announced: str | None = None  # the last leader that subscribers were told of
@@ -129,7 +131,7 @@ class RaftNode(DataNode):
         leader = self.service.raft.leader_id
         if leader is not None and leader != self._announced:
             addresses = *host_and_port(self._announced or leader), *host_and_port(leader)
-            message = " ".join([status.GROUP_NAME, *map(str, addresses)])
+            message = " ".join([self.engine.config.raft_group_name, *map(str, addresses)])
             self.engine.pubsub.publish(b"+switch-master", message.encode())
             self.last_failover_ms = self.engine.ks.now_ms if self._announced else 0
             self._announced = leader

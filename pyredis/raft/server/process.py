@@ -14,6 +14,7 @@ from pyredis.base.system import files
 from pyredis.raft.rules import Raft
 from pyredis.raft.server import status
 from pyredis.raft.server.node import RaftKind, RaftNode
+from pyredis.raft.server.storage import LOCK
 from pyredis.server.data_node import DataServer
 from pyredis.server.metrics.samples import Sample
 from pyredis.server.net.tls import TLSError, client_context
@@ -132,7 +133,7 @@ class RaftServer(DataServer):
         folder = self.node.service.storage.folder
         try:
             folder.make()
-            self._lock = files.FileLock(os.path.join(folder.folder, "lock"))
+            self._lock = files.FileLock(os.path.join(folder.folder, LOCK))
             files.sync_directory(os.path.dirname(folder.folder))
         except OSError as error:
             is_taken = isinstance(error, BlockingIOError)

@@ -33,12 +33,13 @@ from pyredis.raft.server.admission import Admission, only_raft
 from pyredis.raft.server.clients import FormerClients
 from pyredis.raft.server.dataset import Dataset, Effects
 from pyredis.raft.server.keepalive import LongRequests
-from pyredis.raft.server.links import Link
+from pyredis.raft.server.links import Link, host_and_port
 from pyredis.raft.server.storage import Notes, Storage
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from pyredis.engine.sessions.session import Session
     from pyredis.persistence.saver import Saver
     from pyredis.raft.messages import Reply, Request
 
@@ -268,10 +269,13 @@ class Service(StateMachineComponent):
         self.engine.log("notice", "Raft: building the data anew, without the uncommitted writes.")
         self.dataset.rebuild()
 
-    def not_the_leader(self) -> Error:
+    def not_the_leader(self, session: Session) -> Error:
         """Return the error for a command that only the leader may run."""
         if self.raft.leader_id is None:
             return Error("READONLY This member of a Raft group knows no leader. See RAFT WHY.")
+        if session.follows_redirects:
+            host, port = host_and_port(self.raft.leader_id)
+            return Error(f"REDIRECT {host}:{port}")
         return Error(f"READONLY The leader of this Raft group is {self.raft.leader_id}")
 
     # Commands that wait
@@ -427,7 +431,7 @@ class Service(StateMachineComponent):
         for link in self.links.values():
             link.forget()
         for session in engine.sessions.values():
-            if session.restricted is only_raft:  # Its reply may promise what is not on the disk.
+            if session.peer_gate is only_raft:  # Its reply may promise what is not on the disk.
                 session.out.clear()
                 engine.close(session, "now")
 

@@ -11,6 +11,7 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
 from pyredis.raft.extensions.recovery import Phase
+from pyredis.raft.messages import TimeoutNow
 from pyredis.raft.rules import Role
 from pyredis.raft.server.links import host_and_port
 
@@ -18,8 +19,7 @@ if TYPE_CHECKING:
     from pyredis.protocol.resp import Reply
     from pyredis.raft.server.service import Service
 
-GROUP_NAME: Final = "mymaster"
-NO_REPLY_YET: Final = "no reply to RAFT PING"
+NO_REPLY_YET: Final = "no reply so far"
 
 Fields = Iterator[tuple[str, object]]
 
@@ -37,10 +37,18 @@ def followers(service: Service) -> list[str]:
     ]
 
 
+def ping_peers(service: Service) -> None:
+    """Let a follower call its peers. Each link has the error NO_REPLY_YET until its call ends."""
+    for link in service.links.values():
+        link.error = NO_REPLY_YET
+        link.send(TimeoutNow(0, service.raft.me))  # A request of a past term has no effect.
+
+
 def raft_info(service: Service) -> Fields:
     """Yield the fields of INFO raft."""
     raft, log = service.raft, service.raft.log
     yield "raft_id", raft.me
+    yield "raft_group_name", service.engine.config.raft_group_name
     yield "raft_nodes", " ".join(service.engine.config.raft_nodes)
     yield "raft_role", raft.role.value
     yield "raft_term", raft.current_term
@@ -118,7 +126,8 @@ def as_primary(service: Service) -> dict[bytes, bytes]:
         "num-slaves": 0,
         "num-other-sentinels": len(raft.peers),
     }
-    return _instance(GROUP_NAME, raft.leader_id or raft.me, flags, details)
+    name = service.engine.config.raft_group_name
+    return _instance(name, raft.leader_id or raft.me, flags, details)
 
 
 def as_sentinels(service: Service) -> list[dict[bytes, bytes]]:

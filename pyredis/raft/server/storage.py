@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk, Input, Output
 
 LOG: Final = "log"
+LOCK: Final = "lock"
 _INCOMING: Final = "temp-incoming.rdb"
 _FORMAT: Final = 1
 _MARK: Final = b"RAFT"
@@ -99,14 +100,19 @@ def read_records(data: bytes) -> tuple[list[Any], int]:
     return records, len(data) - offset
 
 
+def _read_log(folder: Disk) -> bytes:
+    with contextlib.closing(folder.open(LOG)) as file:
+        return b"".join(iter(lambda: file.read(1 << 24), b""))
+
+
 class Storage:
     """The persistent state of one member. Creating it only reads; the first ``flush`` writes."""
 
     def __init__(self, folder: Disk, me: str, members: tuple[str, ...]) -> None:
         """Read the files, if there are any. Raises FolderError or OSError."""
         self.folder = folder
-        self._me = me
-        self._members = members
+        self.me = me
+        self.members = members
         self.current_term = 0
         self.voted_for: str | None = None
         self.log = Log()
@@ -123,21 +129,26 @@ class Storage:
         elif any(map(_SNAPSHOT.fullmatch, folder.names())):
             raise FolderError("there is a snapshot, but no log")
 
+    @classmethod
+    def of_any_member(cls, folder: Disk) -> Storage:
+        """Read the files of whichever member has written them. Raises FolderError or OSError."""
+        records, _ = read_records(_read_log(folder))
+        _, me, members, *_ = records[0]
+        return cls(folder, me, members)
+
     def _read(self) -> None:
-        with contextlib.closing(self.folder.open(LOG)) as file:
-            data = b"".join(iter(lambda: file.read(1 << 24), b""))
-        records, self.torn_bytes = read_records(data)
+        records, self.torn_bytes = read_records(_read_log(self.folder))
         version, *header = records.pop(0)
         if version != _FORMAT:
             raise FolderError(f"the log has the unknown format {version}")
         me, members, snapshot_index, snapshot_term = header
-        if members != self._members:
+        if members != self.members:
             terms = (Save(*save).current_term for _, saves in records for save in saves)
             last_notes, _ = records[-1]
             if not any(terms) and not Notes(*last_notes).is_recovered:
                 return  # The member has never joined a group, perhaps because of a typing error.
             raise FolderError(f"it belongs to a group with the raft-nodes {' '.join(members)}")
-        if me != self._me:
+        if me != self.me:
             raise FolderError(f"it belongs to the member {me}")
         if snapshot_index and not self.folder.exists(snapshot_name(snapshot_index)):
             raise FolderError(f"the log needs {snapshot_name(snapshot_index)}, which is missing")
@@ -199,9 +210,7 @@ class Storage:
     def _write_anew(self, notes: Notes) -> None:
         """Replace the log file. At a start, this also syncs what a killed process has not."""
         log = self.log
-        header = _frame(
-            (_FORMAT, self._me, self._members, log.snapshot_index, log.snapshot_term), 0
-        )
+        header = _frame((_FORMAT, self.me, self.members, log.snapshot_index, log.snapshot_term), 0)
         first_index = log.snapshot_index + 1
         entries = log.entries_from(first_index, max_bytes=log.bytes_after(log.snapshot_index))
         state = Save(self.current_term, self.voted_for, first_index, entries)

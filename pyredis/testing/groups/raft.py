@@ -8,7 +8,6 @@ from typing import Any, NoReturn
 from pyredis.raft.extensions.recovery import Phase
 from pyredis.raft.server.node import RaftKind, RaftNode
 from pyredis.raft.server.service import Service
-from pyredis.raft.server.status import GROUP_NAME
 from pyredis.testing.directives import settings_of
 from pyredis.testing.errors import UsageError
 from pyredis.testing.groups.group import GroupNode, ports_from
@@ -34,6 +33,7 @@ class RaftGroup(NamedGroup):
 
     Args:
         members: The number of members: 1, 3, 5 or 7.
+        name: The name under which clients ask for the leader (``raft-group-name``).
         password: The password of the members. They and ``client()`` use it.
         users: ACL users, as ``{"reader": "on >secret ~* +@read"}``.
         tls: Serve only TLS on all ports, as for ``Server``.
@@ -47,12 +47,11 @@ class RaftGroup(NamedGroup):
         ImportError: ``tls`` needs trustme, which is not installed.
     """
 
-    _name = GROUP_NAME
-
     def __init__(
         self,
         *,
         members: int = 3,
+        name: str = "mymaster",
         password: str | None = None,
         users: Mapping[str, str] | None = None,
         tls: bool = False,
@@ -65,6 +64,7 @@ class RaftGroup(NamedGroup):
             raise UsageError(f"The option members must be 1, 3, 5 or 7, not {members!r}.")
         self._ports = ports_from("port", port, members)
         settings = settings_of(password, users, {**(config or {}), **directives})
+        self._name = settings.setdefault("raft-group-name", name)
         super().__init__(settings, tls=tls, speed=speed)
 
     def _add_nodes(self, settings: dict[str, Any]) -> None:

@@ -1,6 +1,6 @@
 """``pyredis doctor``: would this group survive the loss of its primary, and with its data?
 
-It works on pyredis and on Redis, and changes nothing. ``tests/soak/verdicts.py`` compares its
+It works on pyredis and on Redis, and changes no data. ``tests/soak/verdicts.py`` compares its
 answer with what happens when the primary is killed.
 
     facts.py      a server that has answered, and a finding

@@ -18,11 +18,11 @@ from pyredis.protocol.client.blocking import ClientError
 from pyredis.protocol.client.replies import text
 from pyredis.raft.server.links import host_and_port
 from pyredis.raft.server.status import NO_REPLY_YET
-from pyredis.tools.doctor import copies
+from pyredis.tools.doctor import copies, raft_data
 from pyredis.tools.doctor.facts import Finding, Server, error, for_all, unchecked, warning
 from pyredis.tools.doctor.survey import TIMEOUT_S, Survey
 
-_PEER_COMMANDS: Final = (("RAFT", "HELLO", "a", "b", "16", "c"),)
+_PEER_COMMANDS: Final = (("RAFT", "HELLO", "a", "b", "16", "c"), ("RAFT", "CALL", "a", "b", "c"))
 _CURE: Final = (
     "Run all members, let each reach all others, and give them the same masteruser, masterauth, "
     "users and tls-replication."
@@ -64,6 +64,15 @@ def examine(survey: Survey, entry: Server) -> Iterator[Finding]:
             "pyredis why shows the leader's last error for it.",
         ),
     )
+    group_name = leader.info["raft_group_name"]
+    yield from for_all(
+        (each for each in followers if each.info["raft_group_name"] != group_name),
+        error(
+            f"The group has another name on {{}} than on {leader.name}.",
+            "Clients that ask such a member do not find the next leader.",
+            "Give all members the same raft-group-name.",
+        ),
+    )
     needed = majority(len(addresses))
     yield from copies.shared_voters(members, needed, "members")
     try:
@@ -75,6 +84,7 @@ def examine(survey: Survey, entry: Server) -> Iterator[Finding]:
             yield from copies.examine_memory(leader, each)
     except ClientError as failure:
         yield unchecked("Whether the followers reach each other", failure)
+    yield from raft_data.examine(survey, leader, current)
 
 
 def _online_followers(member: Server) -> Iterator[str]:

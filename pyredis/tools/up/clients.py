@@ -6,7 +6,7 @@ import json
 import shlex
 from collections.abc import Iterator, Sequence
 
-from pyredis.local import GROUP_NAME, NodeSpec
+from pyredis.local import NodeSpec
 from pyredis.tools.up.layout import Layout
 
 
@@ -52,7 +52,7 @@ def _python(layout: Layout, primary: NodeSpec) -> Iterator[str]:
     if login.password:
         yield "sentinel = Sentinel(hosts, sentinel_kwargs=login)"
     finder = "sentinel" if login.password else "Sentinel(hosts)"
-    yield f'r = {finder}.master_for("{GROUP_NAME}", {options})'
+    yield f'r = {finder}.master_for("{layout.group_name}", {options})'
 
 
 def _javascript(layout: Layout, primary: NodeSpec) -> Iterator[str]:
@@ -84,7 +84,7 @@ def _javascript(layout: Layout, primary: NodeSpec) -> Iterator[str]:
             )
         elif login.password:
             options = f", {credentials},\n  sentinelPassword: {json.dumps(login.password)}"
-        yield f'const r = new Redis({{ sentinels, name: "{GROUP_NAME}"{options} }})'
+        yield f'const r = new Redis({{ sentinels, name: "{layout.group_name}"{options} }})'
 
 
 def _sentinel_list(sentinels: Sequence[NodeSpec]) -> Iterator[str]:

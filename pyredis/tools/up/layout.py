@@ -38,6 +38,7 @@ class Layout(NamedTuple):
     is_pyredis: bool = True  # whether the data servers are; the Sentinels always are
     logins: Mapping[str, Target] = MappingProxyType({})  # by user, with ``--production``
     rules: str = ""  # the absolute path of ``--rules``
+    group_name: str = GROUP_NAME  # under which clients ask for the primary
 
     @property
     def servers(self) -> list[NodeSpec]:

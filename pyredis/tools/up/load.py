@@ -150,7 +150,7 @@ class Writer:
         if not self._layout.discovery_nodes:
             return self._candidate  # in a cluster, it redirects the client
         with Client(self._candidate.target, TIMEOUT_S) as sentinel:
-            address = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP_NAME)
+            address = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", self._layout.group_name)
         if not address:
             raise ClientError(f"{self._candidate.name} knows no primary")
         endpoint = b":".join(address).decode()

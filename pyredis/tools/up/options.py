@@ -128,6 +128,8 @@ class Description(NamedTuple):
         layout = self._default_layout()
         if self.kind == "raft":
             _check_member(layout.nodes[0].directives, self.directives)
+            if name := self.value_of("raft-group-name"):
+                layout = layout._replace(group_name=name)
         if self.server:
             if (path := shutil.which(self.server)) is None:
                 raise ToolError(f"Program not found: {self.server}")

@@ -47,7 +47,7 @@ _SENTINEL_USERS: Final = {
 }
 _RAFT_USERS: Final = {
     "admin": _EVERYTHING,
-    "app": f"{_EVERYTHING} -@admin -@dangerous +info +role {_LOOKUPS}",
+    "app": f"{_EVERYTHING} -@admin -@dangerous +info +role",
     "replica": "+raft +ping",  # The doctor tries this login with PING.
     "proxy": "+info",
 }

@@ -386,3 +386,9 @@ def test_server_process_enforces_its_acl_file() -> None:
 def test_script_cannot_check_a_request_that_lacks_its_key(client: EngineClient) -> None:
     client("ACL", "SETUSER", "default", "resetkeys", "~a*")
     assert b"Wrong number of args" in client("EVAL", "return redis.acl_check_cmd('get')", 0)
+
+
+def test_the_first_client_of_a_server_may_have_a_certificate_of_no_user() -> None:
+    client = new_client(requirepass="secret")
+    client.node.enforcer.login_by_certificate(client.session, [b"nobody"])
+    assert client("AUTH", "secret") == b"OK"

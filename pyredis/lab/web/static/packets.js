@@ -11,6 +11,7 @@ const LABELS = {
   PreVote: ["pre-vote?", "?"],
   InstallSnapshot: ["snapshot", "all"],
   TimeoutNow: ["take over", "go"],
+  HandOver: ["hand over", "pass"],
   Recover: ["your log?", "log?"],
 };
 
