@@ -29,7 +29,7 @@ from compat.bugs.catalog import PROGRAMS
 from compat.bugs.fixtures import Fixture
 from compat.bugs.libraries import LIBRARIES, PACKAGES
 from compat.bugs.program import SINGLE, Program
-from compat.bugs.reference import RedisCluster, RedisSentinels, RedisServer
+from compat.bugs.reference import Aim, RedisCluster, RedisSentinels, RedisServer
 from compat.environments import ROOT, own_requirements, python_environment
 
 PASSES: Final = "passes"
@@ -141,9 +141,9 @@ def search_libraries() -> bool:
         site = RedisServer(cleanup)
         for name, message in messages.items():
             program = next(each for each in LIBRARIES if name.startswith(f"{each.name}-"))
-            if plan := re.search(r"--pyredis-fault=(\S+):(\S+):(\d+)", message):
+            if case := re.search(r"--pyredis-fault=(\S+):(\S+):(\d+)", message):
                 normal = verdict(site, program, False)
-                site.proxy.aim = plan[1], plan[2], int(plan[3])
+                site.proxy.aim = Aim(case[1], case[2], int(case[3]))
                 result, sentence = verdict(site, program, False), message.partition("\n")[0]
                 is_confirmed &= normal == PASSES and f"({result}" in sentence
                 print(f"{program.name}: {sentence}\n  on Redis: {result}; without it: {normal}")

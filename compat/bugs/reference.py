@@ -10,7 +10,7 @@ import socket
 import threading
 import time
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from compat.bugs.program import Site
 from compat.environments import new_server, redis_server
@@ -18,17 +18,37 @@ from pyredis import local
 from pyredis.protocol.requests import RequestReader
 
 _READ_BYTES: Final = 1 << 16
+_ENDS_OF_MULTI: Final = (b"EXEC", b"DISCARD")
+
+
+class Aim(NamedTuple):
+    """A fault, by its name in the fault search, at the ``nth`` command of a name."""
+
+    fault: str
+    command: str
+    nth: int = 1
 
 
 class _Proxy:
-    """A TCP proxy that applies one fault of the fault search to the n-th command of a name."""
+    """A TCP proxy that applies one fault. To it, a transaction is one command, EXEC."""
 
     def __init__(self, site: RedisServer) -> None:
         self.socket = socket.create_server((local.HOST, 0))
-        self.aim: tuple[str, str, int] | None = None  # until the fault fires
+        self.aim: Aim | None = None  # until the fault fires
+        self.commands: list[str] = []  # the names of those that it has seen
+        self._is_bypassed = False
         self._site = site
         self._lock = threading.Lock()
         threading.Thread(target=self._accept, daemon=True).start()
+
+    @contextlib.contextmanager
+    def bypassed(self) -> Iterator[None]:
+        """Neither count nor disturb the commands of a ``with`` block."""
+        self._is_bypassed = True
+        try:
+            yield
+        finally:
+            self._is_bypassed = False
 
     def _accept(self) -> None:
         with contextlib.suppress(OSError):
@@ -39,6 +59,7 @@ class _Proxy:
     def _serve(self, client: socket.socket) -> None:
         faults: list[str] = []
         reader = RequestReader()
+        is_queued = False
         with (
             contextlib.suppress(OSError),
             client,
@@ -49,9 +70,17 @@ class _Proxy:
             threading.Thread(target=self._reply, args=(server, client, faults), daemon=True).start()
             while data := client.recv(_READ_BYTES):
                 reader.receive(data)
-                faults += filter(None, map(self._fault_for, iter(reader.next, None)))
-                if faults == ["dropped-connection"]:
-                    break
+                end = 0  # of the previous command in ``data``
+                for argv in iter(reader.next, None):
+                    name = argv[0].upper()
+                    is_queued = name == b"MULTI" or (is_queued and name not in _ENDS_OF_MULTI)
+                    if not is_queued and (fault := self._fault_for(argv)):
+                        faults.append(fault)
+                    if faults == ["dropped-connection"]:
+                        server.sendall(data[:end])  # the start of a pipeline has arrived
+                        server.shutdown(socket.SHUT_RDWR)
+                        return
+                    end = len(data) - reader.unfinished_bytes
                 server.sendall(data)
             server.shutdown(socket.SHUT_RDWR)
 
@@ -67,12 +96,16 @@ class _Proxy:
 
     def _fault_for(self, argv: list[bytes]) -> str | None:
         with self._lock:
-            if self.aim is None or argv[0].decode().upper() != self.aim[1]:
+            if self._is_bypassed:
+                return None
+            name = argv[0].decode().upper()
+            self.commands.append(name)
+            if self.aim is None or name != self.aim.command:
                 return None
             fault, command, nth = self.aim
             if command == "EVALSHA" and self._site.server.call("SCRIPT", "EXISTS", argv[1]) == [0]:
                 return None
-            self.aim = (fault, command, nth - 1) if nth > 1 else None
+            self.aim = Aim(fault, command, nth - 1) if nth > 1 else None
             return None if self.aim else fault
 
 
@@ -90,19 +123,20 @@ class RedisServer(Site):
         """Yield the site without data or scripts. Raises RuntimeError if a fault never fires."""
         self.server.call("FLUSHALL")
         self.server.call("SCRIPT", "FLUSH")
+        self.proxy.commands.clear()
         yield self
         if self.proxy.aim is not None:
             raise RuntimeError(f"the proxy has missed {self.proxy.aim}")
 
     def lose_reply(self, command: str) -> None:
-        self.proxy.aim = "lost-reply", command, 1
+        self.proxy.aim = Aim("lost-reply", command)
 
     def drop_before(self, command: str) -> None:
-        self.proxy.aim = "dropped-connection", command, 1
+        self.proxy.aim = Aim("dropped-connection", command)
 
     def restart(self) -> None:
         self.server.call("SAVE")
-        self.server.stop()
+        self.server.kill()
         self.server.start()
 
     def hang(self) -> contextlib.AbstractContextManager[object]:

@@ -94,6 +94,7 @@ class Fault:
 
     def __init__(self, end: Callable[[Fault], None]) -> None:
         self._end = end
+        self._is_protected = False  # by the fault search, so that a test cannot end it
         self._has_fired = False
         self._hits: list[Call] = []
 
@@ -119,7 +120,8 @@ class Fault:
 
     def end(self) -> None:
         """End the fault. Does nothing if it has already ended."""
-        self._end(self)
+        if not self._is_protected:
+            self._end(self)
 
     def __enter__(self) -> Self:
         return self

@@ -10,6 +10,10 @@ import pytest
 
 from compat.bugs.__main__ import PASSES, agrees
 from compat.bugs.catalog import PROGRAMS
+from compat.bugs.verdicts.__main__ import Result, judge
+from compat.bugs.verdicts.programs import Program
+from compat.bugs.verdicts.searched import Verdict
+from compat.bugs.verdicts.truth import Truth
 from tests.support import ROOT
 
 BY_NAME = {each.name: each for each in PROGRAMS}
@@ -30,8 +34,19 @@ def test_the_judge_rejects_other_verdicts() -> None:
     assert not agrees(race, True, verdicts(0), verdicts(1))
 
 
-def run(*options: str) -> str:
-    command = [sys.executable, "-m", "compat.bugs", *options]
+def test_the_judge_of_the_search_rejects_wrong_and_useless_verdicts() -> None:
+    program = next(each for each in map(Program.draw, range(100)) if each.has_retries)
+    right = [Result(program, Truth.UNHARMED, Verdict.PASSED)] * 9
+    undecided = Result(program, Truth.UNHARMED, Verdict.INCONCLUSIVE)
+    assert judge([*right, undecided])
+    assert not judge([*right, undecided, undecided])
+    assert not judge([*right, Result(program, Truth.BROKEN, Verdict.PASSED)])
+    assert not judge([*right, Result(program, Truth.INTERRUPTED, Verdict.PASSED)])
+    assert not judge([*right, Result(program, Truth.INTERRUPTED, Verdict.BUG)])
+
+
+def run(*options: str, module: str = "compat.bugs") -> str:
+    command = [sys.executable, "-m", module, *options]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert ended.returncode == 0, ended.stdout + ended.stderr
     return ended.stdout
@@ -50,3 +65,9 @@ def test_the_search_finds_bugs_and_spares_their_twins() -> None:
     names = [each.name for each in PROGRAMS if each.home == "server"]
     output = run("--search", *(f"--only={each}" for each in [*names, "fixed_node"]))
     assert output.count("The test fails if ") >= 19
+
+
+@pytest.mark.needs("micromamba")
+def test_generated_programs_get_the_verdicts_of_redis() -> None:
+    output = run("--first=8", "--programs=5", module="compat.bugs.verdicts")
+    assert "0 wrong verdicts" in output

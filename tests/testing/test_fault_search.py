@@ -12,11 +12,11 @@ import pytest
 import redis
 
 from pyredis.testing import UsageError, no_faults, retried
-from pyredis.testing.fault_search.run import Plan
+from pyredis.testing.fault_search.cases import Case
 from tests.testing.conftest import RunPytest
 
 HEADER = """
-import asyncio, contextlib, itertools, socket, threading, time, unittest
+import asyncio, contextlib, itertools, socket, threading, time, unittest, uuid
 from concurrent.futures import ThreadPoolExecutor
 import pytest, redis
 from pyredis.testing import FakeRedis, Server, no_faults, retried
@@ -34,19 +34,19 @@ def source_of(text: str) -> str:
     return HEADER + textwrap.dedent(text)
 
 
-def test_a_plan_is_read_as_it_is_written() -> None:
-    plan = Plan("late-reply", "XGROUP-CREATE", 12)
-    assert Plan.parse(str(plan)) == plan
+def test_a_case_is_read_as_it_is_written() -> None:
+    case = Case("late-reply", "XGROUP-CREATE", 12)
+    assert Case.parse(str(case)) == case
     for text in ("", "restart", "restart:SET", "restart:SET:x", "boom:SET:1", "restart:SET:1:2"):
         with pytest.raises(UsageError, match="takes a value such as"):
-            Plan.parse(text)
+            Case.parse(text)
 
 
 @pytest.mark.slow
 def test_a_finding_names_the_option_that_repeats_it(run_pytest_here: RunPytest) -> None:
     output = run_pytest_here(source_of(COUNTER)).stdout
     assert "The test fails if the reply to `INCRBY n 1` (command 2) is lost (Assert" in output
-    assert "test_it: bug; 3 of 4 runs reached the end" in output
+    assert "test_it: bug; 3 of 6 cases checked" in output
     assert " 1 failed in " in output
     (option,) = set(re.findall(r"--pyredis-fault=\S+", output))
     output = run_pytest_here(source_of(COUNTER), option).stdout
@@ -215,6 +215,91 @@ FAILING = {
             for script in ("return 1", "return 1", "return redis.call('incr','n')"):
                 assert pyredis_client.eval(script, 0) == 1
         """,
+    "In that run, ConnectionError ended a thread or a task.": """
+        @fault_search
+        def test_it(pyredis_server, pyredis_client):
+            app = pyredis_server.client(retry=None)
+            with no_faults():
+                app.rpush("jobs", "a")
+            (thread := threading.Thread(target=lambda: app.sadd("done", app.lpop("jobs")))).start()
+            thread.join()
+            assert pyredis_client.exists("jobs", "done")
+        """,
+    "is lost (MaxConnectionsError": """
+        @fault_search
+        def test_it(pyredis_server):
+            pool = redis.ConnectionPool.from_url(pyredis_server.url, max_connections=1)
+            def store():
+                connection = pool.get_connection()
+                connection.send_command("SET", "key", 1)
+                connection.read_response()
+                pool.release(connection)
+            retried(store)
+        """,
+    "(AssertionError: only once": """
+        runs = itertools.count()
+
+        @fault_search(faults="restart")
+        def test_it(pyredis_client):
+            pyredis_client.get("key")
+            assert next(runs) != 1, "only once"
+        """,
+    "is lost (AssertionError: in an unread task": """
+        @fault_search
+        def test_it(pyredis_async_client):
+            async def count():
+                assert await pyredis_async_client.incr("n") == 1, "in an unread task"
+            async def main():
+                await asyncio.wait([asyncio.create_task(count())])
+            asyncio.run(main())
+        """,
+    "is lost (Failed: in an unread future": """
+        @fault_search
+        def test_it(pyredis_client):
+            count = lambda: pyredis_client.incr("n") == 1 or pytest.fail("in an unread future")
+            with ThreadPoolExecutor() as threads:
+                threads.submit(count)
+        """,
+    "is lost (AssertionError: 2 != 1": """
+        class TestIt(unittest.TestCase):
+            @fault_search
+            def test_it(self):
+                with self.subTest():
+                    self.assertEqual(retried(FakeRedis().incr, "n"), 1)
+        """,
+    "`INCRBY exact 1` (command 1) is lost": """
+        orders = itertools.cycle([("rough", "exact"), ("rough", "exact"), ("exact", "rough")])
+
+        @fault_search(faults="lost-reply")
+        def test_it(pyredis_client):
+            assert {key: pyredis_client.incr(key) for key in next(orders)}["exact"] == 1
+        """,
+    "`LPOP jobs` (command 4) is lost": """
+        empty_polls = itertools.count(1)
+
+        @fault_search(faults="lost-reply")
+        def test_it(pyredis_client):
+            for _ in range(next(empty_polls)):
+                pyredis_client.lpop("jobs")
+            with no_faults():
+                pyredis_client.rpush("jobs", "a")
+            assert pyredis_client.lpop("jobs")
+        """,
+    "`INCRBY cleared 1` (command 2) is lost": """
+        @fault_search(faults="lost-reply")
+        def test_it(pyredis_server, pyredis_client):
+            pyredis_client.get("key")
+            pyredis_server.reset()
+            pyredis_server.faults.clear()
+            assert pyredis_client.incr("cleared") == 1
+        """,
+    "`INCRBY reset 1` (command 2) is lost": """
+        @fault_search(faults="lost-reply")
+        def test_it(pyredis_session_server, pyredis_client):
+            pyredis_client.get("key")
+            pyredis_session_server.reset()
+            assert pyredis_client.incr("reset") == 1
+        """,
     "Accepting ExceptionGroup would": "@fault_search(accept=ExceptionGroup)\ndef test_it(): pass",
     "The test fails without a fault": """
         runs = itertools.count()
@@ -245,14 +330,14 @@ def test_a_failure_is_explained(run_pytest_here: RunPytest, expected: str) -> No
 
 
 INCONCLUSIVE = {
-    "no run with lost-reply or dropped-connection reached the end; 2 of 6 runs": """
+    "`INCRBY n 1` (command 1) with lost-reply, dropped-connection\n  Call the operation with": """
         @fault_search
-        def test_it(pyredis_server):
+        def test_it(pyredis_server, pyredis_client):
             with redis.from_url(pyredis_server.url) as client:
                 client.incr("n")
-                assert client.get("n") == b"1"
+            assert pyredis_client.get("n") == b"1"
         """,
-    "no run with lost-reply reached the end; 0 of 1 runs": """
+    "Unavailable ended the test": """
         class Unavailable(Exception): ...
 
         class TestIt(unittest.TestCase):
@@ -263,24 +348,53 @@ INCONCLUSIVE = {
                 except redis.RedisError:
                     raise Unavailable()
         """,
-    "no run with dropped-connection reached the end; 0 of 1 runs": """
+    "ConnectionError ended a thread or a task": """
         @fault_search(faults="dropped-connection")
         def test_it(pyredis_server):
             client = pyredis_server.client(retry=None)
             (thread := threading.Thread(target=client.incr, args=["n"])).start()
             thread.join()
-            with no_faults():
-                assert client.get("n") == b"1"
         """,
-    "the run restart:GET:1 failed once, but not when it was repeated": """
-        runs = itertools.count()
+    "KeyError ended a thread or a task": """
+        @fault_search(faults="lost-reply")
+        def test_it(pyredis_client):
+            with ThreadPoolExecutor() as threads:
+                threads.submit(lambda: {1: None}[pyredis_client.incr("n")])
+        """,
+    "ConnectionError ended the teardown": """
+        @pytest.fixture
+        def client(pyredis_server):
+            client = pyredis_server.client(retry=None, single_connection_client=True)
+            yield client
+            assert client.get("key")
 
         @fault_search(faults="restart")
-        def test_it(pyredis_client):
-            pyredis_client.get("key")
-            assert next(runs) != 1
+        def test_it(client): client.set("key", 1)
         """,
-    "no run with restart reached the end; 0 of 1 runs": """
+    "ConnectionError ended the test in the last run": """
+        @pytest.fixture(scope="module")
+        def client():
+            with Server() as server:
+                yield server.client(retry=None, single_connection_client=True)
+
+        @fault_search(faults="restart")
+        def test_it(client): client.set("key", 1)
+        """,
+    "Skipped ended the test": """
+        @fault_search
+        def test_it(pyredis_client): pyredis_client.incr("n") == 1 or pytest.skip()
+        """,
+    "XFailed ended the test": """
+        @fault_search
+        def test_it(pyredis_client): pyredis_client.incr("n") == 1 or pytest.xfail()
+        """,
+    "max_runs left it out:\n    `SET lock 1` (command 3)": """
+        @fault_search(faults="lost-reply", max_runs=1)
+        def test_it(pyredis_client):
+            for key in ("item:1", "item:2", "lock"):
+                pyredis_client.set(key, 1)
+        """,
+    "the command did not recur:\n    `GET key` (command 1) with restart": """
         runs = itertools.count()
 
         @fault_search(faults="restart")
@@ -297,11 +411,11 @@ INCONCLUSIVE = {
 
 @pytest.mark.parametrize("expected", INCONCLUSIVE)
 @pytest.mark.sample(2)
-def test_a_search_that_shows_nothing_is_neither_red_nor_green(
+def test_a_search_with_an_unchecked_case_is_neither_red_nor_green(
     run_pytest_here: RunPytest, expected: str
 ) -> None:
     result = run_pytest_here(source_of(INCONCLUSIVE[expected]))
-    assert f"test_it: inconclusive, since {expected}" in result.stdout
+    assert expected in result.stdout.partition("test_it: inconclusive")[2]
     assert "= 1 inconclusive in " in result.stdout
     assert result.returncode == 0
 
@@ -362,7 +476,18 @@ def test_accepted(pyredis_server, prepared, wide, tmp_path, caplog):
 def test_idempotent(pyredis_server):
     client = pyredis_server.client(retry=None)
     retried(client.sadd, "visits", "id")
-    assert client.scard("visits") == 1
+    with no_faults():
+        assert retried(client.scard, "visits") == 1
+
+@fault_search
+def test_random_keys(pyredis_client):
+    for _ in range(2):
+        pyredis_client.set(f"session:{uuid.uuid4()}", time.time())
+
+@fault_search
+def test_error_of_a_future_is_handled(pyredis_server):
+    with ThreadPoolExecutor() as threads, contextlib.suppress(redis.ConnectionError):
+        threads.submit(pyredis_server.client(retry=None).get, "key").result()
 
 @fault_search(max_runs=5)
 def test_bounded(pyredis_client):
@@ -385,6 +510,11 @@ class TestCase(unittest.TestCase):
         self.client.get("n")
 
 @fault_search
+@pytest.mark.xfail(run=False)
+def test_is_never_run():
+    pytest.exit("it has run")
+
+@fault_search
 @pytest.mark.xfail(strict=True)
 def test_known_bug(pyredis_client):
     assert pyredis_client.incr("n") == 1
@@ -394,10 +524,10 @@ def test_known_bug(pyredis_client):
 @pytest.mark.slow
 def test_runs_are_counted_bounded_and_isolated(run_pytest_here: RunPytest) -> None:
     output = run_pytest_here(source_of(PASSING)).stdout
-    assert " 5 passed, 1 xfailed in " in output
-    assert "test_accepted: passed; 5 of 6 runs reached the end\n" in output
-    assert "test_idempotent: passed; 4 of 6 runs reached the end\n" in output
-    assert "test_bounded: passed; 5 of 5 runs reached the end, 4 left out by max_runs\n" in output
+    assert " 6 passed, 2 xfailed, 1 inconclusive in " in output
+    assert "test_accepted: inconclusive; 5 of 6 cases checked\n" in output
+    assert "test_idempotent: passed; 3 of 3 cases checked; 1 command exempt\n" in output
+    assert "test_bounded: passed; 5 of 9 cases checked, 4 repetitions left out by" in output
 
 
 @pytest.mark.slow
@@ -417,7 +547,30 @@ def test_the_search_works_with_other_plugins(run_pytest: RunPytest) -> None:
     plugins = ["-pxdist.plugin", "-n1", "-ppytest_timeout", "--timeout=60", "-panyio.pytest_plugin"]
     output = run_pytest(source_of(source), *plugins).stdout
     assert "The test fails if the reply to `INCRBY n 1` (command 2) is lost" in output
-    assert "test_it: bug; 3 of 4 runs reached the end" in output
+    assert "test_it: bug; 3 of 6 cases checked" in output
+
+
+@pytest.mark.slow
+def test_a_plugin_can_fail_a_run_without_an_exception(run_pytest: RunPytest) -> None:
+    plugin = """
+        import pytest
+        counts = []
+
+        @pytest.hookimpl(wrapper=True)
+        def pytest_runtest_makereport():
+            report = yield
+            if counts and counts.pop() != 1:
+                report.outcome, report.longrepr = "failed", "counted twice"
+            return report
+        """
+    source = """
+        from first import counts
+
+        @fault_search
+        def test_it(pyredis_client): counts.append(pyredis_client.incr("n"))
+        """
+    output = run_pytest(source_of(source), first_plugin=textwrap.dedent(plugin)).stdout
+    assert "The test fails if the reply to `INCRBY n 1` (command 1) is lost (counted" in output
 
 
 def test_the_commands_of_an_action_are_not_searched(run_pytest_here: RunPytest) -> None:
@@ -429,7 +582,7 @@ def test_the_commands_of_an_action_are_not_searched(run_pytest_here: RunPytest) 
             assert pyredis_client.get("n") == b"1"
     """
     output = run_pytest_here(source_of(source)).stdout
-    assert "test_it: passed; 1 of 1 runs reached the end" in output
+    assert "test_it: passed; 1 of 1 cases checked" in output
     assert " 1 passed in " in output
 
 

@@ -45,6 +45,8 @@ def test_the_search_finds_what_a_page_shows(run_pytest: RunPytest, page: str) ->
     shown = re.findall(r"(?m)^(?:The test fails if|Repeat this run) .*", text)
     assert shown
     assert set(shown) <= set(output.splitlines())
+    for summary in re.findall(r"(?ms)^```text\n(test_orders.py::.*?)^```", text):
+        assert summary in output
     assert f" {len(shown) // 2} failed" in output.splitlines()[-1]
     assert "error" not in output.splitlines()[-1]
 

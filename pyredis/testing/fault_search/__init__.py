@@ -1,5 +1,11 @@
 """The fault search: ``@pytest.mark.pyredis_fault_search``.
 
-``plugin.py`` repeats the test and gives the verdict. ``run.py`` records the commands of one run, or
-injects one fault into it. ``marks.py`` has what a test says about its own parts.
+In reading order:
+
+* ``verdict.py``: when a case is checked, and the verdict that follows.
+* ``cases.py``: the cases of a test, and how their commands are recognized in another run.
+* ``run.py``: records the commands of one run, or injects one fault into it.
+* ``plugin.py``: repeats the test inside pytest, and reports the verdict.
+* ``background.py``: the exceptions of threads and tasks, which do not reach the test.
+* ``options.py`` and ``marks.py``: what a test says about the search and about its own parts.
 """

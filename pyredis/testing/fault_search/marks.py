@@ -14,6 +14,8 @@ T = TypeVar("T")
 
 _REPETITIONS: Final = 4  # after a restart, several connections of a pool may be broken
 _LIBRARIES: Final = ("redis", "valkey", "coredis", "aioredis")
+_REFUSALS: Final = ("MaxConnectionsError", "AuthenticationError", "AuthorizationError")
+"""The libraries derive these from their ConnectionError, although no connection has broken."""
 
 exemptions: Final[list[None]] = []  # one for each open ``no_faults``; a list changes atomically
 
@@ -37,6 +39,7 @@ def no_faults() -> _Exemption:
 
     Use it for what a test marked ``pyredis_fault_search`` sends to prepare or to check its data.
     The commands of fixtures are always exempt. Faults that the test injects itself still apply.
+    What other threads send meanwhile is exempt, too, so do not wait for a worker in the block.
 
     It also works as the decorator of a plain function.
 
@@ -91,7 +94,7 @@ def is_connection_error(error: object) -> bool:
 
     An exception is such a translation if it was raised ``from`` a connection error, or if it is of
     a program's own class and was raised while one was handled or lists some, as after a failed
-    quorum. A failed assertion never is.
+    quorum. A failed assertion never is, nor is an exhausted pool or a refused login.
     """
     if not isinstance(error, Exception) or isinstance(error, AssertionError):
         return False
@@ -99,6 +102,8 @@ def is_connection_error(error: object) -> bool:
         return all(map(is_connection_error, error.exceptions))
     for kind in type(error).__mro__:
         is_of_a_client = kind.__module__.partition(".")[0] in _LIBRARIES
+        if is_of_a_client and kind.__name__ in _REFUSALS:
+            return False
         if is_of_a_client and kind.__name__ in ("ConnectionError", "TimeoutError"):
             return True
     if isinstance(error, ConnectionError):

@@ -1,19 +1,15 @@
-"""One run of the fault search: it records a test's commands, or injects a fault at one of them.
-
-A command is identified by its name and by how many of that name came before it. Unlike its
-arguments or its position, that stays the same if keys are random or if threads take other turns.
-"""
+"""One run of the fault search: it records a test's commands, or injects a fault at one of them."""
 
 from __future__ import annotations
 
 import contextlib
 from _thread import RLock
-from collections import Counter
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.testing import current
 from pyredis.testing.errors import UsageError
+from pyredis.testing.fault_search.cases import FAULTS, Case, Pairing, Recording, SentCommand
 from pyredis.testing.fault_search.marks import exemptions
 from pyredis.testing.groups.cluster import Cluster
 from pyredis.testing.groups.group import GroupRuntime
@@ -28,73 +24,45 @@ if TYPE_CHECKING:
 
     Target = InProcessNode | SessionServer
 
-FAULTS: Final = {
-    "lost-reply": "the reply to {} is lost",
-    "dropped-connection": "the connection drops before {} is executed",
-    "restart": "the server restarts after {}",
-    "late-reply": "the reply to {} comes late",
-    "failover": "the primary dies after {}, before that write is replicated",
-    "slot-move": "the slot moves to another node during {}",
-}
-"""The faults that can be tried, by name, and the clause that describes each."""
 
-_SHOWN_MAX: Final = 100  # characters of a transaction; of a longer one only the names are shown
+class Hit(NamedTuple):
+    """The command at which a fault was injected. ``str()`` gives a clause that says so."""
 
-
-class Plan(NamedTuple):
-    """One fault at the ``nth`` command of a name. ``str()`` gives ``lost-reply:INCRBY:1``."""
-
-    fault: str
-    command: str
-    nth: int
-
-    @classmethod
-    def parse(cls, text: str) -> Plan:
-        """Return the plan that ``str()`` has described. Raises UsageError."""
-        match text.split(":"):
-            case [fault, command, nth] if fault in FAULTS and nth.isdecimal():
-                return cls(fault, command.upper(), int(nth))
-        raise UsageError(
-            f"--pyredis-fault takes a value such as lost-reply:INCRBY:1, not {text!r}."
-        )
+    case: Case  # with the number that the command has in this run
+    command: SentCommand
 
     def __str__(self) -> str:
-        return f"{self.fault}:{self.command}:{self.nth}"
+        return FAULTS[self.case.fault].format(self.command)
 
 
 class Run:
     """The commands that the test's servers receive during ``watching``.
 
-    ``delay_s`` is how long a late reply is held back, in real time.
+    ``delay_s`` is how long a late reply is held back, in real time. Without a ``pairing``, the
+    command of the case is found by its number alone.
 
     Attributes:
-        plans: If the run has no plan, every fault that applies to each of its commands, and how
-            often that command, or that script, has been sent until then.
-        commands: The number of commands.
-        hit: The command at which the fault was injected, or None.
+        recording: The commands, if the run has no case.
+        hit: Where the fault was injected, or None.
     """
 
-    def __init__(self, plan: Plan | None = None, delay_s: float = 0) -> None:
-        self.plan = plan
+    def __init__(
+        self, case: Case | None = None, delay_s: float = 0, pairing: Pairing | None = None
+    ) -> None:
+        self.case = case
         self._delay_s = delay_s
-        self.plans: dict[Plan, int] = {}
-        self.commands = 0
-        self.hit: Call | None = None
-        self._position = 0  # of ``hit`` among all commands
-        self._counts: Counter[str] = Counter()
-        self._repetitions: Counter[tuple[str, bytes]] = Counter()
+        self._pairing = pairing
+        self.recording = Recording()
+        self.hit: Hit | None = None
+        self._position = 0  # of the last command
+        self._nth = 0  # the number of commands with the name of the case's
         self._faults: dict[Target, list[Fault]] = {}
         self._acting = RLock()
 
-    def describe(self) -> str:
-        """Return the clause that says which fault has hit which command."""
-        assert self.plan is not None
-        assert self.hit is not None
-        calls = *self.hit.queued, self.hit
-        shown = "; ".join(map(str, calls))
-        if self.hit.queued and len(shown) > _SHOWN_MAX:
-            shown = "; ".join(each.full_name for each in calls)
-        return FAULTS[self.plan.fault].format(f"`{shown}` (command {self._position})")
+    @property
+    def has_fired(self) -> bool:
+        """Whether the fault has happened as its case describes it."""
+        return self.hit is not None and _has_effect(self.hit.case.fault, self.hit.command)
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
@@ -108,32 +76,37 @@ class Run:
                     for node in list(runtime.nodes):
                         self._watch(node)
             if current.session is not None:
-                self._faults[current.session] = self._arm(current.session)
+                self._arm(current.session)
             yield
 
     def _end_faults(self) -> None:
         with self._acting:  # the test may have ended without waiting for a reply
             while self._faults:
                 for fault in self._faults.popitem()[1]:
+                    fault._is_protected = False
                     fault.end()
 
     def _watch(self, node: InProcessNode) -> None:
-        if not node.is_up or node.engine.mode == "sentinel":
-            return
-        if self.hit is not None or any(each in node.armed for each in self._faults.get(node, ())):
-            return  # a restart keeps the faults, unlike a reset
-        self._faults[node] = self._arm(node)
+        if node.is_up and node.engine.mode != "sentinel":
+            self._arm(node)
 
-    def _arm(self, node: Target) -> list[Fault]:
+    def _arm(self, node: Target) -> None:
+        if self.hit is None and node not in self._faults:
+            self._faults[node] = self._create_faults(node)
+            for fault in self._faults[node]:
+                # Otherwise, the commands after a test's ``faults.clear()`` would go unnoticed.
+                fault._is_protected = True
+
+    def _create_faults(self, node: Target) -> list[Fault]:
         faults = node.faults
-        if self.plan is None:
+        if self.case is None:
             return [faults.record(where=lambda call: self._record(node, call))]
 
         def is_target(call: Call) -> bool:
             return self._is_target(node, call)
 
         def is_hit(call: Call) -> bool:
-            return call is self.hit
+            return self.hit is not None and call is self.hit.command.call
 
         def around(steps: Iterator[None]) -> list[Fault]:
             """Run ``steps`` up to its ``yield`` before the command, and the rest after it."""
@@ -143,7 +116,7 @@ class Run:
                 faults.after_next(step, where=is_hit, optional=True),
             ]
 
-        match self.plan.fault:
+        match self.case.fault:
             case "lost-reply":
                 return [faults.lose_next_reply(where=is_target, optional=True)]
             case "dropped-connection":
@@ -155,36 +128,34 @@ class Run:
                 return [faults.delay_next_reply(self._delay_s, where=is_target, optional=True)]
         if not isinstance(node, InProcessNode):
             return []  # the other faults need a group
-        return around(_fail_over(node) if self.plan.fault == "failover" else self._move_slot(node))
+        return around(_fail_over(node) if self.case.fault == "failover" else self._move_slot(node))
 
-    def _count(self, call: Call) -> tuple[str, int] | None:
-        """Return the name and the number of a command, or None if it is exempt."""
+    def _count(self, call: Call) -> SentCommand | None:
+        """Give a command its position, or return None if it is exempt."""
         if exemptions or current.actors:
+            self.recording.exempt_count += 1
             return None
-        name = call.full_name.replace(" ", "-")
-        self.commands += 1
-        self._counts[name] += 1
-        return name, self._counts[name]
+        self._position += 1
+        return SentCommand(call, self._position)
 
     def _record(self, node: Target, call: Call) -> bool:
-        """Note the plans for a command. This is a ``where`` that never matches."""
-        if identity := self._count(call):
-            name, nth = identity
-            script = call.args[1] if call.name.startswith(("EVAL", "FCALL")) else b""
-            self._repetitions[name, script] += 1
-            for fault in FAULTS:
-                if _applies(fault, node, call):
-                    self.plans[Plan(fault, name, nth)] = self._repetitions[name, script]
+        """Note the cases of a command. This is a ``where`` that never matches."""
+        if command := self._count(call):
+            possible = (fault for fault in FAULTS if _is_possible(fault, node, command))
+            self.recording.add(command, (each for each in possible if _has_effect(each, command)))
         return False
 
     def _is_target(self, node: Target, call: Call) -> bool:
-        assert self.plan is not None
-        if self.hit is not None or self._count(call) != (self.plan.command, self.plan.nth):
+        case = self.case
+        assert case is not None
+        command = self._count(call) if self.hit is None else None
+        if command is None or command.name != case.command:
             return False
-        if not _is_possible(self.plan.fault, node, call):
+        self._nth += 1
+        is_wanted = self._pairing.is_wanted(command) if self._pairing else self._nth == case.nth
+        if not (is_wanted and _is_possible(case.fault, node, command)):
             return False
-        self.hit = call
-        self._position = self.commands
+        self.hit = Hit(case._replace(nth=self._nth), command)
         return True
 
     def _action(self, node: Target, act: Callable[[], object]) -> Callable[[], None]:
@@ -200,20 +171,20 @@ class Run:
         cluster = _member(node)._group
         assert isinstance(cluster, Cluster)
         assert self.hit is not None
-        key = _keys(self.hit)[0]
+        key = self.hit.command.keys[0]
         with cluster.begin_slot_move(key, keys=[key]):
             yield
         _settle(node)
 
 
-def _applies(fault: str, node: Target, call: Call) -> bool:
-    """Return whether a fault is worth a run at a command that has been executed."""
-    return _is_possible(fault, node, call) and (fault != "failover" or call.changed_data)
+def _has_effect(fault: str, command: SentCommand) -> bool:
+    """Return whether a fault matters to an executed command. A failover needs a write to lose."""
+    return fault != "failover" or command.call.changed_data
 
 
-def _is_possible(fault: str, node: Target, call: Call) -> bool:
+def _is_possible(fault: str, node: Target, command: SentCommand) -> bool:
     if fault == "late-reply":
-        return not call.name.endswith("SUBSCRIBE")  # clients do not wait for that reply
+        return not command.name.endswith("SUBSCRIBE")  # clients do not wait for that reply
     if fault not in ("failover", "slot-move"):
         return True
     if not isinstance(node, InProcessNode) or not isinstance(node.runtime, GroupRuntime):
@@ -222,11 +193,7 @@ def _is_possible(fault: str, node: Target, call: Call) -> bool:
     group = member._group
     if fault == "failover":
         return bool(group._followers(member))
-    return isinstance(group, Cluster) and bool(_keys(call)) and len(group.primaries) > 1
-
-
-def _keys(call: Call) -> list[bytes]:
-    return [key for each in (*call.queued, call) for key in each.keys]
+    return isinstance(group, Cluster) and bool(command.keys) and len(group.primaries) > 1
 
 
 def _member(node: InProcessNode) -> GroupNode:

@@ -1,0 +1,98 @@
+"""What single faults do to a program on Redis. Nothing here uses pytest or ``pyredis.testing``."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from enum import IntEnum
+from typing import Any, Final
+from unittest import mock
+
+import redis
+
+from compat.bugs.reference import Aim, RedisServer
+from compat.bugs.verdicts.programs import (
+    Assertions,
+    Execution,
+    Harness,
+    Program,
+    Step,
+    UnavailableError,
+)
+
+_FAULTS: Final = ("lost-reply", "dropped-connection", "restart")
+_SETUP_COMMANDS: Final = ("HELLO", "CLIENT", "SCRIPT")
+_RETRIES: Final = 4
+
+
+class Truth(IntEnum):
+    """The result of a run. That of a program is the worst of its runs."""
+
+    UNHARMED = 0
+    INTERRUPTED = 1  # a connection error has ended the test or its worker
+    BROKEN = 2  # an assertion has failed, or there was another error
+
+
+def truth_of(program: Program, site: RedisServer) -> Truth:
+    """Try each fault at each command. Raises RuntimeError if the program fails without any."""
+    worst = Truth.UNHARMED
+    for steps in program.orders:
+        if _run(program, steps, site) is not Truth.UNHARMED:
+            raise RuntimeError(f"this program fails without a fault: {program}")
+        for aim in list(_aims(site.proxy.commands)):
+            site.proxy.aim = aim
+            worst = max(worst, _run(program, steps, site))
+            if worst is Truth.BROKEN:
+                return worst
+    return worst
+
+
+def _aims(commands: Sequence[str]) -> Iterator[Aim]:
+    counts = Counter(name for name in commands if name not in _SETUP_COMMANDS)
+    for fault in _FAULTS:
+        for name, count in counts.items():
+            for nth in range(1, count + 1):
+                yield Aim(fault, name, nth)
+
+
+def _run(program: Program, steps: Sequence[Step], site: RedisServer) -> Truth:
+    errors: list[BaseException] = []
+    harness = Harness(site.url, _retried, site.proxy.bypassed)
+    with (
+        site.fresh(),
+        contextlib.closing(Execution(program, harness)) as execution,
+        mock.patch("threading.excepthook", lambda info: errors.append(info.exc_value)),
+    ):
+        try:
+            execution.perform(steps)
+            assert execution.has_effects()
+        except Exception as error:
+            errors.append(error)
+        # A teardown also runs after an error.
+        if program.assertions is Assertions.TEARDOWN and not execution.has_effects():
+            return Truth.BROKEN
+    return max(map(_meaning_of, errors), default=Truth.UNHARMED)
+
+
+def _meaning_of(error: BaseException) -> Truth:
+    original = error.__cause__ if isinstance(error, UnavailableError) else error
+    # The subclasses have other meanings, such as a pool that has no connection left.
+    return Truth.INTERRUPTED if type(original) is redis.ConnectionError else Truth.BROKEN
+
+
+def _retried(function: Callable[..., Any], *args: object) -> Any:
+    if inspect.iscoroutinefunction(function):
+        return _retried_async(function, *args)
+    for _ in range(_RETRIES):
+        with contextlib.suppress(redis.ConnectionError, UnavailableError):
+            return function(*args)
+    return function(*args)
+
+
+async def _retried_async(function: Callable[..., Any], *args: object) -> Any:
+    for _ in range(_RETRIES):
+        with contextlib.suppress(redis.ConnectionError, UnavailableError):
+            return await function(*args)
+    return await function(*args)

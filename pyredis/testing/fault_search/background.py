@@ -1,0 +1,89 @@
+"""The exceptions that end a test's threads and tasks without reaching the test.
+
+pytest lets such a test pass. But the exception may be a failed assertion, or have prevented one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+from collections import deque
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any
+
+import pytest
+
+
+class BackgroundErrors:
+    """The exceptions of threads, and those of tasks and futures whose result nobody has read."""
+
+    def __init__(self) -> None:
+        self._of_threads: deque[BaseException] = deque()
+        self._ended_tasks: deque[asyncio.Task[Any]] = deque()
+        self._unread_futures: dict[Future[Any], None] = {}
+
+    def take(self) -> Iterator[BaseException]:
+        """Yield the exceptions since the last call."""
+        while self._of_threads:
+            yield self._of_threads.popleft()
+        while self._ended_tasks:
+            task = self._ended_tasks.popleft()
+            # By this flag asyncio logs an unread exception, but only when the task is collected.
+            if task._log_traceback and (error := task.exception()) is not None:
+                yield error
+        for future in list(self._unread_futures):
+            if future.done() and not future.cancelled():
+                self._unread_futures.pop(future, None)
+                if (error := future.exception()) is not None:
+                    yield error
+
+    @contextlib.contextmanager
+    def watching(self, is_handled: Callable[[BaseException], bool]) -> Iterator[None]:
+        """Collect exceptions in a block. pytest still warns of a thread's unless ``is_handled``."""
+        warn = threading.excepthook
+
+        def on_thread_error(info: threading.ExceptHookArgs) -> None:
+            error = info.exc_value
+            if error is None or isinstance(error, SystemExit):
+                return
+            self._of_threads.append(error)
+            if not is_handled(error):
+                warn(info)
+
+        with pytest.MonkeyPatch.context() as patches:
+            patches.setattr(threading, "excepthook", on_thread_error)
+            self._watch_tasks(patches)
+            self._watch_futures(patches)
+            yield
+
+    def _watch_tasks(self, patches: pytest.MonkeyPatch) -> None:
+        create_task = asyncio.BaseEventLoop.create_task
+
+        def create_watched_task(*args: Any, **options: Any) -> asyncio.Task[Any]:
+            task = create_task(*args, **options)
+            task.add_done_callback(self._ended_tasks.append)
+            return task
+
+        patches.setattr(asyncio.BaseEventLoop, "create_task", create_watched_task)
+
+    def _watch_futures(self, patches: pytest.MonkeyPatch) -> None:
+        submit = ThreadPoolExecutor.submit
+
+        def submit_watched(*args: Any, **options: Any) -> Future[Any]:
+            future = submit(*args, **options)
+            self._unread_futures[future] = None
+            return future
+
+        def noting_reads(method: Callable[..., Any]) -> Callable[..., Any]:
+            def read(future: Future[Any], timeout: float | None = None) -> Any:
+                __tracebackhide__ = True
+                self._unread_futures.pop(future, None)
+                return method(future, timeout)
+
+            return read
+
+        patches.setattr(ThreadPoolExecutor, "submit", submit_watched)
+        patches.setattr(Future, "result", noting_reads(Future.result))
+        patches.setattr(Future, "exception", noting_reads(Future.exception))

@@ -1,0 +1,177 @@
+"""The cases of a fault search. A *case* is one command of the test with one fault.
+
+A run without a fault records the commands, and each later run has to find one of them again. The
+arguments do not identify it, since they may be random. Nor does the position: if two threads take
+other turns, "the first SET" and "the second SET" can be the same command, and the other one would
+never be tried. So each command is paired with the recorded one that it resembles most.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable
+from itertools import zip_longest
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.testing.errors import UsageError
+
+if TYPE_CHECKING:
+    from pyredis.testing.recorder import Call
+
+FAULTS: Final = {
+    "lost-reply": "the reply to {} is lost",
+    "dropped-connection": "the connection drops before {} is executed",
+    "restart": "the server restarts after {}",
+    "late-reply": "the reply to {} comes late",
+    "failover": "the primary dies after {}, before that write is replicated",
+    "slot-move": "the slot moves to another node during {}",
+}
+"""The faults that can be tried, by name, and the clause that describes each."""
+
+_AIMED_AFTER_EXECUTION: Final = ("lost-reply", "restart", "late-reply")
+_SHOWN_MAX: Final = 100  # characters of a transaction; of a longer one only the names are shown
+
+
+class Case(NamedTuple):
+    """One fault at the ``nth`` command of a name. ``str()`` gives ``lost-reply:INCRBY:1``."""
+
+    fault: str
+    command: str
+    nth: int
+
+    @classmethod
+    def parse(cls, text: str) -> Case:
+        """Return the case that ``str()`` has described. Raises UsageError."""
+        match text.split(":"):
+            case [fault, command, nth] if fault in FAULTS and nth.isdecimal():
+                return cls(fault, command.upper(), int(nth))
+        raise UsageError(
+            f"--pyredis-fault takes a value such as lost-reply:INCRBY:1, not {text!r}."
+        )
+
+    def __str__(self) -> str:
+        return f"{self.fault}:{self.command}:{self.nth}"
+
+
+class Signature(NamedTuple):
+    """What the repetitions of a call have in common, apart from their keys."""
+
+    name: str
+    argument_count: int
+    script: bytes
+
+    @classmethod
+    def of(cls, call: Call) -> Signature:
+        """Return the signature of a single call."""
+        script = call.args[1] if call.name.startswith(("EVAL", "FCALL")) else b""
+        return cls(call.full_name, len(call.args), script)
+
+
+class SentCommand:
+    """A command or a whole transaction, as a run has sent it. ``str()`` describes it for a report.
+
+    Attributes:
+        position: Its number among all commands of the run, from 1.
+        key_words: The parts of its keys that have only letters, and so are unlikely to be IDs.
+    """
+
+    def __init__(self, call: Call, position: int) -> None:
+        self.call = call
+        self.position = position
+        self.name = call.full_name.replace(" ", "-")
+        self._calls = (*call.queued, call)
+        self.signatures = tuple(map(Signature.of, self._calls))
+        self.arguments = [argument for each in self._calls for argument in each.args]
+        self.keys = [key for each in self._calls for key in each.keys]
+        parts = re.split(rb"[\W_]", b" ".join(self.keys))
+        self.key_words = frozenset(part for part in parts if part.isalpha())
+
+    def __str__(self) -> str:
+        shown = "; ".join(map(str, self._calls))
+        if self.call.queued and len(shown) > _SHOWN_MAX:
+            shown = "; ".join(each.full_name for each in self._calls)
+        return f"`{shown}` (command {self.position})"
+
+
+class Recording:
+    """The commands of a run without a fault, and their cases.
+
+    Attributes:
+        commands: The commands of each name, in their order.
+        repetitions: For each case, the number of earlier ones with the same fault and a command
+            that differs only in values and IDs, as those of a loop do.
+        exempt_count: The number of commands during ``no_faults`` or the action of a fault.
+    """
+
+    def __init__(self) -> None:
+        self.commands: defaultdict[str, list[SentCommand]] = defaultdict(list)
+        self.repetitions: dict[Case, int] = {}
+        self.exempt_count = 0
+        self._counts: Counter[object] = Counter()
+
+    def add(self, command: SentCommand, faults: Iterable[str]) -> None:
+        """Add a command that has been executed, with a case for each of ``faults``."""
+        self.commands[command.name].append(command)
+        nth = len(self.commands[command.name])
+        for fault in faults:
+            kind = (fault, command.signatures, command.key_words, command.call.changed_data)
+            self.repetitions[Case(fault, command.name, nth)] = self._counts[kind]
+            self._counts[kind] += 1
+
+    def cases(self, faults: Collection[str]) -> list[Case]:
+        """Return the cases that have one of ``faults``, in the order of their commands."""
+        return [case for case in self.repetitions if case.fault in faults]
+
+    def command_of(self, case: Case) -> SentCommand:
+        """Return the recorded command of a case."""
+        return self.commands[case.command][case.nth - 1]
+
+
+class Pairing:
+    """Finds the command of a case among those of its name that another run sends."""
+
+    def __init__(self, case: Case, recording: Recording) -> None:
+        self._recorded = recording.commands[case.command]
+        self._wanted = recording.command_of(case)
+        self._knows_effects = case.fault in _AIMED_AFTER_EXECUTION
+        self._paired: set[SentCommand] = set()
+
+    def is_wanted(self, command: SentCommand) -> bool:
+        """Pair the run's next command, and return whether its partner is that of the case.
+
+        The partner is a recorded command that has none yet, and that
+
+        1. has as many key words in common with it as any recorded command has,
+        2. has changed data if and only if this one has, as far as that is known, so that a poll of
+           an empty queue does not stand for the one that gets the job,
+        3. differs in the fewest arguments, and
+        4. is the earliest of those.
+        """
+
+        def common_words(other: SentCommand) -> int:
+            return len(command.key_words & other.key_words)
+
+        def differences(other: SentCommand) -> int:
+            return sum(a != b for a, b in zip_longest(command.arguments, other.arguments))
+
+        most_words = max(map(common_words, self._recorded))
+        candidates = [
+            each
+            for each in self._recorded
+            if each not in self._paired and common_words(each) == most_words
+        ]
+        if self._knows_effects:
+            candidates = _with_effect_of(command, candidates)
+        if not candidates:
+            return False
+        partner = min(candidates, key=differences)
+        self._paired.add(partner)
+        return partner is self._wanted
+
+
+def _with_effect_of(command: SentCommand, candidates: list[SentCommand]) -> list[SentCommand]:
+    same = [each for each in candidates if each.call.changed_data == command.call.changed_data]
+    if command.call.changed_data and not same:
+        return candidates  # a test may begin with a DEL, which finds nothing in the first run
+    return same
