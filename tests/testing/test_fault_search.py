@@ -285,6 +285,21 @@ FAILING = {
                 pyredis_client.rpush("jobs", "a")
             assert pyredis_client.lpop("jobs")
         """,
+    "--pyredis-fault=lost-reply:EVALSHA:1": """
+        @pytest.fixture(scope="module")
+        def client():
+            with Server() as server:
+                yield server.client()
+
+        @fault_search(faults="lost-reply")
+        def test_it(client):
+            script = client.register_script("return redis.call('incr', KEYS[1])")
+            key = uuid.uuid4().int
+            if client.script_exists(script.sha) == [True]:
+                assert script([key]) == 1
+            else:
+                client.eval(script.script, 1, key)
+        """,
     "`INCRBY cleared 1` (command 2) is lost": """
         @fault_search(faults="lost-reply")
         def test_it(pyredis_server, pyredis_client):

@@ -9,8 +9,10 @@ never be tried. So each command is paired with the recorded one that it resemble
 from __future__ import annotations
 
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Collection, Iterable
+from dataclasses import replace
+from hashlib import sha1
 from itertools import zip_longest
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -73,19 +75,28 @@ class SentCommand:
 
     Attributes:
         position: Its number among all commands of the run, from 1.
+        nth: Its number among those of its name, from 1.
+        plain_name: Its name, with EVALSHA in place of EVAL.
         key_words: The parts of its keys that have only letters, and so are unlikely to be IDs.
     """
 
-    def __init__(self, call: Call, position: int) -> None:
+    def __init__(self, call: Call, position: int, nth: int) -> None:
         self.call = call
         self.position = position
+        self.nth = nth
         self.name = call.full_name.replace(" ", "-")
         self._calls = (*call.queued, call)
-        self.signatures = tuple(map(Signature.of, self._calls))
-        self.arguments = [argument for each in self._calls for argument in each.args]
+        plain_calls = [_as_evalsha(each) for each in self._calls]
+        self.plain_name = plain_calls[-1].full_name
+        self.signatures = tuple(map(Signature.of, plain_calls))
+        self.arguments = [argument for each in plain_calls for argument in each.args]
         self.keys = [key for each in self._calls for key in each.keys]
         parts = re.split(rb"[\W_]", b" ".join(self.keys))
         self.key_words = frozenset(part for part in parts if part.isalpha())
+
+    def case(self, fault: str) -> Case:
+        """Return the case of a fault at this command."""
+        return Case(fault, self.name, self.nth)
 
     def __str__(self) -> str:
         shown = "; ".join(map(str, self._calls))
@@ -94,29 +105,40 @@ class SentCommand:
         return f"`{shown}` (command {self.position})"
 
 
+def _as_evalsha(call: Call) -> Call:
+    """Return an EVAL as the EVALSHA that many clients send once the server has the script."""
+    if call.name not in ("EVAL", "EVAL_RO"):
+        return call
+    name = call.name.replace("EVAL", "EVALSHA")
+    digest = sha1(call.args[1], usedforsecurity=False).hexdigest()
+    return replace(call, full_name=name, args=(name.encode(), digest.encode(), *call.args[2:]))
+
+
 class Recording:
     """The commands of a run without a fault, and their cases.
 
     Attributes:
-        commands: The commands of each name, in their order.
+        commands: The commands, in their order.
         repetitions: For each case, the number of earlier ones with the same fault and a command
             that differs only in values and IDs, as those of a loop do.
         exempt_count: The number of commands during ``no_faults`` or the action of a fault.
     """
 
     def __init__(self) -> None:
-        self.commands: defaultdict[str, list[SentCommand]] = defaultdict(list)
+        self.commands: list[SentCommand] = []
+        self._commands_by_case: dict[Case, SentCommand] = {}
         self.repetitions: dict[Case, int] = {}
         self.exempt_count = 0
         self._counts: Counter[object] = Counter()
 
     def add(self, command: SentCommand, faults: Iterable[str]) -> None:
         """Add a command that has been executed, with a case for each of ``faults``."""
-        self.commands[command.name].append(command)
-        nth = len(self.commands[command.name])
+        self.commands.append(command)
         for fault in faults:
             kind = (fault, command.signatures, command.key_words, command.call.changed_data)
-            self.repetitions[Case(fault, command.name, nth)] = self._counts[kind]
+            case = command.case(fault)
+            self._commands_by_case[case] = command
+            self.repetitions[case] = self._counts[kind]
             self._counts[kind] += 1
 
     def cases(self, faults: Collection[str]) -> list[Case]:
@@ -125,22 +147,23 @@ class Recording:
 
     def command_of(self, case: Case) -> SentCommand:
         """Return the recorded command of a case."""
-        return self.commands[case.command][case.nth - 1]
+        return self._commands_by_case[case]
 
 
 class Pairing:
-    """Finds the command of a case among those of its name that another run sends."""
+    """Finds the command of a case among those that another run sends."""
 
     def __init__(self, case: Case, recording: Recording) -> None:
-        self._recorded = recording.commands[case.command]
         self._wanted = recording.command_of(case)
+        name = self._wanted.plain_name
+        self._recorded = [each for each in recording.commands if each.plain_name == name]
         self._knows_effects = case.fault in _AIMED_AFTER_EXECUTION
         self._paired: set[SentCommand] = set()
 
     def is_wanted(self, command: SentCommand) -> bool:
         """Pair the run's next command, and return whether its partner is that of the case.
 
-        The partner is a recorded command that has none yet, and that
+        The partner is a recorded command of the same name that has none yet, and that
 
         1. has as many key words in common with it as any recorded command has,
         2. has changed data if and only if this one has, as far as that is known, so that a poll of
@@ -148,6 +171,8 @@ class Pairing:
         3. differs in the fewest arguments, and
         4. is the earliest of those.
         """
+        if command.plain_name != self._wanted.plain_name:
+            return False
 
         def common_words(other: SentCommand) -> int:
             return len(command.key_words & other.key_words)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from _thread import RLock
+from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -54,8 +55,7 @@ class Run:
         self._pairing = pairing
         self.recording = Recording()
         self.hit: Hit | None = None
-        self._position = 0  # of the last command
-        self._nth = 0  # the number of commands with the name of the case's
+        self._counts: Counter[str] = Counter()  # of the commands, by name
         self._faults: dict[Target, list[Fault]] = {}
         self._acting = RLock()
 
@@ -135,8 +135,8 @@ class Run:
         if exemptions or current.actors:
             self.recording.exempt_count += 1
             return None
-        self._position += 1
-        return SentCommand(call, self._position)
+        self._counts[call.full_name] += 1
+        return SentCommand(call, self._counts.total(), self._counts[call.full_name])
 
     def _record(self, node: Target, call: Call) -> bool:
         """Note the cases of a command. This is a ``where`` that never matches."""
@@ -149,13 +149,13 @@ class Run:
         case = self.case
         assert case is not None
         command = self._count(call) if self.hit is None else None
-        if command is None or command.name != case.command:
+        if command is None:
             return False
-        self._nth += 1
-        is_wanted = self._pairing.is_wanted(command) if self._pairing else self._nth == case.nth
+        here = command.case(case.fault)
+        is_wanted = self._pairing.is_wanted(command) if self._pairing else here == case
         if not (is_wanted and _is_possible(case.fault, node, command)):
             return False
-        self.hit = Hit(case._replace(nth=self._nth), command)
+        self.hit = Hit(here, command)
         return True
 
     def _action(self, node: Target, act: Callable[[], object]) -> Callable[[], None]:
