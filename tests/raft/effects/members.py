@@ -168,6 +168,7 @@ class Pair:
 
     def _reload_follower(self) -> None:
         service = self.follower.service
+        self.follower.wait(100)  # The child process of a RAFT CHECK must have ended.
         service.dataset.start_snapshot()
         self.follower.wait(100)
         if service.storage.log.snapshot_index != service.dataset.applied_index:
