@@ -53,6 +53,8 @@ def add_login(parser: argparse.ArgumentParser) -> None:
     add("-s", "--socket", default="", help="path of a Unix socket, in place of host and port")
     add("--user", default="", help="ACL user")
     add("-a", "--pass", dest="password", help="password; safer in the variable REDISCLI_AUTH")
+    # Scripts for redis-cli pass this. We never warn about a password among the arguments.
+    add("--no-auth-warning", action="store_true", help=argparse.SUPPRESS)
     add("--tls", action="store_true", help="connect with TLS, as rediss:// does")
     add("--cacert", default="", metavar="FILE", help="the certificate authority to trust")
     add("--cert", default="", metavar="FILE", help="this client's certificate")
@@ -202,6 +204,9 @@ def _member_named(name: str, port: int) -> tuple[Target, control.Description] | 
 
     Without a name, it is the primary of the only group, or None if no group runs.
     """
+    home = control.enclosing()
+    if not name and home and (home / control.DEFAULT_PORT_FILE).exists():
+        return None  # A script that has run a plain ``redis-server`` means that server.
     try:
         control.running()
     except ToolError:

@@ -352,7 +352,9 @@ def test_no_command_runs_in_a_database_that_was_not_asked_for(
         assert "out of range" in capsys.readouterr().err
         assert client.exists("k")
         # At the prompt the user can go on, for example with AUTH, but must see the true database.
-        options = Namespace(raw=True, errors_fail=False, follows=False, protocol="", database="99")
+        options = Namespace(
+            show=raw, connect_s=None, errors_fail=False, follows=False, protocol="", database="99"
+        )
         session = Session(Target(port=server.port), options)
         session.connect(is_interactive=True).close()
         assert session.prompt == f"127.0.0.1:{server.port}> "

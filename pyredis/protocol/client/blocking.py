@@ -192,6 +192,10 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def set_timeout(self, timeout_s: float | None) -> None:
+        """Change the limit for each later operation, in seconds. None waits forever."""
+        self._connection.socket.settimeout(timeout_s)
+
     def call(self, *arguments: object) -> Reply:
         """Send a command and return its reply. Raises ResponseError for an error reply."""
         reply = self.request(*arguments)

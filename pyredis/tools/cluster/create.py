@@ -16,7 +16,7 @@ from typing import Final
 from pyredis.cluster.model.slots import describe, of
 from pyredis.local.cluster import is_converged
 from pyredis.protocol.client.blocking import Client, Target
-from pyredis.protocol.nodes import SLOTS, divide_slots
+from pyredis.protocol.nodes import SLOTS
 from pyredis.tools.cluster.inspector import Inspector
 from pyredis.tools.cluster.joining import connect, resolve, wait_for
 from pyredis.tools.cluster.members import add_node, forget_everywhere, wait_for_failover
@@ -110,8 +110,10 @@ def _plan(nodes: Sequence[_Node], replicas: int) -> list[list[_Node]]:
     """Give each node its slots or its primary. Return the shards, each with its primary first."""
     placement = place([node.ip for node in nodes], replicas)
     shards = [[nodes[index] for index in indexes] for indexes in placement]
-    for (primary, *others), (first, last) in zip(shards, divide_slots(len(shards)), strict=True):
-        primary.slots = range(first, last + 1)
+    share = SLOTS / len(shards)
+    for number, (primary, *others) in enumerate(shards):
+        # Rounding gives the ranges of redis-cli, which the tests of client libraries expect.
+        primary.slots = range(round(number * share), round((number + 1) * share))
         for node in others:
             node.primary = primary
     return shards

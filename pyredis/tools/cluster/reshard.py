@@ -33,6 +33,7 @@ class Request(NamedTuple):
     slots: int = 0  # a bitmap
     amount: int = 0  # instead of ``slots``: this many, from ``source`` or the largest primaries
     source: str = ""
+    fills_empty: bool = True  # whether balancing includes the primaries without slots
 
 
 class Move(NamedTuple):
@@ -46,7 +47,7 @@ class Move(NamedTuple):
 def plan(primaries: Sequence[Line], request: Request) -> list[Move]:
     """Return the moves that fulfill a request, whose nodes are given by ID. Raises ToolError."""
     if not request.target:
-        return _balance(primaries)
+        return _balance([node for node in primaries if node.slots or request.fills_empty])
     target = next(node for node in primaries if node.id == request.target)
     sources = [node for node in primaries if node is not target and request.source in ("", node.id)]
     slots = request.slots or _take(sources, request.amount)

@@ -1,4 +1,4 @@
-"""``--scan`` lists keys, and ``--pipe`` sends a stream of commands without waiting for each."""
+"""``--scan`` lists keys, ``--pipe`` sends a stream of commands, and ``--rdb`` saves a snapshot."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import BinaryIO, Final
 from pyredis.protocol.client.blocking import Client
 from pyredis.protocol.client.replies import Failure, Reply
 from pyredis.protocol.requests import ProtocolError, RequestReader
-from pyredis.tools.console import ToolError, chunks
+from pyredis.tools.console import ToolError, cause, chunks
 from pyredis.tools.redis_cli.session import Session
 
 _WITHOUT_ONE_REPLY: Final = frozenset(
@@ -25,6 +25,20 @@ def scan(client: Client, pattern: bytes, count: int, show: Callable[[Reply], byt
         sys.stdout.buffer.writelines(show(key) + b"\n" for key in keys)
         if cursor == b"0":
             return
+
+
+def save_snapshot(client: Client, path: str) -> None:
+    """Write a snapshot to a path, or for "-" to stdout. Raises ClientError or ToolError."""
+    # It is fetched first, so that a failed transfer does not destroy an older file.
+    parts = list(client.dump())
+    if path == "-":
+        sys.stdout.buffer.writelines(parts)
+        return
+    try:
+        with open(path, "wb") as file:
+            file.writelines(parts)
+    except OSError as error:
+        raise ToolError(cause(error, path)) from error
 
 
 def pipe(session: Session, source: BinaryIO) -> int:

@@ -1,4 +1,4 @@
-"""Formats replies in the two output modes of redis-cli.
+"""Formats replies in the output modes of redis-cli.
 
 *Pretty* output is for a terminal. Strings are quoted, types are named, list elements are numbered,
 and nested lists are indented.
@@ -7,14 +7,15 @@ and nested lists are indented.
     2) 1) "a"
        2) (nil)
 
-*Raw* output is for pipes: only the values, one per line.
+*Raw* output is for pipes: only the values, one per line. CSV and JSON have a line for each reply.
 """
 
 from __future__ import annotations
 
+import json
 from typing import Final
 
-from pyredis.protocol.client.replies import Boolean, Double, Failure, Map, Push, Reply, Set
+from pyredis.protocol.client.replies import Boolean, Double, Failure, Map, Push, Reply, Set, Status
 from pyredis.protocol.quoting import quote
 
 _AGGREGATES: Final[dict[type, tuple[bytes, bytes]]] = {
@@ -57,6 +58,40 @@ def raw(reply: Reply) -> bytes:
     if type(reply) in _AGGREGATES:
         return b"\n".join([b" ".join(map(raw, row)) for row in _rows(reply)])
     return _scalar(reply) + b"\n" if isinstance(reply, Failure) else _scalar(reply)
+
+
+def as_csv(reply: Reply) -> bytes:
+    """Format a reply as ``redis-cli --csv`` does: nested lists are flattened."""
+    if type(reply) in _AGGREGATES:
+        return b",".join(as_csv(item) for row in _rows(reply) for item in row)
+    if isinstance(reply, Failure):
+        return b"ERROR," + quote(_scalar(reply))
+    if isinstance(reply, bytes | Status):
+        return quote(_scalar(reply))
+    return b"NULL" if reply is None else as_json(reply)
+
+
+def as_json(reply: Reply) -> bytes:
+    """Format a reply as ``redis-cli --json`` does. As there, an error is not valid JSON."""
+    if isinstance(reply, Map):
+        members = [
+            b"%b:%b" % (_json_string(raw(key)), as_json(value)) for key, value in reply.pairs
+        ]
+        return b"{%b}" % b",".join(members)
+    if isinstance(reply, list):
+        return b"[%b]" % b",".join(map(as_json, reply))
+    if isinstance(reply, Failure):
+        return b"error:" + _json_string(_scalar(reply))
+    if isinstance(reply, bytes | Status):
+        return _json_string(_scalar(reply))
+    if isinstance(reply, Boolean):
+        return b"true" if reply else b"false"
+    return b"null" if reply is None else _scalar(reply)
+
+
+def _json_string(data: bytes) -> bytes:
+    # Latin-1 lets each byte beyond ASCII pass unchanged.
+    return json.dumps(data.decode("latin-1"), ensure_ascii=False).encode("latin-1")
 
 
 def _rows(aggregate: Reply) -> list[tuple[Reply, ...]]:

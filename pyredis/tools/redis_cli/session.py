@@ -39,7 +39,8 @@ class Session:
 
     def __init__(self, target: Target, options: argparse.Namespace) -> None:
         self.target = target
-        self._show: Callable[[Reply], bytes] = raw if options.raw else pretty
+        self._show: Callable[[Reply], bytes] = options.show
+        self._connect_s = options.connect_s or None
         self._errors_fail = options.errors_fail
         self._redirections_max = _REDIRECTIONS_MAX if options.follows else 0
         self._protocol = options.protocol
@@ -68,7 +69,9 @@ class Session:
             self._is_lost = True
             self._in_transaction = False
             target = self.target
-            client = Client(target._replace(password=""), timeout_s=None)
+            client = Client(target._replace(password=""), self._connect_s)
+            if self._connect_s is not None:
+                client.set_timeout(None)  # A command may block for any time.
             steps = [target.auth_command] if target.password else []
             if self._protocol:
                 steps.append(("HELLO", self._protocol))

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import re
 import socketserver
 import tempfile
@@ -22,6 +23,10 @@ from pyredis.tools.console import ToolError, reason
 
 PREFIX: Final = "pyredis-up-"
 SOCKET: Final = "control"
+HOME_VARIABLE: Final = "PYREDIS_GROUP"
+"""The environment variable in which the command of ``pyredis up --`` has its group's home."""
+DEFAULT_PORT_FILE: Final = "default-port"
+"""A file in that home, once the command has started a server of its own on port 6379."""
 REPLY_S: Final = 10.0
 COMMAND_S: Final = 120.0  # a node may need long to end and to start
 
@@ -116,10 +121,19 @@ def describe(home: Path) -> Description:
     return description
 
 
+def enclosing() -> Path | None:
+    """Return the directory of the group whose command this process belongs to, if any."""
+    home = os.environ.get(HOME_VARIABLE)
+    return Path(home) if home else None
+
+
 def running() -> list[Path]:
     """Return the directories of this user's running groups. Raises ToolError if there are none."""
     found = []
-    for path in sorted(Path(tempfile.gettempdir()).glob(f"{PREFIX}*/{SOCKET}")):
+    paths = set(Path(tempfile.gettempdir()).glob(f"{PREFIX}*/{SOCKET}"))
+    if home := enclosing():
+        paths.add(home / SOCKET)  # The command may have changed TMPDIR.
+    for path in sorted(paths):
         with contextlib.suppress(OSError):
             private_socket.connect(path).close()
             found.append(path.parent)
@@ -131,8 +145,11 @@ def running() -> list[Path]:
 def choose(words: Iterable[str], port: int = 0) -> Path:
     """Return the directory of the only group, or of the one with a ``port`` or a node in ``words``.
 
-    Raises ToolError if there is no such group, or if there are several.
+    Without a port, the command of ``pyredis up --`` always gets its own group. Raises ToolError if
+    there is no such group, or if there are several.
     """
+    if not port and (home := enclosing()):
+        return home
     homes = running()
     if len(homes) == 1 and not port:
         return homes[0]

@@ -1,0 +1,155 @@
+"""``--cluster COMMAND``: redis-cli's spelling of what ``pyredis cluster`` does.
+
+The effects and the exit status are those of redis-cli. Of its output, there is only what scripts
+look for: the lines that begin with ``[OK]``, and the replies of ``call``.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+from contextlib import closing
+from typing import Final
+
+from pyredis.protocol.client.blocking import ResponseError, Target
+from pyredis.protocol.nodes import SLOTS
+from pyredis.tools.cluster.create import create
+from pyredis.tools.cluster.inspector import Inspector, repair
+from pyredis.tools.cluster.members import add_node, forget
+from pyredis.tools.cluster.reshard import Request, reshard
+from pyredis.tools.console import Arguments, ToolError
+from pyredis.tools.doctor.command import check_cluster
+from pyredis.tools.login import add_login, target_at
+from pyredis.tools.redis_cli.reply_format import raw
+
+_TIMEOUT_S: Final = 60
+_COMMANDS: Final = "create check info fix call add-node del-node reshard rebalance".split()
+
+
+def _parser(program: str, command: str) -> argparse.ArgumentParser:
+    parser = Arguments(f"{program} --cluster {command}", allow_abbrev=False)
+    add_login(parser)
+    add = parser.add_argument
+    is_confirmed = os.environ.get("REDISCLI_CLUSTER_YES") == "1"
+    add(
+        "--cluster-yes",
+        action="store_true",
+        default=is_confirmed,
+        help="do not ask for confirmation",
+    )
+    add("-c", action="store_true", help="implied")
+    add("node", metavar="HOST:PORT")
+    match command:
+        case "create":
+            add("others", nargs="+", metavar="HOST:PORT")
+            add("--cluster-replicas", type=_count, default=0, metavar="N", help="per primary")
+        case "call":
+            add("words", nargs="+", metavar="WORD", help="a command for all nodes")
+            add("--cluster-only-masters", action="store_true")
+            add("--cluster-only-replicas", action="store_true")
+        case "add-node":
+            add("member", metavar="MEMBER", help="the address of a node of the cluster")
+            add("--cluster-slave", action="store_true", help="add it as a replica")
+            add("--cluster-master-id", default="", metavar="ID", help="the replica's primary")
+        case "del-node":
+            add("id", metavar="ID")
+        case "reshard":
+            add("--cluster-from", required=True, metavar="ID", help="one primary, or all")
+            add("--cluster-to", required=True, metavar="ID")
+            add("--cluster-slots", required=True, type=_count, metavar="N")
+        case "rebalance":
+            add("--cluster-use-empty-masters", action="store_true")
+    return parser
+
+
+def _count(text: str) -> int:
+    if not text.isdecimal():
+        raise argparse.ArgumentTypeError("expected a number, 0 or more")
+    return int(text)
+
+
+def main(arguments: list[str], program: str) -> int:
+    """Run a command line that has ``--cluster``, and return the exit status.
+
+    Raises ToolError or ClientError.
+    """
+    position = arguments.index("--cluster")
+    command, *rest = arguments[position + 1 :] or ["help"]
+    if command not in _COMMANDS:
+        raise ToolError(f"{program} --cluster has these commands: {', '.join(_COMMANDS)}")
+    options = _parser(program, command).parse_intermixed_args([*arguments[:position], *rest])
+    status = _run(command, options)
+    if status == 0 and command in ("create", "check"):
+        print("[OK] All nodes agree about slots configuration.")
+        print(f"[OK] All {SLOTS} slots covered.")
+    return status
+
+
+def _run(command: str, options: argparse.Namespace) -> int:
+    node = target_at(options, options.node)
+    match command:
+        case "create":
+            nodes = [node, *(target_at(options, each) for each in options.others)]
+            return create(nodes, options.cluster_replicas, _TIMEOUT_S, yes=options.cluster_yes)
+        case "check":
+            return check_cluster(node)
+        case "info":
+            return _info(node)
+        case "fix":
+            with closing(Inspector(node)) as inspector:
+                return repair(inspector, inspector.diagnose())
+        case "call":
+            return _call(node, options)
+        case "add-node":
+            return add_node(
+                target_at(options, options.member),
+                node,
+                _TIMEOUT_S,
+                replica_of=options.cluster_master_id if options.cluster_slave else "",
+                as_primary=not options.cluster_slave,
+                yes=True,
+            )
+        case "del-node":
+            return forget(node, options.id, yes=True)
+        case "reshard":
+            source = "" if options.cluster_from == "all" else options.cluster_from
+            request = Request(options.cluster_to, amount=options.cluster_slots, source=source)
+            return reshard(node, request, _TIMEOUT_S, yes=options.cluster_yes)
+        case _:  # "rebalance"
+            request = Request(fills_empty=options.cluster_use_empty_masters)
+            return reshard(node, request, _TIMEOUT_S, yes=True)
+
+
+def _info(entry: Target) -> int:
+    """Print the numbers of keys, slots and replicas of each primary."""
+    total = 0
+    with closing(Inspector(entry)) as inspector:
+        primaries = [view.myself for view in inspector.primaries()]
+        for node in primaries:
+            keys = inspector.call(node, "DBSIZE")
+            replicas = sum(view.myself.primary_id == node.id for view in inspector.views)
+            print(
+                f"{node.address}: {keys} keys, {node.slots.bit_count()} slots, {replicas} replicas"
+            )
+            total += keys
+    print(f"[OK] {total} keys in {len(primaries)} masters.")
+    return 0
+
+
+def _call(entry: Target, options: argparse.Namespace) -> int:
+    """Send a command to the reachable nodes, and print their replies."""
+    with closing(Inspector(entry)) as inspector:
+        for node in (view.myself for view in inspector.views):
+            is_excluded = (
+                options.cluster_only_replicas if node.is_primary else options.cluster_only_masters
+            )
+            if is_excluded:
+                continue
+            try:
+                reply = inspector.call(node, *options.words)
+            except ResponseError as error:
+                reply = error.reply
+            print(f"{node.address}: {raw(reply).decode(errors='replace')}")
+        for problem in inspector.unreachable.values():
+            print(problem)
+    return 0

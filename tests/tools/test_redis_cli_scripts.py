@@ -1,0 +1,138 @@
+"""The options that scripts pass to redis-cli. Redis' own program gives the expected results."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import shlex
+import subprocess
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from compat.environments import installed_reference
+from pyredis import local, testing
+from pyredis.local.cluster import is_converged
+from pyredis.tools import cli
+from pyredis.tools.cluster.views import query_view
+
+Run = Callable[[str], tuple[int, bytes]]
+"""Takes the arguments of redis-cli, and returns its exit status and its output."""
+
+LUA_VALUES = [
+    "1", "'a \\\"b\\\" \\n\\1\\200'", "nil", "true", "{}", "{ok='fine'}", "{err='ERR bad'}",
+    "{double=1.5}", "{map={a=1}}", "{map={[2]={3}}}", "{set={a=true}}", "{1,{'a',{}},false}",
+]  # fmt: skip
+
+
+@pytest.fixture
+def ours(capsysbinary: pytest.CaptureFixture[bytes]) -> Run:
+    def run(line: str) -> tuple[int, bytes]:
+        return cli.main(shlex.split(line), "redis-cli"), capsysbinary.readouterr().out
+
+    return run
+
+
+def theirs(line: str) -> tuple[int, bytes]:
+    program = Path(installed_reference()).with_name("redis-cli")
+    ended = subprocess.run([program, *shlex.split(line)], capture_output=True, input=b"")
+    return ended.returncode, ended.stdout
+
+
+@pytest.mark.redis
+@pytest.mark.slow
+def test_output_is_that_of_redis_cli(ours: Run, tmp_path: Path) -> None:
+    script = tmp_path / "script.lua"
+    script.write_text("return {#KEYS, KEYS, ARGV}")
+    lines = [
+        f"{form} {protocol} eval {shlex.quote(f'redis.setresp(3) return {value}')} 0"
+        for form, protocol, value in itertools.product(
+            ("--csv", "--json"), ("", "-2", "-3"), LUA_VALUES
+        )
+    ]
+    lines += [f"--eval {script} {words}" for words in ("", "user:1 b", ", x", "help , x , y")]
+    lines += ["-r 3 -i 0.001 ping", "-r 0 ping", "-e -r 2 nosuch", "-r 2 nosuch", "echo --cluster"]
+    lines.append("-t 0.2 blpop nothing 0.3")
+    with testing.Server(password="secret") as server:
+        login = f"-h localhost -p {server.port} -a secret --no-auth-warning"
+        found = {line: ours(f"{login} {line}") for line in lines}
+        assert found == {line: theirs(f"{login} {line}") for line in lines}
+
+
+@pytest.mark.slow
+def test_snapshot_can_be_loaded(ours: Run, tmp_path: Path) -> None:
+    with local.LocalServer("--repl-diskless-sync-delay", "0") as server:
+        server.call("SET", "key", "value")
+        assert ours(f"-p {server.port} --rdb '{tmp_path / 'dump.rdb'}'") == (0, b"")
+    with local.LocalServer(folder=tmp_path) as server:
+        assert server.call("GET", "key") == b"value"
+
+
+@contextlib.contextmanager
+def empty_nodes(count: int) -> Iterator[list[local.Member]]:
+    directives = ("cluster-enabled yes", "cluster-node-timeout 2000", "repl-diskless-sync-delay 0")
+    program = (installed_reference(),)
+    nodes = [
+        local.NodeSpec(program, local.free_cluster_port(), directives=directives)
+        for _ in range(count)
+    ]
+    with local.LocalGroup(nodes) as group:
+        yield group.members
+
+
+def slots_of(nodes: list[local.Member]) -> list[str]:
+    """Wait until these nodes agree, and return the ranges of each."""
+    with contextlib.ExitStack() as stack:
+        links = [stack.enter_context(node.connect()) for node in nodes]
+        local.wait_until(lambda: is_converged(links))
+        return [" ".join(query_view(link).myself.ranges) for link in links]
+
+
+@pytest.fixture(params=["pyredis", "redis"])
+def succeed(request: pytest.FixtureRequest, ours: Run) -> Callable[[str], bytes]:
+    """Runs each of the two programs, so that the expectations are checked as well."""
+
+    def run(line: str) -> bytes:
+        status, output = ours(line) if request.param == "pyredis" else theirs(line)
+        assert status == 0, output
+        return output
+
+    return run
+
+
+@pytest.mark.redis
+@pytest.mark.slow
+def test_cluster_is_created_and_inspected(succeed: Callable[[str], bytes]) -> None:
+    with empty_nodes(6) as nodes:
+        addresses = " ".join(node.target.name for node in nodes)
+        entry = nodes[0].target.name
+        covered = b"[OK] All 16384 slots covered."
+        assert covered in succeed(
+            f"--cluster-replicas 1 --cluster create {addresses} --cluster-yes"
+        )
+        assert slots_of(nodes) == ["0-5460", "5461-10922", "10923-16383", "", "", ""]
+        assert covered in succeed(f"--cluster check {entry}")
+        assert b"[OK] 0 keys in 3 masters." in succeed(f"--cluster info {entry}")
+        assert succeed(f"--cluster call {entry} ping").count(b": PONG") == 6
+        assert (
+            succeed(f"--cluster call {entry} role --cluster-only-masters").count(b": master") == 3
+        )
+
+
+@pytest.mark.redis
+@pytest.mark.slow
+def test_cluster_grows_and_shrinks(succeed: Callable[[str], bytes]) -> None:
+    with empty_nodes(4) as nodes:
+        first, second, third, new = (node.target.name for node in nodes)
+        first_id, second_id, _, new_id = (node.call("CLUSTER", "MYID").decode() for node in nodes)
+        succeed(f"--cluster create {first} {second} {third} --cluster-yes")
+        succeed(f"--cluster add-node {new} {first}")
+        before = slots_of(nodes)
+        succeed(f"--cluster rebalance {first}")
+        assert slots_of(nodes) == before
+        move = f"--cluster-from {first_id} --cluster-to {second_id} --cluster-slots 2"
+        succeed(f"--cluster reshard {first} {move} --cluster-yes")
+        assert slots_of(nodes) == ["2-5460", "0-1 5461-10922", "10923-16383", ""]
+        succeed(f"--cluster del-node {first} {new_id}")
+        assert new_id.encode() not in nodes[0].call("CLUSTER", "NODES")
