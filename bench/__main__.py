@@ -75,6 +75,7 @@ def tables(
         yield idle.table(3.0 if options.quick else 10.0)
     if "startup" in wanted:
         yield startup.table(targets, 3 if options.quick else 7, core)
+        yield startup.wrapper_table(targets[1], 3 if options.quick else 7, core)
         yield startup.cpu_table(targets[1], 3 if options.quick else 7, core)
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import os
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from pyredis.base.starting import importing
@@ -23,8 +23,13 @@ if TYPE_CHECKING:
     from pyredis.server.program import Program
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a server with redis-server's command-line arguments, and return the exit status."""
+def main(
+    arguments: Sequence[str] | None = None, on_config: Callable[[Config], None] | None = None
+) -> int:
+    """Run a server with redis-server's command-line arguments, and return the exit status.
+
+    ``on_config`` receives the configuration of a data server, before that opens its ports.
+    """
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # the server installs its own handler later
     if arguments is None:
         ignore_locale()
@@ -39,7 +44,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
         from pyredis.server.launch import launch
 
         command_catalog()
-    return launch(words, DataServer, _program)
+
+    def choose(config: Config) -> type[Program]:
+        if on_config is not None:
+            on_config(config)
+        return _program(config)
+
+    return launch(words, DataServer, choose)
 
 
 def _program(config: Config) -> type[Program]:

@@ -45,6 +45,32 @@ def table(targets: tuple[Target, Target], rounds: int, core: int) -> Table:
     return Table("Start to first PONG", [Line("PING", figures)])
 
 
+def wrapped_true_ms(core: int) -> float:
+    """Return the milliseconds that ``pyredis up -- true`` takes, with all processes on one core."""
+    command = [sys.executable, "-m", "pyredis.tools.cli", "up", "--", "true"]
+    environment = os.environ | {"PYTHONDONTWRITEBYTECODE": ""}
+    start = time.perf_counter()
+    with pinned(core):
+        subprocess.run(command, env=environment, capture_output=True, check=True)
+    return (time.perf_counter() - start) * 1000
+
+
+def wrapper_table(ours: Target, rounds: int, core: int) -> Table:
+    """Return the median time of ``pyredis up -- true`` beside that of a server's first PONG."""
+    wrapped_true_ms(core)
+    wrapped_ms = []
+    bare_ms = []
+    for _ in range(rounds):
+        wrapped_ms.append(wrapped_true_ms(core))
+        bare_ms.append(first_pong_ms(ours, core))
+    figures = {
+        "ours ms": median(wrapped_ms),
+        "first PONG ms": median(bare_ms),
+        "ratio": median(wrapped / bare for wrapped, bare in zip(wrapped_ms, bare_ms, strict=True)),
+    }
+    return Table("A command beside a server", [Line("pyredis up -- true", figures)])
+
+
 def first_pong_cpu_s(target: Target, core: int) -> float:
     """Start a server, and return the CPU time that it has used when it answers PING."""
     with Server(target, core) as server:

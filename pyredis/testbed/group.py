@@ -46,8 +46,8 @@ class ObservedGroup(ABC):
         The files go into ``keep``, or else into the directory ``home``, which is removed at the
         end. ``clients`` are the names of the network's other hosts.
         """
-        self._watchdog = Watchdog(home)
-        self.process_group = self._watchdog.process_group  # its members end with the program
+        self.watchdog = Watchdog(home)
+        self.process_group = self.watchdog.process_group  # its members end with the program
         self._folder = keep or home
         self._runner = asyncio.Runner(loop_factory=asyncio.SelectorEventLoop)
         self._clients = clients
@@ -78,7 +78,7 @@ class ObservedGroup(ABC):
 
     def close(self) -> None:
         """Kill all processes, and remove the directory ``home``."""
-        with contextlib.closing(self._watchdog), contextlib.closing(self.hub), self._runner:
+        with contextlib.closing(self.watchdog), contextlib.closing(self.hub), self._runner:
             for process in self.processes.values():
                 process.close()
 

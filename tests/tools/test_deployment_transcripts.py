@@ -18,6 +18,7 @@ from pyredis.tools.console import ToolError
 from pyredis.tools.doctor import command as doctor
 from pyredis.tools.doctor import survey
 from pyredis.tools.up import clients, command, control, layout, options, terminal
+from pyredis.tools.up.session import Plan
 from tests.tools.helpers import HEALTHY, SOUND
 from tests.tools.peers import encode, info
 from tests.tools.shell import Shell
@@ -98,9 +99,11 @@ def test_doctor(shell: Shell, names: dict[str, Any]) -> None:
 
 @pytest.mark.unix("the transcript shows paths")
 def test_up(shell: Shell) -> None:
-    def show(group: layout.Layout, *rest: object) -> None:
+    def show(plan: Plan) -> None:
         """Print what would be started."""
-        print(group.kind, *(each.endpoint for each in group.nodes), *group.clients, "/", *rest[:4])
+        group = plan.layout
+        rest = plan.home, plan.keep, plan.rate, plan.has_page
+        print(group.kind, *(each.endpoint for each in group.nodes), *group.clients, "/", *rest)
         settings = [each for each in group.nodes[-1].directives if not BORING.search(each)]
         print(os.path.basename(group.nodes[0].program[-1]), *settings, sep=", ")
         for snippet in clients.lines(group, group.servers[0]):

@@ -18,7 +18,7 @@ from pyredis.tools.up import group as group_module
 from pyredis.tools.up import layout, load, watch
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.group import WatchedGroup
-from pyredis.tools.up.terminal import Session
+from pyredis.tools.up.session import Session
 from pyredis.tools.up.watch import ClusterStatus, SentinelStatus, ServerStatus
 from tests.tools.peers import Peers, encode, info
 from tests.tools.shell import START_S, Time
@@ -186,6 +186,7 @@ def group(rig: Rig, tmp_path: Path) -> Iterator[WatchedGroup]:
     """A cluster of two nodes that has become ready at time 100, but has no processes."""
     with closing(WatchedGroup(layout.clustered(1, 1, 1, 1000), tmp_path, None)) as group:
         group._ready_us = 100
+        group.is_observed = True
         yield group
 
 
@@ -261,6 +262,7 @@ def test_kept_cluster_starts_although_a_node_stays_down(tmp_path: Path) -> None:
     home.mkdir()
     with closing(WatchedGroup(layout.clustered(1, 1, 1, 1000), home, kept)) as group:
         group.loop = SimpleNamespace(time=iter(range(1000)).__next__)
+        group.is_observed = True
         group.sleep = lambda seconds: None
         group._after_stage(max(node.stage for node in group.layout.nodes))
         assert group.is_ready

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.procedure import Procedure, ProcedureError
+
+if TYPE_CHECKING:
+    from pyredis.lab.scenario.model import Scenario
 
 
 class OperatedRun(Protocol):

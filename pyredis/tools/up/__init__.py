@@ -10,11 +10,14 @@ Sentinels. ``pyredis.testbed`` runs and observes them, and carries out the actio
     load.py        clients that write all the time, and notice outages and lost writes
     events.py      turns Sentinel messages, decisions and state changes into events for display
     screen.py      renders the status tables and events
-    clients.py     code snippets that connect a client
+    clients.py     code snippets and variables that connect a client
     group.py       a running group's state, events and story
     actions.py     turns command lines into the lab's actions, and confirms them
     control.py     sends requests to a group from a second terminal
-    terminal.py    the main loop, and the answers to those requests
+    session.py     starts and ends a group, and answers those requests
+    terminal.py    the main loop that displays a group
+    wrapper.py     the main loop that runs a command beside it: ``pyredis up -- COMMAND``
+    programs.py    redis-server, redis-sentinel and redis-cli for that command
     options.py     the options that describe a group
     command.py     the command line
 """

@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from queue import SimpleQueue
-from typing import Final, NoReturn
+from typing import Final
 
 from pyredis.lab.clients.load import Load
 from pyredis.lab.scenario.actions import Action, parse_actions
@@ -48,16 +48,14 @@ class Actions:
         self._operator = Operator(group, lambda _, why: self._failures.append(why))
         self._queue: SimpleQueue[tuple[Callable[[], str], Future[str]]] = SimpleQueue()
 
-    def serve_forever(self) -> NoReturn:
-        """Carry out the actions that other threads ask for."""
-        while True:
-            self._group.sleep(POLL_S)
-            while not self._queue.empty():
-                function, result = self._queue.get()
-                try:
-                    result.set_result(function())
-                except Exception as error:
-                    result.set_exception(error)
+    def serve(self) -> None:
+        """Carry out the actions that other threads have asked for so far."""
+        while not self._queue.empty():
+            function, result = self._queue.get()
+            try:
+                result.set_result(function())
+            except Exception as error:
+                result.set_exception(error)
 
     def run(self, verb: str, *arguments: str) -> str:
         """Carry out an action, given as the words of a command line. Return a confirmation."""

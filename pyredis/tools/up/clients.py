@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
-import shlex
 from collections.abc import Iterator, Sequence
+from urllib.parse import quote
 
+from pyredis.config.kinds import encode
 from pyredis.local import NodeSpec
 from pyredis.tools.up.layout import Layout
 
@@ -15,17 +16,30 @@ def lines(layout: Layout, primary: NodeSpec) -> list[list[str]]:
     return [["pyredis cli"], [*_python(layout, primary)], [*_javascript(layout, primary)]]
 
 
-def variables(layout: Layout) -> list[str]:
-    """Return the commands of a shell that export what an application needs to connect."""
+def variables(layout: Layout, primary: NodeSpec) -> dict[str, str]:
+    """Return the environment variables that an application needs to connect."""
     login = layout.application_login
-    values = {
+    return {
+        "REDIS_URL": _url(layout, primary),
+        "REDIS_HOST": primary.host,
+        "REDIS_PORT": str(primary.port),
         "REDIS_NODES": ",".join(node.endpoint for node in layout.servers),
         "REDIS_SENTINELS": ",".join(node.endpoint for node in layout.discovery_nodes),
         "REDIS_USER": login.user,
         "REDIS_PASSWORD": login.password,
         "REDIS_CA": login.ca_file,
     }
-    return [f"export {name}={shlex.quote(value)}" for name, value in values.items()]
+
+
+def _url(layout: Layout, primary: NodeSpec) -> str:
+    """Return the primary's URL. It names no database, since many programs append one."""
+    login = layout.application_login
+    credentials = ""
+    if login.password:
+        credentials = f"{login.user or 'default'}:{quote(encode(login.password), safe='')}@"
+    if login.tls:
+        return f"rediss://{credentials}{primary.endpoint}?ssl_ca_certs={quote(login.ca_file)}"
+    return f"redis://{credentials}{primary.endpoint}"
 
 
 def _python(layout: Layout, primary: NodeSpec) -> Iterator[str]:

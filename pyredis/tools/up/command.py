@@ -15,15 +15,16 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from pyredis.base.starting import importing
 from pyredis.base.system.processes import start_detached
 from pyredis.lab.scenario.actions import ACTION_TYPES, BY_VERB
 from pyredis.lab.scenario.actions.base import NodeAction
 from pyredis.lab.scenario.actions.network import NetworkAction
 from pyredis.lab.scenario.actions.process import Start
-from pyredis.local import WaitTimeoutError, wait_until
+from pyredis.local import WaitTimeoutError, free_port, wait_until
 from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up import control, production
-from pyredis.tools.up.layout import PORT_MAX, address_in_use
+from pyredis.tools.up.layout import PORT_MAX, address_in_use, ports_of
 from pyredis.tools.up.options import (
     KINDS,
     Description,
@@ -53,6 +54,10 @@ HELP: Final = f"""\
   pyredis up sentinel            a primary, two replicas, and three Sentinels
   pyredis up cluster             a cluster of three primaries, each with a replica
   pyredis up raft                a Raft group of three, which loses no write
+  pyredis up [KIND] -- COMMAND   any of these, for as long as a command runs
+
+A command gets free ports unless you give --port, the variables of "up env" such
+as REDIS_URL, and pyredis as redis-server, redis-sentinel and redis-cli.
 
 With --production, a group has TLS, users, metrics, Prometheus and HAProxy.
 Any directive of redis.conf applies to all data servers: --maxmemory 10mb.
@@ -74,6 +79,7 @@ A node is a name (node-2, sentinel-1), an address (127.0.0.2:6379), "primary",
 or in a cluster "primary of slot 7". With several groups, add --port N.
 """
 PORTS_TRIED: Final = 1000
+_EPHEMERAL_PORT_MIN: Final = 32_768  # From here on, any outgoing connection may take a port.
 _FOLLOW_S: Final = 0.2
 
 
@@ -83,11 +89,12 @@ def main(arguments: Sequence[str], program: str) -> int:
         sys.stdout.reconfigure(errors="replace")  # not every terminal has the marks
     words = list(arguments)
     if words[:1] == ["--port"] and len(words) > 2 and not words[2].startswith("-"):
-        words = [*words[2:], *words[:2]]  # Move the option behind the verb.
+        # Move the option behind the verb and its arguments, but not into a command.
+        end = words.index("--") if "--" in words else len(words)
+        words = [*words[2:end], *words[:2], *words[end:]]
     verb = words.pop(0) if words and not words[0].startswith("-") else ""
     if verb in KINDS:
-        _start(f"{program} {verb}".rstrip(), verb, words)
-        return 0
+        return _start(f"{program} {verb}".rstrip(), verb, words)
     if verb in BY_VERB and not BY_VERB[verb].spec.runs_on.up_command:
         raise ToolError(
             f"{program}: only the lab's scenarios have {verb!r}; see pyredis lab --help"
@@ -114,13 +121,13 @@ def _control(program: str, verb: str, words: list[str]) -> None:
     if verb == "status":
         if words:
             raise ToolError(f"{program} status shows all nodes: remove {' '.join(words)}")
-        homes = [control.choose((), port)] if port else control.running()
+        homes = [control.choose((), port)] if port or control.enclosing() else control.running()
         for home in homes:
             _print_status(home)
     elif verb == "env":
         if words:
             raise ToolError(f"{program} env takes no arguments: remove {' '.join(words)}")
-        print(*control.request(control.choose((), port), "env"), sep="\n")
+        _print_variables(control.choose((), port))
     elif verb == "logs":
         _print_log(words, port)
     elif verb == "stop" and not words:
@@ -165,6 +172,11 @@ def _print_status(home: Path) -> None:
     print(control.request(home, "status", *_display()), end="")
 
 
+def _print_variables(home: Path) -> None:
+    for name, value in control.request(home, "env").items():
+        print(f"export {name}={shlex.quote(value)}")
+
+
 def _print_log(words: list[str], port: int) -> None:
     name = " ".join(each for each in words if each not in ("-f", "--follow"))
     home = control.choose([name], port)
@@ -178,6 +190,8 @@ def _print_log(words: list[str], port: int) -> None:
 
 
 def _stop(home: Path) -> None:
+    if home == control.enclosing():
+        raise ToolError("This group ends with its command. To stop a node: pyredis up stop NODE")
     kept = control.describe(home)["keep"]
     with contextlib.suppress(control.StoppedError):  # it may exit before it has replied
         control.request(home, "stop")
@@ -191,8 +205,11 @@ def _stop(home: Path) -> None:
 # Starting a group
 
 
-def _start(program: str, kind: str, words: Sequence[str]) -> None:
+def _start(program: str, kind: str, words: Sequence[str]) -> int:
+    """Run the group that the arguments describe, and return the exit status."""
     description, options = parse(program, kind, words, "" if kind else HELP)
+    if options.command and options.port is None:
+        description = _on_free_ports(description)
     layout = description.layout()._replace(rules=options.rules or "")
     if options.production:
         production.check_libraries()
@@ -206,8 +223,12 @@ def _start(program: str, kind: str, words: Sequence[str]) -> None:
         )
     if options.detach and options.home is None:
         _start_in_background([kind, *words] if kind else words)
-        return
-    from pyredis.tools.up.terminal import run
+        return 0
+    with importing(freeze=True):
+        from pyredis.tools.up import session, wrapper
+
+        if not options.command:  # Only the display needs rich, which is slow to import.
+            from pyredis.tools.up import terminal
 
     home = Path(options.home) if options.home else control.new_control_folder()
     if options.production:
@@ -216,7 +237,25 @@ def _start(program: str, kind: str, words: Sequence[str]) -> None:
         except (OSError, ValueError) as error:
             shutil.rmtree(home, ignore_errors=True)
             raise ToolError(f"Cannot prepare the secrets in {keep or home}: {error}") from error
-    run(layout, home, keep, options.load, options.web, options.scrape)
+    plan = session.Plan(
+        layout, home, keep, options.load, options.web, options.scrape, options.command
+    )
+    if plan.command:
+        return wrapper.run(plan)
+    terminal.run(plan)
+    return 0
+
+
+def _on_free_ports(group: Description) -> Description:
+    """Return the same group on random free ports. Raises ToolError."""
+    with contextlib.suppress(OSError):
+        for _ in range(PORTS_TRIED):
+            moved = group.on_port(free_port())
+            layout = moved.layout()
+            highest = max(port for node in layout.nodes for port in ports_of(node))
+            if highest < _EPHEMERAL_PORT_MIN and not address_in_use(layout):
+                return moved
+    raise ToolError("No free ports were found; choose one with --port")
 
 
 def _start_in_background(words: Sequence[str]) -> None:
@@ -250,8 +289,7 @@ def _suggest_port(group: Description) -> str:
     """Return a hint for a port conflict, with a free port if there is one."""
     first = group.numbers["port"]
     for port in range(first + 1, min(first + PORTS_TRIED, KINDS[group.kind]["port"].high)):
-        other = group._replace(numbers={**group.numbers, "port": port})
-        if not address_in_use(other.layout()):
+        if not address_in_use(group.on_port(port).layout()):
             return f"This port is free: --port {port}"
     return "Choose another --port"
 

@@ -15,23 +15,24 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.base.starting import importing
 from pyredis.lab.scenario.actions.network import RouteChange
 from pyredis.lab.wording import counted, duration
 from pyredis.lab.world.world import US_PER_S
 from pyredis.local import NodeSpec, State
 from pyredis.testbed.group import ObservedGroup, exit_reason
 from pyredis.testbed.hub import RULES_VARIABLE, Report
-from pyredis.testbed.recorder import LiveRecorder
 from pyredis.testbed.routes import Routes
 from pyredis.tools.up import events
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.layout import Layout
 from pyredis.tools.up.load import new_writers
-from pyredis.tools.up.screen import View
 from pyredis.tools.up.watch import ClientStatus, Observation, SentinelStatus, ServerStatus, Watch
 
 if TYPE_CHECKING:
     from pyredis.lab.story import format as story_format
+    from pyredis.testbed.recorder import LiveRecorder
+    from pyredis.tools.up.screen import View
 
 LOG_LINES: Final = 8
 CLOCK_STEP_S: Final = 0.5
@@ -54,7 +55,7 @@ class WatchedGroup(ObservedGroup):
         super().__init__(_SCENARIO_KINDS.get(layout.kind, layout.kind), layout.clients, home, keep)
         self.hub.environment[RULES_VARIABLE] = layout.rules
         self.layout = layout
-        self.on_poll: Callable[[], None] = lambda: None  # called a few times a second
+        self.on_poll: Callable[[], object] = lambda: None  # called a few times a second
         self._poll_s = 0.0  # when the next poll is due
         self.writers = new_writers(layout, self.hub)
         self._faults: list[tuple[str, RouteChange]] = []  # each with the user's own text
@@ -76,27 +77,46 @@ class WatchedGroup(ObservedGroup):
         self._events: SimpleQueue[Event] = SimpleQueue()
         self._new: list[Event] = []
         self._recorder_lock = threading.Lock()
-        self._recorder = LiveRecorder(
-            f"pyredis up {layout.kind}".removesuffix(" node"),
-            self.kind,
-            (
-                {"name": n.name, "type": "sentinel" if n.is_sentinel else "data"}
-                for n in layout.nodes
-            ),
-        )
+        self._recorder: LiveRecorder  # ``observe`` creates it.
+        self.is_observed = False
+
+    def observe(self) -> None:
+        """Begin to poll the nodes and to record the story. Any thread may call this, repeatedly.
+
+        Until then, the running nodes get no command from this process.
+        """
+        with self._recorder_lock:
+            if self.is_observed:
+                return
+            self._watch.start()
+            with importing():  # This imports most of the lab.
+                from pyredis.testbed.recorder import LiveRecorder
+
+            self._recorder = LiveRecorder(
+                f"pyredis up {self.layout.kind}".removesuffix(" node"),
+                self.kind,
+                (
+                    {"name": node.name, "type": "sentinel" if node.is_sentinel else "data"}
+                    for node in self.layout.nodes
+                ),
+            )
+            self.is_observed = True
 
     # For the main thread
 
     def prepare(self) -> None:
-        """Write the nodes' files, without starting them. Raises OSError."""
+        """Write the nodes' files, without starting them. Raises OSError.
+
+        The nodes get probes only if the group is observed by now.
+        """
         for node in self.layout.nodes:
-            self.add(node, has_probe=node.is_sentinel or self.layout.is_pyredis)
-        self._watch.start()
+            is_ours = node.is_sentinel or self.layout.is_pyredis
+            self.add(node, has_probe=is_ours and self.is_observed)
 
     def sleep(self, seconds: float) -> None:
         """Wait for a short time, and keep the events and the story up to date."""
         super().sleep(seconds)
-        if self.loop.time() >= self._poll_s:
+        if self.is_observed and self.loop.time() >= self._poll_s:
             self._poll_s = self.loop.time() + POLL_S
             self._poll()
             self.on_poll()
@@ -153,6 +173,8 @@ class WatchedGroup(ObservedGroup):
     @property
     def view(self) -> View:
         """The current state of all nodes, for display."""
+        from pyredis.tools.up.screen import View
+
         states = {name: process.state for name, process in self.processes.items()}
         return View(
             self.layout,
@@ -176,6 +198,8 @@ class WatchedGroup(ObservedGroup):
 
     def entry(self) -> NodeSpec:
         """Return the server to connect to: a primary if one runs, and the Sentinels' choice."""
+        if not self.is_observed:
+            return self.layout.servers[0]
         view = self.view
         primaries = self.primaries()
         seen = map(view.now, self.layout.sentinels)
@@ -193,7 +217,7 @@ class WatchedGroup(ObservedGroup):
     def last_failover(self) -> list[str]:
         """Return lines on how long the last failover took, and how long clients waited for it."""
         with self._recorder_lock:
-            return self._recorder.last_failover()
+            return self._recorder.last_failover() if self.is_observed else []
 
     # Changes
 
@@ -253,14 +277,18 @@ class WatchedGroup(ObservedGroup):
 
     def _after_stage(self, stage: int) -> None:
         if stage == max(node.stage for node in self.layout.nodes):
-            end_s = self.loop.time() + self._ready_limit_s
-            while not all(map(self._is_served, self.layout.nodes)) and self.loop.time() < end_s:
-                self.sleep(POLL_S)
-            # The first table must not show a link as down only because its poll is old.
-            end_s = self.loop.time() + _LINKS_S
-            while any(map(_lacks_link, self.seen.values())) and self.loop.time() < end_s:
-                self.sleep(POLL_S)
+            if self.is_observed:
+                self._await_service()
             self._ready_us = self.hub.now_us
+
+    def _await_service(self) -> None:
+        end_s = self.loop.time() + self._ready_limit_s
+        while not all(map(self._is_served, self.layout.nodes)) and self.loop.time() < end_s:
+            self.sleep(POLL_S)
+        # The first table must not show a link as down only because its poll is old.
+        end_s = self.loop.time() + _LINKS_S
+        while any(map(_lacks_link, self.seen.values())) and self.loop.time() < end_s:
+            self.sleep(POLL_S)
 
     def _is_served(self, node: NodeSpec) -> bool:
         """Return whether a node was polled, and reports neither its cluster nor a peer as down."""

@@ -158,16 +158,18 @@ def has_addresses(count: int) -> bool:
     return all(can_bind(f"127.0.0.{index + 1}") for index in range(count))
 
 
+def ports_of(node: NodeSpec) -> list[int]:
+    """Return the ports of a node: that for clients, and in a cluster that of the bus."""
+    return [node.port, node.port + BUS_PORT_OFFSET] if node.nodes_conf else [node.port]
+
+
 def address_in_use(group: Layout) -> str:
     """Return the group's first address that is in use, or "".
 
     Raises ToolError if there is no permission to listen on one.
     """
     for node in group.nodes:
-        ports = [node.port]
-        if node.nodes_conf:
-            ports.append(node.port + BUS_PORT_OFFSET)
-        for port in ports:
+        for port in ports_of(node):
             if _is_in_use(node.host, port):
                 return f"{node.host}:{port}"
     return ""

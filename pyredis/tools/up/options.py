@@ -161,6 +161,10 @@ class Description(NamedTuple):
             parallel_syncs=numbers.get("parallel-syncs", 0),
         )
 
+    def on_port(self, port: int) -> Description:
+        """Return a copy with another value of ``--port``."""
+        return self._replace(numbers={**self.numbers, "port": port})
+
     def value_of(self, name: str) -> str | None:
         """Return the first value of the last directive with this name, if there is one."""
         values = dict(self.directives).get(name)
@@ -183,10 +187,21 @@ class Description(NamedTuple):
 def parse(
     program: str, kind: str, words: Sequence[str], epilog: str
 ) -> tuple[Description, argparse.Namespace]:
-    """Parse the arguments that start a group. Raises ToolError."""
+    """Parse the arguments that start a group. Raises ToolError.
+
+    The words after ``--`` become the option ``command``. The option ``port`` is None unless given.
+    """
     parser = _make_parser(program, kind, epilog)
+    if "--" in words:
+        separator = words.index("--")
+        command = words[separator + 1 :]
+        if not command:
+            parser.error(f"a command must follow --, as in: {program} -- pytest")
+        parser.set_defaults(command=command)
+        words = words[:separator]
     options, rest = parser.parse_known_args(list(_without_set(words)))
     values = {name: getattr(options, name.replace("-", "_")) for name in KINDS[kind]}
+    values["port"] = options.port or PORT.default
     numbers = {name: value for name, value in values.items() if value is not None}
     directives = _directives(parser, rest)
     for directive in directives:
@@ -201,7 +216,7 @@ def parse(
 def _make_parser(program: str, kind: str, epilog: str) -> Arguments:
     parser = Arguments(
         prog=program,
-        usage="%(prog)s [OPTION ...] [--DIRECTIVE VALUE ...]",
+        usage="%(prog)s [OPTION ...] [--DIRECTIVE VALUE ...] [-- COMMAND ...]",
         allow_abbrev=False,
         formatter_class=argparse.RawDescriptionHelpFormatter,
         epilog=epilog,
@@ -245,7 +260,7 @@ def _make_parser(program: str, kind: str, epilog: str) -> Arguments:
             type=_rules,
             help="run the class Raft of this Python file in place of pyredis/raft/rules.py",
         )
-    parser.set_defaults(production=False, scrape=[], rules=None)
+    parser.set_defaults(production=False, scrape=[], rules=None, port=None, command=())
     parser.add_argument("--web", action="store_true", help="also show the group in a browser")
     parser.add_argument("-d", "--detach", action="store_true", help="run in the background")
     parser.add_argument(
@@ -271,6 +286,10 @@ def _check_combination(parser: Arguments, group: Description, options: argparse.
         parser.error("no other program can be a member of a Raft group; remove --server")
     if options.production and options.server:
         parser.error("--production needs the metrics of pyredis, so it excludes --server")
+    if options.command and options.detach:
+        parser.error("a group with a command ends with that command; remove --detach")
+    if options.command and options.keep and options.port is None:
+        parser.error("--keep with a command needs --port, since the kept files contain the port")
     if options.scrape and not options.production:
         parser.error("--scrape needs --production")
 

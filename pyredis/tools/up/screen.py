@@ -7,12 +7,13 @@ printed only once.
 
 from __future__ import annotations
 
+import io
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from rich.console import Group, RenderableType
+from rich.console import Console, Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
@@ -237,3 +238,14 @@ def _add_absent(table: Table, view: View, node: NodeSpec) -> None:
         State.RUNNING: str(view.now(node)) or "no answer",
     }.get(state, str(state))
     table.add_row(Text(mark, color), node.name, node.endpoint, Text(why, color))
+
+
+def rendered(
+    parts: Iterable[RenderableType], width: int, *, has_colors: bool, wrap: bool = False
+) -> str:
+    """Return the text that shows these parts on another terminal."""
+    text = io.StringIO()
+    console = Console(file=text, width=width, force_terminal=has_colors, highlight=False)
+    for part in parts:
+        console.print(part, soft_wrap=not wrap)
+    return text.getvalue()

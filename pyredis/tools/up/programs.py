@@ -1,0 +1,102 @@
+"""The programs on the PATH of ``pyredis up -- COMMAND``: Redis' names for ours, and ``pyredis``.
+
+They are launchers in the group's control directory, which all call ``main``. They need no variable
+of the environment, since test runners such as tox remove those. Files beside them tell the other
+processes what has happened:
+
+    used           one of the programs has run
+    starting/PID   this server has not read its configuration yet
+    default-port   the command has started a server of its own on port 6379
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from pyredis.__main__ import main as run_server
+from pyredis.base.system.console import ignore_locale
+from pyredis.protocol.client.blocking import Target, is_listening
+from pyredis.tools import cli
+from pyredis.tools.up import control
+
+if TYPE_CHECKING:
+    from pyredis.config.config import Config
+
+_USED: Final = "used"
+_STARTING: Final = "starting"
+_START_S: Final = 10.0  # A server that needs longer was probably killed while it started.
+_POLL_S: Final = 0.02
+_SCRIPT: Final = """\
+import sys
+sys.path[:] = {path!a}
+from pyredis.tools.up.programs import main
+sys.exit(main())
+"""
+
+
+def install(home: Path, variables: Mapping[str, str]) -> Path:
+    """Write the programs, which will set ``variables``. Return their directory. Raises OSError."""
+    from pyredis.base.system.foreground import write_launcher
+
+    folder = home / "bin"
+    folder.mkdir()
+    (home / _STARTING).mkdir()
+    script = home / "launch.py"
+    script.write_text(_SCRIPT.format(path=[os.path.abspath(each) for each in sys.path]), "ascii")
+    python = [sys.executable, "-I", str(script)]  # The command's PYTHONPATH is not meant for us.
+    write_launcher(folder / "redis-server", [*python, "redis-server"], variables, home / _STARTING)
+    for name in ("redis-sentinel", "redis-cli", "pyredis"):
+        write_launcher(folder / name, [*python, name], variables)
+    return folder
+
+
+def were_used(home: Path) -> bool:
+    """Return whether any of a group's programs has run."""
+    return (home / _USED).exists() or any((home / _STARTING).glob("*"))
+
+
+def main() -> int:
+    """Run the program that the first argument names, and return its exit status."""
+    ignore_locale()
+    name, *arguments = sys.argv[1:]
+    home = Path(os.environ[control.HOME_VARIABLE])
+    (home / _USED).touch()
+    if name == "redis-server":
+        return _serve(home, arguments)
+    if name == "redis-cli":
+        # Scripts give Redis hardly any time to start, and Python needs longer.
+        while _is_server_starting(home):
+            time.sleep(_POLL_S)
+    return cli.main(arguments, name)
+
+
+def _serve(home: Path, arguments: list[str]) -> int:
+    starting = home / _STARTING / str(os.getpid())
+
+    def on_config(config: Config) -> None:
+        default = Target()
+        # If the port is taken, this server will fail, and the other one is not the command's.
+        if config.port == default.port and not is_listening(default):
+            (home / control.DEFAULT_PORT_FILE).touch()
+        starting.unlink(missing_ok=True)
+
+    if "--sentinel" in arguments:  # A Sentinel does not call ``on_config``.
+        starting.unlink(missing_ok=True)
+    try:
+        return run_server(arguments, on_config)
+    finally:
+        starting.unlink(missing_ok=True)
+
+
+def _is_server_starting(home: Path) -> bool:
+    for path in (home / _STARTING).iterdir():
+        with contextlib.suppress(FileNotFoundError):  # It has just finished.
+            if abs(time.time() - path.stat().st_mtime) < _START_S:
+                return True
+    return False
