@@ -11,7 +11,7 @@ import os
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from pathlib import Path
 from typing import Any, Final, Self
@@ -193,7 +193,7 @@ class Process:
         if os.path.dirname(program):
             program = os.path.abspath(program)  # the process has another working directory
         options = {"cwd": self.folder, "stdin": subprocess.DEVNULL, **self._popen_options}
-        options["env"] = {**os.environ, "PYTHONPATH": _python_path(), **options.get("env", {})}
+        options["env"] = child_environment(options.get("env", {}))
         options.setdefault("stderr", subprocess.STDOUT)
         try:
             with contextlib.ExitStack() as stack:
@@ -446,8 +446,8 @@ class Member(Process):
         self.command = [*program, str(self.config_path)]
 
 
-def _python_path() -> str:
-    """Return a PYTHONPATH with which a child process imports this very copy of pyredis."""
+def child_environment(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return our environment with more variables. A child imports this very copy of pyredis."""
     inherited = os.environ.get("PYTHONPATH", "").split(os.pathsep)
     paths = [os.path.dirname(os.path.dirname(pyredis.__file__)), *filter(None, inherited)]
-    return os.pathsep.join(map(os.path.abspath, paths))
+    return {**os.environ, "PYTHONPATH": os.pathsep.join(map(os.path.abspath, paths)), **variables}

@@ -4,6 +4,8 @@ From fakeredis, change only the import::
 
     from pyredis.testing import FakeRedis, FakeAsyncRedis, FakeServer
 
+From testcontainers, likewise import ``RedisContainer`` or ``AsyncRedisContainer``.
+
 ``Server`` adds a real port, a clock that the test moves, and failures on demand::
 
     with Server() as server:
@@ -29,6 +31,8 @@ from pyredis.testing.errors import require
 if TYPE_CHECKING:
     from pyredis.testing import aioredis as aioredis
     from pyredis.testing.clock import Time as Time
+    from pyredis.testing.containers.container import AsyncRedisContainer as AsyncRedisContainer
+    from pyredis.testing.containers.container import RedisContainer as RedisContainer
     from pyredis.testing.errors import MissedFault as MissedFault
     from pyredis.testing.errors import UsageError as UsageError
     from pyredis.testing.fakes.redis_clients import FakeAsyncConnection as FakeAsyncConnection
@@ -64,6 +68,7 @@ __version__ = "2.42.0"
 
 _NAMES_BY_MODULE = {
     "groups.cluster": "Cluster SlotMove",
+    "containers.container": "RedisContainer AsyncRedisContainer",
     "errors": "MissedFault UsageError",
     "fakes.server": "FakeServer TcpFakeServer",
     "faults": "Aim Fault Faults",

@@ -259,6 +259,27 @@ def test_up_in_the_background() -> None:
     wait_until(lambda: not answers(port), WAIT_S, "the node has exited")
 
 
+def test_up_runs_a_command_and_ends_its_servers() -> None:
+    port = local.free_port()
+    program = f"""
+import shutil, subprocess
+server = [shutil.which("redis-server"), "--port", "{port}", "--bind", "127.0.0.1"]
+subprocess.Popen(server, stdout=subprocess.DEVNULL)
+while subprocess.call([shutil.which("redis-cli"), "-p", "{port}", "ping"]):
+    pass
+subprocess.call([shutil.which("redis-cli"), "echo", "the group"])
+raise SystemExit(3)
+"""
+    ended = run("up", "--", sys.executable, "-c", program)
+    assert (ended.returncode, ended.stdout) == (3, b"PONG\nthe group\n"), ended.stderr
+    wait_until(lambda: not answers(port), WAIT_S, "the command's server has exited")
+
+
+def test_container() -> None:
+    with testing.RedisContainer() as container:
+        assert container.exec("redis-cli ping") == (0, b"PONG\n")
+
+
 def test_testing_library() -> None:
     import redis
 
