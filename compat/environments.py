@@ -108,15 +108,17 @@ def pytest_outcomes(
     arguments: Sequence[str],
     environment: Mapping[str, str] | None = None,
     code: str = ".",
+    prefix: Sequence[str] = (),
 ) -> Outcomes:
     """Run pytest in ``folder``, importing from its subdirectory ``code`` and from this repository.
 
+    ``prefix`` is a command that runs pytest's command line, such as ``pyredis up --``.
     The output is appended to the file ``suite-output`` in the cache.
     """
     record = cache() / f"record-{os.getpid()}"
     record.unlink(missing_ok=True)
     command = [
-        str(python), "-m", "pytest", "-p", "compat.recorder", "-q",
+        *prefix, str(python), "-m", "pytest", "-p", "compat.recorder", "-q",
         "-o", f"cache_dir={cache() / 'pytest'}", "--tb", "native", *arguments,
     ]  # fmt: skip
     variables = {

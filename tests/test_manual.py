@@ -23,6 +23,7 @@ TRANSCRIPTS = {
     "algorithm-projects.md": (),
     "client-exercises.md": (),
     "histories.md": (),
+    "switch.md": (),
     "tools.md": (),
     "migrate.md": ("redis-server",),
     "monitoring.md": ("curl", "promtool"),
@@ -99,7 +100,7 @@ def test_readme_in_a_fresh_copy(tmp_path: Path) -> None:
         shutil.copy(ROOT / name, tmp_path / name, follow_symlinks=False)
     text = (ROOT / "README.md").read_text()
     blocks = [block for _, block in code_blocks(text)]
-    start, client, activate, group, test, run_test, failure, lab = blocks
+    start, client, activate, group, wrapped, test, run_test, failure, lab = blocks
     port = free_port()
     (tmp_path / "client.py").write_text(client.replace("Redis()", f"Redis(port={port})"))
     (tmp_path / "test_orders.py").write_text(test)
@@ -112,6 +113,7 @@ def test_readme_in_a_fresh_copy(tmp_path: Path) -> None:
             assert "Group mymaster" in shell.run(f"set -e\n{activate}{group}")
         finally:
             shell.run(".venv/bin/pyredis up stop || true")
+        shell.run(f"set -e\n{activate}{wrapped}", "PONG\n")
         shell.run(f"set -e\n{activate}{run_test}", f"...\n{failure}...\n")
         shell.run(f"set -e\n{activate}{lab}")
         assert (tmp_path / "failover.html").stat().st_size > 100_000

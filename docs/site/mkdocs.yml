@@ -61,6 +61,7 @@ nav:
       - deploy.md
       - migrate.md
   - How to test a program:
+      - switch.md
       - testing.md
       - fault-search.md
       - frameworks.md
