@@ -114,9 +114,25 @@ def draw(kind: str, seed: int) -> Case:
     for name, start, end in _periods(rng, copies, voters):
         actions = _actions(rng, name, copies, voters, is_cluster=kind == "cluster")
         faults.append(Fault(int(start * TIMEOUT_MS), int(end * TIMEOUT_MS), *actions))
+    if rng.random() < 0.3:
+        faults.append(_slowness(rng, (*copies, *voters), faults))
     shift_ms = FIRST_FAULT_MS + rng.randrange(TIMEOUT_MS) - min(each.start_ms for each in faults)
     shifted = (each.moved(shift_ms, shift_ms) for each in faults)
     return Case(seed, tuple(setup), copies, primary, tuple(shifted))
+
+
+def _slowness(rng: Random, hosts: tuple[str, ...], faults: list[Fault]) -> Fault:
+    """Return slow disks or slow links for some hosts, which last as long as all other faults."""
+    start_ms = min(each.start_ms for each in faults)
+    end_ms = max(each.end_ms for each in faults)
+    slow = ",".join(rng.sample(hosts, rng.randint(1, len(hosts))))
+    if rng.random() < 0.5:
+        action = f"slow-disk {{{slow}}} {rng.choice((100, 300, 600))}ms"
+        repair = f"slow-disk {{{slow}}} 0s"
+    else:
+        action = f"throttle {{{','.join(hosts)}}} -> {{{slow}}} {rng.choice((5, 20))}kb"
+        repair = "heal"
+    return Fault(start_ms, end_ms, (action,), (repair,))
 
 
 def _storage(rng: Random, copies: tuple[str, ...]) -> Iterator[str]:

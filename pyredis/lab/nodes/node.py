@@ -29,7 +29,7 @@ from pyredis.config.config import encode
 from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.world.clock import SimClock
 from pyredis.lab.world.files import SimFiles
-from pyredis.lab.world.network import Endpoint, SimNetwork, recovered_us
+from pyredis.lab.world.network import SLOW_US, Endpoint, SimNetwork, recovered_us
 from pyredis.lab.world.storage import NodeDisk
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.client.replies import NO_ANSWER, Reply
@@ -317,6 +317,8 @@ class SimNode:
         self.trace.add(self.world.now_us, "disk", self.name, action)
         if action in _SYNCING and self._in_batch:
             self.hold(self.sync_us)
+            if self.sync_us > SLOW_US:
+                self.record_fault(self.now_us - self.world.now_us)
 
     def log(self, level: str, text: str) -> None:
         """Write a line to the program's log."""

@@ -10,6 +10,8 @@ wrong, so the last digit of the seed selects what the episodes are drawn from:
     3, 6        crises, mixed with all of the above
     9           a primary is lost for long, and its replicas are empty or have diverged
 
+In maintenance and crises, some links may have little bandwidth, and some disks may be slow.
+
 Then all faults end. The cluster has to recover by itself (``pyredis/lab/cluster/liveness.py``), and
 only after that does the operator repair what is left: open slots, stale IDs, shards without a
 primary.
@@ -42,6 +44,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.nodes import divide_slots
 from tests.lab.campaigns.cluster_maintenance import Maintenance
 from tests.lab.campaigns.faults import Extensions, block
+from tests.lab.campaigns.slowness import slow_period
 
 Episode = Callable[[int], Iterator[Step]]
 
@@ -128,6 +131,8 @@ class _ScenarioGenerator(Maintenance):
             shards=self.shards,
         )
         episodes = [step for step in self._episodes(extensions) if step.time_us < self.end_us]
+        if self.theme in (Theme.MAINTENANCE, Theme.CRISES):
+            episodes += slow_period(seed, self.nodes, self.start_us, self.end_us)
         return with_steps(scenario, [*episodes, *self._repairs()])
 
     def _config(self) -> Iterator[NodeDirective]:

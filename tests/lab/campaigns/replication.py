@@ -44,6 +44,7 @@ from pyredis.lab.scenario.network_settings import (
 )
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
+from tests.lab.campaigns.slowness import slow_period, slow_replica
 
 _NAMES: Final = "abcde"
 _FAULTS_FROM_US: Final = 1500 * US_PER_MS
@@ -57,6 +58,8 @@ _SYNC_US: Final = 1500 * US_PER_MS  # a retry after a second, and the sync of th
 
 def random_scenario(seed: int) -> Scenario:
     """Generate the scenario of a seed, with its faults as steps. Run it with the same seed."""
+    if seed % 20 == 19:
+        return slow_replica(seed)
     rng = World(seed).stream("campaign")
     count = (2, 3, 3, 3, 4, 5)[rng.randrange(6)]
     nodes = tuple(_NAMES[:count])
@@ -91,6 +94,7 @@ def random_scenario(seed: int) -> Scenario:
     )
     steps = [
         *_operations(nodes, rng, end_us),
+        *slow_period(seed, nodes, _FAULTS_FROM_US, end_us),
         *(Step(fault_free_us, Start(node)) for node in nodes),
         *_repair(nodes, rng, fault_free_us + bound_us + US_PER_S // 2),
     ]

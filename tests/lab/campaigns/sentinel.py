@@ -7,7 +7,8 @@ A run has up to four phases:
 2. **Crises.** In each, a primary fails or appears to, or an operator requests a failover. Other
    faults coincide: a Sentinel crashes during the election, the network is partitioned, a replica
    has missed the last writes. Some faults are timed for the instant after a vote, or for a PING in
-   flight, because some safeguards matter only then. All hosts come back afterwards.
+   flight, because some safeguards matter only then. Links and disks may be slow throughout. All
+   hosts come back afterwards.
 3. **A manual failover that fails.**
 4. **The final loss**: the current primaries fail and stay down.
 
@@ -47,6 +48,7 @@ from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from tests.lab.campaigns.faults import Extensions, block
 from tests.lab.campaigns.sentinel_deployment import NAMED, Deployment, command
+from tests.lab.campaigns.slowness import slow_period
 
 _START_US: Final = 3 * US_PER_S  # discovery is complete by then
 _DISCOVERED_US: Final = 10 * US_PER_S  # the second INFO also shows the replicas that came late
@@ -87,7 +89,7 @@ class _ScenarioGenerator(Deployment):
         extensions = Extensions.draw(seed, ha_extensions.SENTINEL)
         if "quick-retry" not in extensions.names:  # or a split vote would cost six minutes
             self.timeout_ms = min(self.timeout_ms, _SHORT_TIMEOUT_MS)
-        steps = [*self.initial_steps(), *(self._phases() if seed % 5 else self._poor_choice())]
+        steps = [*self.initial_steps(), *(self._phases(seed) if seed % 5 else self._poor_choice())]
         scenario = Scenario(
             source=f"group, seed {seed}",
             title=f"group {seed}",
@@ -101,12 +103,12 @@ class _ScenarioGenerator(Deployment):
         )
         return with_steps(scenario, steps)
 
-    def _phases(self) -> Iterator[Step]:
+    def _phases(self, seed: int) -> Iterator[Step]:
         if self.chance(1, 2):
             yield from self._maintenance()
         has_crises = self.chance(3 if len(self.groups) == 1 else 1, 4)
         if has_crises:
-            yield from self._crises()
+            yield from self._crises(seed)
         if not has_crises or self.chance(1, 2):
             self.end_us += self._ms(1100, 4000)
             if self.chance(1, 3):
@@ -217,14 +219,14 @@ class _ScenarioGenerator(Deployment):
 
     # Crises
 
-    def _crises(self) -> Iterator[Step]:
+    def _crises(self, seed: int) -> Iterator[Step]:
         time_us = self.end_us
         self.end_us += self.rng.randrange(4, 12) * US_PER_S
         causes: list[Episode] = [self._lose, self._lose, self._outage, self._outage]
         causes += (self._cut_off, self._manual_failover, self._freeze)
         if len(self.sentinels) > 2:
             causes.append(self._compete)
-        steps: list[Step] = []
+        steps = list(slow_period(seed, self.servers, time_us, self.end_us))
         while time_us < self.end_us:
             steps += self.one_of(*causes)(time_us)
             election_us = time_us + self.down_after_ms * US_PER_MS
