@@ -1,6 +1,6 @@
 """A workload whose history shows any lost write, stale read or dirty read, and its judge.
 
-The simulator (``tests/raft/simulation.py``) and ``compat.nemesis`` use it. An *object* is three
+The simulator (``tests/raft/simulation/``) and ``compat.nemesis`` use it. An *object* is three
 keys and a list, which transactions and scripts change together:
 
     write   MULTI, SET a, SET b, EXEC          read    MULTI, MGET a b count, LRANGE, EXEC
@@ -133,15 +133,14 @@ class Workload:
             self.defects.append(f"{operation}, but {node} has also said {result}")
 
     def on_message(self, subscription: object, message: bytes, time_us: int, node: str) -> None:
-        """Record a message. Those of one subscription must be in order, and without repeats."""
+        """Record a message. Those of one subscription must be in order, without gaps or repeats."""
         name, count = message.decode().split()
         operation = self._counts[name]
         self._succeed(operation, int(count), time_us, node)
         last_counts = self._last_counts.setdefault(subscription, {})
-        last = last_counts.get(operation.key, 0)
-        # A follower that installs a snapshot passes over messages, as a replica of Redis does.
-        if int(count) <= last:
-            self.defects.append(f"a subscriber of {node} has got count {count} after {last}")
+        last = last_counts.get(operation.key)
+        if last is not None and int(count) != last + 1:
+            self.defects.append(f"messages: a subscriber of {node} has got {count} after {last}")
         last_counts[operation.key] = int(count)
 
     def keys(self) -> list[str]:

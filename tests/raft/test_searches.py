@@ -10,7 +10,7 @@ from pyredis.raft.log import Log
 from pyredis.raft.messages import RecoverReply
 from pyredis.raft.rules import Raft
 from tests.raft import exhaustive
-from tests.raft.simulation import removing, simulate
+from tests.raft.simulation.runs import removing, simulate
 
 # For each safeguard: the check that fails, and the first seed of a search at which it does. The
 # searches know nothing of the safeguards. If a change moves a seed, run them with --without.

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.nodes.server import DataProgram, SimDataNode
 from pyredis.lab.raft.keepalive import SimKeepalive
 from pyredis.lab.world.clock import SimClock
+from pyredis.persistence.saver import RAFT_FOLDER
 from pyredis.raft.rules import Raft
 from pyredis.raft.server.node import RaftKind, RaftNode
+from pyredis.raft.server.storage import LOG, snapshot_name
 
 if TYPE_CHECKING:
     from pyredis.lab.nodes.node import OnReply
     from pyredis.protocol.client.replies import Reply
     from pyredis.raft.server.service import Service
     from pyredis.server.inmemory.disk import SimDisk
+
+_LOG: Final = f"{RAFT_FOLDER}/{LOG}"
 
 
 class SimRaftNode(SimDataNode):
@@ -24,6 +28,9 @@ class SimRaftNode(SimDataNode):
     rules: type[Raft] = Raft
     server: RaftProgram
     is_inspected = False  # a condition of the scenario is being evaluated
+    is_damaged = False  # its files may be unreadable, so that it has a reason to stop
+    may_have_forgotten = False  # what it had synced, at any time of the run
+    _disk_copy: dict[str, bytes] | None = None
 
     def make_clock(self) -> SimClock:
         """Create a clock that advances during a sync, for which a member's timers must allow."""
@@ -60,6 +67,39 @@ class SimRaftNode(SimDataNode):
         """Let the election timer run out now."""
         if self.state is not ProcessState.DOWN:
             self.later(setattr, self.service.raft, "election_deadline_ms", 0)
+
+    # Damage to the files
+
+    def copy_disk(self) -> None:
+        """Keep a copy of all files, as a backup of the folder does."""
+        self._disk_copy = self.disk.files()
+
+    def restore_disk(self) -> None:
+        """Put the last copy in place of the files, if there is one. The process must be down."""
+        if self._disk_copy is not None:
+            self.disk.restore(self._disk_copy)
+            self.may_have_forgotten = True
+
+    def cut_log(self, size_bytes: int) -> None:
+        """Remove the end of the log file. The process must be down."""
+        if data := self.disk.files().get(_LOG):
+            self.disk.overwrite(_LOG, data[:-size_bytes])
+            self.is_damaged = self.may_have_forgotten = True
+
+    def damage_log(self) -> None:
+        """Flip a random bit of the log file. In the last record, that is the same as a cut."""
+        self._flip_bit(_LOG)
+        self.may_have_forgotten = True
+
+    def damage_snapshot(self) -> None:
+        """Flip a random bit of the snapshot, if there is one."""
+        self._flip_bit(f"{RAFT_FOLDER}/{snapshot_name(self.service.raft.log.snapshot_index)}")
+
+    def _flip_bit(self, name: str) -> None:
+        if data := bytearray(self.disk.files().get(name, b"")):
+            data[self.rng.randrange(len(data))] ^= 1 << self.rng.randrange(8)
+            self.disk.overwrite(name, bytes(data))
+            self.is_damaged = True
 
 
 class RaftProgram(DataProgram):

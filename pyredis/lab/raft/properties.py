@@ -9,6 +9,9 @@ implementation of the rules, and finds a violation at the step that causes it.
     needless-election   No member starts a term while a majority hears its leader (pre-vote).
     lonely-leader       A leader that hears no majority steps down (check-quorum).
     unbounded-queue     A leader stops adding entries while too much is uncommitted (backpressure).
+
+Once a member's files have gone back, a violation of Figure 3 is no fault of the algorithm. It is
+recorded as a fork of the log, and the checks of ``damage.py`` take over.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.raft.damage import DamageChecks
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.raft.rules import Raft, Role
 
@@ -228,12 +232,14 @@ class _Process:
 
 
 class Properties:
-    """The checker of all eight properties in a simulated group. It reports to ``violate``."""
+    """The checker of all these properties in a simulated group. It reports to ``violate``."""
 
     def __init__(self, nodes: Sequence[SimRaftNode], violate: Callable[[str, str], None]) -> None:
         self._nodes = nodes
         self._violate = violate
+        self.is_forked = False
         self._figure_3 = Figure3()
+        self._damage = DamageChecks(nodes)
         self._seen: dict[str, _Process] = {}
 
     def observe(self, node: SimRaftNode) -> None:
@@ -245,7 +251,12 @@ class Properties:
         if seen is None or seen.raft is not raft:
             seen = self._seen[node.name] = _Process(raft)
         seen.contact.update(node, seen.term)
-        violations = [*self._figure_3.check(raft), *self._needless_election(node, seen)]
+        violations = [] if self.is_forked else list(self._figure_3.check(raft))
+        if violations and any(each.may_have_forgotten for each in self._nodes):
+            self.is_forked = True
+            violations.clear()
+        violations += self._damage.check(node)
+        violations += self._needless_election(node, seen)
         if raft.role is Role.LEADER and raft.peers:
             seen.silence.update(node)
             violations += self._lonely_leader(node, seen)

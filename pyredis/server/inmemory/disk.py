@@ -227,6 +227,20 @@ class SimDisk:
         """Return the current content of all files, by name."""
         return {name: bytes(file.data) for name, file in self._names.items()}
 
+    def overwrite(self, name: str, data: bytes) -> None:
+        """Change the content of a file behind the back of its program, as a bad disk does."""
+        file = self._find(name)
+        file.data[:] = data
+        file.durable = data[: len(file.durable)]
+
+    def restore(self, files: dict[str, bytes]) -> None:
+        """Replace all files, durably, with an earlier result of ``files``."""
+        self._names = {name: _File(data) for name, data in files.items()}
+        self._folders = {_parent(name) for name in files if _parent(name)}
+        self._durable_names = dict(self._names)
+        self._durable_folders = set(self._folders)
+        self._journal.clear()
+
     # The ``Disk`` interface
 
     def sub(self, name: str) -> SimFolder:

@@ -1,4 +1,4 @@
-"""Random scenarios of Raft groups. ``tests/raft/simulation.py`` has faults beyond the language."""
+"""Random scenarios of Raft groups. ``tests/raft/simulation/`` has faults beyond the language."""
 
 from __future__ import annotations
 
