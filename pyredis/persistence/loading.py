@@ -69,7 +69,7 @@ class Loading:
             engine.config,
             len(engine.ks.dbs),
             drop_before_ms,
-            checks=engine.config.rdbchecksum and not engine.switches.checksums_ignored,
+            checks=saver.uses_checksums and not engine.switches.checksums_ignored,
             strict=engine.config.sanitize_dump_payload == "yes",
         )
         self.total_bytes = file.size if file is not None else 0

@@ -360,7 +360,7 @@ class Saver:
         options = Options(
             version=config.rdb_version,
             compresses=config.rdbcompression,
-            checksum=config.rdbchecksum,
+            checksum=self.uses_checksums,
             access_data=access_data,
         )
         snapshot = copy or self.snapshot()
@@ -448,6 +448,11 @@ class Saver:
         self._set_status(ok=True)
 
     # Refusing writes
+
+    @property
+    def uses_checksums(self) -> bool:
+        """Whether RDB files get a checksum, and whether it is verified (rdbchecksum)."""
+        return self.engine.config.rdbchecksum
 
     @property
     def denies_writes(self) -> bool:

@@ -39,7 +39,7 @@ class Refusal(Enum):
     ALREADY_VOTED = "its vote in this term is taken"
     LOG_BEHIND = "its own log is more up to date"
     HAS_LEADER = "it still hears from a leader"
-    RECOVERING = "it has started with an empty folder, and has not joined the group yet"
+    RECOVERING = "it has started with an empty or outdated folder, and has not joined the group yet"
     LOG_MISMATCH = "it lacks the entry that precedes them"
 
 
@@ -205,6 +205,26 @@ class GroupFounded(Decision):
 
     def __str__(self) -> str:
         return "may vote: all members have answered, and the group is new"
+
+
+@dataclass(frozen=True, slots=True)
+class RollbackNoticed(Decision):
+    """The leader has found that a follower lacks entries that it has acknowledged."""
+
+    follower: str
+    match_index: int  # the last of these entries
+
+    def __str__(self) -> str:
+        lack = f"its log has gone back, and lacks the acknowledged entry {self.match_index}"
+        return f"treats {self.follower} as erased: {lack}"
+
+
+@dataclass(frozen=True, slots=True)
+class VoteSuspended(Decision):
+    """A follower has learned from its leader that its own log has gone back."""
+
+    def __str__(self) -> str:
+        return "may not vote until it has caught up: its folder lacks entries that it once had"
 
 
 @dataclass(frozen=True, slots=True)

@@ -102,6 +102,9 @@ class Machine:
         raft, phase = self.raft, self.recovery.phase
         if isinstance(request, messages.Recover):
             return self.recovery.on_recover(request)
+        if isinstance(request, messages.Rejoin):
+            self.pre_voting.supporters.clear()
+            return self.recovery.on_rejoin(request)
         if isinstance(request, _FromLeader) and phase is not Phase.ASKING:
             return self._answer_leader(request)
         if phase is not Phase.RECOVERED:
@@ -128,14 +131,11 @@ class Machine:
         return reply
 
     def on_reply(self, now_ms: int, peer: str, request: Request, reply: Any, round_: int) -> None:
-        """Handle the reply to a request that was sent when ``quorum.round`` was ``round_``.
-
-        Raises OSError if the snapshot cannot be read.
-        """
+        """Handle the reply to a request that was sent when ``quorum.round`` was ``round_``."""
         raft = self.raft
         raft.now_ms = now_ms
         if isinstance(request, _FromLeader) and request.term == reply.term == self.leading_term:
-            self.quorum.on_answer(peer, round_)
+            self._on_follower_reply(peer, request, reply, round_)
         match request:
             case AppendEntries():
                 raft.on_append_entries_reply(peer, request, reply)
@@ -147,9 +147,17 @@ class Machine:
                 self.pre_voting.on_reply(peer, request, reply)
             case messages.Recover():
                 self.recovery.on_reply(peer, reply)
+            case messages.Rejoin():
+                self.recovery.outdated.discard(peer)
             case messages.TimeoutNow():
                 self.transfer.on_reply(peer, request, reply)
         self._observe_role()
+
+    def _on_follower_reply(self, peer: str, request: _FromLeader, reply: Any, round_: int) -> None:
+        if type(request) is AppendEntries and not reply.success:
+            self.recovery.on_entries_refused(peer, request)
+        if peer not in self.recovery.outdated:
+            self.quorum.on_answer(peer, round_)
 
     # For the leader's driver
 
@@ -198,6 +206,7 @@ class Machine:
         if term == self.leading_term:
             return
         self.leading_term = term
+        self.recovery.outdated.clear()
         for peer in list(self.snapshots.sending):
             self.snapshots.stop(peer)
         if term:
@@ -208,14 +217,16 @@ class Machine:
             self.transfer.on_step_down()
 
     def take(self) -> list[Action]:
-        """Return and clear the actions. Raises OSError if the snapshot cannot be read."""
+        """Return and clear the actions."""
         actions = [self._sendable(action) for action in self.raft.actions]
         self.raft.actions.clear()
         return actions
 
     def _sendable(self, action: Action) -> Action:
-        """Return an action, but with the snapshot in place of entries that the log has dropped."""
+        """Return an action, but with another request for a follower that cannot use entries."""
         if self.leading_term and type(action) is Send and type(action.request) is AppendEntries:
+            if action.peer in self.recovery.outdated:
+                return Send(action.peer, messages.Rejoin(self.leading_term, self.raft.me))
             request = self.snapshots.sendable(action.peer, action.request)
             if request is not action.request:
                 return Send(action.peer, request)

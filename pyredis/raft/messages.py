@@ -126,7 +126,29 @@ class RecoverReply(NamedTuple):
     last_log_term: int
 
 
-Request = AppendEntries | RequestVote | PreVote | InstallSnapshot | TimeoutNow | HandOver | Recover
+class Rejoin(NamedTuple):
+    """A leader tells a follower that its log has gone back, so that it has to recover."""
+
+    term: int
+    leader_id: str
+
+
+class RejoinReply(NamedTuple):
+    """The follower's term."""
+
+    term: int
+
+
+Request = (
+    AppendEntries
+    | RequestVote
+    | PreVote
+    | InstallSnapshot
+    | TimeoutNow
+    | HandOver
+    | Recover
+    | Rejoin
+)
 Reply = (
     AppendEntriesReply
     | RequestVoteReply
@@ -134,6 +156,7 @@ Reply = (
     | TimeoutNowReply
     | HandOverReply
     | RecoverReply
+    | RejoinReply
 )
 
 REPLY_TYPES: dict[type[Request], type[Reply]] = {
@@ -144,4 +167,5 @@ REPLY_TYPES: dict[type[Request], type[Reply]] = {
     TimeoutNow: TimeoutNowReply,
     HandOver: HandOverReply,
     Recover: RecoverReply,
+    Rejoin: RejoinReply,
 }

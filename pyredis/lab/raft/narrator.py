@@ -65,6 +65,10 @@ _SENTENCES: Final = {
     ),
     "TransferDeclined": Sentence("declined to take over, as it had not applied its log"),
     "GroupFounded": Sentence("learned from all members that the group is new"),
+    "RollbackNoticed": Sentence(
+        "found that {follower} lacked the acknowledged entry {match_index}", is_major=True
+    ),
+    "VoteSuspended": Sentence("gave up its vote, since its log had gone back", is_major=True),
     "Recovered": Sentence(
         "had caught up after the loss of its files, and could vote again", is_major=True
     ),
@@ -222,6 +226,8 @@ def describe_request(request: messages.Request, to: str, names: Names) -> Conten
             return Content(kind, f"sent {to} a part of its snapshot", fields)
         case messages.HandOver():
             return Content(kind, f"asked {to} to hand over", fields)
+        case messages.Rejoin():
+            return Content(kind, f"told {to} that its log had gone back", fields)
         case messages.TimeoutNow():
             return Content(kind, f"asked {to} to take over", fields, is_major=True)
     return Content(kind, f"asked {to} for its term and the end of its log", fields, topic=kind)

@@ -1,4 +1,4 @@
-"""The return of a member that has started without its files.
+"""The return of a member that has started without its files, or with outdated ones.
 
 Source: Liskov and Cowling, "Viewstamped Replication Revisited", 4.3.
 
@@ -14,12 +14,16 @@ in a term, or help to elect a leader that lacks a committed entry. So it goes th
 
 A member cannot tell an erased disk from a new one. A group is new only if *all* members say that
 they have never seen a term, so its first election needs all of them.
+
+Nor can it tell that its folder is an earlier copy, or that its log was cut. Its leader can, if the
+member lacks an entry that it has acknowledged. It may have forgotten votes too, so the leader sends
+it through the same two phases. If no leader notices in time, see ``forks.py``.
 """
 
 from enum import Enum, auto
 
-from pyredis.raft.actions import GroupFounded, Recovered
-from pyredis.raft.messages import Recover, RecoverReply
+from pyredis.raft.actions import GroupFounded, Recovered, RollbackNoticed, VoteSuspended
+from pyredis.raft.messages import AppendEntries, Recover, RecoverReply, Rejoin, RejoinReply
 from pyredis.raft.rules import Raft, Role
 
 
@@ -40,6 +44,7 @@ class Recovery:
         self.answers: dict[str, RecoverReply] = {}  # the latest of each peer
         self.goal = (0, 0)  # the term and the index of the leader's last entry
         self._wait_until_ms = raft.now_ms + raft.election_timeout_ms  # for a silent peer
+        self.outdated: set[str] = set()  # on a leader: the followers that are yet to get ``Rejoin``
 
     def ask(self) -> None:
         """Ask all peers, again. A group of one has nobody to ask."""
@@ -102,3 +107,24 @@ class Recovery:
         self.phase = Phase.RECOVERED
         self._raft.reset_election_timer()
         self._raft.actions.append(GroupFounded() if is_new_group else Recovered())
+
+    # A log that has gone back
+
+    def on_entries_refused(self, peer: str, request: AppendEntries) -> None:
+        """On the leader: stop counting a follower if it lacks an entry that it has acknowledged."""
+        raft = self._raft
+        if 0 < request.prev_log_index <= raft.match_index[peer]:
+            raft.actions.append(RollbackNoticed(peer, raft.match_index[peer]))
+            raft.match_index[peer] = 0
+            self.outdated.add(peer)
+
+    def on_rejoin(self, request: Rejoin) -> RejoinReply:
+        """On that follower: begin the first phase."""
+        raft = self._raft
+        if self.phase is Phase.RECOVERED and request.term >= raft.current_term:
+            raft.become_follower()
+            raft.actions.append(VoteSuspended())
+            self.phase = Phase.ASKING
+            self.answers.clear()
+            self._wait_until_ms = raft.now_ms + raft.election_timeout_ms
+        return RejoinReply(raft.current_term)

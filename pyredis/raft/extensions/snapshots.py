@@ -9,6 +9,7 @@ of the entries that its snapshot includes. A leader keeps more while a follower 
 all those after the snapshot that it is sending: without them, the follower would need the next one.
 """
 
+import contextlib
 from collections.abc import Iterable
 from typing import Final, NamedTuple, Protocol
 
@@ -31,7 +32,7 @@ class SnapshotFiles(Protocol):
     """The snapshots on a member's disk. Every method may raise OSError."""
 
     def open_snapshot(self) -> Input:
-        """Open the snapshot with which the log begins."""
+        """Open the snapshot with which the log begins. If it is unreadable, a new one follows."""
         ...
 
     def receive(self, part: InstallSnapshot) -> int:
@@ -82,7 +83,7 @@ class Snapshots:
     # On the leader
 
     def sendable(self, peer: str, request: AppendEntries) -> AppendEntries | InstallSnapshot:
-        """Return a request, or the snapshot if the log has dropped its entries. Raises OSError."""
+        """Return a request, or the snapshot if the log has dropped its entries."""
         if request.prev_log_index < self._raft.log.base_index:
             part = self.part_for(peer)
             self._needed_after[peer] = part.last_included_index
@@ -93,7 +94,7 @@ class Snapshots:
         return request
 
     def part_for(self, peer: str) -> InstallSnapshot:
-        """Return the part of the snapshot that a peer needs next. Raises OSError."""
+        """Return the part of the snapshot that a peer needs next."""
         raft, log = self._raft, self._raft.log
         if peer in self.sending:
             part = self.sending[peer].last_part
@@ -110,18 +111,26 @@ class Snapshots:
             data=b"",
             done=False,
         )
-        return self._read_on(peer, self._files.open_snapshot(), start)
+        try:
+            return self._read_on(peer, self._files.open_snapshot(), start)
+        except OSError:
+            return start  # Until the snapshot is repaired, this empty part serves as a heartbeat.
 
     def _read_on(self, peer: str, file: Input, previous: InstallSnapshot) -> InstallSnapshot:
-        self.sending[peer] = Outgoing(file, previous)  # ``stop`` closes it even if reading fails.
+        """Return the next part. Raises OSError, after which the transfer has ended."""
         offset = previous.offset + len(previous.data)
-        data = file.read(PART_BYTES)
+        try:
+            data = file.read(PART_BYTES)
+        except OSError:
+            self.sending.pop(peer, None)
+            file.close()
+            raise
         part = previous._replace(offset=offset, data=data, done=offset + len(data) >= file.size)
         self.sending[peer] = Outgoing(file, part)
         return part
 
     def on_reply(self, peer: str, request: InstallSnapshot, reply: InstallSnapshotReply) -> None:
-        """Send the next part, or resume with entries. Raises OSError."""
+        """Send the next part, or resume with entries."""
         raft = self._raft
         raft.observe_term(reply.term)
         outgoing = self.sending.get(peer)
@@ -135,7 +144,8 @@ class Snapshots:
                 peer, arrived, AppendEntriesReply(reply.term, success=True)
             )
         elif reply.next_offset == request.offset + len(request.data):
-            raft.send(peer, self._read_on(peer, outgoing.file, request))
+            with contextlib.suppress(OSError):  # The next heartbeat begins again.
+                raft.send(peer, self._read_on(peer, outgoing.file, request))
         else:
             self.stop(peer)  # The follower has restarted. The next heartbeat begins again.
 

@@ -21,7 +21,7 @@ from pyredis.raft.messages import HandOver
 from pyredis.raft.rules import Role
 from pyredis.raft.server import discovery, status
 from pyredis.raft.server.admission import LOCAL, only_raft
-from pyredis.raft.server.links import REQUEST_TYPES, message_of, words_of
+from pyredis.raft.server.links import REQUEST_TYPES, lineage_of, message_of, words_of
 from pyredis.server.assembly import StartError
 
 if TYPE_CHECKING:
@@ -118,18 +118,20 @@ def hello(ctx: RaftContext, *words: bytes) -> Reply:
 
 
 @_declare("RAFT CALL", -5, "group type field [field ...]")
-def call(ctx: RaftContext, group_id: bytes, name: bytes, *words: bytes) -> Reply:
+def call(ctx: RaftContext, origin: bytes, name: bytes, *words: bytes) -> Reply:
     """Used between members: handles one of Raft's requests, and returns the reply."""
     if ctx.session.peer_gate is None:
         raise Error("ERR RAFT CALL is for a connection that has sent RAFT HELLO")
+    group_id, _, openings = origin.partition(b",")
     try:
+        lineage = lineage_of(openings) if openings else ()
         request = message_of(REQUEST_TYPES[name], words)
     except (KeyError, ValueError) as error:
         raise Error(f"ERR invalid Raft request: {error!r}") from None
     sender = next(field for field in request if isinstance(field, str))
     if ctx.session.name != b"raft-" + encode(sender):
         raise Error("ERR the request names another sender than RAFT HELLO did")
-    reply = ctx.node.service.on_request(decode(group_id), request)
+    reply = ctx.node.service.on_request(decode(group_id), request, lineage)
     if isinstance(request, HandOver):
         discovery.on_hand_over(ctx, request)
     return words_of(reply)

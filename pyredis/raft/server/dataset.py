@@ -2,7 +2,7 @@
 
 An entry holds the *effects* of one batch of the leader, as commands that the AOF or a replica would
 get. So a follower applies it as a replica would, and time and chance play no part: the leader has
-turned SPOP into SREM, and an expiry into DEL. Entry 1 is special: it holds the ID of the group.
+turned SPOP into SREM, and an expiry into DEL. The entry that opens a term holds only an ID.
 
 A follower's data is the result of committed entries. A leader's is ahead of them, since it runs a
 command before it logs it. If it is deposed in that state, it builds its data anew.
@@ -29,10 +29,13 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import ChildEnd, Report
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
-    from pyredis.persistence.saver import Saver
+    from pyredis.persistence.saver import Saver, Snapshot
     from pyredis.protocol.resp import Error
     from pyredis.raft.server.storage import Storage
 
+ID_LENGTH: Final = 12
+"""The number of hexadecimal digits in the entry that opens a term. Any effects are longer."""
+_COPY_ADVICE: Final = "If the others are healthy, give it an empty dir, and it copies their data."
 _CHILD_TITLE: Final = "redis-raft-snapshot"
 
 
@@ -129,7 +132,7 @@ class Dataset:
                     self._saver, self._storage.open_snapshot(), keeps_expired=True
                 )
             except OSError as error:
-                self._stop(f"cannot open its snapshot: {error.strerror}")
+                self.stop(f"cannot open its snapshot: {error.strerror}")
             self._saver.set_loading(self._loading)
         elif engine.ks.dirty:  # Every change counts there, also that of a function.
             with engine.replacing_data():
@@ -149,8 +152,9 @@ class Dataset:
         end_ns = engine.clock_ns() + SLICE_NS
         while self.applied_index < commit_index and engine.clock_ns() < end_ns:
             self.applied_index += 1
-            if self.applied_index > 1 and engine.exit_status is None:
-                self._apply(self._log[self.applied_index].command)
+            command = self._log[self.applied_index].command
+            if len(command) > ID_LENGTH and engine.exit_status is None:
+                self._apply(command)
 
     def _load(self, loading: Loading) -> bool:
         """Read a part of the snapshot. Return whether it is complete and installed."""
@@ -162,7 +166,7 @@ class Dataset:
                 return False
             self._saver.install_dataset(loading)
         except LoadError as error:
-            self._stop(f"cannot load its snapshot: {' '.join(str(error).splitlines())}")
+            self.stop(f"cannot load its snapshot: {' '.join(str(error).splitlines())}")
             return False
         self._loading = None
         self._saver.set_loading(None)
@@ -181,8 +185,8 @@ class Dataset:
         try:
             stream.apply(command)
         except BrokenStreamError:
-            if engine.exit_status is None:  # Otherwise ``_stop`` has closed the stream's session.
-                self._stop(f"finds no commands in entry {self.applied_index}")
+            if engine.exit_status is None:  # Otherwise ``stop`` has closed the stream's session.
+                self.stop(f"finds no commands in entry {self.applied_index}")
         finally:
             engine.pubsub = subscriptions
 
@@ -197,12 +201,11 @@ class Dataset:
             self._engine.log("warning", f"Raft: skipped '{command}' of entry {index}: {error}")
             return
         way_out = f"If all members fail there, start them with raft-ignore-errors-until {index}"
-        self._stop(f"cannot apply '{command}' of entry {index}: {error}. {way_out}")
+        self.stop(f"cannot apply '{command}' of entry {index}: {error}. {way_out}")
 
-    def _stop(self, reason: str) -> None:
+    def stop(self, reason: str, advice: str = _COPY_ADVICE) -> None:
         """Exit, because this member cannot have the same data as the others."""
         self.failure = reason
-        advice = "If the others are healthy, give it an empty dir, and it copies their data."
         self._engine.log("warning", f"Raft: this member stops, as it {reason}. {advice}")
         self._engine.end(1, send_replies=False)
 
@@ -221,42 +224,75 @@ class Dataset:
         """Return whether a snapshot should be started now."""
         engine, log = self._engine, self._log
         is_long = log.bytes_after(log.snapshot_index) > self.snapshot_threshold_bytes
-        if not (is_long or self.is_snapshot_wanted) or self._saver.child.purpose or self.is_loading:
+        is_damaged = self._needs_repair()
+        if (
+            not (is_long or is_damaged or self.is_snapshot_wanted)
+            or self._saver.child.purpose
+            or self.is_loading
+        ):
             return False
         # A member that is catching up would take one snapshot after another.
         is_worthwhile = self.applied_index >= commit_index > log.snapshot_index
-        return is_worthwhile and engine.monotonic_ms >= self._snapshot_retry_ms
+        return (is_worthwhile or is_damaged) and engine.monotonic_ms >= self._snapshot_retry_ms
+
+    def _needs_repair(self) -> bool:
+        return bool(self._storage.snapshot_damage)
+
+    def scrub(self) -> None:
+        """Verify a little more of the snapshot."""
+        if self._log.snapshot_index:
+            self._storage.scrubber.step(self._engine.monotonic_ms)
+
+    def repair_before_exit(self) -> None:
+        """Verify the snapshot, and write it anew if need be. The data must be the committed one."""
+        if self.is_loading or not self._log.snapshot_index:
+            return
+        self._storage.scrubber.read_all()
+        index = self.applied_index
+        if self._needs_repair() and self._write_snapshot(index, report=lambda keys: None):
+            self._adopt_snapshot(index, self._log.term_at(index))
 
     def start_snapshot(self) -> None:
         """Have a child process write the data, which must be the result of committed entries."""
-        engine = self._engine
-        saver = self._saver
-        storage = self._storage
+        child = self._saver.child
         index, term = self.applied_index, self._log.term_at(self.applied_index)
-        temporary = f"temp-{engine.host.process_id}.rdb"
 
         def write(process_id: int, report: Report) -> bool:
-            try:
-                chunks = saver.chunks(report, copy=saver.child.copy)
-                store(storage.folder, snapshot_name(index), temporary, chunks)
-            except StoreError as error:
-                engine.log("warning", str(error))
-                return False
-            return True
+            return self._write_snapshot(index, report, child.copy)
 
         def on_end(end: ChildEnd) -> None:
             if not end.succeeded:
-                storage.remove(temporary)
+                self._storage.remove(self._temporary_name)
                 self._postpone_snapshot("its child process has failed")
-            elif index > self._log.snapshot_index:  # The leader may have sent a later one.
-                storage.adopt(index, term)
-                engine.log("notice", f"Raft: a snapshot replaces the entries up to {index}.")
+            elif index >= self._log.snapshot_index:  # The leader may have sent a later one.
+                self._adopt_snapshot(index, term)
 
         self.is_snapshot_wanted = False
         try:
-            saver.child.start("raft", _CHILD_TITLE, write, on_end)
+            child.start("raft", _CHILD_TITLE, write, on_end)
         except OSError as error:
             self._postpone_snapshot(f"fork: {error.strerror}")
+
+    @property
+    def _temporary_name(self) -> str:
+        return f"temp-{self._engine.host.process_id}.rdb"
+
+    def _write_snapshot(self, index: int, report: Report, copy: Snapshot | None = None) -> bool:
+        """Write the data, or a copy of it, to the file for an index. Return whether that worked."""
+        try:
+            chunks = self._saver.chunks(report, copy=copy)
+            store(self._storage.folder, snapshot_name(index), self._temporary_name, chunks)
+        except StoreError as error:
+            self._engine.log("warning", str(error))
+            return False
+        return True
+
+    def _adopt_snapshot(self, index: int, term: int) -> None:
+        if damage := self._storage.snapshot_damage:
+            repair = "It has been written anew from memory. Check this member's disk."
+            self._engine.log("warning", f"Raft: the snapshot was damaged: {damage}. {repair}")
+        self._storage.adopt(index, term)
+        self._engine.log("notice", f"Raft: a snapshot replaces the entries up to {index}.")
 
     def _postpone_snapshot(self, reason: str) -> None:
         self._engine.log("warning", f"Raft: cannot take a snapshot: {reason}")

@@ -6,6 +6,9 @@ A request is a command on the peer's client port, and its reply is an array:
     RAFT CALL <group ID> RequestVote 8 127.0.0.1:7002 41 7        the fields, in their order
     -> ["8", "1"]
 
+The group ID may be followed by the sender's lineage (``extensions/forks.py``), in the form
+``,index:term:checksum`` for each term. Candidates add it, and leaders once on each connection.
+
 A connection has at most one request in flight. One more may wait behind it, and a newer request
 takes that one's place. Raft tolerates the loss, because the newer request says all that the older
 one did. So a slow peer causes no queue, and the entries of many batches reach it in one message.
@@ -28,14 +31,17 @@ from pyredis.base.timers import NEVER
 from pyredis.config.config import encode
 from pyredis.protocol.client.replies import Failure, Push, ReplyReader
 from pyredis.protocol.resp import encode_command
+from pyredis.raft.extensions.forks import TERMS_KEPT, Lineage, Opening, Origins
 from pyredis.raft.messages import (
     REPLY_TYPES,
     AppendEntries,
     AppendEntriesReply,
     Entry,
     InstallSnapshot,
+    PreVote,
     Reply,
     Request,
+    RequestVote,
 )
 
 if TYPE_CHECKING:
@@ -92,6 +98,12 @@ def message_of(kind: Any, words: Sequence[bytes]) -> Any:
     return message
 
 
+def lineage_of(text: bytes) -> Lineage:
+    """Decode what follows the group ID and its comma. Raises ValueError."""
+    openings = text.split(b",", TERMS_KEPT - 1)
+    return tuple(message_of(Opening, each.split(b":")) for each in openings)
+
+
 def host_and_port(member: str) -> tuple[str, int]:
     """Split a member's ID. An IPv6 address loses its brackets."""
     host, _, port = member.rpartition(":")
@@ -130,11 +142,18 @@ class Link:
     """The connection to one peer."""
 
     def __init__(
-        self, engine: Engine, machine: Machine, peer: str, actions: list[net.Action]
+        self,
+        engine: Engine,
+        machine: Machine,
+        origins: Origins,
+        peer: str,
+        actions: list[net.Action],
     ) -> None:
         """``actions`` is where the link actions are put, for the end of the batch."""
         self._engine = engine
         self._machine = machine
+        self._origins = origins
+        self._introduced_term = 0  # in which this connection has carried the lineage of a leader
         self.peer = peer
         self._actions = actions
         self._name, self.port = host_and_port(peer)
@@ -212,6 +231,7 @@ class Link:
 
     def _connect(self, number: int) -> None:
         self.number = number
+        self._introduced_term = 0
         self._reader = ReplyReader()
         self._login_replies = 1
         self._timeout_ms = self._after_timeout()
@@ -222,10 +242,21 @@ class Link:
         if not self.error:  # A connection that keeps breaking may never last for a long request.
             request = self._machine.filled(self.peer, request)
         name = type(request).__name__.encode()
-        data = encode_command([b"RAFT", b"CALL", group_id.encode(), name, *words_of(request)])
+        origin = group_id.encode() + self._lineage_for(request)
+        data = encode_command([b"RAFT", b"CALL", origin, name, *words_of(request)])
         self._actions.append(net.Send(self.number, data))
         self._in_flight = Call(request, self._machine.quorum.round)
         self._timeout_ms = self._after_timeout()
+
+    def _lineage_for(self, request: Request) -> bytes:
+        """Return the encoded lineage of this member, if it has to accompany a request."""
+        if type(request) is AppendEntries or type(request) is InstallSnapshot:
+            if request.term == self._introduced_term:
+                return b""
+            self._introduced_term = request.term
+        elif not isinstance(request, PreVote | RequestVote):
+            return b""
+        return b"".join(b",%d:%d:%d" % each for each in self._origins.lineage())
 
     def login(self) -> list[bytes]:
         """Return the encoded commands that log in as a replica would, and introduce this member."""

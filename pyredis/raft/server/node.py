@@ -44,6 +44,11 @@ class CommittedSaver(Saver):
         """Never: the log keeps the data, whether or not this file can be written."""
         return False
 
+    @property
+    def uses_checksums(self) -> bool:
+        """Always: a flipped bit in one snapshot would otherwise spread to the other members."""
+        return True
+
     def start(self) -> bool:
         """Start a background save, or schedule it for when all effects are committed."""
         if self.is_unsettled():
@@ -157,6 +162,8 @@ class RaftNode(DataNode):
                 )
             wanted = wanted._replace(nosave=True)
         self.child.kill()
+        if not self.service.is_unsettled:
+            self.service.dataset.repair_before_exit()
         exit_status = super().prepare_exit(wanted)
         self.service.former_clients.on_exit()
         return exit_status

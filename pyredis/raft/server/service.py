@@ -27,11 +27,13 @@ from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.protocol.resp import Error
 from pyredis.raft import actions, rules
+from pyredis.raft.extensions.forks import ForkError, ForkGuard, Lineage
 from pyredis.raft.extensions.recovery import Phase
 from pyredis.raft.machine import Machine, UnavailableError
+from pyredis.raft.messages import AppendEntries, InstallSnapshot, PreVote, RequestVote
 from pyredis.raft.server.admission import Admission, only_raft
 from pyredis.raft.server.clients import FormerClients
-from pyredis.raft.server.dataset import Dataset, Effects
+from pyredis.raft.server.dataset import ID_LENGTH, Dataset, Effects
 from pyredis.raft.server.keepalive import LongRequests
 from pyredis.raft.server.links import Link, host_and_port
 from pyredis.raft.server.storage import Notes, Storage
@@ -46,6 +48,17 @@ if TYPE_CHECKING:
 _PAUSE: Final = "raft"
 _FOREVER_MS: Final = 1 << 62
 _SPARE_TAIL_DIVISOR: Final = 8  # Each member keeps a tail of raft-log-max-size, divided by this.
+_LOG_LEVELS: Final[dict[type[net.Decision], str]] = {
+    actions.EntriesRefused: "verbose",
+    actions.PreVoteRefused: "verbose",
+    actions.RollbackNoticed: "warning",
+    actions.VoteSuspended: "warning",
+}
+_FORK_ADVICE: Final = (
+    "Probably some member has had an earlier copy of its folder, or a cut log. This member's files "
+    "are kept, and may hold acknowledged writes that the group has lost; 'pyredis restore' founds "
+    "a separate group from them. To rejoin, move them away and start this member with an empty dir."
+)
 
 
 class Service(StateMachineComponent):
@@ -69,10 +82,14 @@ class Service(StateMachineComponent):
         self.raft.commit_index = max(log.snapshot_index, min(notes.commit_index, log.last_index))
         self.machine = Machine(self.raft, storage, notes.is_recovered, engine.monotonic_ms)
         self.storage = storage
+        self._forks = ForkGuard(self.raft, storage.origins)
         self.dataset = Dataset(saver, storage)
         self.effects = Effects(engine)
         self.output = HeldOutput(engine)
-        self.links = {peer: Link(engine, self.machine, peer, self.link_actions) for peer in peers}
+        self.links = {
+            peer: Link(engine, self.machine, storage.origins, peer, self.link_actions)
+            for peer in peers
+        }
         interval_ms = self.machine.heartbeat_interval_ms
         self.long_requests = LongRequests(engine, interval_ms, self._await_request)
         self.former_clients = FormerClients(engine)
@@ -110,17 +127,20 @@ class Service(StateMachineComponent):
         self.engine.before_reply.set(BeforeReplyOrder.AOF, self._end_batch, wanted=True)
         self.engine.on_batch_start.append(self._notice_stall)
         self.engine.cron_jobs.append(self._trim_tail)
+        self.engine.cron_jobs.append(self.dataset.scrub)
         self.engine.on_exit.append(self._on_exit)
 
     # Steps of the state machine
 
-    def on_request(self, group_id: str, request: Request) -> Reply:
+    def on_request(self, group_id: str, request: Request, lineage: Lineage = ()) -> Reply:
         """Return the reply to a peer's request, which is sent after the sync. Raises Error."""
         self.check_group(group_id)
         if getattr(request, "term", 0) > epoch_limit(self.raft.current_term):
             raise Error("ERR that term would leave too few for later elections")
         if self.storage.error:
             raise Error(f"MISCONF this member cannot write its log: {self.storage.error}")
+        if lineage:
+            self._check_lineage(request, lineage)
         try:
             reply = self.machine.on_request(self.engine.monotonic_ms, request)
         except UnavailableError as error:
@@ -132,6 +152,20 @@ class Service(StateMachineComponent):
         if not self.group_id and self.raft.commit_index:
             self.group_id = group_id
         return reply
+
+    def _check_lineage(self, request: Request, lineage: Lineage) -> None:
+        """Raise Error if the sender's log has forked from ours. If it leads, stop this member."""
+        self.raft.now_ms = self.engine.monotonic_ms
+        try:
+            if isinstance(request, AppendEntries | InstallSnapshot):
+                self._forks.check_leader(request, lineage)
+            elif isinstance(request, PreVote | RequestVote):
+                self._forks.check_candidate(request, lineage)
+        except ForkError as error:
+            if isinstance(request, AppendEntries | InstallSnapshot):
+                reason = f"cannot follow {request.leader_id}, whose log {error}"
+                self.dataset.stop(reason, _FORK_ADVICE)
+            raise Error(f"ERR the logs have forked: the sender's {error}") from None
 
     def check_group(self, group_id: str) -> None:
         """Raise Error if a peer with this group ID belongs to another group."""
@@ -150,10 +184,7 @@ class Service(StateMachineComponent):
             link.close(event.reason)
         elif answered := link.on_received(event.data):
             (request, round_), reply = answered
-            try:
-                self.machine.on_reply(self.engine.monotonic_ms, link.peer, request, reply, round_)
-            except OSError as error:
-                self._on_unreadable_snapshot(error)
+            self.machine.on_reply(self.engine.monotonic_ms, link.peer, request, reply, round_)
             self.finish_step()
             self.engine.unblocker.ack_received = True  # for clients in WAIT
         elif link.is_refused and not link.number and link.peer in self.machine.snapshots.sending:
@@ -161,17 +192,11 @@ class Service(StateMachineComponent):
 
     def finish_step(self) -> None:
         """Perform the state machine's actions, and follow a change of its role."""
-        try:
-            taken = self.machine.take()
-        except OSError as error:
-            self._on_unreadable_snapshot(error)
-            taken = self.machine.take()
+        taken = self.machine.take()
         for action in taken:
             if isinstance(action, net.Decision):
-                is_routine = isinstance(action, actions.EntriesRefused | actions.PreVoteRefused)
-                self.engine.log(
-                    "verbose" if is_routine else "notice", f"Raft: this member {action}"
-                )
+                level = _LOG_LEVELS.get(type(action), "notice")
+                self.engine.log(level, f"Raft: this member {action}")
         self.perform(taken)
         is_same_term = self.machine.leading_term == self._leading_term
         if is_same_term and self._leading_term:
@@ -183,10 +208,6 @@ class Service(StateMachineComponent):
 
     def _send(self, action: actions.Send) -> None:
         self.links[action.peer].send(action.request)
-
-    def _on_unreadable_snapshot(self, error: OSError) -> None:
-        self.engine.log("warning", f"Raft: cannot read the snapshot: {error.strerror}")
-        self.machine.step_down(actions.StepDown.DISK_FAILED)
 
     # Slow peers, and stalls of this member: see ``extensions/timeouts.py``
 
@@ -232,12 +253,17 @@ class Service(StateMachineComponent):
             # Only an entry of its own term tells a leader which entries are committed (8). It also
             # makes sure that none of its commands depends on an entry that is lost later.
             self._opening_index = self.raft.log.last_index + 1
-            new_id = f"{self.engine.rng.getrandbits(48):012x}" if self._opening_index == 1 else ""
-            self.machine.replicate(self.engine.monotonic_ms, new_id.encode())
+            self.machine.replicate(self.engine.monotonic_ms, self._opening_command())
             self._pause()
             self.finish_step()
         for callback in self.on_leader_change:
             callback()
+
+    def _opening_command(self) -> bytes:
+        """Return an ID that no other leader of this term would have; entry 1's is the group's."""
+        if self._opening_index == 1:
+            return b"%0*x" % (ID_LENGTH, self.engine.rng.getrandbits(4 * ID_LENGTH))
+        return self.engine.run_id[:ID_LENGTH].encode()
 
     def _begin_serving(self) -> None:
         self.is_serving = True
@@ -443,6 +469,7 @@ class Service(StateMachineComponent):
 
     def _on_exit(self) -> None:
         """Keep the last batch's promises: sync what the peers are told, and drop what is held."""
-        self.flush()
+        if self.flush():
+            self.storage.save_commit_index(self.raft.commit_index)
         self.output.discard()
         self.storage.close()

@@ -178,7 +178,8 @@ def first_unmet(service: Service) -> tuple[Requirement, str]:
     if error := service.storage.error:
         return Requirement.DISK, f"this member takes no part, as it cannot write its log: {error}"
     if phase is Phase.ASKING:
-        text = "this member has started without files, and cannot vote"
+        start = "with outdated files" if raft.log.last_index else "without files"
+        text = f"this member has started {start}, and cannot vote"
         return Requirement.FILES, f"{text}; {_recovery(service)}"
     if phase is Phase.CATCHING_UP:
         _, goal_index = machine.recovery.goal

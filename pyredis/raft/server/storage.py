@@ -9,7 +9,8 @@ has depended yet. Damage before a valid record is not a power cut, and the membe
 
 The header names the snapshot with which the log begins. To drop entries, a new log is written
 under another name and renamed. That rename is the only step at which the member changes from one
-snapshot to the next, so a crash cannot leave a log and a snapshot that disagree.
+snapshot to the next, so a crash cannot leave a log and a snapshot that disagree. The header
+also has the lineage of the snapshot (``extensions/forks.py``).
 """
 
 from __future__ import annotations
@@ -27,11 +28,13 @@ import msgpack
 from pyredis.data.codec.crc import crc64
 from pyredis.persistence.store import SYNC_INTERVAL_BYTES, StoreError, store
 from pyredis.raft.actions import Save
+from pyredis.raft.extensions.forks import Opening, Origins
 from pyredis.raft.log import Log
 from pyredis.raft.messages import Entry, InstallSnapshot
+from pyredis.raft.server.scrubbing import Scrubber, VerifiedInput
 
 if TYPE_CHECKING:
-    from pyredis.base.interfaces.system import Disk, Input, Output
+    from pyredis.base.interfaces.system import Disk, Output
 
 LOG: Final = "log"
 LOCK: Final = "lock"
@@ -116,6 +119,9 @@ class Storage:
         self.current_term = 0
         self.voted_for: str | None = None
         self.log = Log()
+        self.origins = Origins(self.log)
+        self.scrubber = Scrubber(self.open_snapshot)
+        self.snapshot_damage = ""  # why the snapshot cannot be read, if that has been noticed
         self.notes = Notes()
         self.error = ""  # why the last ``flush`` has failed; "" if it has succeeded
         self.snapshot_bytes = 0  # the size of the snapshot with which the log begins
@@ -141,7 +147,7 @@ class Storage:
         version, *header = records.pop(0)
         if version != _FORMAT:
             raise FolderError(f"the log has the unknown format {version}")
-        me, members, snapshot_index, snapshot_term = header
+        me, members, snapshot_index, snapshot_term, *openings = header
         if members != self.members:
             terms = (Save(*save).current_term for _, saves in records for save in saves)
             last_notes, _ = records[-1]
@@ -153,6 +159,7 @@ class Storage:
         if snapshot_index and not self.folder.exists(snapshot_name(snapshot_index)):
             raise FolderError(f"the log needs {snapshot_name(snapshot_index)}, which is missing")
         self.log = Log(snapshot_index, snapshot_term)
+        self.origins = Origins(self.log, tuple(map(Opening._make, openings)))
         self._measure_snapshot()
         for notes, saves in records:
             self.notes = Notes(*notes)
@@ -199,6 +206,12 @@ class Storage:
         self.error = ""
         return True
 
+    def save_commit_index(self, commit_index: int) -> None:
+        """Make the commit index durable too, which is not worth a sync in each ``flush``."""
+        if self._file is not None and commit_index > self.notes.commit_index:
+            with contextlib.suppress(OSError):  # A leader can tell it to this member again.
+                self._append(self._file, self.notes._replace(commit_index=commit_index))
+
     def _append(self, file: Output, notes: Notes) -> None:
         if file.size > self._synced_bytes:
             # After a failed write or sync, nobody knows what the disk has of the last record.
@@ -210,7 +223,8 @@ class Storage:
     def _write_anew(self, notes: Notes) -> None:
         """Replace the log file. At a start, this also syncs what a killed process has not."""
         log = self.log
-        header = _frame((_FORMAT, self.me, self.members, log.snapshot_index, log.snapshot_term), 0)
+        snapshot = log.snapshot_index, log.snapshot_term, *self.origins.of_snapshot
+        header = _frame((_FORMAT, self.me, self.members, *snapshot), 0)
         first_index = log.snapshot_index + 1
         entries = log.entries_from(first_index, max_bytes=log.bytes_after(log.snapshot_index))
         state = Save(self.current_term, self.voted_for, first_index, entries)
@@ -228,7 +242,8 @@ class Storage:
             self.folder.remove(name)
 
     def close(self) -> None:
-        """Close the log file. A later ``flush`` would write it anew."""
+        """Close the files. A later ``flush`` would write the log anew."""
+        self.scrubber.close()
         if self._file is not None:
             with contextlib.suppress(OSError):
                 self._file.close()
@@ -240,9 +255,24 @@ class Storage:
         with contextlib.suppress(OSError):  # The size only decides when the next one is due.
             self.snapshot_bytes = self.folder.size(snapshot_name(self.log.snapshot_index))
 
-    def open_snapshot(self) -> Input:
-        """Open the snapshot with which the log begins. Raises OSError."""
-        return self.folder.open(snapshot_name(self.log.snapshot_index))
+    def open_snapshot(self) -> VerifiedInput:
+        """Open the snapshot with which the log begins. Raises OSError.
+
+        If opening or reading fails, ``snapshot_damage`` is set until the next ``adopt``.
+        """
+        if self.snapshot_damage:
+            raise OSError(errno.EIO, self.snapshot_damage)
+        index = self.log.snapshot_index
+
+        def on_damage(error: OSError) -> None:
+            if index == self.log.snapshot_index:  # A transfer may still read an earlier one.
+                self.snapshot_damage = error.strerror or str(error)
+
+        try:
+            return VerifiedInput(self.folder.open(snapshot_name(index)), on_damage)
+        except OSError as error:
+            on_damage(error)
+            raise
 
     def receive(self, part: InstallSnapshot) -> int:
         """Store a part of the leader's snapshot; return the next offset. Raises OSError."""
@@ -259,9 +289,9 @@ class Storage:
             return file.size
         incoming.crc = crc64(part.data, incoming.crc)
         try:
-            # A file that ends with its own checksum has the checksum 0. Eight zeros mean "none".
-            if part.done and incoming.crc and any(part.data[-8:]):
-                raise OSError(errno.EIO, "the leader's is damaged; write, then BGREWRITEAOF")
+            # A file that ends with its own checksum has the checksum 0.
+            if part.done and incoming.crc:
+                raise OSError(errno.EIO, "it was damaged on its way")
             file.write(part.data)
             # A single sync at the end could take so long that this member seems to hang.
             if part.done or file.size // SYNC_INTERVAL_BYTES > part.offset // SYNC_INTERVAL_BYTES:
@@ -283,6 +313,8 @@ class Storage:
 
     def adopt(self, index: int, term: int) -> None:
         """Drop the entries that a durable snapshot replaces. The next ``flush`` records that."""
+        self.origins.before_compaction(index, term)
+        self.snapshot_damage = ""
         self.log.compact(index, term)
         self._measure_snapshot()
         self.close()

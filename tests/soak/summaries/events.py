@@ -45,6 +45,7 @@ _MESSAGES = (
     (r"began a full sync of (\w+)", "+FULLRESYNC"),
     (r"began a partial sync of (\w+)", "+CONTINUE"),
     (r"sent (?:SLAVEOF|REPLICAOF) NO ONE to (\w+)", "NO\r\n$3\r\nONE"),
+    (r"told (\w+) that its log had gone back", "Rejoin"),
     (r"asked (\w+) to take over", "TimeoutNow"),
     (r"replied to (\w+): ([A-Z]+)\b.*", "-{}"),
 )

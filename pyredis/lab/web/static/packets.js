@@ -10,6 +10,7 @@ const LABELS = {
   RequestVote: ["vote?", "?"],
   PreVote: ["pre-vote?", "?"],
   InstallSnapshot: ["snapshot", "all"],
+  Rejoin: ["rejoin", "go"],
   TimeoutNow: ["take over", "go"],
   HandOver: ["hand over", "pass"],
   Recover: ["your log?", "log?"],
