@@ -51,6 +51,7 @@ class AttachedReplica:
         "has_acked",
         "has_aof",
         "is_diskless",
+        "last_unsent_bytes",
         "phase",
         "port",
         "rdb_only",
@@ -75,6 +76,7 @@ class AttachedReplica:
         self.fsynced_offset = 0
         self.has_aof = False  # its last ACK had an FACK
         self.acked_ms = monotonic_ms
+        self.last_unsent_bytes = 0  # of its diskless snapshot, at the last check for timeouts
         self.since_ms = monotonic_ms
         self.starts_on_ack = False  # it has a diskless snapshot; its first ACK starts the stream
         self.has_acked = False  # it has acknowledged, so it has the snapshot
