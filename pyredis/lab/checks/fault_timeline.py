@@ -29,10 +29,13 @@ class FaultTimeline:
 
     @property
     def is_fault_free(self) -> bool:
-        """Whether all nodes are running and no route is blocked or slow."""
-        return all(each.state is ProcessState.UP for each in self._servers.values()) and not any(
-            route.is_faulty for route in self._network.routes.values()
+        """Whether all nodes run, none waits for a slow disk, and no route is blocked or slow."""
+        is_any_hindered = any(
+            each.state is not ProcessState.UP or each.slow_sync_end_us > each.world.now_us
+            for each in self._servers.values()
         )
+        routes = self._network.routes.values()
+        return not is_any_hindered and not any(route.is_faulty for route in routes)
 
     def changed_us(self) -> int:
         """Return the latest time at which a fault or an operator's command affected the run."""

@@ -174,8 +174,9 @@ class ClusterChecks:
         if record.is_in_manual_failover or record.last_primary is None:
             return
         self._false_alarms.on_candidacy(node, record.last_primary)
-        # If it has been promoted in the same batch, the age of its data is not known any more.
-        if node.cluster.myself.is_replica and not is_fresh(node):
+        # After a promotion or a crash in the same batch, the age of its data is not known any more.
+        is_same_process = record.incarnation == node.incarnation
+        if is_same_process and node.cluster.myself.is_replica and not is_fresh(node):
             self._run.fail("choice", f"{node.name} requests votes, but its data is too old")
 
     def _on_win(self, node: SimClusterNode, epoch: int) -> None:

@@ -159,6 +159,7 @@ class SimNode:
         self.end = "never started"  # why the last incarnation ended
         self.last_command_us = -1  # when the scenario last gave it a command
         self.fault_free_us = 0  # the time from which no fault affects it; during a fault, its start
+        self.slow_sync_end_us = 0  # a sync stays slow even if the disk is repaired meanwhile
         self.exited_unexpectedly = False  # no fault, command or signal has ended it
         self.lines: list[tuple[int, str, str]] = []  # time, level and text of the log
         self.decisions: list[tuple[int, Decision]] = []  # time and typed event, over all restarts
@@ -276,6 +277,7 @@ class SimNode:
         self.exited_unexpectedly = not on_purpose
         if self.state is _PAUSED:
             self.resumed_us = self.ended_us
+        self.slow_sync_end_us = 0
         self.record_fault()
         self.state = _DOWN
         self.trace.add(self.world.now_us, "down", self.name, how)
@@ -298,7 +300,8 @@ class SimNode:
         if self.state is _PAUSED:
             self.state = _UP
             self.resumed_us = self.world.now_us
-            self.fault_free_us = recovered_us(self.fault_free_us, self.world.now_us)
+            recovery_us = recovered_us(self.fault_free_us, self.world.now_us)
+            self.fault_free_us = max(recovery_us, self.slow_sync_end_us)
             self.trace.add(self.world.now_us, "resume", self.name)
             self._run_inbox()
 
@@ -307,7 +310,7 @@ class SimNode:
 
         ``duration_us`` is its length, if known. The checks tolerate timeouts during a fault.
         """
-        self.fault_free_us = self.world.now_us + duration_us
+        self.fault_free_us = max(self.world.now_us + duration_us, self.slow_sync_end_us)
 
     def hold(self, duration_us: int) -> None:
         """Block the process for ``duration_us``, from the end of the current batch."""
@@ -318,7 +321,8 @@ class SimNode:
         if action in _SYNCING and self._in_batch:
             self.hold(self.sync_us)
             if self.sync_us > SLOW_US:
-                self.record_fault(self.now_us - self.world.now_us)
+                self.slow_sync_end_us = self.now_us
+                self.record_fault()
 
     def log(self, level: str, text: str) -> None:
         """Write a line to the program's log."""

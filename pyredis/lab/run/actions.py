@@ -151,7 +151,7 @@ def _apply_to_disk(node: SimNode, action: DiskAction) -> None:
         case Erase():
             node.erase()
         case SlowDisk():
-            node.record_fault(node.now_us - node.world.now_us)  # A sync in progress stays slow.
+            node.record_fault()
             node.sync_us = action.duration_us or _DEFAULT_SYNC_US
         case CutWrite():
             node.state_disk.cut_in = action.operation - 1 if action.operation else None
