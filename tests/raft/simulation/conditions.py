@@ -44,15 +44,18 @@ class Conditions:
 
         slow_links = some_members()
         slow_disks = some_members()
+        link_bytes_per_s = rng.choice([300_000, 2_000_000])
         return cls(
-            log_bytes=rng.choice([20 << 10, 100 << 10, 32 << 20]),
-            data_bytes=rng.choice([0, 100_000, 600_000]),
+            log_bytes=rng.choice([20 << 10, 20 << 10, 32 << 20]),
+            data_bytes=rng.choice([0, 100_000, link_bytes_per_s]),
             value_bytes=rng.choice([3000, 10_000, 150_000]),
             slow_links=slow_links,
-            link_bytes_per_s=rng.choice([300_000, 1_000_000]) if slow_links else FAST_BYTES_PER_S,
+            link_bytes_per_s=link_bytes_per_s if slow_links else FAST_BYTES_PER_S,
             slow_disks=slow_disks,
-            sync_us=int(rng.choice([0.15, 0.5, 0.7]) * TIMEOUT_US) if slow_disks else FAST_SYNC_US,
-            loading_us=rng.choice([0, 0, 4]) * TIMEOUT_US,
+            sync_us=int(rng.choice([0.15, 0.5, 0.5, 2]) * TIMEOUT_US)
+            if slow_disks
+            else FAST_SYNC_US,
+            loading_us=rng.choice([0, 4]) * TIMEOUT_US,
         )
 
     @property
@@ -74,6 +77,7 @@ class Conditions:
         """Return the lines for the members' configuration files."""
         return [
             f"raft-log-max-size {self.log_bytes}",
+            "rdbcompression no",  # The values would shrink to nothing.
             f"key-load-delay {self.loading_us // DATA_KEYS}",
             f"loading-process-events-interval-bytes {max(1024, self.data_bytes // DATA_KEYS)}",
         ]

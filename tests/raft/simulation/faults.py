@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Iterator
 from functools import partial
 from random import Random
 
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.raft.process import SimRaftNode
+from pyredis.lab.world.world import US_PER_S
 from pyredis.server.inmemory.disk import PowerCut
 from tests.raft.simulation.conditions import Conditions
 from tests.raft.simulation.group import TIMEOUT_US, Group, has_its_files
@@ -65,9 +67,53 @@ class Faults:
         self._active.append(fault)
         return fault
 
+    def remove_leader(self) -> None:
+        """Take the leader out of its office until the repair, in one of several ways."""
+        kinds = [
+            self.fault_kill,
+            self.fault_pause,
+            self._hang,
+            self._kill_without_dns,
+            self._hand_over,
+        ]
+        for leader in self._group.leaders():
+            self._begin(self._rng.choice(kinds), leader, "the repair")
+
+    def _hang(self, node: SimRaftNode) -> Iterator[None]:
+        node.sync_us = 3600 * US_PER_S
+        node.ask([b"SET", b"last", b"write"], lambda reply: None)
+        yield
+        node.power_off()
+        self._conditions.impose(self._group)
+
+    def _kill_without_dns(self, node: SimRaftNode) -> Iterator[None]:
+        for each in self._group.nodes:
+            each.host.resolver.fails = True
+        for pair in itertools.combinations(self._group.names, 2):
+            self._network.cut(*pair)
+        node.kill()
+        yield
+        for each in self._group.nodes:
+            each.host.resolver.fails = False
+
+    def _hand_over(self, node: SimRaftNode) -> Iterator[None]:
+        """End a rolling restart: the leader's turn comes soon after that of a follower."""
+        follower = self._rng.choice([each for each in self._group.nodes if each is not node])
+        follower.kill()
+        follower.boot()
+        self._group.run(self._rng.randrange(3 * TIMEOUT_US))
+        node.ask([b"SHUTDOWN"], lambda reply: None)
+        yield
+
+    @property
+    def are_active(self) -> bool:
+        """Whether a fault has begun since the last ``repair``."""
+        return bool(self._active)
+
     def repair(self) -> None:
         for fault in self._active:
             next(fault, None)
+        self._active.clear()
         for node in self._group.nodes:
             node.boot()
 

@@ -13,6 +13,7 @@ from pyredis.lab.raft.properties import Properties
 from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import World
+from pyredis.raft.rules import Role
 
 TIMEOUT_US = 200_000
 
@@ -23,6 +24,8 @@ def member_names(size: int) -> list[str]:
 
 class Group:
     """A simulated group with its checks, and no clients."""
+
+    compared_every = 8  # The members' data is compared at the indexes that this divides.
 
     def __init__(self, seed: int, size: int = 3, directives: Sequence[str] = ()) -> None:
         self.world = World(seed)
@@ -58,8 +61,11 @@ class Group:
         if node.engine.exit_status and not (node.is_damaged or self.properties.is_forked):
             self.violate("exit", f"{node.name}: {node.lines[-1][2]}")
         service = node.service
+        is_invited = service.machine.transfer.invited_term == service.raft.current_term
+        if is_invited and service.raft.role is Role.CANDIDATE and service.dataset.is_loading:
+            self.violate("unready-successor", f"{node.name} takes over while it is loading")
         index = service.dataset.applied_index
-        if index % 8 == 0 and self._digested.get(node.name) != (service, index):
+        if index % self.compared_every == 0 and self._digested.get(node.name) != (service, index):
             self._digested[node.name] = service, index
             self.compare_data(node)
 

@@ -2,10 +2,11 @@
 
 The seed selects one of three themes; see ``Theme``. Beside those of ``group.py``, the checks are:
 
-    liveness            Writes resume soon after the last repair.
+    liveness            Writes resume soon after the last repair, and after the loss of the leader.
     catch-up            Every member catches up while the writes go on.
     repeated-snapshot   One snapshot from a leader suffices for that.
     deposed             From then on the leader stays, however large the values are.
+    snapshot-rate       The bytes of snapshots are in proportion to those of the writes.
     convergence         In the end all members have applied the same entries, and may vote.
     same-data           They have the leader's data then.
     linearizable        The clients' history is that of one server.
@@ -39,7 +40,8 @@ from tests.raft.simulation.group import TIMEOUT_US, Group, has_its_files, member
 
 _SERVICE_US = 5 * TIMEOUT_US  # in a fast world, from the last repair to the next write
 _SYNCS_PER_FAILOVER = 30  # A start, an election and a write need about ten, and votes may split.
-_CALM_US = 8 * TIMEOUT_US
+_CALM_US = 6 * TIMEOUT_US
+_HANG_US = 5 * US_PER_S  # For so long, a disk that hangs may pass for a slow one.
 
 
 class Theme(Enum):
@@ -82,6 +84,8 @@ class Run:
         checksums = f"rdbchecksum {rng.choice(['yes', 'no'])}"
         group = self.group = Group(seed, size, [*conditions.directives(), checksums])
         group.network.settings.delay_max_us = rng.choice([1000, 1000, 10_000])
+        if conditions.data_bytes:
+            group.compared_every = 40  # A comparison reads all of the data.
         conditions.fill(group)
         conditions.impose(group)
 
@@ -107,10 +111,11 @@ class Run:
         group = self.group
         result = self._result
         self._inflict_faults()
-        self._await_service()
+        self._result.service_timeouts = self._await_write(self._recovery_us()) / TIMEOUT_US
         if self._theme is Theme.SLOWNESS:
             self._await_catch_up()
             self._keep_calm()
+            self._fail_over()
         self._converge()
         result.is_forked = group.properties.is_forked
         result.problems = group.violations[:1]
@@ -163,7 +168,8 @@ class Run:
                     self._result.has_lost_majority = True
                 return self._result.has_lost_majority
             group.run(TIMEOUT_US // 2)
-            self._restart_members()
+            if not self._faults.are_active:
+                self._restart_members()
         return True
 
     def _restart_members(self) -> None:
@@ -173,9 +179,9 @@ class Run:
                 node.erase()
             node.boot()
 
-    def _await_service(self) -> None:
-        repaired_us = self.group.world.now_us
-        recovery_us = self._recovery_us()
+    def _await_write(self, recovery_us: int) -> int:
+        """Return how long it takes until a write is acknowledged. Slowness may add so much."""
+        start_us = self.group.world.now_us
         operations = self._workload.history.operations
         earlier = len(operations)
         for client in self._clients:
@@ -188,9 +194,8 @@ class Run:
 
         limit_us = _SERVICE_US + recovery_us
         if not self._await(lambda: bool(written_us()), limit_us):
-            self.group.violate("liveness", f"no write within {limit_us / 1e6:.1f} s of the repair")
-        resumed_us = min(written_us(), default=repaired_us)
-        self._result.service_timeouts = (resumed_us - repaired_us) / TIMEOUT_US
+            self.group.violate("liveness", f"no write within {limit_us / 1e6:.1f} s")
+        return min(written_us(), default=start_us) - start_us
 
     def _await_catch_up(self) -> None:
         """Wait until each member has once been less than a value and a few syncs behind."""
@@ -222,9 +227,29 @@ class Run:
     def _keep_calm(self) -> None:
         group = self.group
         before = [each.service.machine.leading_term for each in group.leaders()]
+        start_us = group.world.now_us
         group.run(_CALM_US)
+        conditions = self._conditions
+        written_bytes = conditions.value_bytes + conditions.write_bytes_per_s * _CALM_US // US_PER_S
+        for node in group.nodes:
+            lines = (text for time_us, _, text in node.lines if time_us > start_us)
+            snapshots = sum("a snapshot replaces" in text for text in lines)
+            # One may have been under way, and the next nearly due.
+            if (snapshots - 2) * conditions.data_bytes > 2 * written_bytes:
+                group.violate("snapshot-rate", f"{node.name} has written {snapshots} snapshots")
         if before and before != [each.service.machine.leading_term for each in group.leaders()]:
             group.violate("deposed", f"the leader of term {before[0]} was replaced without a fault")
+
+    def _fail_over(self) -> None:
+        conditions = self._conditions
+        self._faults.remove_leader()
+        syncs_us = _SYNCS_PER_FAILOVER * conditions.sync_us
+        backlog_us = 2 * conditions.transfer_us(conditions.value_bytes) + conditions.loading_us
+        is_hanging = any(each.sync_us > _HANG_US for each in self.group.nodes)
+        if is_hanging:
+            self.group.run(_HANG_US)
+        self._await_write(_SERVICE_US + syncs_us + backlog_us)
+        self._faults.repair()
 
     def _converge(self) -> None:
         """End the writes, read all objects once more, and compare the members' data."""
