@@ -20,11 +20,14 @@ from pyredis.lab.scenario.actions import Action
 from pyredis.lab.scenario.actions.base import ServerAction
 from pyredis.lab.scenario.actions.cluster import ClusterAction
 from pyredis.lab.scenario.actions.disk import (
+    CopyDisk,
     CutWrite,
+    DamageSnapshot,
     DiskAction,
     Erase,
     FillDisk,
     FreeDisk,
+    RestoreDisk,
     SlowDisk,
 )
 from pyredis.lab.scenario.actions.host import (
@@ -213,6 +216,9 @@ class Operator:
             case (
                 SlowDisk()
                 | CutWrite()
+                | CopyDisk()
+                | RestoreDisk()
+                | DamageSnapshot()
                 | ClockJump()
                 | Drift()
                 | NewAddress()

@@ -26,7 +26,16 @@ from pyredis.lab.scenario.actions.cluster import (
     Repair,
     Reshard,
 )
-from pyredis.lab.scenario.actions.disk import CutWrite, Erase, FillDisk, FreeDisk, SlowDisk
+from pyredis.lab.scenario.actions.disk import (
+    CopyDisk,
+    CutWrite,
+    DamageSnapshot,
+    Erase,
+    FillDisk,
+    FreeDisk,
+    RestoreDisk,
+    SlowDisk,
+)
 from pyredis.lab.scenario.actions.host import (
     BreakResolver,
     ClockJump,
@@ -102,6 +111,7 @@ _EXPIRED: Final = "EACH: TTL k == -2"
 _BOTH_RECONNECTED: Final = "a INFO stats sync_partial_ok == 2"
 _LINK: Final = "EACH INFO replication master_link_status"
 _LAST_SAVE: Final = "EACH INFO persistence rdb_last_bgsave_status"
+_WENT_BACK: Final = "b INFO raft raft_last_index == 1"
 _OPEN_SLOT: Final = "reshard 0 to b steps 2"
 _NO_OPEN_SLOT: Final = "a: CLUSTER NODES lacks [0->"
 
@@ -135,6 +145,26 @@ EFFECTS: Final[dict[type[Action], Effect]] = {
         after=["EACH: SAVE", "a/w: SET k v", "a/w: WAIT 2 500 -> acks"],
     ),
     CutWrite: Effect("cut-write {b,c} 1", "down EACH", after=["EACH: CONFIG REWRITE"]),
+    CopyDisk: Effect(
+        "copy-disk b",
+        _WENT_BACK,
+        after=[WRITE, "kill {a,b}", "restore-disk b", "start b"],
+        deployment=_RAFT,
+    ),
+    RestoreDisk: Effect(
+        "restore-disk b",
+        _WENT_BACK,
+        before=["copy-disk b", WRITE, "kill {a,b}"],
+        after=["start b"],
+        deployment=_RAFT,
+    ),
+    DamageSnapshot: Effect(
+        "damage-snapshot a",
+        "down a",
+        before=[WRITE, "kill a"],
+        after=["start a"],
+        deployment=f"{_RAFT}\nat 200ms a: BGREWRITEAOF",
+    ),
     ClockJump: Effect("clock {b,c} +1h", _EXPIRED, before=["a: SET k v EX 60"]),
     Drift: Effect("drift {b,c} 500000", _EXPIRED, before=["a: SET k v EX 3"]),
     NewAddress: Effect("new-address {b,c}", _BOTH_RECONNECTED),

@@ -49,8 +49,16 @@ CHECKS = {
     "missed-messages": "expectation",
     "ready-successor": "expectation",
     "last-address": "expectation",
+    "rollback": "false-match",
+    "fork-stop": "commit-kept",
+    "fork-vote": "expectation",
+    "snapshot-repair": "expectation",
 }
 ERASE_ALL = "at 2s kill {n1,n2,n3}; at 2s erase {n1,n2,n3}"
+FORK = (
+    "at 0.5s copy-disk n2; at 0.5s kill n3; "
+    "at 2s kill {n1,n2}; at 2s restore-disk n2; at 2s start {n2,n3}"
+)
 WRITES = "raft 3; load w to primary rate 10 until 1.55s; "
 
 
@@ -103,6 +111,7 @@ def test_the_first_member_leads_first(seed: int) -> None:
         ("at 2s n1: FLUSHALL", ["ordered"]),
         ("at 2s n1: DEL ledger:w", ["ordered"]),
         ("at 2s n1: MULTI; at 2.1s n1: DEL ledger:w; at 2.2s n1: EXEC", ["ordered"]),
+        (FORK, ["not-persisted"]),
         (ERASE_ALL, ["not-persisted"]),
         (f"{ERASE_ALL}; at 3s start {{n1,n2,n3}}", ["not-persisted"]),
         ("at 0.5s kill n3; at 2s kill {n1,n2}; at 2s erase {n1,n2}", ["not-persisted"]),

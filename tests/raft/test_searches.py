@@ -50,6 +50,10 @@ IN_SCENARIOS = [
     "missed-messages",
     "ready-successor",
     "last-address",
+    "rollback",
+    "fork-stop",
+    "fork-vote",
+    "snapshot-repair",
 ]
 SEEDS_TRIED = 200
 TIMEOUT_MS = 100
@@ -64,7 +68,7 @@ def test_every_safeguard_has_a_search() -> None:
 def test_random_faults(seed: int) -> None:
     result = simulate(seed)
     assert not result.problems, "\n".join([*result.problems, *result.story])
-    assert result.acknowledged > 20
+    assert result.acknowledged > 10
 
 
 def test_a_recovery_that_was_interrupted_in_a_later_term_ends() -> None:

@@ -483,23 +483,6 @@ def test_one_message_cannot_use_up_the_terms(rig: Rig) -> None:
     assert rig.connect()("SET a 1") == "OK"
 
 
-def test_a_damaged_snapshot_is_not_installed(rig: Rig) -> None:
-    leader, follower = rig.leader, rig.followers[0]
-    rig.connect().send("SET a 1", "BGREWRITEAOF")
-    rig.run(3 * TIMEOUT_US)
-    name = f"raft/snapshot-{leader.service.raft.log.snapshot_index}.rdb"
-    damaged = leader.disk.open(name).read(1 << 20).replace(b"redis-ver", b"redis-vex")
-    leader.disk.create(name).write(damaged)
-    follower.kill()
-    follower.erase()
-    follower.boot()
-    rig.run(3 * TIMEOUT_US)
-    assert "damaged; write, then BGREWRITEAOF" in rig.why(leader)
-    rig.connect().send("SET b 1", "BGREWRITEAOF")
-    rig.run(5 * TIMEOUT_US)
-    assert hand_over(rig, follower)("EXISTS a b") == 2
-
-
 def test_followers_do_not_meet_a_key_that_expired_during_a_pause(rig: Rig) -> None:
     client = rig.connect()
     client.send("DEBUG SET-ACTIVE-EXPIRE 0", "SADD s 1", "SET k v PX 5")

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from pyredis.data.codec.crc import crc64
 from pyredis.raft import messages
 from pyredis.raft.actions import Save
 from pyredis.raft.log import Log
@@ -65,7 +66,8 @@ def work(storage: Storage, states: list[object]) -> None:
     storage.prepare()
     for term, kept in enumerate([0, 2, 1, 3, 3, 5], 1):
         if term == 4:
-            for offset, data in (0, b"first "), (6, b"second" + bytes(8)):
+            checksum = crc64(b"first second").to_bytes(8, "little")
+            for offset, data in (0, b"first "), (6, b"second" + checksum):
                 storage.receive(InstallSnapshot(term, "b:1", 2, 3, offset, data, offset > 0))
             storage.adopt(2, 3)
         storage.log.delete_from(kept + 1)

@@ -15,6 +15,7 @@ from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.cluster.safeguards import SAFEGUARDS
 from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.scenario.actions.cluster import ClusterAction
+from pyredis.lab.scenario.actions.disk import Tampering
 from pyredis.lab.scenario.actions.operator import TimeOut
 
 if TYPE_CHECKING:
@@ -46,7 +47,7 @@ class SimClusterKind(DeploymentKind):
         """Return the failover and migration rules by which lost writes are classified."""
         return ClusterFailoverModel(run)
 
-    def operate(self, run: Simulation, action: ClusterAction | TimeOut) -> None:
+    def operate(self, run: Simulation, action: ClusterAction | TimeOut | Tampering) -> None:
         """Start an administrative procedure of a scenario, such as ``reshard``."""
         assert isinstance(run.kind_checks, ClusterChecks)
         assert isinstance(action, ClusterAction)

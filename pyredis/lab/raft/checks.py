@@ -2,8 +2,8 @@
 
 equal-data   Members that have applied the same committed entries have the same data.
 wait         WAIT never counts more followers than have the client's last write in their logs.
-lost-write   A leader has every acknowledged write. Only two things justify a loss: an operator
-             has deleted the data, or has erased every disk that had the write.
+lost-write   A leader has every acknowledged write. Only an operator can justify a loss: by deleting
+             the data, by erasing every disk that had the write, or by restoring an earlier copy.
 liveness     At the end there is a leader, if nothing has hindered a majority for some time.
 """
 
@@ -37,6 +37,7 @@ _SHARED_CHECKS: Final = ("equal-data", "wait", "lost-write", "down", "client")
 _CALM_TIMEOUTS: Final = 10  # Split votes and slow clocks can take several.
 _DELAYS_PER_TIMEOUT: Final = 10  # Raft needs messages to be an order of magnitude faster.
 _ERASED: Final = Verdict(Cause.NOT_PERSISTED, "every disk that had it was erased")
+_FORGOTTEN: Final = Verdict(Cause.NOT_PERSISTED, "a disk went back to an earlier copy")
 
 
 class _Leader(NamedTuple):
@@ -119,7 +120,9 @@ class RaftCheckers(CommonCheckers):
         for name in RAFT_CHECKS:
             if name != "liveness":
                 self.checks_made[name] += 1
-        if node.service.is_serving and node.service.raft.current_term >= self._leader.term:
+        # After a fork, the terms may have gone back too.
+        is_latest = node.service.raft.current_term >= self._leader.term
+        if node.service.is_serving and (is_latest or self._properties.is_forked):
             self._observe_leader(node)
         self._deletions.end_batch()
 
@@ -166,6 +169,8 @@ class RaftCheckers(CommonCheckers):
         name = client.name
         term, leader = self._leader
         lack = Verdict.violation(f"{leader}, the leader of term {term}, lacks it")
+        if self._properties.is_forked:
+            lack = _FORGOTTEN
         missing = client.ledger.acknowledged_set & ~self._held.get(name, 0)
         verdicts = {
             each: self._justifications.get(WriteId(name, each), lack) for each in numbers(missing)
@@ -195,10 +200,10 @@ class RaftCheckers(CommonCheckers):
         return ReplyPosition(node.name, self._now_us(), str(raft.current_term), raft.commit_index)
 
     def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
-        """Check a WAIT reply. A leader cannot know that a follower's disk has just been erased."""
+        """Check a WAIT reply. A leader cannot know that a follower has just lost files."""
         if count > 0:
             self.checks_made["wait"] += 1
-        erased = sum(not self._has_files(each) for each in self.members)
+        erased = sum(each.may_have_forgotten or not self._has_files(each) for each in self.members)
         holders = set(self._holders(client.name, number)) - {node}
         if count > len(holders) + erased:
             self.fail(
@@ -207,6 +212,8 @@ class RaftCheckers(CommonCheckers):
 
     def compare(self) -> int:
         """Compare each member's data with any seen after the same entry. Return the key count."""
+        if self._properties.is_forked:
+            return 0  # One index may stand for different entries.
         keys = 0
         for node in _running(self.members):
             service = node.service

@@ -11,6 +11,7 @@ from pyredis.lab.raft.process import SimRaftNode
 from pyredis.lab.raft.safeguards import SAFEGUARDS
 from pyredis.lab.run.kinds import DeploymentKind
 from pyredis.lab.scenario.actions.cluster import ClusterAction
+from pyredis.lab.scenario.actions.disk import CopyDisk, DamageSnapshot, RestoreDisk, Tampering
 from pyredis.lab.scenario.actions.operator import TimeOut
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.raft.rules import Raft
@@ -50,12 +51,20 @@ class SimRaftKind(DeploymentKind):
         run.world.after(_POLL_US, _prefer_first, run.checkers.members)
         return Liveness(run, run.checkers)
 
-    def operate(self, run: Simulation, action: ClusterAction | TimeOut) -> None:
-        """Carry out ``time-out NODE``."""
-        assert isinstance(action, TimeOut)
+    def operate(self, run: Simulation, action: ClusterAction | TimeOut | Tampering) -> None:
+        """Carry out an action on one member."""
+        assert isinstance(action, TimeOut | Tampering)
         node = run.nodes[action.name]
         assert isinstance(node, SimRaftNode)
-        node.time_out()
+        match action:
+            case TimeOut():
+                node.time_out()
+            case CopyDisk():
+                node.copy_disk()
+            case RestoreDisk():
+                node.restore_disk()
+            case DamageSnapshot():
+                node.damage_snapshot()
 
 
 def _prefer_first(members: list[SimRaftNode]) -> None:

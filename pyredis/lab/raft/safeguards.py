@@ -13,6 +13,7 @@ from pyredis.engine.held_output import HeldOutput
 from pyredis.lab.run.safeguards import Safeguard
 from pyredis.protocol.client.replies import ReplyReader
 from pyredis.raft.actions import Refusal
+from pyredis.raft.extensions.forks import ForkGuard
 from pyredis.raft.extensions.pre_vote import PreVoting
 from pyredis.raft.extensions.quorum import Quorum
 from pyredis.raft.extensions.recovery import Recovery
@@ -385,5 +386,33 @@ SAFEGUARDS: Final = (
         place=Link,
         function="_next_host",
         unprotected=_always_by_name,
+    ),
+    Safeguard(
+        "rollback",
+        "A follower whose log has gone back counts as erased, or it could vote for a lesser log.",
+        place=Recovery,
+        function="on_entries_refused",
+        unprotected=_do_nothing,
+    ),
+    Safeguard(
+        "fork-stop",
+        "A member stops if its leader lacks a committed entry, or their data would differ.",
+        place=ForkGuard,
+        function="check_leader",
+        unprotected=_do_nothing,
+    ),
+    Safeguard(
+        "fork-vote",
+        "Nobody votes for a log that has forked from its own, or one member could stop the rest.",
+        place=ForkGuard,
+        function="check_candidate",
+        unprotected=_do_nothing,
+    ),
+    Safeguard(
+        "snapshot-repair",
+        "A damaged snapshot is written anew, or the follower that needs it would wait for ever.",
+        place=Dataset,
+        function="_needs_repair",
+        unprotected=_never,
     ),
 )

@@ -14,11 +14,14 @@ from pyredis.lab.scenario.actions import Action
 from pyredis.lab.scenario.actions.base import ServerAction
 from pyredis.lab.scenario.actions.cluster import ClusterAction
 from pyredis.lab.scenario.actions.disk import (
+    CopyDisk,
     CutWrite,
+    DamageSnapshot,
     DiskAction,
     Erase,
     FillDisk,
     FreeDisk,
+    RestoreDisk,
     SlowDisk,
 )
 from pyredis.lab.scenario.actions.host import (
@@ -83,7 +86,7 @@ def apply_action(run: Simulation, action: Action) -> None:
     if isinstance(action, ProcessAction):
         _apply_to_process(run, run.servers[action.name], action)
     elif isinstance(action, DiskAction):
-        _apply_to_disk(run.servers[action.name], action)
+        _apply_to_disk(run, run.servers[action.name], action)
     elif isinstance(action, HostAction):
         _apply_to_host(run, run.servers[action.name], action)
     elif isinstance(action, NetworkAction):
@@ -140,7 +143,7 @@ def _kill_child(node: SimNode) -> None:
         node.end_child()
 
 
-def _apply_to_disk(node: SimNode, action: DiskAction) -> None:
+def _apply_to_disk(run: Simulation, node: SimNode, action: DiskAction) -> None:
     match action:
         case FillDisk():
             node.record_fault()
@@ -155,6 +158,8 @@ def _apply_to_disk(node: SimNode, action: DiskAction) -> None:
             node.sync_us = action.duration_us or _DEFAULT_SYNC_US
         case CutWrite():
             node.state_disk.cut_in = action.operation - 1 if action.operation else None
+        case CopyDisk() | RestoreDisk() | DamageSnapshot():
+            run.kind.operate(run, action)
         case _:
             assert_never(action)
 

@@ -21,6 +21,7 @@ from pyredis.lab.clients.connection import Connection
 from pyredis.lab.nodes.server import SimDataNode
 from pyredis.lab.run.narrator import Narrator
 from pyredis.lab.scenario.actions.cluster import ClusterAction
+from pyredis.lab.scenario.actions.disk import Tampering
 from pyredis.lab.scenario.actions.operator import TimeOut
 
 if TYPE_CHECKING:
@@ -84,7 +85,7 @@ class DeploymentKind:
         """Return the model of this deployment's failovers, by which lost writes are checked."""
         return FailoverModel(run)
 
-    def operate(self, run: Simulation, action: ClusterAction | TimeOut) -> None:
+    def operate(self, run: Simulation, action: ClusterAction | TimeOut | Tampering) -> None:
         """Start an action that only this kind has, such as ``reshard``."""
         raise NotImplementedError
 

@@ -35,12 +35,9 @@ class Faults:
         self._blocks: list[tuple[list[str], list[str]]] = []
         self.story: list[str] = []
 
-    def _kinds_named(self, prefix: str) -> list[Kind]:
-        return [getattr(self, name) for name in dir(self) if name.startswith(prefix)]
-
     def _draw_kinds(self) -> list[Kind]:
         """Choose only some kinds for a run, so that these meet each other more often."""
-        kinds = self._kinds_named("fault_")
+        kinds = [getattr(self, name) for name in dir(self) if name.startswith("fault_")]
         return self._rng.sample(kinds, self._rng.choice([2, 3, 5, len(kinds)]))
 
     def inflict(self) -> None:
@@ -251,8 +248,9 @@ class Damage(Faults):
 
     def _draw_kinds(self) -> list[Kind]:
         outage = self._rng.choice([self.fault_kill, self.fault_isolate, self.fault_pause])
-        damage = self._rng.sample(self._kinds_named("damage_"), 2)
-        return [*damage, outage, *super()._draw_kinds()[:1]]
+        going_back = self._rng.choice([self.damage_earlier_copy, self.damage_cut_log])
+        flip = self._rng.choice([self.damage_bit_in_log, self.damage_bit_in_snapshot])
+        return [going_back, going_back, flip, flip, outage, *super()._draw_kinds()[:1]]
 
     def leave_behind(self) -> None:
         for node in self._group.nodes:

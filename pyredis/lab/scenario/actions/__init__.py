@@ -6,7 +6,7 @@ the shrinker, the story and ``pyredis up`` need, so none of these has a list of 
     base.py       ``Spec``, and the base classes
     targets.py    what an action is aimed at: a name, or whichever server is the primary
     process.py    kill, pause, start and the like
-    disk.py       full, slow and erased disks
+    disk.py       full, slow and erased disks, and damaged files
     host.py       clocks, addresses and name resolution
     network.py    partitions, delays and connection resets
     operator.py   commands and planned failovers

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Final, Self
 
 from pyredis.lab.scenario.actions.base import (
     ANY_STATE,
@@ -23,6 +23,8 @@ from pyredis.lab.scenario.tokenizer import Words
 
 if TYPE_CHECKING:
     from pyredis.lab.scenario.scope import Scope
+
+_NEEDS_SIMULATED_DISK: Final = simulator_only("the files of a process are not tampered with")
 
 
 class FreeDisk(ServerAction):
@@ -109,4 +111,55 @@ class CutWrite(ServerAction):
         return f"{super().__str__()} {self.operation}"
 
 
-DiskAction = FillDisk | FreeDisk | Erase | SlowDisk | CutWrite
+class MemberFileAction(ServerAction):
+    """An action on the files of a member of a Raft group."""
+
+    @classmethod
+    def is_available(cls, scope: Scope) -> bool:
+        return scope.is_raft
+
+
+class CopyDisk(MemberFileAction):
+    """Keeps a copy of a member's files."""
+
+    spec = ServerSpec(
+        "copy-disk NODES",
+        runs_on=_NEEDS_SIMULATED_DISK,
+        acts_on=ANY_STATE,
+        leads_to=(),
+        undone_by=(),
+        stalls=False,
+        disturbs=False,
+    )
+
+
+class RestoreDisk(MemberFileAction):
+    """Gives a member that is down the last copy of its files back."""
+
+    spec = ServerSpec(
+        "restore-disk NODES",
+        runs_on=_NEEDS_SIMULATED_DISK,
+        acts_on={DOWN},
+        leads_to=(),
+        undone_by=(),
+        stalls=False,
+        disturbs=True,
+    )
+
+
+class DamageSnapshot(MemberFileAction):
+    """Flips a random bit of a member's snapshot."""
+
+    spec = ServerSpec(
+        "damage-snapshot NODES",
+        runs_on=_NEEDS_SIMULATED_DISK,
+        acts_on=ANY_STATE,
+        leads_to=(),
+        undone_by=(),
+        stalls=False,
+        disturbs=True,
+    )
+
+
+Tampering = CopyDisk | RestoreDisk | DamageSnapshot
+DiskAction = FillDisk | FreeDisk | Erase | SlowDisk | CutWrite | Tampering
