@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import ChildEnd, Report
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
-    from pyredis.persistence.saver import Saver, Snapshot
+    from pyredis.persistence.saver import Saver
+    from pyredis.persistence.snapshot import Snapshot
     from pyredis.protocol.resp import Error
     from pyredis.raft.server.storage import Storage
 
