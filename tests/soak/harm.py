@@ -6,7 +6,8 @@
 Each seed draws a group and a few faults, and the simulator runs them with ``ha-extensions all`` and
 with ``none``. A client writes a new key twice a second, named after the time, to the primary that
 most Sentinels or nodes name. Every fault is repaired, and the group gets time to converge. A key is
-*harmed* if both runs acknowledged it, and only the run with ``none`` still has it.
+*harmed* if both runs acknowledged it, and only the run with ``none`` still has it. Every sixth
+seed also has slow disks or slow links.
 
 An extension changes when things happen, so it can be unlucky where Redis is lucky: a partition
 heals just before Redis would have failed over. Therefore a series of harmed keys is *explained* if
@@ -114,7 +115,7 @@ def draw(kind: str, seed: int) -> Case:
     for name, start, end in _periods(rng, copies, voters):
         actions = _actions(rng, name, copies, voters, is_cluster=kind == "cluster")
         faults.append(Fault(int(start * TIMEOUT_MS), int(end * TIMEOUT_MS), *actions))
-    if rng.random() < 0.3:
+    if seed % 6 == 0:
         faults.append(_slowness(rng, (*copies, *voters), faults))
     shift_ms = FIRST_FAULT_MS + rng.randrange(TIMEOUT_MS) - min(each.start_ms for each in faults)
     shifted = (each.moved(shift_ms, shift_ms) for each in faults)

@@ -12,6 +12,9 @@ a few long ones. Each server has its own persistence settings. A run has three p
 In one seed of twenty (17, 37, ...) the clients also use the types of ``pyredis.commands.modules``.
 
 ``python -m tests.soak campaign`` runs them; ``--show`` prints the scenario of a seed.
+
+Links and disks may also be slow for a while, and every twentieth seed has a replica that stays slow
+(``slowness.py``).
 """
 
 from __future__ import annotations
