@@ -4,7 +4,8 @@ That is a primary with two replicas and ``appendfsync always``, whose clients se
 write, in the same packet. Its writes are on two disks too, but a failover can still lose them.
 
 The rates are measured in alternating rounds, with all processes on this machine and their files on
-one disk. The second table kills the leader, and the third writes a million times to 1,000 keys.
+one disk. The second table kills or freezes the leader, and the third writes a million times to
+1,000 keys while one member is down. ``raft_slow.py`` has slow links, disks and commands.
 """
 
 import argparse
@@ -12,7 +13,7 @@ import contextlib
 import selectors
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from statistics import median
 
@@ -85,27 +86,31 @@ def throughput() -> Table:
     return Table("Raft beside a primary with two replicas, `appendfsync always` and WAIT 1", lines)
 
 
-def outages_ms(trials: int) -> Iterator[float]:
-    """Yield the time from each kill of the leader to the next acknowledged write."""
+def outages_ms(trials: int, fault: Callable[[local.Member], None]) -> Iterator[float]:
+    """Yield the time from each fault of the leader to the next acknowledged write."""
     with local.LocalRaftGroup(election_timeout_ms=TIMEOUT_MS) as group:
         for _ in range(trials):
             old = group.primary()
             old.call("SET", "key", "value")
             others = [each for each in group.servers if each is not old]
             start_s = time.perf_counter()
-            old.kill()
+            fault(old)
             local.wait_until(lambda: any(is_written(e.address) for e in others), poll_s=0.005)  # noqa: B023
             yield (time.perf_counter() - start_s) * 1000
+            old.kill()
             old.start()
             group.wait_until_stable()
 
 
 def failover(trials: int) -> Table:
-    """Measure how long writes stop after a kill of the leader."""
-    times_ms = sorted(outages_ms(trials))
-    figures = {"trials": trials, "median ms": median(times_ms), "longest ms": times_ms[-1]}
-    figures["within two timeouts"] = sum(each <= 2 * TIMEOUT_MS for each in times_ms)
-    return Table("Raft: a kill of the leader", [Line(f"timeout {TIMEOUT_MS} ms", figures)])
+    """Measure how long writes stop after the leader is killed or frozen."""
+    lines = []
+    for name, fault in {"SIGKILL": local.Member.kill, "SIGSTOP": local.Member.pause}.items():
+        times_ms = sorted(outages_ms(trials, fault))
+        figures = {"trials": trials, "median ms": median(times_ms), "longest ms": times_ms[-1]}
+        figures["within two timeouts"] = sum(each <= 2 * TIMEOUT_MS for each in times_ms)
+        lines.append(Line(name, figures))
+    return Table(f"Raft: a failure of the leader, with a timeout of {TIMEOUT_MS} ms", lines)
 
 
 def growth(writes: int) -> Table:
@@ -113,11 +118,14 @@ def growth(writes: int) -> Table:
     batch = [("SET", f"key:{number}", "x" * 100) for number in range(1000)]
     lines = []
     with local.LocalRaftGroup() as group, group.primary().connect() as client:
+        down = next(each for each in group.servers if each is not group.primary())
+        down.kill()
+        running = [each for each in group.servers if each is not down]
         for quarter in range(1, 5):
             memory_kb = disk_bytes = 0
             for _ in range(writes // 4 // len(batch)):
                 client.pipeline(batch)
-                for member in group.servers:
+                for member in running:
                     status = Path(f"/proc/{member.popen.pid}/status").read_text()
                     memory_kb = max(memory_kb, parse_status(status, "VmRSS"))
                     with contextlib.suppress(FileNotFoundError):
@@ -125,7 +133,7 @@ def growth(writes: int) -> Table:
                         disk_bytes = max(disk_bytes, sum(each.stat().st_size for each in files))
             figures = {"memory MB": memory_kb / 1024, "disk MB": disk_bytes / 2**20}
             lines.append(Line(f"up to write {quarter * writes // 4:,}", figures))
-    return Table("Raft: the largest member, with the default `raft-log-max-size`", lines)
+    return Table("Raft: the largest member while one is down, with the default settings", lines)
 
 
 def main() -> None:
