@@ -181,7 +181,7 @@ def _long_command(*command: object) -> Iterator[Figure]:
 
 
 def long_script() -> Iterator[Figure]:
-    """A script reads TIME for 2.5 s."""
+    """A script polls TIME until that has advanced by 2.5 s."""
     return _long_command("EVAL", BUSY_SCRIPT, 0, 2.5)
 
 

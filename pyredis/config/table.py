@@ -478,7 +478,8 @@ class Settings:
     raft_log_max_size: int = size(
         32 * _MB,
         _KB,
-        note="Beyond this size, a Raft member takes a snapshot, and drops the log before it.",
+        note="Beyond this size, or that of its last snapshot if that is larger, a Raft member "
+        "takes a snapshot, and drops the log before it.",
     )
     auto_failover_on_shutdown: bool = yes_no(  # see cluster/server/shutdown_failover.py
         default=False,

@@ -116,7 +116,10 @@ class Machine:
         if isinstance(request, messages.HandOver):
             return messages.HandOverReply(raft.current_term)  # The driver begins the transfer.
         assert isinstance(request, messages.RequestVote)
-        return raft.on_request_vote(request)
+        vote = raft.on_request_vote(request)
+        if vote.vote_granted:
+            self.pre_voting.end_round()  # Otherwise it might depose the member that it has elected.
+        return vote
 
     def _answer_leader(self, request: _FromLeader) -> Reply:
         reply: Reply

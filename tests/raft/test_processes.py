@@ -80,6 +80,16 @@ def test_members_log_in_with_tls_and_a_user_of_their_own(tmp_path: Path) -> None
         leader = group.primary()
         assert leader.call("SET", "a", 1) == "OK"
         follower = next(each for each in group.servers if each is not leader)
+
+        # While a script runs, the leader's threads log in too, and give signs of life.
+        follower.call("CONFIG", "RESETSTAT")
+
+        def is_heard_during_a_script() -> bool:
+            leader.call("EVAL", "for i = 1, 1e8 do end", 0)
+            return "cmdstat_raft|alive" in follower.info("commandstats")
+
+        local.wait_until(is_heard_during_a_script)
+
         follower.call("ACL", "SETUSER", "peer", "off")
         follower.call("CLIENT", "KILL", "TYPE", "normal")
         local.wait_until(lambda: "WRONGPASS" in str(leader.call("RAFT", "WHY")))

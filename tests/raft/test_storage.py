@@ -42,6 +42,10 @@ def test_the_log_is_a_list(seed: int) -> None:
                 assert saved == twin
                 if kind == "compact":
                     log.compact(index - 1, twin[index - 1].term)
+                    log.trim(rng.randint(0, log.last_index))
+        index = rng.randint(log.base_index + 1, log.last_index + 1)
+        assert log.term_at(index - 1) == twin[index - 1].term
+        assert log.index_before_last(log.bytes_after(index - 1)) == index - 1
         assert (log.last_index, log.last_term) == (len(twin) - 1, twin[-1].term)
         rest, limit = twin[index:], rng.randrange(600)
         sizes = itertools.accumulate(len(entry.command) + 64 for entry in rest)

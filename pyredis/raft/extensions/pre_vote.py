@@ -24,6 +24,10 @@ class PreVoting:
     def on_leader_heard(self) -> None:
         """Note a request from the leader of the current term, which ends a round."""
         self.leader_heard_ms = self._raft.now_ms
+        self.end_round()
+
+    def end_round(self) -> None:
+        """Ignore the answers that are still to come, since another member is ahead of this one."""
         self.supporters.clear()
 
     def on_election_timeout(self) -> None:

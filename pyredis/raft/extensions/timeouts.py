@@ -42,6 +42,7 @@ class Timeouts:
         raft = self._raft
         if raft.role is not Role.LEADER:
             raft.reset_election_timer()
+            self._pre_voting.end_round()
         if peer == raft.leader_id:
             self._pre_voting.on_leader_heard()
         if peer == self._transfer.successor:

@@ -165,7 +165,7 @@ def _debug(handler: Handler) -> Handler:
         if name.upper() in _DEBUG_WRITES:
             raise Error(b"ERR DEBUG %b would change the data outside Raft's log" % name.upper())
         if name.upper() == b"SLEEP":
-            ctx.node.long_batches.freeze()
+            ctx.node.long_batches.freeze()  # Its purpose is to imitate a frozen server.
         return handler(ctx, name, *arguments)
 
     return debug

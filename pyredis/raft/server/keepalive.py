@@ -87,11 +87,15 @@ class LongBatches:
         self._engine = service.engine
         self._scripting = scripting
         self._script_seen_ms = 0  # when a script was last seen to run within its threshold
-        self._frozen_batch_ms: int | None = None
+        self._is_frozen = False
+        self._engine.on_batch_start.append(self._thaw)
 
     def freeze(self) -> None:
-        """Give no sign of life in this batch. DEBUG SLEEP is meant to imitate a frozen server."""
-        self._frozen_batch_ms = self._engine.monotonic_ms
+        """Give no sign of life in the current batch."""
+        self._is_frozen = True
+
+    def _thaw(self) -> None:
+        self._is_frozen = False
 
     def sign_of_life(self, now_ms: int) -> bytes | None:
         """Return the command for the peers, or None if the member should be silent.
@@ -100,8 +104,7 @@ class LongBatches:
         from other threads: a value that is read too early or too late only moves a peer's timer.
         """
         service = self._service
-        is_frozen = self._frozen_batch_ms == self._engine.monotonic_ms
-        if is_frozen or service.storage.error or self._hangs(now_ms):
+        if self._is_frozen or service.storage.error or self._hangs(now_ms):
             return None
         term, role = service.raft.current_term, service.raft.role.value
         words = "RAFT", "ALIVE", service.group_id, str(term), role

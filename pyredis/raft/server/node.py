@@ -162,6 +162,7 @@ class RaftNode(DataNode):
                 )
             wanted = wanted._replace(nosave=True)
         self.child.kill()
+        self.long_batches.freeze()  # No election should wait for the last save.
         if not self.service.is_unsettled:
             self.service.dataset.repair_before_exit()
         exit_status = super().prepare_exit(wanted)
