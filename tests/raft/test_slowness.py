@@ -141,3 +141,17 @@ def test_a_script_gives_signs_of_life_until_its_threshold(threshold_ms: int, lim
 
 def test_only_a_peer_gives_signs_of_life(rig: Rig) -> None:
     assert "has sent RAFT HELLO" in rig.connect()("RAFT ALIVE group 1 leader")
+
+
+def test_a_large_entry_is_stored_alike_and_its_sync_may_take_longer(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("pyredis.raft.server.storage._LARGE_BYTES", 100_000)
+    rig = Rig(1)
+    node = rig.leader
+    assert rig.connect().send(["SET", "key", "x" * 100_000], wait_us=TIMEOUT_US) == ["OK"]
+    assert node.parts.long_batches.sign_of_life(node.engine.monotonic_ms + 5010)
+    assert not node.parts.long_batches.sign_of_life(node.engine.monotonic_ms + 5011)
+    node.power_off()
+    node.boot()
+    assert rig.connect(node)("GET key") == b"x" * 100_000

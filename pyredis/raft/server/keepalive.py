@@ -9,7 +9,8 @@ shell watches the loop from outside, and meanwhile sends the peers, on connectio
     RAFT ALIVE <group ID> <term> <role>
 
 That ends when the work seems to hang: a script after ``busy-reply-threshold``, and anything else
-after ``STALL_MAX_MS``. A process that is killed or stopped falls silent at once.
+after ``STALL_MAX_MS``, plus time for a large entry. A process that is killed or stopped falls
+silent at once.
 """
 
 from __future__ import annotations
@@ -27,6 +28,7 @@ if TYPE_CHECKING:
     from pyredis.raft.server.service import Service
     from pyredis.scripting.manager import Scripting
 
+_SLOWEST_BYTES_PER_MS: Final = 10_000  # A write or a sync tells nothing of its progress.
 _RECEIVING: Final = b">1\r\n+RECEIVING\r\n"  # a push message of RESP3, since it is no reply
 
 
@@ -114,7 +116,9 @@ class LongBatches:
         script = self._scripting.run
         if script is None:
             # After its scripts, a batch still has the full time for its sync.
-            return now_ms - max(self._engine.monotonic_ms, self._script_seen_ms) > STALL_MAX_MS
+            stall_ms = now_ms - max(self._engine.monotonic_ms, self._script_seen_ms)
+            writing_ms = self._service.storage.largest_bytes // _SLOWEST_BYTES_PER_MS
+            return stall_ms > STALL_MAX_MS + writing_ms
         threshold_ms = self._engine.config.busy_reply_threshold or STALL_MAX_MS
         if now_ms - script.started_ns // 1_000_000 > threshold_ms:
             return True

@@ -34,6 +34,8 @@ from pyredis.raft.messages import Entry, InstallSnapshot
 from pyredis.raft.server.scrubbing import Scrubber, VerifiedInput
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from pyredis.base.interfaces.system import Disk, Output
 
 LOG: Final = "log"
@@ -42,6 +44,8 @@ _INCOMING: Final = "temp-incoming.rdb"
 _FORMAT: Final = 1
 _MARK: Final = b"RAFT"
 _FRAME: Final = Struct("<4sQI")  # the mark, the length of the array, and its checksum
+_LARGE_BYTES: Final = 16 << 20
+_BIN_32: Final = b"\xc6"  # in MessagePack, bytes with a length of 32 bits
 _SNAPSHOT: Final = re.compile(r"snapshot-(\d+)\.rdb")
 
 
@@ -72,10 +76,35 @@ def snapshot_name(index: int) -> str:
     return f"snapshot-{index}.rdb"
 
 
-def _frame(value: object, offset: int) -> bytes:
-    """Encode a record. The checksum includes its position, so that no value can imitate one."""
-    data: bytes = msgpack.packb(value)
-    return _FRAME.pack(_MARK, len(data), zlib.crc32(data, offset & 0xFFFFFFFF)) + data
+def _pieces(value: object) -> Iterator[bytes]:
+    """Yield what ``msgpack.packb`` returns, without copying large strings.
+
+    That function holds the interpreter's lock while it copies, which stops the threads that give
+    signs of life (``keepalive.py``). Joining bytes does not.
+    """
+    if isinstance(value, tuple | list):
+        yield msgpack.Packer().pack_array_header(len(value))
+        for item in value:
+            yield from _pieces(item)
+    elif isinstance(value, bytes) and len(value) >= _LARGE_BYTES:
+        yield _BIN_32 + len(value).to_bytes(4, "big")
+        yield value
+    else:
+        yield msgpack.packb(value)
+
+
+def _frame(value: object, offset: int, largest_bytes: int = 0) -> bytes:
+    """Encode a record. The checksum includes its position, so that no value can imitate one.
+
+    ``largest_bytes`` is the size of the largest command in it.
+    """
+    data = msgpack.packb(value) if largest_bytes < _LARGE_BYTES else b"".join(_pieces(value))
+    head = _FRAME.pack(_MARK, len(data), zlib.crc32(data, offset & 0xFFFFFFFF))
+    return b"".join((head, data))
+
+
+def _largest_bytes(saves: list[Save]) -> int:
+    return max([len(entry.command) for save in saves for entry in save.entries], default=0)
 
 
 def _payload(data: bytes, offset: int) -> bytes | None:
@@ -125,6 +154,7 @@ class Storage:
         self.notes = Notes()
         self.error = ""  # why the last ``flush`` has failed; "" if it has succeeded
         self.snapshot_bytes = 0  # the size of the snapshot with which the log begins
+        self.largest_bytes = 0  # the largest command in the latest record
         self.torn_bytes = 0  # at the end of the log that was read
         self._unsaved: list[Save] = []
         self._file: Output | None = None  # None if the whole log has to be written anew
@@ -216,7 +246,8 @@ class Storage:
         if file.size > self._synced_bytes:
             # After a failed write or sync, nobody knows what the disk has of the last record.
             file.truncate(self._synced_bytes)
-        file.write(_frame((notes, self._unsaved), self._synced_bytes))
+        self.largest_bytes = _largest_bytes(self._unsaved)
+        file.write(_frame((notes, self._unsaved), self._synced_bytes, self.largest_bytes))
         file.sync()
         self._synced_bytes = file.size
 
@@ -228,7 +259,9 @@ class Storage:
         first_index = log.snapshot_index + 1
         entries = log.entries_from(first_index, max_bytes=log.bytes_after(log.snapshot_index))
         state = Save(self.current_term, self.voted_for, first_index, entries)
-        store(self.folder, LOG, "temp-log", [header, _frame((notes, [state]), len(header))])
+        self.largest_bytes = _largest_bytes([state])
+        record = _frame((notes, [state]), len(header), self.largest_bytes)
+        store(self.folder, LOG, "temp-log", [header, record])
         self._file = self.folder.append(LOG)
         self._synced_bytes = self._file.size
         for name in self.folder.names():
