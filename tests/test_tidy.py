@@ -274,7 +274,7 @@ def test_every_module_is_imported() -> None:
     used.add("pyredis.testing.session.child")  # it is run with "python -c"
     used.update(f"pyredis.testing.{module}" for module in testing._NAMES_BY_MODULE)
     used.add("pyredis.lab.exercises.server")  # it is run with "python -m"
-    libraries = "clients.library", "algorithms.monitor_library", "algorithms.raft_library"
+    libraries = "clients.library", "algorithms.monitor_library", "algorithms.raft.library"
     used.update(f"pyredis.lab.exercises.{each}" for each in libraries)  # loaded beside a submission
     used.update(f"pyredis.tools.lab.{name}" for name in LAB_MODULES)
     used.update(MODULE_NAMES, (family.path for family in FAMILIES))

@@ -32,7 +32,9 @@ from pyredis.lab.raft.narrator import RaftNarrator
 from pyredis.lab.run.narrator import Narrator
 from pyredis.lab.sentinel.narrator import SentinelNarrator
 from pyredis.lab.story.decisions import to_record
-from pyredis.raft.rules import Raft, Role
+from pyredis.raft.adapter import adapted
+from pyredis.raft.contract import METHODS
+from pyredis.raft.rules import Raft
 from pyredis.raft.server.process import RaftServer
 from pyredis.sentinel.server.process import SentinelProcess
 from pyredis.server.data_node import DataServer
@@ -44,7 +46,7 @@ from pyredis.testbed.links import FaultyLinks
 from pyredis.testbed.routes import Routes
 
 _SAMPLE_S: Final = 0.1
-_HELPERS: Final = "persist send reset_election_timer become_follower observe_term".split()
+
 """The methods of Raft's rules that the server calls, besides those named ``on_...``."""
 _NARRATORS: Final = {
     DataServer: Narrator(),
@@ -192,14 +194,9 @@ def load_rules(path: str) -> type[Raft]:
         raise ValueError(f"{place}: {show_exception(error)}") from error
     if not isinstance(found, type):
         raise ValueError(f"{path} defines no class Raft")
-    called = [name for name in vars(Raft) if name.startswith("on_")] + _HELPERS
-    if missing := [name for name in called if not hasattr(found, name)]:
+    if missing := [name for name in METHODS if not hasattr(found, name)]:
         raise ValueError(f"{path}: the class Raft lacks {', '.join(missing)}")
-    # A copy of rules.py defines Role again, and the server would not recognize those members.
-    for method in vars(found).values():
-        if hasattr(method, "__globals__"):
-            method.__globals__["Role"] = Role
-    return found
+    return adapted(found)
 
 
 def main(name: str, *arguments: str) -> int:

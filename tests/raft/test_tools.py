@@ -10,6 +10,7 @@ from pyredis.raft import rules
 from pyredis.testbed.probe import load_rules
 from pyredis.testing.groups.raft import RaftGroup, _service
 from pyredis.tools import cli
+from tests.lab.exercises.algorithms.raft.solutions import VARIANTS
 from tests.raft import verdicts
 from tests.sentinel.groups import until
 from tests.tools.conftest import start as start
@@ -63,6 +64,15 @@ def test_exception_of_the_rules_that_cannot_be_printed_is_explained(tmp_path: Pa
     (tmp_path / "mine.py").write_text("class Odd(Exception): __str__ = None\nraise Odd")
     with pytest.raises(ValueError, match="line 2: an exception whose __str__ fails"):
         load_rules(str(tmp_path / "mine.py"))
+
+
+@pytest.mark.slow
+def test_members_accept_the_same_values_as_the_grader(
+    start: Start, tmp_path: Path, capsys: Capture
+) -> None:
+    (tmp_path / "mine.py").write_text(VARIANTS["loose values"])
+    start("raft", "--rules", str(tmp_path / "mine.py"))
+    assert run(capsys, "cli SET a 1") == "OK"
 
 
 @pytest.mark.slow

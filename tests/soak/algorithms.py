@@ -1,67 +1,101 @@
-"""Try the graders of own-raft and own-failover on the model solutions, and on wrong ones.
+"""Try the grader of own-raft on right solutions, and on mutants of them.
 
-python -m tests.soak algorithms mistakes             each must fail its level, and be explained
-python -m tests.soak algorithms mistakes --secrets 3   with the seeds of this many courses
-python -m tests.soak algorithms solutions            each level with 50 seeds
+python -m tests.soak algorithms solutions   each must get full marks under 10 secrets
+python -m tests.soak algorithms variants    so must the model with other designs that are allowed
+python -m tests.soak algorithms mutants     none that is shown to be wrong may get full marks
+
+A mutant with full marks goes to judges that know nothing of the grader's rules: the exhaustive
+search with its random walks, and the server's campaign.
 """
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Sequence
-from functools import partial
+import re
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any
+from unittest.mock import patch
 
-from pyredis.lab.exercises.algorithms.exercise import Algorithm
-from pyredis.lab.exercises.library import find_exercise
-from pyredis.lab.exercises.marks import load_locally
-from tests.lab.exercises.algorithms.mistakes import MISTAKES, SOLUTIONS
+from pyredis.lab.exercises.grading import grade
+from pyredis.lab.exercises.submission import SubmissionError
+from pyredis.lab.raft.process import SimRaftNode
+from pyredis.raft.adapter import adapted
+from pyredis.raft.rules import Role
+from tests.lab.exercises.algorithms.raft.grading import EXERCISE, first_failure
+from tests.lab.exercises.algorithms.raft.solutions import SOLUTIONS, VARIANTS
+from tests.lab.exercises.mutation import runner
+from tests.lab.exercises.mutation.operators import Mutant, draw_mutants
+from tests.raft import exhaustive
+from tests.raft.simulation import simulate
+
+_DECISION = re.compile(r"(if .*:\s+(?=.*SteppedDown))?self\.actions\.append\((?!Save|Send).*")
+"""The model's reports for the server's log. They are no part of the task, and are left out."""
+
+_WALKS = 300
+_CAMPAIGN_SEEDS = (1, 2)
 
 
-def first_failure(
-    name: str, source: str, number: int, seeds: Sequence[int] | str, explains: bool = False
-) -> str:
-    """Return the problem of the first run of a level that fails, or "".
+def grade_mutant(mutant: Mutant) -> str:
+    """Return the grader's first complaint, or ""."""
+    try:
+        return str(first_failure(mutant.source) or "")
+    except SubmissionError as error:
+        return str(error)
 
-    ``seeds`` can be a course's secret. With ``explains``, the problem is that of the shrunk run.
-    """
-    exercise = find_exercise(name)
-    assert isinstance(exercise, Algorithm)
-    level = exercise.level[number - 1]
-    with exercise.loaded(partial(load_locally, source, "wrong.py")) as modules:
-        for run, seed in enumerate(
-            exercise.seeds(level, seeds) if isinstance(seeds, str) else seeds
-        ):
-            if problem := exercise.run(level, seed, modules).problem:
-                if not explains:
-                    return f"run {run + 1}, seed {seed}: {problem}"
-                result, (story, *_) = exercise.explain(level, seed, modules)
-                steps = sum(each["type"] == "fault" for each in story["events"])
-                return result.problem and f"run {run + 1}, {steps} steps: {result.problem}"
+
+def judge_mutant(mutant: Mutant) -> str:
+    """Return what the independent judges find, or ""."""
+    names: dict[str, Any] = {"__name__": "mutant"}
+    exec(mutant.source, names)
+    names["Role"] = Role  # The model defines its own, which the search would not recognize.
+    with patch.object(exhaustive, "Raft", names["Raft"]):
+        try:
+            found = (
+                exhaustive.Search(last_term=2, commands=0).run()
+                or exhaustive.Search(last_term=1, commands=1).run()
+                or exhaustive.walks(_WALKS)
+            )
+        except Exception as error:
+            found = [repr(error)]
+    if found:
+        return f"the search: {found[0]}"
+    with patch.object(SimRaftNode, "rules", adapted(names["Raft"])):
+        for seed in _CAMPAIGN_SEEDS:
+            if problems := simulate(seed).problems:
+                return f"the campaign, seed {seed}: {problems[0]}"
     return ""
+
+
+def grade_solutions(solutions: Mapping[str, str], secrets: int) -> int:
+    """Print the mark of each solution under each secret. Return 1 if any is not the full one."""
+    status = 0
+    for number in range(secrets):
+        for name, source in solutions.items():
+            started_s = time.process_time()
+            result = grade(EXERCISE, source, secret=f"{name} {number}", explain=False)
+            cpu_s = time.process_time() - started_s
+            print(f"{name}, secret {number}, {cpu_s:.1f} s: {result['message']}", flush=True)
+            if not result["passed"]:
+                print(*result["last_calls"], sep="\n")
+                status = 1
+    return status
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command, and return its exit status."""
     parser = argparse.ArgumentParser("python -m tests.soak algorithms", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("what", choices=("mistakes", "solutions"))
-    parser.add_argument("--only", default="", metavar="TEXT", help="those whose name has this")
-    parser.add_argument("--secrets", type=int, default=1)
+    commands = parser.add_subparsers(dest="what", required=True)
+    commands.add_parser("solutions").add_argument("--secrets", type=int, default=10)
+    commands.add_parser("variants").add_argument("--secrets", type=int, default=1)
+    runner.add_options(commands.add_parser("mutants"), count=300)
     options = parser.parse_args(arguments)
-    wrong = 0
-    for name, source in SOLUTIONS.items():
-        if options.what == "solutions" and options.only in name:
-            for number in range(1, 1 + max(each.level for each in MISTAKES[name].values())):
-                problem = first_failure(name, source, number, range(1, 51))
-                wrong += bool(problem)
-                print(f"{name}, level {number}: {problem or 'passed 50 seeds'}", flush=True)
-        for title, mistake in MISTAKES[name].items() if options.what == "mistakes" else ():
-            for secret in range(options.secrets) if options.only in f"{name} {title}" else ():
-                text = mistake.applied_to(source)
-                problem = first_failure(name, text, mistake.level, "x" * secret, explains=True)
-                wrong += not problem
-                print(f"{mistake.level} {title}: {problem or 'PASSED'}", flush=True)
-    return int(wrong > 0)
+    if options.what == "mutants":
+        solutions = {name: _DECISION.sub("", source) for name, source in SOLUTIONS.items()}
+        mutants = draw_mutants(solutions, options.seed)
+        return runner.run_mutants(mutants, grade_mutant, judge_mutant, options)
+    return grade_solutions(SOLUTIONS if options.what == "solutions" else VARIANTS, options.secrets)
 
 
 if __name__ == "__main__":

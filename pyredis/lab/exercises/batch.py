@@ -14,6 +14,7 @@ from importlib.util import decode_source
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from pyredis.lab.exercises.algorithms.raft.exercise import OwnRaft
 from pyredis.lab.exercises.grading import grade_in_steps, rejected
 from pyredis.lab.exercises.isolation import Limits, isolated, limited_steps
 from pyredis.lab.exercises.marks import Check, Grade, Sheet, ignore_check, printable
@@ -126,6 +127,17 @@ class FileGrader(NamedTuple):
             return True
         with isolated("", "", limits=Limits()) as module:
             return module.is_confined
+
+    def first_look(self, submission: Submission) -> str:
+        """Return a mistake that is found long before the marks are complete, or ""."""
+        if submission.problem or not isinstance(self.exercise, OwnRaft):
+            return ""
+        load = partial(isolated, submission.text, submission.filename, limits=self.limits)
+        try:
+            with self.exercise.loaded(load) as modules:
+                return printable(self.exercise.first_look(self.secret, modules))
+        except SubmissionError:
+            return ""  # The grade reports at once that the file cannot be loaded.
 
     def grade(
         self, submission: Submission, on_check: Callable[[Check], object] = ignore_check

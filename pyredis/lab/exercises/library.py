@@ -11,7 +11,7 @@ from types import UnionType
 from typing import Any, Final, TypeVar, get_args, get_origin, get_type_hints
 
 from pyredis.lab.exercises.algorithms.monitor import OwnMonitor
-from pyredis.lab.exercises.algorithms.raft import OwnRaft
+from pyredis.lab.exercises.algorithms.raft.exercise import OwnRaft
 from pyredis.lab.exercises.clients.exercise import Client
 from pyredis.lab.exercises.model import (
     Attack,

@@ -1,7 +1,7 @@
 """The mark sheet, which the grader of each kind of exercise fills in, and its result.
 
 An exercise plans its checks, each with its points. A submission gets the points of the checks that
-it passes, whatever happens in the others.
+it passes, whatever happens in the others. A check that consists of rules can earn a part of them.
 """
 
 from __future__ import annotations
@@ -140,13 +140,21 @@ class Sheet:
         return self._load(source, self.filename, library)
 
     def add(
-        self, problem: str = "", hint: str = "", *, calls: int = 0, note: str = "", seed: int = 0
+        self,
+        problem: str = "",
+        hint: str = "",
+        *,
+        calls: int = 0,
+        note: str = "",
+        seed: int = 0,
+        share: float = 0,
     ) -> None:
         """Enter the result of the next planned check. It has passed if there is no ``problem``.
 
         A check that consists of several runs gives the ``seed`` of the one that has failed.
+        ``share`` is the part of its points, from 0 to 1, that a failed check still earns.
         """
-        check = self._enter(problem, hint, calls, note)
+        check = self._enter(problem, hint, calls, note, share)
         if seed:
             check["seed"] = seed
         self._on_check(check)
@@ -198,13 +206,15 @@ class Sheet:
         self.result["hint"] = " ".join(feedback.hint.split())
         return self.result
 
-    def _enter(self, problem: str, hint: str = "", calls: int = 0, note: str = "") -> Check:
+    def _enter(
+        self, problem: str, hint: str = "", calls: int = 0, note: str = "", share: float = 0
+    ) -> Check:
         name, seed, points = self._plan[len(self.result["checks"])]
         check = Check(
             name=name,
             seed=seed,
             passed=not problem,
-            points=0 if problem else points,
+            points=round(share * points, 2) if problem else points,
             max_points=points,
             calls=calls,
             message=printable(problem),

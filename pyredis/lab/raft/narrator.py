@@ -209,7 +209,7 @@ def _ballot(raft: Raft, term: int, voters: set[str], names: Names) -> State:
 def describe_request(request: messages.Request, to: str, names: Names) -> Content:
     """Describe a request. One without entries is a heartbeat."""
     kind = type(request).__name__
-    fields = _fields(request, names)
+    fields = message_fields(request, names)
     match request:
         case messages.AppendEntries(entries=()):
             return Content("heartbeat")
@@ -235,7 +235,7 @@ def describe_request(request: messages.Request, to: str, names: Names) -> Conten
 
 def describe_reply(request: str, reply: messages.Reply, to: str, names: Names) -> Content:
     """Describe the reply to a request with this name."""
-    fields = _fields(reply, names)
+    fields = message_fields(reply, names)
     verdict = fields.get("success", fields.get("vote_granted"))
     if request == "heartbeat" and verdict:
         return Content("reply")
@@ -243,7 +243,7 @@ def describe_reply(request: str, reply: messages.Reply, to: str, names: Names) -
     return Content("reply", f"replied to {to} in term {reply.term}{answer}", fields, topic=request)
 
 
-def _fields(message: messages.Request | messages.Reply, names: Names) -> dict[str, Any]:
+def message_fields(message: messages.Request | messages.Reply, names: Names) -> dict[str, Any]:
     """Return the fields of a message as JSON values. Of entries, only the terms are kept."""
     fields: dict[str, Any] = {}
     for name, value in message._asdict().items():

@@ -148,23 +148,6 @@ class Figure3:
                 yield "leader-completeness", f"{name} leads term {term} without {lack}"
 
 
-def electable_without_commit(rafts: Sequence[Raft]) -> Iterator[Violation]:
-    """Yield a violation if a member could win an election although it lacks a committed entry.
-
-    From such a state, the right timeouts alone lead to a violation of Leader Completeness.
-    """
-    first = max(rafts, key=lambda each: each.commit_index)
-    index = min(first.commit_index, first.log.last_index)
-    ends = {each.me: (each.log.last_term, each.log.last_index) for each in rafts}
-    for raft in rafts:
-        voters = [name for name, end in ends.items() if end <= ends[raft.me]]
-        if raft.log.term_at(index) != first.log.term_at(index) and len(voters) >= raft.majority:
-            entry = f"entry {index} of term {first.log.term_at(index)}"
-            text = f"{first.me} has committed {entry} in term {first.current_term}"
-            text += f", but {raft.me} lacks it"
-            yield "leader-completeness", f"{text}, and could get the votes of {', '.join(voters)}"
-
-
 class _LeaderContact:
     """When a process has heard a leader, or has led."""
 

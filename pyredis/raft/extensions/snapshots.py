@@ -139,6 +139,7 @@ class Snapshots:
         if reply.is_installed:
             self.stop(peer)
             index, term = request.last_included_index, request.last_included_term
+            raft.next_index[peer] = index + 1  # Rules may ignore a reply that does not fit this.
             arrived = AppendEntries(request.term, raft.me, index, term, (), raft.commit_index)
             raft.on_append_entries_reply(
                 peer, arrived, AppendEntriesReply(reply.term, success=True)

@@ -66,7 +66,7 @@ def _run_algorithm(
                 echo(*overview(stories[0], is_complete=True), sep="\n")
             if has_failed:
                 echo(f"FAILED  level {number}, seed {seed}: {result.problem}")
-                echo(*last_events(stories[0]), sep="\n")
+                echo(*(result.details or last_events(stories[0])), sep="\n")
                 if result.hint:
                     echo("Hint:", " ".join(result.hint.split()))
             _write_page(options.html, stories)

@@ -100,7 +100,10 @@ def _write_tables(options: argparse.Namespace, grades: dict[str, Grade]) -> None
 def _grade_file(grader: FileGrader, path: Path, pages: Path) -> Grade:
     """Grade one submission, and print the verdict for its author."""
     print(escaped(grader.exercise.title), flush=True)
-    grade, warnings = grader.grade(batch.read(path, path.stem), _print_check)
+    submission = batch.read(path, path.stem)
+    if mistake := grader.first_look(submission):
+        print(f"\n{_wrapped(mistake)}\nThe marks and the whole report follow.\n", flush=True)
+    grade, warnings = grader.grade(submission, _print_check)
     for warning in warnings:
         print(warning, file=sys.stderr)
     _print_verdict(grade)

@@ -48,6 +48,11 @@ class Result(NamedTuple):
     hint: str = ""
     harm: Harm | None = None  # if it was measured
     reference_harm: Harm | None = None  # with the built-in algorithm, under the same faults
+    details: tuple[str, ...] = ()  # the lines of the report; by default, the run's last events
+    # The names of rules, in an exercise that gives credit for each
+    held: frozenset[str] = frozenset()  # Their situations have occurred, and were handled well.
+    broken: frozenset[str] = frozenset()
+    forfeited: frozenset[str] = frozenset()  # They earn nothing, since others are broken.
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -87,6 +92,10 @@ class Algorithm(Exercise):
     def explain(self, level: Level, seed: int, modules: Modules) -> tuple[Result, list[Story]]:
         """Repeat a run, shrunk if it fails. Return its verdict, and the stories for its page."""
         raise NotImplementedError
+
+    def credited_rules(self, level: Level) -> list[str]:
+        """Return the rules that share a level's points. Without any, it gives all or nothing."""
+        return []
 
     def note(self, results: Sequence[Result]) -> str:
         """Return the measurements of runs that have passed."""
@@ -136,31 +145,55 @@ def _notable_lines(story: Story) -> list[_Line]:
     return lines
 
 
+def _enter_level(
+    exercise: Algorithm, level: Level, results: dict[int, Result], sheet: Sheet
+) -> None:
+    """Enter the mark of a level, given the result of each seed that was run."""
+    rules = exercise.credited_rules(level)
+    held = {name for each in results.values() for name in each.held}
+    broken = {name for each in results.values() for name in each.broken}
+    forfeited = {name for each in results.values() for name in each.forfeited}
+    earned = held.intersection(rules) - broken - forfeited
+    share = len(earned) / len(rules) if rules else 0
+    note = f"{len(earned)} of {len(rules)} rules" if len(rules) > 1 else ""
+    if broken:
+        note = f"{note}; broken: {', '.join(sorted(broken))}".removeprefix("; ")
+    for seed, result in results.items():
+        if result.problem:
+            if not sheet.failed_checks:
+                sheet.set_lead_up(result.details)
+            sheet.add(result.problem, result.hint, note=note, seed=seed, share=share)
+            return
+    if untested := [name for name in rules if name not in held]:
+        problem = f"The code has never reached the situation of these rules: {', '.join(untested)}."
+        sheet.add(problem, note=note, share=share)
+    else:
+        sheet.add(note=note or exercise.note(list(results.values())))
+
+
 def mark_algorithm(exercise: Algorithm, text: str, sheet: Sheet) -> Iterator[None]:
-    """Run each level up to its first failure, and then explain the first of these failures.
+    """Run each level until its mark is certain, and then explain the first failure.
 
     It yields after each run and each level, so that the caller can show progress or give up.
     """
     load = partial(sheet.load, text)
     failed: list[tuple[Level, int]] = []
     for level in exercise.level:
-        results = []
+        results = {}
         # Loading anew gives each level its own limits of time and memory.
         with exercise.loaded(load) as modules:
             for seed in exercise.seeds(level, sheet.secret):
-                result = exercise.run(level, seed, modules)
+                result = results[seed] = exercise.run(level, seed, modules)
                 if result.problem:
                     failed.append((level, seed))
-                    sheet.add(result.problem, result.hint, seed=seed)
-                    break
-                results.append(result)
+                    if result.forfeited.issuperset(exercise.credited_rules(level)):
+                        break  # There is nothing left to earn.
                 yield
-            else:
-                sheet.add(note=exercise.note(results))
+        _enter_level(exercise, level, results, sheet)
         yield
-    if not failed:
+    if not sheet.failed_checks:
         sheet.conclude(f"All {len(exercise.level)} levels.")
-    elif sheet.explains:
+    elif failed and sheet.explains:
         level, seed = failed[0]
         # The marks are final. If the code exceeds a limit now, only the explanation is lost.
         with suppress(SubmissionError), exercise.loaded(load) as modules:
@@ -168,4 +201,4 @@ def mark_algorithm(exercise: Algorithm, text: str, sheet: Sheet) -> Iterator[Non
             if result.problem:  # Otherwise the code is not deterministic.
                 sheet.conclude(result.problem, result.hint)
                 sheet.set_stories(stories, seed)
-                sheet.set_lead_up(last_events(stories[0]))
+                sheet.set_lead_up(result.details or last_events(stories[0]))

@@ -313,6 +313,8 @@ function copiesLine(run, name, state) {
 function memberCard(run, name, state, time) {
   const { role, primary, phase, epoch, vote, ballot, held } = state;
   const isLeader = role === "primary";
+  // A peer that the grader of an exercise plays has no state of its own.
+  if (epoch === undefined) return { look: role, role: roleName(state), lines: [] };
   const terms = isLeader ? run.rivals(name, time).map((each) => run.state(each, time).epoch) : [];
   const kind = phase === "candidate" ? "vote" : "pre-vote";
   const votes = ballot && `${counted(ballot.voters.length, kind)}, needs ${ballot.needed}`;

@@ -7,6 +7,7 @@ import { appearance } from "./run.js";
 import { arrow, pill, pillWidth, SYMBOLS, TEXT, translate } from "./shapes.js";
 
 const EVENTS_MAX = 60;
+const LAST_EVENTS = 14;
 const BOOKKEEPING = ["EpochAdvanced", "FailoverStateChanged"];
 const TOP = 58;
 const ROW = 23;
@@ -32,9 +33,7 @@ export class Diagram {
     const isTold = (each) => each === event || !BOOKKEEPING.includes(each.rule);
     // Selecting a row of the diagram keeps the diagram.
     if (!event || event !== this.clicked) {
-      const all = event
-        ? run.causes(event).filter(isTold).toReversed()
-        : run.story.events.filter(isShown);
+      const all = event ? this.#leadUp(event).filter(isTold) : run.story.events.filter(isShown);
       const next = event ? all.length : all.filter((each) => each.time < time).length;
       const first = clamp(next - 3, 0, Math.max(0, all.length - EVENTS_MAX));
       this.events = all.slice(first, first + EVENTS_MAX);
@@ -44,6 +43,18 @@ export class Diagram {
       if (this.events.length < all.length) this.subject += ` (${EVENTS_MAX} of ${all.length})`;
     }
     this.#render(this.events, event);
+  }
+
+  /** Return the causes of an event in their order. A failed check has the last messages instead. */
+  #leadUp(event) {
+    if (event.type !== "violation") return this.run.causes(event).toReversed();
+    const earlier = this.run.story.events.filter(
+      (each) => each.id <= event.id && (each.major || each.type === "message"),
+    );
+    // The message that has just arrived may have been sent long before.
+    return earlier.filter(
+      (each, at) => at >= earlier.length - LAST_EVENTS || each.arrived === event.time,
+    );
   }
 
   #render(events, selected) {

@@ -196,10 +196,11 @@ export class Timeline {
       const look = (value) => SENTINEL_LOOKS[value] ?? value;
       bands = spans.map((span) => band(look(span.value), span, span.value));
     } else if (run.story.kind === "raft") {
-      const looks = { leader: "primary", follower: "replica", recovering: "idle replica" };
+      const idle = "idle replica";
+      const looks = { leader: "primary", follower: "replica", recovering: idle, played: idle };
       const spans = run.spans(name, (state) =>
         state.status === "up" && state.log
-          ? `${roleName(state)} in term ${state.epoch}`
+          ? roleName(state) + (state.epoch === undefined ? "" : ` in term ${state.epoch}`)
           : appearance(node, state),
       );
       bands = spans.map((span) => {

@@ -7,21 +7,17 @@ has a seed of its own for that, so shrinking can remove one fault without changi
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from enum import StrEnum
 from random import Random
-from typing import TYPE_CHECKING, Final, NamedTuple, assert_never
+from typing import Final, NamedTuple, assert_never
 
-from pyredis.lab.exercises.algorithms.raft_network import Route
-from pyredis.lab.world.world import US_PER_MS, World
-from pyredis.raft.rules import Role
+from pyredis.lab.exercises.algorithms.raft.group import Group
+from pyredis.lab.exercises.algorithms.raft.member import Member
+from pyredis.lab.exercises.algorithms.raft.network import Route
+from pyredis.lab.world.world import US_PER_MS
 
-if TYPE_CHECKING:
-    from pyredis.lab.exercises.algorithms.raft_group import RaftGroup
-    from pyredis.lab.exercises.algorithms.raft_member import Member
-
-_FAULTS_IN_A_RUN: Final = 24
-_EARLIEST_START_MS: Final = 1000
+_FAULTS_IN_A_RUN: Final = 16
 _LEADER_CHANCE: Final = 0.7  # that a partition or a crash is aimed at the leader
 _SECOND_TIMEOUT_CHANCE: Final = 0.3
 _NEXT_COUP_CHANCE: Final = 0.75
@@ -46,16 +42,15 @@ class Fault(NamedTuple):
     """A planned fault."""
 
     kind: FaultKind
-    start_us: int
+    start_us: int  # after the group has begun to serve
     length_us: int
     seed: int
 
 
-def draw_faults(kinds: Sequence[FaultKind], seed: int) -> list[Fault]:
+def draw_faults(kinds: Sequence[FaultKind], rng: Random) -> list[Fault]:
     """Return the faults of a run. They overlap, and follow each other faster than elections do."""
-    rng = World(seed).stream("faults")
     gap_max_ms = rng.choice([300, 600, 1200])
-    start_ms = _EARLIEST_START_MS
+    start_ms = 0
     faults = []
     for _ in range(_FAULTS_IN_A_RUN):
         start_ms += rng.randrange(gap_max_ms)
@@ -65,97 +60,109 @@ def draw_faults(kinds: Sequence[FaultKind], seed: int) -> list[Fault]:
     return faults
 
 
-def inject(group: RaftGroup, fault: Fault) -> Waits:
+def inject(group: Group, fault: Fault) -> Waits:
     """Carry out a fault, and then its repair."""
     rng = Random(fault.seed)
-    names = list(group.members)
+    names = group.names
     leader = group.leader()
-    anybody = group.members[rng.choice(names)]
+    anybody = rng.choice(names)
     target = leader if leader and rng.random() < _LEADER_CHANCE else anybody
     match fault.kind:
         case FaultKind.PARTITION | FaultKind.ONE_WAY:
             others = rng.sample(names, rng.randrange(len(names) // 2))
-            minority = sorted({target.name, *others})
-            with partitioned(group, minority, is_one_way=fault.kind is FaultKind.ONE_WAY):
+            minority = sorted({target, *others})
+            cut = partitioned if fault.kind is FaultKind.PARTITION else _deafened
+            with cut(group, minority):
                 yield fault.length_us
         case FaultKind.TIME_OUT:
             _time_out_some(group, rng)
         case FaultKind.COUP:
             yield from _coup(group, leader or anybody, rng)
         case FaultKind.STEP_DOWN:
-            if leader is not None:
-                action = f"the driver calls become_follower on {leader.name}"
-                group.recorder.add_fault(action, leader.name)
-                group.step(leader, "become_follower")
+            step_down(group, leader or anybody)
         case FaultKind.CRASH:
-            if target.is_up:
+            if target in group.running:
                 yield from _crash(group, target, fault.length_us)
         case FaultKind.UNRELIABLE:
-            group.recorder.add_fault("unreliable network: messages are lost, repeated and late")
+            group.announce("unreliable network: messages are lost, repeated and late")
             with group.network.unreliable():
                 yield fault.length_us
         case _:
             assert_never(fault.kind)
 
 
+def partitioned(group: Group, side: Sequence[str]) -> AbstractContextManager[None]:
+    """Cut some members off within a ``with`` block."""
+    rest = [name for name in group.names if name not in side]
+    action = f"partition {as_set(side)} from {as_set(rest)}"
+    return _blocked(group, action, _routes(rest, side) + _routes(side, rest))
+
+
+def _deafened(group: Group, side: Sequence[str]) -> AbstractContextManager[None]:
+    rest = [name for name in group.names if name not in side]
+    return _blocked(group, f"partition {as_set(rest)} -> {as_set(side)}", _routes(rest, side))
+
+
+def _routes(senders: Sequence[str], receivers: Sequence[str]) -> list[Route]:
+    return [Route(sender, receiver) for sender in senders for receiver in receivers]
+
+
 @contextmanager
-def partitioned(group: RaftGroup, side: list[str], *, is_one_way: bool = False) -> Iterator[None]:
-    """Cut some members off within a ``with`` block. If ``is_one_way``, they can still send."""
-    rest = [name for name in group.members if name not in side]
-    routes = [Route(sender, receiver) for sender in rest for receiver in side]
-    if is_one_way:
-        action = f"partition {_as_set(rest)} -> {_as_set(side)}"
-    else:
-        action = f"partition {_as_set(side)} from {_as_set(rest)}"
-        routes += [Route(sender, receiver) for sender in side for receiver in rest]
-    group.recorder.add_fault(action, *side)
+def _blocked(group: Group, action: str, routes: list[Route]) -> Iterator[None]:
+    group.announce(action)
     group.network.block(routes)
     yield
-    if group.problem is None:  # The story of a failed run ends with its failure.
-        group.recorder.add_fault(f"end of the {action}", *side)
-        group.network.unblock(routes)
+    group.announce(f"end of the {action}")
+    group.network.unblock(routes)
 
 
-def _as_set(names: Sequence[str]) -> str:
+def as_set(names: Sequence[str]) -> str:
+    """Return names as a set of the scenario language."""
     return "{" + ",".join(names) + "}"
 
 
-def time_out(group: RaftGroup, member: Member) -> None:
+def step_down(group: Group, member: str) -> None:
+    """Make a member a follower, if it leads."""
+    if group.leads(member):
+        group.announce(f"the driver calls become_follower on {member}", member)
+        group.step(member, Member.become_follower)
+
+
+def _time_out(group: Group, member: str) -> None:
     """Fire a member's election timer now, unless it is down or leads."""
-    if member.is_up and not member.is_leader:
-        group.recorder.add_fault(f"time-out {member.name}", member.name)
-        group.step(member, "on_election_timeout")
+    if member in group.running and not group.leads(member):
+        group.announce(f"time-out {member}", member)
+        group.step(member, Member.on_election_timeout)
 
 
-def _time_out_some(group: RaftGroup, rng: Random) -> None:
+def _time_out_some(group: Group, rng: Random) -> None:
     count = rng.choice([1, 1, 2])
-    for member in rng.sample(list(group.members.values()), count):
-        time_out(group, member)
+    for member in rng.sample(group.names, count):
+        _time_out(group, member)
         if rng.random() < _SECOND_TIMEOUT_CHANCE:
             # This is so soon that the replies of the first election may still be under way.
-            group.world.after(rng.randrange(50 * US_PER_MS), time_out, group, member)
+            group.world.after(rng.randrange(50 * US_PER_MS), _time_out, group, member)
 
 
-def _crash(group: RaftGroup, member: Member, length_us: int) -> Waits:
-    group.recorder.add_fault(f"kill {member.name}", member.name)
+def _crash(group: Group, member: str, length_us: int) -> Waits:
+    group.announce(f"kill {member}", member)
     group.kill(member)
     yield length_us
-    group.recorder.add_fault(f"start {member.name}", member.name)
+    group.announce(f"start {member}", member)
     group.boot(member)
 
 
-def _coup(group: RaftGroup, victim: Member, rng: Random) -> Waits:
+def _coup(group: Group, victim: str, rng: Random) -> Waits:
     """Cut a leader off with new entries, and replace it. Its successor may meet the same fate.
 
     That leaves logs which differ in many ways, as in the paper's Figures 7 and 8.
     """
-    with partitioned(group, [victim.name]):
-        if victim.raft.role is Role.LEADER:
+    with partitioned(group, [victim]):
+        if group.leads(victim):
             for _ in range(rng.randrange(4)):
-                new_client = f"c{len(group.register.history.operations)}"
-                group.submit(new_client, victim)
-        time_out(group, group.members[rng.choice(victim.peers)])
+                group.submit(group.register.new_client(), victim)
+        _time_out(group, rng.choice([name for name in group.names if name != victim]))
         yield rng.randrange(30, 150) * US_PER_MS
     successor = group.leader()
-    if successor and not group.problem and rng.random() < _NEXT_COUP_CHANCE:
+    if successor and rng.random() < _NEXT_COUP_CHANCE:
         yield from _coup(group, successor, rng)

@@ -1,0 +1,158 @@
+"""The moves of the directed runs: an opening for each situation, and random moves after it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from random import Random
+from typing import Final, NamedTuple
+
+from pyredis.lab.exercises.algorithms.raft.directed_run import Action, Move
+from pyredis.lab.exercises.algorithms.raft.directed_run import DirectedRun as Run
+from pyredis.lab.exercises.algorithms.raft.elections import ELECTIONS_COMPARED
+from pyredis.lab.exercises.algorithms.raft.rule import Topic
+
+_RANDOM_MOVES: Final = 12  # after an opening
+_SMALL_SIZES: Final = (3, 3, 4)
+_LARGE_SIZES: Final = (5, 5, 5, 6, 7)
+
+_FIRST_TOPIC: Final[dict[Action, Topic]] = {
+    Run.command: Topic.REPLICATION,
+    Run.replicate: Topic.REPLICATION,
+    Run.restart: Topic.PERSISTENCE,
+    Run.delay_replies: Topic.LATE_MESSAGES,
+    Run.late_replies: Topic.LATE_MESSAGES,
+    Run.repeat_reply: Topic.LATE_MESSAGES,
+    Run.late_votes: Topic.LATE_MESSAGES,
+}
+"""The moves that the earlier levels leave out."""
+
+_ANY_MOVE: Final[list[Action]] = [
+    *_FIRST_TOPIC,
+    Run.wait,
+    Run.time_out,
+    Run.heartbeat,
+    Run.depose,
+    Run.show_term,
+    Run.win,
+    Run.new_candidate,
+    Run.rival,
+    Run.old_candidate,
+    Run.repeat_request,
+    Run.new_leader,
+    Run.append,
+    Run.old_leader,
+    Run.reply,
+    Run.reply_with_later_term,
+]
+_WITHIN_A_TERM: Final[list[Action]] = [
+    Run.old_leader,
+    Run.old_candidate,
+    Run.rival,
+    Run.reply,
+    Run.late_replies,
+]
+_ENDS_OF_A_ROLE: Final[list[Action]] = [
+    Run.new_candidate,
+    Run.new_leader,
+    Run.reply_with_later_term,
+    Run.show_term,
+    Run.append,
+    Run.depose,
+    Run.restart,
+]
+
+
+class Script(NamedTuple):
+    """What a directed run does."""
+
+    size: int  # of the group
+    moves: list[Move]
+
+
+_COMMIT: Final[list[Action]] = [Run.command, Run.replicate]
+_BALLOT: Final[list[Action]] = [Run.wait, Run.new_candidate, Run.repeat_request, Run.rival]
+_FOLLOW: Final[list[Action]] = [Run.new_leader, Run.append, Run.append, Run.append]
+_SECOND_OFFICE: Final[list[Action]] = [Run.win, Run.command, Run.depose, Run.win]
+
+
+def _election_openings() -> Iterator[list[Action]]:
+    # A voter meets candidates, and then the winner.
+    yield [*_BALLOT, Run.append, Run.wait, *_WITHIN_A_TERM] * 4
+    # Each role meets each message.
+    for enter_role in (Run.time_out, Run.win, Run.new_leader):
+        actions = [enter_role, *_WITHIN_A_TERM]
+        for end_role in _ENDS_OF_A_ROLE:
+            actions += [enter_role, Run.wait, end_role, Run.reply, Run.rival]
+        yield actions
+    # Elections fail, with some votes or with none.
+    yield [Run.time_out, Run.reply, Run.reply, Run.reply, Run.reply_with_later_term] * 4
+    yield [Run.time_out] * ELECTIONS_COMPARED
+
+
+def _replication_openings() -> Iterator[list[Action]]:
+    # Candidates have all sorts of logs.
+    candidates = [Run.new_candidate] * 12
+    yield [*_FOLLOW, Run.wait, *candidates] * 4
+    # Leaders overwrite each other's entries (Figure 7), and those of the subject.
+    yield _FOLLOW * 20
+    yield [Run.win, Run.command, *_FOLLOW] * 4
+    # The log grows while requests are under way, and the subject leads a second time.
+    overlap = [Run.command, Run.reply, Run.reply] * 3
+    yield [*_FOLLOW, Run.win, *_COMMIT, *overlap] * 2
+
+
+def _persistence_openings() -> Iterator[list[Action]]:
+    # Crashes follow votes and entries.
+    yield [*_BALLOT, Run.restart, Run.rival, *_FOLLOW, Run.restart] * 3
+    yield [Run.win, Run.command, Run.heartbeat, Run.restart, Run.rival] * 2
+
+
+def _late_message_openings() -> Iterator[list[Action]]:
+    # A majority gets entries of an earlier term, without a new one or before it (Figure 8).
+    yield [*_SECOND_OFFICE, Run.replicate, *_COMMIT]
+    replies = [Run.reply] * 12
+    yield [*_SECOND_OFFICE, Run.command, *replies, Run.replicate]
+    # Votes arrive twice, in the next election, or after the candidate has given up.
+    late_votes = [Run.time_out, Run.late_votes, Run.depose, Run.late_votes]
+    yield [Run.time_out, Run.reply, Run.repeat_reply, *late_votes] * 3
+    # Acknowledgments arrive twice, out of order, and in the subject's next term as the leader.
+    repeated = [Run.command, Run.reply, Run.repeat_reply, Run.replicate, Run.late_replies]
+    delayed = [Run.command, Run.delay_replies, Run.depose, Run.late_replies]
+    yield [Run.win, Run.late_replies, *repeated, Run.late_votes, *delayed] * 3
+
+
+def _server_openings() -> Iterator[list[Action]]:
+    yield [Run.win, Run.large_command, Run.replicate]
+    # A leader is cut off for long, while its clients go on.
+    silence = [Run.command, Run.wait, Run.heartbeat, Run.heartbeat] * 12
+    yield [Run.win, *_COMMIT, *silence, Run.wait_long, Run.replicate]
+    # Neither time nor insistence wears down a voter, a candidate, or the rule of Figure 8.
+    rivals = [Run.wait_long, Run.rival] * 12
+    yield [*_BALLOT, *rivals, *_FOLLOW, Run.wait_long, *_WITHIN_A_TERM] * 2
+    yield [Run.time_out, Run.reply, Run.depose] * 12 + [Run.time_out, Run.reply] * 24
+    heartbeats = [Run.heartbeat] * 60
+    yield [*_SECOND_OFFICE, Run.replicate, *heartbeats, Run.wait_long, Run.reply]
+
+
+_OPENINGS: Final = {
+    Topic.ELECTIONS: _election_openings,
+    Topic.REPLICATION: _replication_openings,
+    Topic.PERSISTENCE: _persistence_openings,
+    Topic.LATE_MESSAGES: _late_message_openings,
+    Topic.SERVER: _server_openings,
+}
+
+
+def draw_scripts(level_topic: Topic, rng: Random) -> Iterator[Script]:
+    """Yield the directed runs of a level. Its own openings get both a small and a large group."""
+    left_out = [action for action, topic in _FIRST_TOPIC.items() if topic > level_topic]
+    allowed = [action for action in _ANY_MOVE if action not in left_out]
+    for topic, openings in _OPENINGS.items():
+        if topic > level_topic:
+            return
+        for opening in openings():
+            sizes = [rng.choice(_SMALL_SIZES), rng.choice(_LARGE_SIZES)]
+            for size in sizes if level_topic in (topic, Topic.SERVER) else [rng.choice(sizes)]:
+                actions = [action for action in opening if action not in left_out]
+                actions += rng.choices(allowed, k=_RANDOM_MOVES)
+                yield Script(size, [Move(action, rng.getrandbits(32)) for action in actions])

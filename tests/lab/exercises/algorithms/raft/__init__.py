@@ -1,0 +1,1 @@
+"""Tests of the grader of own-raft."""
