@@ -27,7 +27,7 @@ from tests.lab.exercises.algorithms.raft.solutions import SOLUTIONS, VARIANTS
 from tests.lab.exercises.mutation import runner
 from tests.lab.exercises.mutation.operators import Mutant, draw_mutants
 from tests.raft import exhaustive
-from tests.raft.simulation import simulate
+from tests.raft.simulation.runs import simulate
 
 _DECISION = re.compile(r"(if .*:\s+(?=.*SteppedDown))?self\.actions\.append\((?!Save|Send).*")
 """The model's reports for the server's log. They are no part of the task, and are left out."""
