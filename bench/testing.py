@@ -1,4 +1,4 @@
-"""``python -m bench.testing``: ``pyredis.testing`` beside fakeredis, in one process.
+"""``python -m bench.testing``: ``pyredis.testing`` beside fakeredis.
 
 Needs ``pip install 'fakeredis[lua,json,bf]'``. Times are CPU time: the median of several rounds in
 which the two libraries alternate. The times of groups, which fakeredis lacks, are wall time.
@@ -7,11 +7,16 @@ which the two libraries alternate. The times of groups, which fakeredis lacks, a
 import argparse
 import asyncio
 import gc
+import os
+import shutil
 import statistics
+import subprocess
 import sys
+import tempfile
 import time
 import tracemalloc
 from collections.abc import Callable
+from pathlib import Path
 from types import ModuleType
 from typing import Any
 
@@ -131,6 +136,33 @@ def speed(fakeredis: ModuleType, rounds: int) -> Table:
     return Table("CPU time of one operation", lines)
 
 
+def pytest_cpu_ms(library: str, tests: int) -> float:
+    """Return the CPU time of a whole pytest process that runs ``typical_suite.py``."""
+    # Other plugins would add the same time to both libraries, and so hide the difference.
+    variables = {"LIBRARY": library, "TESTS": str(tests), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    command = [sys.executable, "-m", "pytest", "-q", "-ppyredis.testing.plugin"]
+    with tempfile.TemporaryDirectory() as folder:  # away from this project's pytest options
+        shutil.copy(Path(__file__).with_name("typical_suite.py"), Path(folder, "test_typical.py"))
+        before = os.times()
+        subprocess.run(
+            command, cwd=folder, env=os.environ | variables, stdout=subprocess.DEVNULL, check=True
+        )
+        after = os.times()
+    user_s = after.children_user - before.children_user
+    return (user_s + after.children_system - before.children_system) * 1000
+
+
+def suites(rounds: int) -> Table:
+    libraries = "pyredis.testing", "fakeredis"
+    lines = []
+    for name, tests in (("one test", 1), ("500 tests", 500)):
+        times = [[pytest_cpu_ms(each, tests) for each in libraries] for _ in range(rounds)]
+        ours, theirs = map(statistics.median, zip(*times, strict=True))
+        lines.append(Line(name, {"ours ms": ours, "fakeredis ms": theirs, "ratio": ours / theirs}))
+    note = "Each test has a new server and sends ten commands; every tenth also takes a lock."
+    return Table("CPU time of a pytest process", lines, note)
+
+
 def memory(fakeredis: ModuleType) -> Table:
     def kilobytes(library: ModuleType) -> float:
         tracemalloc.start()
@@ -174,12 +206,16 @@ def failover(kind: Callable[[], Any]) -> tuple[float, float]:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.testing", description=__doc__)
     parser.add_argument("--rounds", type=int, default=5, help="repetitions (default: 5)")
-    rounds = parser.parse_args().rounds
+    parser.add_argument("--suite", action="store_true", help="measure only whole runs of pytest")
+    options = parser.parse_args()
+    rounds = options.rounds
     try:
         import fakeredis
     except ImportError:
         sys.exit("This benchmark needs fakeredis: pip install 'fakeredis[lua,json,bf]'")
-    tables = [speed(fakeredis, rounds), memory(fakeredis), groups(rounds)]
+    tables = [suites(rounds)]
+    if not options.suite:
+        tables += [speed(fakeredis, rounds), memory(fakeredis), groups(rounds)]
     print(*(table.render() for table in tables), sep="\n")
 
 
