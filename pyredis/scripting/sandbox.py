@@ -19,6 +19,7 @@ from itertools import islice
 from typing import Any, Final, NoReturn
 
 from pyredis.base.starting import load
+from pyredis.protocol.resp import Error
 from pyredis.scripting.bytecode import Interrupted, TooManyParameters, adapted
 from pyredis.scripting.run import FAILED, HOOK_INTERVAL, NO_MEMORY, WAITING, Script
 
@@ -57,7 +58,7 @@ def _failure(text: bytes) -> tuple[int, bytes, bool, bytes, int]:
 class Sandbox:
     """An isolated Lua interpreter with the Redis libraries.
 
-    ``offer`` returns the Python functions that Lua may call.
+    ``offer`` returns the Python functions that Lua may call. Raises Error without lupa.
     """
 
     def __init__(
@@ -67,7 +68,10 @@ class Sandbox:
         for_functions: bool,
         deprecated_api: bool = False,
     ) -> None:
-        lupa = load("lupa.lua51")
+        try:
+            lupa = load("lupa.lua51")
+        except ImportError:
+            raise Error("ERR scripts and functions need the package lupa on the server") from None
         self.lua = lupa.LuaRuntime(
             encoding=None,
             attribute_filter=_no_attributes,

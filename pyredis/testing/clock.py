@@ -43,6 +43,14 @@ def _is_list_mock(function: object) -> bool:
     return isinstance(getattr(function, "side_effect", None), Iterator)
 
 
+def _travellers() -> list[Any]:
+    """Return time-machine's stack of active clocks, which had another name before version 3."""
+    names = vars(require("time_machine", "Moving time"))
+    name = "traveller_stack" if "traveller_stack" in names else "coordinates_stack"
+    stack: list[Any] = names[name]
+    return stack
+
+
 class _MovedMock:
     """Takes the place of a mock of ``time.time``, and adds an offset.
 
@@ -91,12 +99,12 @@ class _ProcessClock:
                 time.time = _MovedMock(time.time)
             return time.time.shift
         # A clock of our own beside the test's would break the order of time-machine's stack.
-        library = require("time_machine", "Moving time")
-        if not library.traveller_stack:
-            self._travel = library.travel(_real_time(), tick=True)
+        travellers = _travellers()
+        if not travellers:
+            self._travel = require("time_machine", "Moving time").travel(_real_time(), tick=True)
             self._travel.start()
             _real_time()  # it ticks from the first reading on
-        return library.traveller_stack[-1].shift
+        return travellers[-1].shift
 
     def leave(self, mover: MovableClock) -> None:
         self._movers.discard(mover)
@@ -107,7 +115,7 @@ class _ProcessClock:
             travel, self._travel = self._travel, None
             if travel is not None:
                 # ``stop`` ends the innermost journey, and the test may have begun one since.
-                stack = require("time_machine", "Moving time").traveller_stack
+                stack = _travellers()
                 stack.append(stack.pop(0))
                 travel.stop()
 

@@ -416,3 +416,12 @@ def test_the_import_is_lazy_and_a_missing_client_is_explained() -> None:
     )
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert result.stderr.endswith("needs the package redis: run pip install redis.\n")
+
+
+def test_a_script_names_the_package_that_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+    def load(name: str) -> None:
+        raise ModuleNotFoundError(name)
+
+    monkeypatch.setattr("pyredis.scripting.sandbox.load", load)
+    with pytest.raises(redis.ResponseError, match="need the package lupa"):
+        FakeRedis().eval("return 1", 0)
