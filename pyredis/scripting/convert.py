@@ -59,10 +59,10 @@ def arguments(values: tuple[Any, ...]) -> tuple[bytes, ...] | None:
             texts.append(value)
         elif type(value) is int and abs(value) <= _WHOLE_MAX:
             texts.append(b"%d" % value)
+        elif type(value) is float and value == last_number != 0:  # -0 has another text than 0
+            texts.append(last_text)
         elif type(value) is not int and type(value) is not float:
             return None
-        elif value == last_number and value:  # 0 equals -0, but has another text
-            texts.append(last_text)
         elif isnan(value):
             texts.append(b"-nan" if copysign(1, value) < 0 else b"nan")  # C shows a NaN's sign
         else:
