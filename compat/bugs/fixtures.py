@@ -50,7 +50,7 @@ class Fixture(Site):
             self._fixture = own.enter_context(Server())
         elif self._kind == "shared":
             if self._fixture is None:
-                self._fixture = SessionServer([], resets=True)
+                self._fixture = SessionServer([])
                 self._cleanup.callback(self._fixture.stop)
             own.enter_context(self._fixture.for_test())
             own.callback(self._fixture.time.rewind)  # under pytest, the end of the test does that

@@ -88,7 +88,7 @@ class Site:
 
 
 def _session_server() -> Any:
-    return load("pyredis.testing.session.parent").SessionServer([], resets=True)
+    return load("pyredis.testing.session.parent").SessionServer([])
 
 
 def _json(site: Site) -> object:

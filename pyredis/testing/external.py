@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable, Mapping
-from typing import Any, Final, NoReturn
+from typing import Any, Final, Literal, NoReturn
 from urllib.parse import urlsplit
 
 import pytest
@@ -14,6 +14,9 @@ from pyredis.protocol.quoting import split_args
 from pyredis.testing.connections import Closing, Endpoint
 from pyredis.testing.directives import config_text, directive_name, parse_lines, rules_by_user
 from pyredis.testing.errors import UsageError
+
+DataPolicy = Literal["flush", "restore", "keep"]
+"""What becomes of a server's data at the end of a test."""
 
 _IN_PROCESS_ONLY: Final = frozenset(
     "time faults commands log restart kill pause resume seed".split()
@@ -57,7 +60,8 @@ class ExternalServer(Endpoint, Closing):
     ``users`` and the directives are those of ``Server``, and are applied with ACL SETUSER and
     CONFIG SET. What cannot be done to a running server from outside skips the test.
     ``session_lines`` are those of ``pyredis_config``; the URL replaces its address and password.
-    With ``keeps_data``, the keys and scripts that the server holds now are restored at the end.
+    ``data`` says what becomes of the keys at the end. With "restore", the server gets back those
+    that it holds now. Cached scripts stay, except with "flush".
     """
 
     def __init__(
@@ -65,7 +69,7 @@ class ExternalServer(Endpoint, Closing):
         url: str,
         session_lines: Iterable[str] = (),
         *,
-        keeps_data: bool = False,
+        data: DataPolicy = "flush",
         users: Mapping[str, str] | None = None,
         config: Mapping[str, Any] | None = None,
         **directives: Any,
@@ -93,10 +97,8 @@ class ExternalServer(Endpoint, Closing):
         self._admin = _administrator(url)
         self._original_settings = self._current_settings()
         self._original_users = self._current_users()
-        self._kept = _commands_to_rebuild(url) if keeps_data else []
-        self._keeps_scripts = (
-            keeps_data and self._admin.info().get("number_of_cached_scripts", 0) > 0
-        )
+        self._data = data
+        self._kept = _commands_to_rebuild(url) if data == "restore" else []
         try:
             self._configure()
         except BaseException:
@@ -110,15 +112,18 @@ class ExternalServer(Endpoint, Closing):
 
     def reset(self) -> None:
         """Delete all data, and return to the settings and users that the test started with."""
-        self._restore()
+        self._restore_setup()
+        self._restore_data()
         self._configure()
 
     def close(self) -> None:
-        """Delete all data, and restore the settings and users that the server had before."""
+        """Restore the settings and users that the server had before, and deal with the data."""
         with self._admin:
             for client in list(self._clients):
                 client.connection_pool.disconnect()
-            self._restore()
+            self._restore_setup()
+            if self._data != "keep":
+                self._restore_data()
 
     def __getattr__(self, name: str) -> NoReturn:
         if name in _IN_PROCESS_ONLY:
@@ -137,7 +142,7 @@ class ExternalServer(Endpoint, Closing):
             except redis.ResponseError as error:
                 raise UsageError(f"Invalid user {name!r}: {str(error).rstrip('.')}.") from None
 
-    def _restore(self) -> None:
+    def _restore_setup(self) -> None:
         # A role, a pause or a setting that the test has left could make FLUSHALL fail.
         for command in ("CLIENT UNPAUSE", "REPLICAOF NO ONE"):
             with contextlib.suppress(redis.ResponseError):  # too old for it, or disabled
@@ -151,7 +156,9 @@ class ExternalServer(Endpoint, Closing):
         for name, rules in self._original_users.items():
             if users.get(name) != rules:
                 self._admin.execute_command("ACL SETUSER", name, "reset", *rules)
-        _flush(self._admin, self._kept, keeps_scripts=self._keeps_scripts)
+
+    def _restore_data(self) -> None:
+        _flush(self._admin, self._kept, keeps_scripts=self._data != "flush")
 
     # Hosted services disable CONFIG and ACL. Tests cannot change anything through them either.
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import errno
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from io import FileIO
 from random import Random
 from time import sleep
@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 from pyredis.base.interfaces.machine import Address, Connect, Lost
 from pyredis.base.starting import importing
 from pyredis.base.system.sockets import error_text
-from pyredis.config.config import Config, ConfigError, encode
+from pyredis.config.config import TABLE, Config, ConfigError, encode
 from pyredis.config.file import CommandLine, FatalConfigError
 from pyredis.engine.host import Host
 from pyredis.engine.hotpath import serve
@@ -227,15 +227,18 @@ class InProcessNode:
         """Save and stop if the node is up, and start again. Raises UsageError if either fails."""
         if self.is_up:
             self.resume()
-            # A server does not exit before its first AOF is complete. One cron tick starts a
-            # scheduled rewrite, and the next one collects it.
-            for _ in range(2):
-                self.runtime.advance(0)
+            self.complete_aof()  # a server does not exit before that
             self.later(self._save_and_exit)
             self.runtime.run()
             self.kill()
         self.start()
         self.runtime.run()
+
+    def complete_aof(self) -> None:
+        """Finish writing the first append-only file, if that has just been turned on."""
+        # One cron tick starts a scheduled rewrite, and the next one collects it.
+        for _ in range(2):
+            self.runtime.advance(0)
 
     def _save_and_exit(self) -> None:
         try:
@@ -261,14 +264,18 @@ class InProcessNode:
 
     def is_intact(self) -> bool:
         """Return whether it is running, and only data can have changed since ``clear_records``."""
-        administrative = {
-            entry.spec.name
-            for command in self.engine.table.in_use
-            for entry in (command, *command.children.values())
-            if entry.calls and "admin" in entry.spec.flags
-        }
-        has_only_read = administrative <= {"CONFIG GET", "CLIENT LIST"}
+        has_only_read = self.administrative_calls() <= {"CONFIG GET", "CLIENT LIST"}
         return self.is_running and not self._is_restarted and has_only_read
+
+    def administrative_calls(self) -> set[str]:
+        """Return the names of the administrative commands that have run since ``clear_records``."""
+        entries = self.engine.table.in_use
+        return {each.spec.name for each in entries if "admin" in each.spec.flags and each.calls}
+
+    def settings(self) -> dict[str, str]:
+        """Return all settings as CONFIG GET would show them if no fault had changed any."""
+        config = self.engine.config
+        return {row.name: config.show(row.name) for row in TABLE} | self._memory_settings
 
     def clear_records(self) -> None:
         """Forget the statistics, the log and the recorded commands; rewind the random choices."""
@@ -284,17 +291,22 @@ class InProcessNode:
 
     def operate(self, *requests: str) -> bool:
         """Execute inline requests with all permissions. Return whether each has replied OK."""
+        replies = self.execute_privileged(encode(f"{request}\n") for request in requests)
+        return replies == b"+OK\r\n" * len(requests)
+
+    def execute_privileged(self, requests: Iterable[bytes]) -> bytes:
+        """Execute encoded requests with all permissions, and return their encoded replies."""
         engine = self.engine
         session = engine.connect(Address(f"{HOST}:0", f"{HOST}:0"))
         session.user = None
         session.authenticated = True
         engine.refresh(session)
         for request in requests:  # one by one, since a pipeline has only a time slice
-            engine.feed(session, f"{request}\n".encode())
+            engine.feed(session, request)
         replies = b"".join(session.out)
         engine.disconnect(session)
         self.runtime.ready.append(self)
-        return replies == b"+OK\r\n" * len(requests)
+        return replies
 
     def pause(self) -> None:
         """Suspend the node, like SIGSTOP. Connections and input are accepted and queued."""

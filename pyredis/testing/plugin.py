@@ -11,7 +11,6 @@ import contextlib
 import functools
 from collections.abc import Callable, Generator, Iterator
 from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
-from urllib.parse import urlsplit
 
 import pytest
 
@@ -19,12 +18,14 @@ from pyredis import testing
 from pyredis.base.starting import importing, load
 from pyredis.testing import current
 from pyredis.testing.errors import MissedFault, UsageError, check_faults, require
+from pyredis.testing.session.environment import Environment
 
 if TYPE_CHECKING:
     import redis
     import redis.asyncio
 
     from pyredis.testing import Cluster, RaftGroup, SentinelGroup, Server
+    from pyredis.testing.external import DataPolicy
     from pyredis.testing.session.parent import SessionServer
 
 T = TypeVar("T")
@@ -35,6 +36,7 @@ _OF_SENTINEL_GROUPS: Final = (
     "sentinels name quorum sentinel-port sentinel-password sentinel-config".split()
 )
 _SESSION_OPTIONS: Final = ("pyredis_env", "pyredis_config")
+_ENVIRONMENT: Final = "pyredis-environment"  # the name of a second plugin
 _MISUSE: Final = "pyredis_is_misuse"  # an attribute of an exception of pytest.fail
 
 
@@ -43,6 +45,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     # pytest would rewrite the assertions of every module in a plugin's distribution, which takes
     # seconds. It has no public way to exempt a package.
     getattr(pluginmanager.rewrite_hook, "_must_rewrite", set()).discard("pyredis")
+    pluginmanager.register(Environment(), _ENVIRONMENT)
     parser.addini(
         "pyredis_env",
         "environment variables that get the URL of the session's server: NAME or NAME={url}/1",
@@ -51,9 +54,10 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     parser.addini("pyredis_config", "lines of redis.conf for the session's server", type="linelist")
     parser.addini(
         "pyredis_reset",
-        "return the session's server, for each test, to what the fixtures of wider scope have left",
+        "undo the changes of all tests (true) or of none (false) on the session's server; "
+        "by default, those of the tests that use a fixture or a marker of pyredis",
         type="bool",
-        default=True,
+        default=None,
     )
     group = parser.getgroup("pyredis", "Redis fixtures of pyredis")
     group.addoption(
@@ -82,34 +86,16 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
 
 @pytest.hookimpl(hookwrapper=True)  # to precede pytest-django, which reads the settings here
 def pytest_load_initial_conftests(early_config: pytest.Config) -> Iterator[None]:
-    """Put the URL of the session's server into the environment, before anything is imported."""
-    if lines := early_config.getini("pyredis_env"):
-        patches = pytest.MonkeyPatch()
-        early_config.add_cleanup(patches.undo)
+    """Start the session's server and export its URL, before anything is imported."""
+    if any(map(early_config.getini, _SESSION_OPTIONS)):
         try:
             url = early_config.known_args_namespace.pyredis_url or _session_server(early_config).url
         except UsageError as error:
             raise pytest.UsageError(str(error)) from None
-        for line in lines:
-            patches.setenv(*_variable(line, url))
+        environment = early_config.pluginmanager.get_plugin(_ENVIRONMENT)
+        assert isinstance(environment, Environment)
+        environment.export(early_config, url)
     yield
-
-
-def _variable(line: str, url: str) -> tuple[str, str]:
-    """Return the name and the value for a line of ``pyredis_env``.
-
-    A line is ``NAME``, which gets the URL, or ``NAME=text`` with ``{url}``, ``{host}`` or
-    ``{port}``. There, the URL has no database, so that one can follow.
-    """
-    parts = urlsplit(url)
-    fields = {"url": f"{parts.scheme}://{parts.netloc}", "host": parts.hostname}
-    name, has_text, text = (part.strip() for part in line.partition("="))
-    with contextlib.suppress(LookupError, ValueError):
-        if name.isidentifier():
-            return name, text.format(**fields, port=parts.port or 6379) if has_text else url
-    raise pytest.UsageError(
-        f"A line of pyredis_env looks like REDIS_URL or BROKER={{url}}/1, not {line!r}."
-    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -190,10 +176,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 
 def _refuse_fixed_address_with_xdist(config: pytest.Config) -> None:
     """Raise pytest.UsageError if several servers would have to listen at one address."""
-    servers = len(config.getoption("tx", None) or ())  # one for each worker
-    if config.getini("pyredis_env"):
-        servers += 1  # the controller's
-    if servers < 2:
+    if not config.getoption("tx", None):
         return
     for line in config.getini("pyredis_config"):
         name, *values = line.lower().split()
@@ -215,7 +198,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: Any) -> None:
-    """Have the session's server reset before the test's first fixture of function scope."""
+    """Prepare the session's server before the test's first fixture of function scope."""
     current.shuffled.clear()
     current.log.clear()
     if hasattr(item, "_fixtureinfo") and _shares_server(item):
@@ -226,7 +209,8 @@ def pytest_runtest_setup(item: Any) -> None:
             for name in names
             if name in definitions and definitions[name][-1].scope != "function"
         ]
-        names[:] = dict.fromkeys([*wide, "_pyredis_server", *names])
+        own = "_pyredis_server" if _asks_for_server(item) else "_pyredis_plain_server"
+        names[:] = dict.fromkeys([*wide, own, *names])
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -241,8 +225,6 @@ def pytest_fixture_setup(fixturedef: Any, request: pytest.FixtureRequest) -> Ite
         yield
     while len(current.cleanups) > start:
         request.addfinalizer(current.cleanups.pop(start))
-    if session := current.session:
-        request.addfinalizer(lambda: setattr(session, "is_saved", False))
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -299,6 +281,8 @@ def _records(item: pytest.Item) -> Iterator[tuple[str, str]]:
         if server is current.session:
             log += (f"{server.port}: {line}" for line in server.log[-_REPORTED_LINES:])
             has_shuffled |= server.call("describe", "has_shuffled")
+            if undone := server.resets.explain(item.nodeid, server.commands):
+                yield "Undone on the session's server", undone
     if log:
         yield "Log of the servers, by port", "\n".join(log)
     if has_shuffled:
@@ -311,7 +295,8 @@ def pyredis_session_server(request: pytest.FixtureRequest) -> Iterator[Any]:
     """One server in a child process, with a stable URL, for fixtures that outlive a test.
 
     It has the interface of ``Server``, and is the ``pyredis_server`` of each test that depends on
-    it. Each such test starts from the state that the fixtures of wider scope have left.
+    it. Like a container, it keeps what tests write. Only a test that uses ``pyredis_server``, one
+    of its clients or a marker of pyredis has its changes undone; see the option ``pyredis_reset``.
 
     The option ``pyredis_config`` configures it. If its process ends, its methods raise UsageError.
 
@@ -322,7 +307,7 @@ def pyredis_session_server(request: pytest.FixtureRequest) -> Iterator[Any]:
         yield _without_traceback(lambda: _session_server(request.config))
     else:
         with _exclusive(request):
-            external = _external().ExternalServer(url, keeps_data=True)
+            external = _external().ExternalServer(url, data="restore")
         yield external
         with _exclusive(request):
             external.close()
@@ -346,16 +331,36 @@ def pyredis_server(_pyredis_server: Server) -> Server:
 @pytest.fixture
 def _pyredis_server(request: pytest.FixtureRequest) -> Iterator[Any]:
     """The server of ``pyredis_server``, under a name that no project overrides."""
+    item = request.node
+    # The runs of a fault search must all start from the same state.
+    is_searched = item.get_closest_marker("pyredis_fault_search") is not None
+    if not _shares_server(item):
+        yield from _server(request, "flush")
+    elif request.config.getini("pyredis_reset") is False and not is_searched:
+        yield from _server(request, "keep")
+    else:
+        yield from _server(request, "restore")
+
+
+@pytest.fixture
+def _pyredis_plain_server(request: pytest.FixtureRequest) -> Iterator[Any]:
+    """The session's server, for a test that has not asked for more than a container offers."""
+    yield from _server(request, "keep")
+
+
+def _server(request: pytest.FixtureRequest, data: DataPolicy) -> Iterator[Any]:
+    """Yield the server of a test. ``data`` says what becomes of its data afterwards."""
     url = request.config.getoption("pyredis_url")
     kind: Callable[..., Any]
     if url is not None:
         lines = request.config.getini("pyredis_config")
-        keeps_data = _shares_server(request.node)
-        kind = functools.partial(_external().ExternalServer, url, lines, keeps_data=keeps_data)
-    elif _shares_server(request.node):
-        kind = _without_traceback(lambda: _session_server(request.config)).for_test
-    else:
+        kind = functools.partial(_external().ExternalServer, url, lines, data=data)
+    elif data == "flush":
         kind = testing.Server
+    else:
+        session = _without_traceback(lambda: _session_server(request.config))
+        undoing = functools.partial(session.for_test, request.node.nodeid)
+        kind = undoing if data == "restore" else session.for_plain_test
     with contextlib.ExitStack() as stack:
         if url is not None:
             stack.enter_context(_exclusive(request))
@@ -453,11 +458,20 @@ def _shares_server(item: Any) -> bool:
     return is_configured or "pyredis_session_server" in item.fixturenames
 
 
+def _asks_for_server(item: Any) -> bool:
+    """Return whether a test uses ``pyredis_server``, or is to be treated as if it did."""
+    return (
+        "_pyredis_server" in item.fixturenames
+        or any(map(item.get_closest_marker, ("pyredis", "pyredis_fault_search")))
+        or item.config.getini("pyredis_reset") is True
+    )
+
+
 def _session_server(config: pytest.Config) -> SessionServer:
     """Return the session's server, which the first call starts."""
     if "_pyredis_server" not in vars(config):
         kind = load("pyredis.testing.session.parent").SessionServer
-        started = kind(config.getini("pyredis_config"), resets=config.getini("pyredis_reset"))
+        started = kind(config.getini("pyredis_config"))
         vars(config)["_pyredis_server"] = current.session = started
         config.add_cleanup(started.stop)
         config.add_cleanup(lambda: setattr(current, "session", None))
@@ -536,7 +550,8 @@ def _exclusive(request: pytest.FixtureRequest) -> Iterator[None]:
 
     Separate databases would not be enough: channels, scripts and settings are server-wide.
     """
-    if not hasattr(request.config, "workerinput"):
+    config = vars(request.config)
+    if "workerinput" not in config or "_pyredis_has_lock" in config:
         yield
         return
     import sqlite3  # the standard library's only file lock that works on every system
@@ -544,4 +559,8 @@ def _exclusive(request: pytest.FixtureRequest) -> Iterator[None]:
     shared = request.getfixturevalue("tmp_path_factory").getbasetemp().parent
     with contextlib.closing(sqlite3.connect(shared / "pyredis.lock", timeout=86400)) as lock:
         lock.execute("BEGIN EXCLUSIVE")
-        yield
+        config["_pyredis_has_lock"] = True  # a test may ask for another fixture while it runs
+        try:
+            yield
+        finally:
+            del config["_pyredis_has_lock"]

@@ -91,7 +91,8 @@ def test_nothing_is_imported_until_a_fixture_is_used(run_pytest: RunPytest) -> N
         def test_modules():
             ours = {name for name in sys.modules if name.startswith(("pyredis", "redis", "lupa"))}
             light = {"pyredis", "pyredis.base", "pyredis.base.version", "pyredis.testing"}
-            small = [f"pyredis.testing.{name}" for name in ("current", "errors", "originals")]
+            names = "current", "errors", "originals", "session", "session.environment"
+            small = [f"pyredis.testing.{name}" for name in names]
             assert ours - light == {PLUGIN, "pyredis.base.starting", *small}
     """
     assert " 1 passed in " in run_pytest(source).stdout
@@ -384,7 +385,7 @@ def test_closing_the_sessions_server_spares_the_next_test(run_pytest_here: RunPy
         @pytest.mark.parametrize("number", range(2))
         def test_it(pyredis_session_server, number):
             with pyredis_session_server as server:
-                assert server.client().incr("n") == 1
+                assert server.client().ping()
         """
     assert " 2 passed in " in run_pytest_here(source).stdout
 
@@ -430,8 +431,8 @@ def test_url_cannot_change(): ...
 @pytest.mark.parametrize(
     ("fixture", "url", "options"),
     [
-        ("pyredis_session_server", "pyredis_session_server.url", []),
-        ("", "URL", ["-opyredis_env=URL={url}/2", "-pxdist", "-n2"]),
+        ("pyredis_session_server", "pyredis_session_server.url", ["-opyredis_reset=true"]),
+        ("", "URL", ["-opyredis_env=URL={url}/2", "-opyredis_reset=true", "-pxdist", "-n2"]),
     ],
 )
 def test_the_server_of_the_session_is_reset_for_each_test(

@@ -1,8 +1,10 @@
-"""The server of a session: a child process that returns to the state of the wider fixtures."""
+"""The server of a session: a child process that undoes the changes of the tests that ask."""
 
 from __future__ import annotations
 
+import contextlib
 import gc
+import random
 import signal
 import socket
 import subprocess
@@ -27,7 +29,7 @@ LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 
 @pytest.fixture(scope="module")
 def session() -> Iterator[SessionServer]:
     """A server on which a program has done its set-up."""
-    server = SessionServer(["requirepass secret"], resets=True)
+    server = SessionServer(["requirepass secret"])
     client = server.client()
     client.set("kept", 1, ex=3600)
     client.xgroup_create("events", "workers", mkstream=True)
@@ -60,7 +62,10 @@ def state(client: redis.Redis) -> object:
         lambda server: server.client().incr("kept"),
         lambda server: server.client().xgroup_destroy("events", "workers"),
         lambda server: server.client().script_flush(),
-        lambda server: server.client().eval("return 2", 0),
+        lambda server: server.client().client_pause(10**6),
+        lambda server: server.client().config_set("requirepass", "other"),
+        lambda server: server.client().config_set("maxmemory", 1),
+        lambda server: server.client().config_set("appendonly", "yes"),
         lambda server: server.client().function_flush(),
         lambda server: server.client().config_set("hz", 20),
         lambda server: server.client().acl_deluser("ada"),
@@ -87,6 +92,8 @@ def test_the_options_of_a_marker_add_to_the_state(session: SessionServer) -> Non
         assert (client.config_get("hz"), client.incr("kept")) == ({"hz": "20"}, 2)
         session.restart()
         assert client.get("kept") == b"2"
+        session.restart(keep_data=False)
+        assert client.config_get("hz") == {"hz": "20"}
     with pytest.raises(UsageError, match="Invalid directive 'hz'"), session.for_test(hz="fast"):
         pass
     assert (client.config_get("hz"), client.get("kept")) == ({"hz": "10"}, b"1")
@@ -103,12 +110,93 @@ def test_a_blocked_consumer_outlasts_a_reset(session: SessionServer) -> None:
             assert "1-1" in str(reply.result(timeout=60))
 
 
-def test_a_write_between_two_tests_is_undone(session: SessionServer) -> None:
-    with session.for_test():
-        pass
-    session.client().set("late", 1)
-    with session.for_test():
-        assert not session.client().exists("late")
+def test_a_directive_that_needs_a_restart_keeps_the_state(session: SessionServer) -> None:
+    client = session.client()
+    before = state(client)
+    with session.for_test(databases=20):
+        assert session.client(db=19).set("key", 1)
+        assert state(client) == before
+    assert (state(client), client.config_get("databases")) == (before, {"databases": "16"})
+
+
+def test_listeners_and_scripts_outlast_a_reset(session: SessionServer) -> None:
+    client = session.client(retry=None)
+    with client.pubsub() as listener:
+        listener.subscribe("news")
+        assert listener.get_message(timeout=60)
+        with session.for_test(maxmemory_policy="allkeys-lfu", users={"bob": "on nopass"}):
+            assert client.acl_getuser("bob")
+            client.config_set("hz", 20)
+            client.slowlog_get()
+            client.save()
+            sha = client.script_load("return 2")
+        assert (client.publish("news", "hello"), client.evalsha(sha, 0)) == (1, 2)
+        assert not client.acl_getuser("bob")
+
+
+def test_the_data_is_loaded_only_after_a_change(session: SessionServer) -> None:
+    with session.client().pipeline() as transaction:
+        transaction.watch("kept")  # a load would abort the transaction
+        with session.for_test():
+            session.client().get("kept")
+        transaction.multi()
+        assert transaction.ping().execute() == [True]
+
+
+REQUESTS = [
+    "SET s{n} {m}",
+    "INCR s{n}",
+    "DEL s{n}",
+    "RPUSH l{n} {m}",
+    "LPOP l{n}",
+    "HSET h{n} f {m}",
+    "HDEL h{n} f",
+    "PEXPIREAT s{n} 900000000000{m}",
+    "MOVE s{n} 1",
+    "SWAPDB 0 1",
+    "FLUSHDB",
+    "CONFIG SET hz 2{m}",
+    "EVAL redis.call('incr','s0');redis.call('incr','s{n}') 0",
+    "CONFIG SET timeout 90{m}",
+    "ACL SETUSER u{n} reset ~{m}",
+    "ACL DELUSER u{n}",
+]
+# A late fixture sees the changes of its test, so it gets the requests that do not depend on them.
+OF_LATE_FIXTURES = [
+    each for each in REQUESTS if each.split()[0] in ("SET", "INCR", "RPUSH", "EVAL")
+]
+
+
+@pytest.mark.slow
+def test_it_equals_a_server_that_has_never_seen_the_undone_tests() -> None:
+    def send(requests: list[str], *clients: redis.Redis) -> None:
+        for request in rng.choices(requests, k=rng.randrange(3)):
+            words = request.format(n=rng.randrange(2), m=rng.randrange(9)).split()
+            for client in clients:
+                client.execute_command(*words)
+
+    def digest(client: redis.Redis) -> object:
+        keys = {key: (client.dump(key), client.pexpiretime(key)) for key in client.scan_iter()}
+        return keys, client.config_get("hz", "timeout"), client.acl_list()
+
+    rng = random.Random(1)
+    session = SessionServer([])
+    ours, plain = session.client(), FakeRedis()
+    try:
+        for _ in range(200):
+            with session.for_plain_test():
+                send(REQUESTS, ours, plain)
+            with session.for_test():
+                send(REQUESTS, ours)
+                if rng.random() < 0.1:
+                    session.restart(keep_data=False)
+                if rng.random() < 0.3:
+                    with session.for_wide_fixture():
+                        send(OF_LATE_FIXTURES, ours, plain)
+                send(REQUESTS, ours)
+            assert digest(ours) == digest(plain)
+    finally:
+        session.stop()
 
 
 def test_it_ignores_a_frozen_clock_and_follows_advance(server: SessionServer) -> None:
@@ -174,9 +262,24 @@ def test_a_stranger_cannot_control_it(server: SessionServer) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.linux("limits the descriptors of another process")
+def test_strangers_cannot_use_up_its_descriptors_for_good() -> None:
+    import resource
+
+    with contextlib.ExitStack() as stack:
+        server = SessionServer([])
+        stack.callback(server.stop)
+        resource.prlimit(server._process.pid, resource.RLIMIT_NOFILE, (40, 40))
+        for _ in range(40):
+            stack.enter_context(socket.create_connection(("127.0.0.1", server._control_port)))
+        server._idle.clear()  # so that the next call needs a new connection
+        assert server.commands == []
+
+
+@pytest.mark.slow
 def test_a_bad_configuration_is_one_sentence() -> None:
     with pytest.raises(UsageError, match="no option or directive 'maxmemroy'"):
-        SessionServer(["maxmemroy 1"], resets=True)
+        SessionServer(["maxmemroy 1"])
 
 
 @pytest.mark.slow
@@ -186,7 +289,7 @@ def test_it_dies_with_a_parent_that_is_killed(forks: bool) -> None:
     program = f"""if True:
         import os, sys
         from pyredis.testing.session.parent import SessionServer
-        print((server := SessionServer([], resets=True)).port, flush=True)
+        print((server := SessionServer([])).port, flush=True)
         if {forks} and not os.fork():
             sys.stdin.read()  # this process keeps the pipe to the server open
             os._exit(0)
@@ -228,9 +331,35 @@ def test_with_the_program(program, number):
     client.xadd("events", {"number": number})
     assert client.xreadgroup("workers", "me", {"events": ">"})
 """
+WHO_IS_RESET = """
+import os, pytest, redis
+
+app = redis.Redis.from_url(os.environ["URL"])
+
+def test_plain():
+    assert app.incr("n") == 1
+
+def test_with_a_fixture(pyredis_client):
+    assert app.incr("n") == 2
+
+@pytest.mark.pyredis
+def test_with_a_marker():
+    assert app.incr("n") == 2
+
+def test_with_a_late_fixture(request):
+    assert request.getfixturevalue("pyredis_client").incr("n") == 2
+
+def test_with_the_sessions_fixture(pyredis_session_server):
+    assert app.incr("n") == 2
+
+def test_plain_again():
+    assert app.incr("n") == 3
+    app.close()
+"""
 LATE = """
 @pytest.mark.parametrize("number", range(2))
 def test_with_a_late_fixture(request, number):
+    assert client.incr("cart") == 1
     request.getfixturevalue("late")
     assert client.incr("late") == 2
 """
@@ -238,14 +367,16 @@ def test_with_a_late_fixture(request, number):
 
 @pytest.mark.slow
 def test_what_fixtures_set_up_outlasts_the_tests(run_pytest: RunPytest) -> None:
-    assert " 5 passed in " in run_pytest(SET_UP + LATE, "-opyredis_env=URL").stdout
+    output = run_pytest(SET_UP + LATE, "-opyredis_env=URL", "-opyredis_reset=true").stdout
+    assert " 5 passed in " in output
 
 
 @pytest.mark.slow
 def test_it_also_does_on_the_server_of_a_url(run_pytest: RunPytest) -> None:
     with Server() as server:
-        output = run_pytest(SET_UP, "-opyredis_env=URL", f"--pyredis-url={server.url}").stdout
-        assert " 3 passed in " in output
+        options = "-opyredis_env=URL", f"--pyredis-url={server.url}"
+        assert " 3 passed in " in run_pytest(SET_UP, *options, "-opyredis_reset=true").stdout
+        assert " 6 passed in " in run_pytest(WHO_IS_RESET, *options).stdout
         assert server.client().dbsize() == 0
 
 
@@ -285,3 +416,88 @@ def test_the_end_of_its_process_fails_tests_but_not_pytest(run_pytest: RunPytest
     assert ": abc\n" in output
     assert "The process of the session's server has ended." in output
     assert "INTERNALERROR" not in output
+
+
+def test_only_a_test_that_asks_is_undone(run_pytest_here: RunPytest) -> None:
+    assert " 6 passed in " in run_pytest_here(WHO_IS_RESET, "-opyredis_env=URL").stdout
+
+
+@pytest.mark.slow
+def test_a_failure_says_what_was_undone(run_pytest_here: RunPytest) -> None:
+    source = """
+        import pytest
+
+        def test_first(pyredis_server, pyredis_client):
+            pyredis_server.time.advance(hours=1)
+            pyredis_client.config_set("hz", 20)
+            pyredis_client.xadd("events", {"a": 1})
+
+        @pytest.mark.parametrize("number", range(5))
+        def test_between(pyredis_client, number):
+            pyredis_client.set("other", 1)
+
+        def test_last(pyredis_session_server):
+            assert pyredis_session_server.client().xlen("events")
+    """
+    output = run_pytest_here(source, "-opyredis_env=URL").stdout
+    assert "::test_first: CONFIG SET hz, XADD events\nThe clock was set back" in output
+    assert output.count(": SET other\n") == 3
+    assert "set pyredis_reset = false" in output
+
+
+@pytest.mark.slow
+@pytest.mark.unix("listens on a Unix socket")
+def test_pyredis_config_alone_starts_it_before_collection(run_pytest: RunPytest) -> None:
+    source = """
+        import redis
+
+        with redis.Redis(unix_socket_path="s") as client:
+            client.ping()
+
+        def test_it(): ...
+    """
+    assert " 1 passed in " in run_pytest(source, "-opyredis_config=unixsocket s").stdout
+
+
+REDIRECT = "import os; os.environ['URL'] = 'redis://:secret@localhost/0'\n"
+LIKE_PYTEST_ENV = f"""
+import pytest
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests():
+    {REDIRECT}
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("plugin", "module", "options", "message"),
+    [
+        (LIKE_PYTEST_ENV, "", [], "A plugin has pointed URL at 127.0.0.1:6379, but"),
+        (f"def pytest_sessionstart(): {REDIRECT}", "", [], "or a conftest has pointed URL"),
+        ("", REDIRECT, [], "Importing test_program.py has pointed URL"),
+        ("", REDIRECT, ["-pxdist", "-n1"], "Importing test_program.py has pointed URL"),
+        ("", "import os; del os.environ['URL']\n", [], "has cleared URL"),
+    ],
+    ids=["early plugin", "late plugin", "module", "module under xdist", "deleted"],
+)
+def test_a_redirected_variable_stops_the_run(
+    run_pytest: RunPytest, plugin: str, module: str, options: list[str], message: str
+) -> None:
+    source = f"{module}def test_it(): ..."
+    result = run_pytest(source, "-opyredis_env=URL", *options, first_plugin=plugin)
+    assert result.returncode
+    assert message in result.stdout, result.stdout
+    assert [word for word in ("passed", "secret", "INTERNALERROR") if word in result.stdout] == []
+
+
+@pytest.mark.slow
+def test_a_variable_may_select_another_database(run_pytest_here: RunPytest) -> None:
+    source = """
+        import os
+
+        os.environ["URL"] = os.environ["URL"].replace("127.0.0.1", "localhost") + "/5"
+
+        def test_it(): ...
+    """
+    assert " 1 passed in " in run_pytest_here(source, "-opyredis_env=URL={url}").stdout

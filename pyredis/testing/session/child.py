@@ -12,22 +12,23 @@ import marshal
 import os
 import socket
 import sys
+import time
 from typing import Any, Final
 
-from pyredis.node.node import DataNode
-from pyredis.node.reload import reload_snapshot
-from pyredis.protocol.resp import Error
 from pyredis.testing.directives import parse_lines
 from pyredis.testing.errors import MissedFault, UsageError
 from pyredis.testing.faults import Aim, CheckedFault, Effect, Kind
-from pyredis.testing.node import CONFIG_PATH, HOST
+from pyredis.testing.node import HOST
 from pyredis.testing.originals import Thread
 from pyredis.testing.recorder import Call
 from pyredis.testing.runtime import await_actions
 from pyredis.testing.server import Server
+from pyredis.testing.session.checkpoint import Checkpoint
 from pyredis.testing.session.wire import SECRET_BYTES, FaultState, Wire, pack
 
 _WHERE_LIMIT_S: Final = 10
+_SECRET_LIMIT_S: Final = 5
+_ACCEPT_RETRY_S: Final = 0.05
 
 
 class Child(Server):
@@ -38,79 +39,26 @@ class Child(Server):
         self._runtime.clock.is_private = True
         self._faults: dict[int, CheckedFault] = {}  # by the number that the parent has chosen
         self.callbacks: dict[tuple[int, str], Wire] = {}  # of a fault that is about to be added
-        self._config_text = self._node.config_text
-        self.save_state()
+        self._checkpoint = Checkpoint(self._node)
 
-    # The saved state
+    # Tests
 
-    @property
-    def _parts(self) -> DataNode:
-        assert isinstance(self._node.parts, DataNode)
-        return self._node.parts
-
-    def changes(self) -> tuple[int, int]:
-        """Return a value that changes with the data and with the script cache."""
+    def begin_test(self, seed: int) -> None:
+        """Set the seed of the random choices, and start them from the beginning."""
         with self._runtime.changing():
-            return self._node.engine.ks.dirty, len(self._parts.scripting.scripts)
+            self._order.given_seed = seed
+            self._order.has_shuffled = False
+            self._order.rewind()
 
-    def save_state(self) -> None:
-        """Remember the data, scripts, functions, settings and users, for ``restore_state``."""
-        node = self._node
-        with self._runtime.changing():
-            if not node.is_intact():
-                node.operate("CONFIG REWRITE", "ACL SAVE")
-                self._config_text = node.config_text = node.files.read(CONFIG_PATH).decode()
-                node.initial_files = {path: node.files.read(path) for path in node.initial_files}
-            self._snapshot = b"".join(self._parts.saver.chunks(lambda keys: None))
-            self._scripts = {sha: each.text for sha, each in self._parts.scripting.scripts.items()}
-            node.clear_records()
-            self._saved_changes = self.changes()
-
-    def restore_state(self, more_config: str = "") -> None:
-        """Return to the saved state, with more lines of redis.conf.
-
-        Connections stay open, unless that takes a restart.
-        """
-        node = self._node
-        text = self._config_text + more_config
-        with self._runtime.changing():
-            if text != node.config_text or not node.is_intact():
-                node.config_text = text
-                node.erase()
-                node.start()
-            node.later(self._load)
-            self._runtime.run()
-            node.clear_records()
-            self._saved_changes = self.changes()
-
-    def _load(self) -> None:
-        # The data is replaced in one step, so a blocked XREADGROUP never misses its group.
-        parts = self._parts
-        file = parts.saver.place()
-        with contextlib.closing(file.disk.create(file.name)) as output:
-            output.write(self._snapshot)
-        try:
-            reload_snapshot(parts, save=False)
-        except Error:
-            raise UsageError(f"The fixtures' data cannot be loaded: {self.log[-1]}") from None
-        if parts.scripting.scripts.keys() != self._scripts.keys():
-            parts.scripting.flush()
-            for text in self._scripts.values():
-                parts.scripting.cache(text, keep=True)
-
-    def begin_test(self, seed: int, more_config: str, *, resets: bool) -> None:
-        """Set the seed, and undo what has happened since the last test if ``resets`` is true."""
-        self._order.given_seed = seed
-        self._order.has_shuffled = False
-        if resets and (more_config or self.changes() != self._saved_changes):
-            self.restore_state(more_config)
-
-    def end_test(self, *, resets: bool) -> None:
-        """Leave a running server for the fixtures that outlive the test."""
-        if resets:
-            self.restore_state()
-        elif not self._node.is_up:
+    def end_test(self) -> None:
+        """Leave a running server for the next tests, and for the fixtures that outlive this one."""
+        if not self._node.is_up:
             self.restart()
+
+    def checkpoint(self, method: str, *args: Any) -> Any:
+        """Call a method of ``Checkpoint``, after the commands that clients have already sent."""
+        with self._runtime.changing():
+            return getattr(self._checkpoint, method)(*args)
 
     # Faults
 
@@ -181,10 +129,21 @@ class _Callback:
         return bool(self._wire.receive())
 
 
+def _accept(child: Child, control: socket.socket, secret: bytes) -> None:
+    while True:
+        try:
+            Thread(_serve, child, Wire(control.accept()[0]), secret)
+        except (OSError, RuntimeError):
+            # There is no descriptor or no thread left, until another connection ends.
+            time.sleep(_ACCEPT_RETRY_S)
+
+
 def _serve(child: Child, wire: Wire, secret: bytes) -> None:
     with contextlib.suppress(OSError):
+        wire.sock.settimeout(_SECRET_LIMIT_S)  # a stranger must not hold a descriptor for good
         if wire.read(SECRET_BYTES) != secret:
             return
+        wire.sock.settimeout(None)
         while True:
             name, args, options = wire.receive()
             if name == "callback":  # from now on, the requests go in the other direction
@@ -207,12 +166,7 @@ def main() -> None:
         print(error, flush=True)
         return
     control = socket.create_server((HOST, 0))
-
-    def accept() -> None:
-        while True:
-            Thread(_serve, child, Wire(control.accept()[0]), secret)
-
-    Thread(accept)
+    Thread(_accept, child, control, secret)
     print(control.getsockname()[1], flush=True)
     reader = Thread(sys.stdin.buffer.read, 1)
     # A process that pytest has forked keeps the pipe open, so its end alone is not enough.

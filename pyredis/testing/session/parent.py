@@ -24,7 +24,8 @@ from pyredis.testing.faults import Aim, CheckedFault, Effect, Fault, Faults, Kin
 from pyredis.testing.originals import Thread, uses_gevent
 from pyredis.testing.recorder import Command
 from pyredis.testing.runtime import Lock
-from pyredis.testing.session.wire import SECRET_BYTES, FaultState, Wire, unpack
+from pyredis.testing.session.resets import Reset, ResetHistory
+from pyredis.testing.session.wire import SECRET_BYTES, FaultState, Undone, Wire, unpack
 
 _OF_THE_URL: Final = frozenset("requirepass tls host bind port unixsocket".split())
 _PROGRAM: Final = (
@@ -35,17 +36,15 @@ _PROGRAM: Final = (
 class SessionServer(Endpoint, Closing):
     """A server that outlives tests. See ``Server`` for its methods.
 
-    ``lines`` are those of the option ``pyredis_config``. With ``resets``, each test starts from the
-    state that the fixtures of wider scope have left. Raises UsageError if the server cannot start.
+    ``lines`` are those of the option ``pyredis_config``. Raises UsageError if it cannot start.
     """
 
-    def __init__(self, lines: list[str], *, resets: bool) -> None:
+    def __init__(self, lines: list[str]) -> None:
         super().__init__()
-        self._resets = resets
         self._secret = urandom(SECRET_BYTES)
         self._idle: dict[int, list[Wire]] = {}  # by process ID, since a test may fork
-        self.is_saved = False  # no fixture of wider scope has run since the state was saved
-        self.is_in_test = False
+        self.resets = ResetHistory()
+        self._will_reset = False  # what changes now is undone at the end of the test
         self._more_config = ""  # of the running test's markers
         # The real ``Popen`` is wanted, except under gevent, which leaves only its own in order.
         with contextlib.nullcontext() if uses_gevent() else importing():
@@ -67,7 +66,8 @@ class SessionServer(Endpoint, Closing):
         self._control_port = int(answer)
         self._host, self._port, self._login, self._url = self.call("describe", "endpoint")
         self.faults: Faults = _RemoteFaults(self)
-        self.time: Time = _RemoteTime(self)
+        self._time = _RemoteTime(self)
+        self.time: Time = self._time
         current.servers[self._port] = self
 
     def stop(self) -> None:
@@ -108,8 +108,22 @@ class SessionServer(Endpoint, Closing):
         return wire
 
     @contextlib.contextmanager
+    def for_plain_test(self, *, seed: int | None = None, **directives: Any) -> Iterator[Self]:
+        """Run a test whose changes stay. Only its faults and its moved time end with it."""
+        if directives:
+            raise UsageError("With pyredis_reset = false, a marker cannot configure the server.")
+        self._begin_test(seed)
+        try:
+            yield self
+        finally:
+            self._end_faults_and_moved_time()
+            self.call("end_test")
+
+    @contextlib.contextmanager
     def for_test(
         self,
+        test_id: str = "",
+        /,
         *,
         password: str | None = None,
         users: Mapping[str, str] | None = None,
@@ -126,31 +140,46 @@ class SessionServer(Endpoint, Closing):
                 f"A test cannot set {name!r} of the session's server; use pyredis_config."
             )
         self._more_config = config_text(settings_of(None, users, given))
-        if self._more_config and not self._resets:
-            raise UsageError("Without pyredis_reset, a marker cannot configure the server.")
-        if self._resets and not self.is_saved:
-            self.call("save_state")
-        self.is_saved = self.is_in_test = True
+        self._begin_test(seed)
+        self.call("checkpoint", "save")
+        self._will_reset = True
+        self._time.has_advanced = False
         try:
-            seed = current.seed if seed is None else check_seed(seed)
-            self.seed = current.random_seed() if seed is None else seed
-            self.call("begin_test", self.seed, self._more_config, resets=self._resets)
+            self._apply_markers()
             yield self
         finally:
-            self.is_in_test = False
-            self._more_config = ""
-            self.call("await_actions")
-            current.clean_up()
-            self.call("end_test", resets=self._resets)
+            self._will_reset = False
+            self._end_faults_and_moved_time()
+            undone: Undone = self.call("checkpoint", "changes")
+            self.resets.add(Reset(test_id, **undone, has_moved_time=self._time.has_advanced))
+            self.call("checkpoint", "restore")
+
+    def _begin_test(self, seed: int | None) -> None:
+        seed = current.seed if seed is None else check_seed(seed)
+        self.seed = current.random_seed() if seed is None else seed
+        self.call("begin_test", self.seed)
+
+    def _apply_markers(self) -> None:
+        if self._more_config:
+            self.call("checkpoint", "configure", self._more_config)
+
+    def _end_faults_and_moved_time(self) -> None:
+        self.call("await_actions")
+        current.clean_up()
 
     @contextlib.contextmanager
     def for_wide_fixture(self) -> Iterator[None]:
-        """Let what a fixture of wider scope does in this block outlast the tests."""
-        before = self.call("changes") if self.is_in_test else None
-        yield
-        self.is_saved = False
-        if before and before != self.call("changes"):  # a test has asked for the fixture late
-            self.call("save_state")
+        """Let what happens in this block outlast the running test, if there is one."""
+        if not self._will_reset:
+            yield
+            return
+        self.call("checkpoint", "begin_keeping")
+        self._will_reset = False
+        try:
+            yield
+        finally:
+            self._will_reset = True
+            self.call("checkpoint", "end_keeping")
 
     @property
     def commands(self) -> list[Command]:
@@ -179,12 +208,19 @@ class SessionServer(Endpoint, Closing):
         self.call("resume")
 
     def reset(self, *, keep_connections: bool = False) -> None:
-        """Return to the state in which the test has begun, without faults or moved time."""
+        """Return to the state in which the test has begun, without faults or moved time.
+
+        Outside a test whose changes are undone, return to the state of a new server.
+        """
         self.faults.clear()
         self.time.rewind()
-        if not keep_connections:
-            self.kill()
-        self.call("restore_state", self._more_config)
+        if self._will_reset:
+            if not keep_connections:
+                self.kill()
+            self.call("checkpoint", "restore")
+            self._apply_markers()
+        else:
+            self.call("reset", keep_connections=keep_connections)
         self.faults.check()
 
     def close(self) -> None:
@@ -209,11 +245,13 @@ class _RemoteTime(Time):
         self._call = server.call
         self._own = MovableClock()  # of this process, which moves along
         self._moves_ms: dict[object, int] = {}
+        self.has_advanced = False
 
     def advance(self, duration: datetime.timedelta | float = 0, /, **units: float) -> None:
         duration_ms = milliseconds(duration, units)
         self._own.advance(duration_ms)
         self._call("advance_clock", duration_ms)
+        self.has_advanced = True
         move = object()
         self._moves_ms[move] = duration_ms
         current.at_end(partial(self._take_back, move))

@@ -21,6 +21,13 @@ class FaultState(TypedDict):
     miss_message: str
 
 
+class Undone(TypedDict):
+    """What the child has undone after a test."""
+
+    changes: list[str]  # such as "LPOP jobs" or "CONFIG SET hz"
+    keys: set[bytes]
+
+
 class Wire:
     """One end of a blocking connection. It closes when it is no longer referenced."""
 
