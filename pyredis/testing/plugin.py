@@ -17,7 +17,7 @@ import pytest
 from pyredis import testing
 from pyredis.base.starting import importing, load
 from pyredis.testing import current
-from pyredis.testing.errors import MissedFault, UsageError, check_faults, require
+from pyredis.testing.errors import UNCHECKED, MissedFault, UsageError, check_faults, require
 from pyredis.testing.session.environment import Environment
 
 if TYPE_CHECKING:
@@ -240,7 +240,8 @@ def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, Any, None]:
     """Fail a test whose fault never fired, and add the servers' records to a failure's report."""
-    if "_pyredis_is_running" not in vars(item) and (call.when != "setup" or call.excinfo):
+    has_ended = "_pyredis_is_running" not in vars(item) and (call.when != "setup" or call.excinfo)
+    if has_ended and (UNCHECKED or current.cleanups or current.actions):
         check = functools.partial(_end_phase, call.when, has_failed=call.excinfo is not None)
         call.excinfo = type(call).from_call(check, call.when).excinfo or call.excinfo
     # A unittest.TestCase closes its servers without telling them that it has failed or is skipped.
