@@ -19,6 +19,8 @@ CASES = {
     "ZADD z -0 b -0 c; ZINCRBY z -0 d",
     "-0 in a set that shrinks": f"ZADD z 0 a 0 {LONG_MEMBER}; ZUNIONSTORE z 1 z WEIGHTS -1; "
     f"ZREM z {LONG_MEMBER}",
+    "more entries read than added": "XADD s 1 a 1; XADD s 2 a 1; "
+    "XGROUP CREATE s g 1 ENTRIESREAD 2; XREADGROUP GROUP g c STREAMS s >",
     "a setting that shapes the data": "CONFIG SET hll-sparse-max-bytes 20; PFADD h a b",
 }
 

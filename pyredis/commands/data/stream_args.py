@@ -170,8 +170,13 @@ def propagate_claim(
     )  # fmt: skip
 
 
-def propagate_group_position(ctx: Context, key: bytes, name: bytes, group: ConsumerGroup) -> None:
+def propagate_group_position(
+    ctx: Context, key: bytes, name: bytes, stream: Stream, group: ConsumerGroup
+) -> None:
     """Propagate a group's last delivered ID and entries-read counter as an XGROUP SETID."""
+    if ctx.ks.replays_exactly:
+        # XGROUP SETID limits the counter on the followers, so the leader must limit its own too.
+        group.entries_read = min(group.entries_read, stream.entries_added)
     if ctx.ks.has_feeds:
         last_id = format_id(group.last_id)
         count = b"%d" % group.entries_read

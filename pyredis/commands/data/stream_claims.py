@@ -311,7 +311,7 @@ def xclaim(
         claimed.append(claim.reply_for(entry_id, only_id=options.just_id))
     if position_changed and not claim.is_propagated:
         ctx.db.changed_silently(key)
-        propagate_group_position(ctx, key, name, group)
+        propagate_group_position(ctx, key, name, stream, group)
     return claimed
 
 

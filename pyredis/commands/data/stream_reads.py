@@ -257,7 +257,7 @@ class _Reading:
                     propagate_claim(ctx, self.key, request.group, group, entry_id, nack)
         if not request.noack:
             consumer.active_ms = now_ms
-        propagate_group_position(ctx, self.key, request.group, group)
+        propagate_group_position(ctx, self.key, request.group, stream, group)
         return entries_reply(entries)
 
 

@@ -32,6 +32,25 @@ LEFT_OUT: Final = {
 }
 """The commands that are never sent, each with the reason."""
 
+_SCRIPTS: Final = {family: example.script for family, example in EXAMPLES.items()} | {
+    "stream": """XGROUP CREATE {k} g1 0 MKSTREAM; XADD {k} 1 a 1; XADD {k} 2 a 1; XADD {k} 3 a 1;
+        XADD {k} 4 b 2; XADD {k} 5 a 1; XREADGROUP GROUP g1 c1 COUNT 3 STREAMS {k} >;
+        XGROUP CREATE {k} g2 1 ENTRIESREAD 1; XREADGROUP GROUP g2 c2 NOACK COUNT 1 STREAMS {k} >;
+        XDEL {k} 2; XREADGROUP GROUP g1 c1 STREAMS {k} 0; XNACK {k} g1 FAIL IDS 1 3;
+        XREADGROUP GROUP g1 c2 CLAIM 0 STREAMS {k} >; XCLAIM {k} g2 c1 0 4 FORCE LASTID 4;
+        XAUTOCLAIM {k} g1 c3 0 0 COUNT 2; XACK {k} g1 1; XACKDEL {k} g1 ACKED IDS 1 3;
+        XTRIM {k} MAXLEN ~ 2 ACKED; XDELEX {k} DELREF IDS 1 4; XGROUP SETID {k} g1 0;
+        XIDMPRECORD {k} p i 5; XGROUP DELCONSUMER {k} g1 c1; XADD {k} DELREF MAXLEN 5 * a 1;
+        XSETID {k} 9 ENTRIESADDED 7 MAXDELETEDID 2""",
+    "hash": """HSET {k} a 1 b 2 c 3; HPEXPIRE {k} 5 FIELDS 1 a; HSETEX {k} FNX PX 3 FIELDS 1 d 1;
+        HGETEX {k} PX 9 FIELDS 2 b c; HINCRBY {k} a 1; HINCRBYFLOAT {k} b 0.1; HSETNX {k} d 2;
+        HSETEX {k} FXX KEEPTTL FIELDS 1 c 1; HPERSIST {k} FIELDS 1 b; HGETDEL {k} FIELDS 1 c;
+        HRANDFIELD {k} 2; COPY {k} {k}2 REPLACE; RENAMENX {k}2 {k}""",
+    "string": """SET {k} 1 PX 5; SET {k} 2 IFEQ 1 KEEPTTL; INCRBYFLOAT {k} 1; GETEX {k} PX 2;
+        MSETEX 2 {k} 1 {k}2 2 NX PX 3; APPEND {k} 1; DELIFEQ {k}2 2; DELEX {k} IFNE 1""",
+}
+"""For each group of commands, requests that reach states which generated ones rarely do."""
+
 _FAMILY_KEYS: Final = [b"{k}", b"{k}", b"{k}2", b"{k}3"]
 _FAMILY_REQUESTS: Final = 100
 _DAMAGE_ATTEMPTS: Final = 4
@@ -81,7 +100,7 @@ class Requests:
 
     def sequence(self, rng: Random, leader: Member) -> Iterator[Step]:
         """Yield the steps of a sequence. Run each before taking the next."""
-        steps = self._family_steps(rng, leader) if rng.random() < 0.3 else self._core_steps(rng)
+        steps = self._family_steps(rng, leader) if rng.random() < 0.4 else self._core_steps(rng)
         damage_rate = rng.choice((0, 0.1, 0.4))
         if rng.random() < 0.3:
             yield _other_settings(rng)
@@ -115,9 +134,9 @@ class Requests:
                 yield Step(step.client, [rng.choice(self._writes[entry.spec.group]).draw(rng)])
 
     def _family_steps(self, rng: Random, leader: Member) -> Iterator[Step]:
-        """Yield a part of a module's example, and then variations of it and generated requests."""
-        family = rng.choice(list(EXAMPLES))
-        examples = [[word.encode() for word in each] for each in EXAMPLES[family].requests()]
+        """Yield a part of one of the scripts, and then variations of it and generated requests."""
+        family = rng.choice(list(_SCRIPTS))
+        examples = [line.encode().split() for line in _SCRIPTS[family].split(";")]
         for request in examples[: rng.randint(1, len(examples))]:
             yield Step(0, [_with_chunk(rng, request, leader)])
         for _ in range(_FAMILY_REQUESTS):
