@@ -429,6 +429,8 @@ class Service(StateMachineComponent):
 
     def _replicate(self) -> None:
         """Turn the effects into an entry, and hold the output until a majority has answered."""
+        if not (self.effects.pieces or self.engine.with_output):
+            return  # as in most batches that handle a follower's reply
         raft, quorum = self.raft, self.machine.quorum
         command = self.effects.seal()
         if command is None and not self.output.is_needed():

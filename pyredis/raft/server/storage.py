@@ -219,7 +219,9 @@ class Storage:
 
         The changes are kept then, and the next call tries again.
         """
-        is_noted = notes._replace(commit_index=self.notes.commit_index) == self.notes
+        is_noted = (
+            notes.group_id == self.notes.group_id and notes.is_recovered == self.notes.is_recovered
+        )
         try:
             if self._file is None:
                 self._write_anew(notes)
