@@ -41,7 +41,7 @@ SHELL = {
     "pyredis/server/metrics/endpoint.py",
     "pyredis/lab/exercises/isolation.py",
     "pyredis/lab/exercises/clients/library.py",  # the coroutines of a student's client
-    "pyredis/lab/exercises/algorithms/monitor_library.py",  # and those of a monitor
+    "pyredis/lab/exercises/algorithms/failover/library.py",  # and those of a monitor
     "pyredis/base/interfaces/system.py",
     "pyredis/server/data_node.py",
     "pyredis/server/launch.py",
@@ -274,7 +274,7 @@ def test_every_module_is_imported() -> None:
     used.add("pyredis.testing.session.child")  # it is run with "python -c"
     used.update(f"pyredis.testing.{module}" for module in testing._NAMES_BY_MODULE)
     used.add("pyredis.lab.exercises.server")  # it is run with "python -m"
-    libraries = "clients.library", "algorithms.monitor_library", "algorithms.raft.library"
+    libraries = "clients.library", "algorithms.failover.library", "algorithms.raft.library"
     used.update(f"pyredis.lab.exercises.{each}" for each in libraries)  # loaded beside a submission
     used.update(f"pyredis.tools.lab.{name}" for name in LAB_MODULES)
     used.update(MODULE_NAMES, (family.path for family in FAMILIES))

@@ -49,20 +49,24 @@ exec venv/bin/python -m pyredis.lab.exercises.gradescope ..
 
 
 def as_results(grade: Grade) -> str:
-    """Return a verdict as the text of ``results.json``, with a test for each check."""
+    """Return a verdict as the text of ``results.json``, with a test for each check.
+
+    Students see all of it, so it has no seed. With one, they could repeat a secret run at home.
+    """
     tests = [
         {
-            "name": check["name"] + (f" (seed {check['seed']})" if check["seed"] else ""),
+            "name": check["name"],
             "score": check["points"],
             "max_score": check["max_points"],
             "status": "passed" if check["passed"] else "failed",
-            "output": _paragraphs(check["message"] or check["note"], check["hint"]),
+            "output": _paragraphs(check["message"], check["note"], _hint(check["hint"])),
         }
         for check in grade["checks"]
     ]
+    lead_up = "\n".join(grade["last_calls"])
     results = {
         "score": grade["points"],
-        "output": _paragraphs(grade["message"], grade["hint"]),
+        "output": _paragraphs(grade["message"], _hint(grade["hint"]), lead_up),
         "output_format": "text",  # a message can quote the student's code, so it is never HTML
         "test_output_format": "text",
         "visibility": "visible",
@@ -74,8 +78,12 @@ def as_results(grade: Grade) -> str:
     return json.dumps(results, indent=1) + "\n"
 
 
-def _paragraphs(message: str, hint: str) -> str:
-    return f"{message}\n\nHint: {hint}" if hint else message
+def _paragraphs(*texts: str) -> str:
+    return "\n\n".join(text for text in texts if text)
+
+
+def _hint(text: str) -> str:
+    return f"Hint: {text}" if text else ""
 
 
 def archive(name: str, grader: FileGrader) -> bytes:

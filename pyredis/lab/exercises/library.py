@@ -10,7 +10,7 @@ from pathlib import Path
 from types import UnionType
 from typing import Any, Final, TypeVar, get_args, get_origin, get_type_hints
 
-from pyredis.lab.exercises.algorithms.monitor import OwnMonitor
+from pyredis.lab.exercises.algorithms.failover.exercise import OwnMonitor
 from pyredis.lab.exercises.algorithms.raft.exercise import OwnRaft
 from pyredis.lab.exercises.clients.exercise import Client
 from pyredis.lab.exercises.model import (

@@ -49,6 +49,24 @@ def derived_seed(*words: str) -> int:
     return int.from_bytes(digest[:4])
 
 
+def run_seed(secret: str, *words: str) -> int:
+    """Return the seed of the run that ``words`` name.
+
+    With a secret it has 52 bits, since a report tells enough about a run to recognize its seed
+    among a few billion. A page's JavaScript can still hold such a number exactly.
+    """
+    seed = derived_seed(secret, *words)
+    if not secret:
+        return seed
+    return seed * 2**20 + derived_seed(secret, *words, "more bits") % 2**20
+
+
+def level_seed(secret: str, *words: str) -> int:
+    """Return the first seed of a level. Without a secret it is short, for a student to type."""
+    seed = run_seed(secret, *words)
+    return seed if secret else 1 + seed % 1_000_000
+
+
 class Planned(NamedTuple):
     """A check that the grader will make."""
 
@@ -136,7 +154,7 @@ class CaseExercise(Exercise):
         """Return each case with each of its seeds: first the aimed cases, then the random ones."""
         aimed = [(case, seed) for case in self.case if not case.random for seed in case.seeds]
         return aimed + [
-            (case, derived_seed(secret, self.name, case.name, str(number)))
+            (case, run_seed(secret, self.name, case.name, str(number)))
             for case in self.case
             for number in range(case.random)
         ]

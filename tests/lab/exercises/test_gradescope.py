@@ -14,6 +14,8 @@ import pytest
 
 from pyredis.base import system
 from pyredis.lab.exercises import gradescope
+from pyredis.lab.exercises.library import all_exercises
+from pyredis.lab.exercises.marks import Sheet
 from pyredis.tools.lab import main
 from tests.lab.exercises.answers import ANSWERS
 
@@ -50,6 +52,16 @@ def test_the_archive_grades_a_function_with_partial_credit(tmp_path: Path) -> No
     scores = [(each["score"], each["max_score"]) for each in found["tests"]]
     assert (found["score"], scores) == (3, [(0, 4), (1, 1), (0, 1), (1, 1), (1, 1)])
     assert "Empty braces" in found["tests"][2]["output"]
+
+
+@pytest.mark.gate
+def test_a_secret_changes_the_seeds_of_each_exercise_and_the_results_do_not_show_them() -> None:
+    for exercise in all_exercises():
+        one, other = (Sheet(exercise, secret=secret).close() for secret in ("one", "other"))
+        assert gradescope.as_results(one) == gradescope.as_results(other), exercise.name
+        drawn = [check for check in one["checks"] if check not in other["checks"]]
+        assert all(2**32 < check["seed"] < 2**53 for check in drawn), exercise.name
+        assert drawn or exercise.kind in ("predict", "attack"), exercise.name
 
 
 def test_a_prediction_is_drawn_for_the_address_of_the_student(tmp_path: Path) -> None:

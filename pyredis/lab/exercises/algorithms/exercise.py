@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.exercises.marks import Sheet, printable
-from pyredis.lab.exercises.model import Exercise, Planned, derived_seed
+from pyredis.lab.exercises.model import Exercise, Planned, level_seed
 from pyredis.lab.exercises.submission import Module, SubmissionError
 from pyredis.lab.world.world import US_PER_S
 
@@ -28,7 +28,7 @@ class Level:
     """Runs that a submission must all pass."""
 
     name: str
-    faults: tuple[str, ...]  # for a monitor, the texts of scenarios; for Raft, kinds of fault
+    faults: tuple[str, ...]  # for a monitor, the names of episodes; for Raft, kinds of fault
     runs: int
     points: float = 1
     hint: str
@@ -72,7 +72,7 @@ class Algorithm(Exercise):
 
     def seeds(self, level: Level, secret: str) -> range:
         """Return the seeds of a level's runs."""
-        first = 1 + derived_seed(secret, self.name, level.name) % 1_000_000
+        first = level_seed(secret, self.name, level.name)
         return range(first, first + level.runs)
 
     @contextmanager

@@ -14,7 +14,7 @@ from pyredis.lab.exercises.model import (
     ExerciseError,
     Planned,
     checked_scenario,
-    derived_seed,
+    level_seed,
 )
 from pyredis.lab.scenario.model import Scenario, Step
 from pyredis.lab.scenario.parser import parse_scenario
@@ -132,7 +132,7 @@ class Client(Exercise):
 
     def first_seed(self, level: Level, secret: str) -> int:
         """Return the seed of a level's first run. The other runs have the following ones."""
-        return 1 + derived_seed(secret, self.name, level.name) % 1_000_000
+        return level_seed(secret, self.name, level.name)
 
     def trial(self, level: Level, seed: int) -> Trial:
         """Return a run of a level without an aim. The seed delays each fault by up to 100 ms."""

@@ -2,12 +2,14 @@
 
 This file is not imported: its text follows that file's, beside the student's file. A monitor can
 have several *tasks*, each a coroutine. They take turns only where one of them has an ``await``.
+A call from the host may cross to another process, so each one runs all tasks that are ready.
 """
 
 import atexit
 import contextlib
 import inspect
 import json
+from collections import deque
 from collections.abc import Coroutine
 from typing import TYPE_CHECKING, Any
 
@@ -20,10 +22,15 @@ if TYPE_CHECKING:
         servers,
     )
 
+    _now_s: float
+
 peers: list[str] = []
 """The names of the other monitors."""
 
 _tasks: list[Coroutine[Any, Any, Any] | None] = []  # by number; None once it has returned
+_ready: deque[tuple[int, object]] = deque()  # a task's number, and the result that it awaits
+_requests: list[tuple[int, object]] = []  # for the host: a task's number, and its request
+_current = 0  # the number of the task that is running
 _announced: str | None = None
 _shown: list[str] = []
 
@@ -55,28 +62,33 @@ def start(coroutine: Coroutine[Any, Any, Any]) -> None:
     """Run a coroutine beside the others, as ``asyncio.create_task`` would."""
     if not isinstance(coroutine, Coroutine):
         raise TypeError("lab.start takes the result of calling an 'async def' function")
+    _ready.append((len(_tasks), None))
     _tasks.append(coroutine)
 
 
 async def gather(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
     """Run coroutines side by side. Return the result of each, or the OSError that it raised."""
     results: dict[int, Any] = {}
+    caller = _current
 
     async def run(number: int, coroutine: Coroutine[Any, Any, Any]) -> None:
         try:
             results[number] = await coroutine
         except OSError as error:
             results[number] = error
+        if len(results) == len(coroutines):
+            _ready.append((caller, ("ok", None)))
 
     for number, coroutine in enumerate(coroutines):
         start(run(number, coroutine))
-    while len(results) < len(coroutines):
-        await _request("sleep", 0.02)
+    if coroutines:
+        await _request("join")
     return [results[number] for number in range(len(results))]
 
 
-async def _answer(sender: str, message: str) -> str:
-    return json.dumps(await _function("on_message")(sender, json.loads(message)))
+async def _answer(connection: int, sender: str, message: str) -> None:
+    answer = await _function("on_message")(sender, json.loads(message))
+    _requests.append((_current, ("answer", connection, json.dumps(answer))))
 
 
 def _function(name: str) -> Any:
@@ -95,30 +107,48 @@ def _stop() -> None:
                 task.close()
 
 
-# The host calls these.
+def _run_ready_tasks(now_s: float) -> object:
+    """Run the tasks until all wait. Return their new requests, and what the monitor shows."""
+    global _current
+    _requests.clear()
+    while _ready:
+        _current, result = _ready.popleft()
+        task = _tasks[_current]
+        assert task is not None
+        match _advance(task, now_s, result):
+            case ("return", _):
+                _tasks[_current] = None
+            case ("join",):
+                pass  # The last task of its ``gather`` makes it ready again.
+            case request:
+                _requests.append((_current, request))
+    return _requests, _announced, _shown
 
 
-def boot(others: list[str]) -> None:
-    """Begin a new process, whose task 0 is the student's function ``monitor``."""
+# The host calls these. Each returns the result of ``_run_ready_tasks``.
+
+
+def boot(now_s: float, others: list[str]) -> object:
+    """Begin a new process, whose first task is the student's function ``monitor``."""
+    global _now_s
     _stop()
+    _ready.clear()
+    _now_s = now_s  # The file may read the clock while it is executed.
     peers[:] = others
     announce(None)
     show()
     restart()
     start(_function("monitor")())
+    return _run_ready_tasks(now_s)
 
 
-def receive(sender: str, message: str) -> int:
-    """Add a task that answers a peer, and return its number."""
-    start(_answer(sender, message))
-    return len(_tasks) - 1
+def receive(now_s: float, connection: int, sender: str, message: str) -> object:
+    """Start a task that answers a peer."""
+    start(_answer(connection, sender, message))
+    return _run_ready_tasks(now_s)
 
 
 def step(now_s: float, number: int, result: object) -> object:
-    """Continue a task. Return its next request, the number of tasks, and what the monitor shows."""
-    task = _tasks[number]
-    assert task is not None
-    request = _advance(task, now_s, result)
-    if isinstance(request, tuple) and request[0] == "return":
-        _tasks[number] = None
-    return request, len(_tasks), _announced, _shown
+    """Continue a task with the result of its request."""
+    _ready.append((number, result))
+    return _run_ready_tasks(now_s)

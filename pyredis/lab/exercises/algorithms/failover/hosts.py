@@ -1,32 +1,33 @@
 """A simulated process that runs a student's monitor, and carries out what it asks for.
 
-To clients and conditions it looks like a Sentinel: it answers the few SENTINEL commands that they
-use. Monitors talk to each other on the same port. Each request has a connection of its own.
+To the client it looks like a Sentinel. Monitors talk to each other on the same port. Each request
+has a connection of its own.
 
 The requests of the student's code are those that ``clients/library.py`` lists, and also
 ``("ask", peer, message, timeout_s)``. That one travels as the command ``MESSAGE json``, and its
-reply is an array with one JSON text.
+reply is an array with one JSON text, which the peer gives with ``("answer", connection, json)``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from copy import deepcopy
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import count
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.exercises.clients.requests import (
-    REQUEST_MAX_BYTES,
     Status,
     check_size,
     duration_us,
     plain_reply,
 )
-from pyredis.lab.exercises.submission import Answer, Module, SubmissionError
+from pyredis.lab.exercises.submission import Module, SubmissionError
 from pyredis.lab.nodes.node import OnReply, SimNode
 from pyredis.lab.nodes.server import PORT
 from pyredis.lab.scenario.groups import SENTINEL_PORT
-from pyredis.lab.world.world import US_PER_S
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.protocol.client.replies import Reply, ReplyReader, text
 from pyredis.protocol.resp import encode_command
 
@@ -37,19 +38,26 @@ if TYPE_CHECKING:
 CODE_FAILURE: Final = "the code of"
 """How the text of a defect begins if the student's code has caused it, and not a server."""
 
-_STEPS_MAX: Final = 20_000  # of one monitor in a run; a good one needs about 1,500
+ASK_DELAY_US: Final = US_PER_MS
+"""A message leaves this long after ``lab.ask``, so that its route can be opened just for it."""
+
+_REQUESTS_PER_S_MAX: Final = 2000  # of one monitor; a good one makes about 30
+_STORE_US: Final = US_PER_MS  # It takes time, so that a fault can strike during it.
 _CARD_LINES: Final = 4  # that the page shows for a monitor
 _CARD_WIDTH: Final = 60
 _COMMANDS: Final = "PING INFO ROLE REPLICAOF CONFIG CLIENT FAILOVER MULTI EXEC".split()
 
 
 class RoleChange(NamedTuple):
-    """A REPLICAOF that a monitor has sent. These records sort by time."""
+    """A REPLICAOF that a monitor sends."""
 
-    time_us: int
-    server: str
-    is_promotion: bool
     monitor: str
+    server: str
+    primary: str | None  # the host to follow; None for NO ONE
+    decided_us: int  # when the code called ``lab.send``
+
+    def __str__(self) -> str:
+        return f"{self.monitor} sent REPLICAOF {self.primary or 'NO ONE'} to {self.server}"
 
 
 class MonitorNode(SimNode):
@@ -61,8 +69,31 @@ class MonitorNode(SimNode):
         self.servers = run.scenario.nodes
         self.peers = [each for each in run.scenario.sentinels if each != name]
         self.saved: dict[str, object] = {}
-        self.role_changes: list[RoleChange] = []
-        self.steps = 0
+        self.announced: str | None = None  # a server's name
+        self.turns_us: list[int] = []  # the times at which the code has made requests
+        self.stores_us: list[int] = []  # and those at which it has written to the disk
+        self.asks = 0  # how often it has called ``lab.ask``
+        self.on_print: Callable[[str], None] = lambda text: None
+        self.on_announcement: Callable[[], None] = lambda: None
+        self.on_role_change: Callable[[RoleChange], None] = lambda change: None
+
+
+class _Request(NamedTuple):
+    """Commands for a server, or a message for a peer."""
+
+    host: str
+    port: int
+    commands: list[list[bytes]]
+    timeout_us: int
+
+    def encoded(self) -> bytes:
+        """Return the commands in RESP."""
+        return b"".join(map(encode_command, self.commands))
+
+    def checked(self) -> _Request:
+        """Return this request. Raises ValueError, with a phrase, if it is too large."""
+        check_size(self.encoded())
+        return self
 
 
 @dataclass(eq=False)
@@ -74,6 +105,7 @@ class _Exchange:
     replies_needed: int
     deadline_us: int
     is_message: bool  # to a peer, as opposed to commands for a server
+    role_changes: list[RoleChange]
     replies: list[Reply] = field(default_factory=list)
 
     def result(self) -> object:
@@ -91,62 +123,72 @@ class Monitor:
 
     def __init__(self, node: MonitorNode) -> None:
         self.parts = self  # for the recorder of stories
-        self.announced: str | None = None  # a server's name
         self.shown: list[str] = []
         self._node = node
         self._origin_us = node.rng.randrange(1000 * US_PER_S)  # of its clock
-        self._task_count = 0
+        self._recent_requests = 0  # since the last ``cron``
         self._readers: dict[Endpoint, ReplyReader] = {}
         self._exchanges: dict[Endpoint, _Exchange] = {}
-        self._askers: dict[int, Endpoint] = {}  # by the task that answers
+        self._askers: dict[int, Endpoint] = {}  # the connections that await an answer, by number
+        self._asker_numbers = count()
+
+    @property
+    def announced(self) -> str | None:
+        """The name of the server to which this monitor sends the client."""
+        return self._node.announced
 
     def start(self) -> None:
         """Listen, and call the student's function ``monitor``."""
         self._node.listen(SENTINEL_PORT)
-        self._task_count = 1
-        if self._call("boot", self._node.peers) is not None:
-            self._resume(0, None)
+        self._call("boot", self._node.peers)
+
+    def cron(self) -> None:
+        """Begin the next second of the limit on requests."""
+        self._recent_requests = 0
+
+    def ended(self) -> None:
+        """Withdraw the announcement."""
+        self._node.announced = None
 
     def _idle(self, *arguments: object) -> None:
-        """Stand for the methods of ``SimProgram`` that concern batches, buffers and cron jobs."""
+        """Stand for the methods of ``SimProgram`` that concern batches and buffers."""
 
-    begin_batch = end_batch = emit = cron = drained = reply_now = ended = _idle
+    begin_batch = end_batch = emit = drained = reply_now = _idle
 
     # The student's code
 
-    def _call(self, function: str, *arguments: object) -> Answer | None:
-        """Call a function of the module ``lab``. Return None if the student's code fails."""
+    def _call(self, function: str, *arguments: object) -> None:
+        """Run the student's code through a function of ``lab``, and start on its requests."""
         node = self._node
-        node.steps += 1
+        now_us = node.world.now_us
+        clock_s = (self._origin_us + now_us) / US_PER_S
         try:
-            if node.steps > _STEPS_MAX:
-                raise SubmissionError(f"it has made {_STEPS_MAX:,} requests, as if it never waited")
-            answer = node.module.call(f"lab.{function}", arguments)
+            answer = node.module.call(f"lab.{function}", (clock_s, *arguments))
         except SubmissionError as error:
             node.on_defect(f"{CODE_FAILURE} {node.name} fails: {error}")
-            return None
-        for line in answer.output.splitlines():
-            node.trace.add(node.world.now_us, "print", node.name, line)
-        return answer
-
-    def _resume(self, task: int, result: tuple[Status, object] | None) -> None:
-        """Run a task up to its next request. ``result`` is None for a task that is new."""
-        node = self._node
-        now_s = (self._origin_us + node.world.now_us) / US_PER_S
-        answer = self._call("step", now_s, task, result)
-        if answer is None:
             return
+        for line in answer.output.splitlines():
+            node.trace.add(now_us, "print", node.name, line)
+            node.on_print(f"{node.name} printed: {line}")
         try:
-            request, task_count, address, shown = answer.value
-            self.announced = node.servers[_addresses(node).index(address)] if address else None
+            requests, address, shown = answer.value
+            self._announce(node.servers[_addresses(node).index(address)] if address else None)
             self.shown = [str(line)[:_CARD_WIDTH] for line in shown[:_CARD_LINES]]
-            self._carry_out(task, request)
-            # Tasks have consecutive numbers, so a larger count means that the code started some.
-            for new_task in range(self._task_count, min(task_count, _STEPS_MAX)):
-                self._after(0, self._resume, new_task, None)
-            self._task_count = max(self._task_count, task_count)
-        except (ValueError, TypeError) as error:
+            for task, request in requests:
+                self._carry_out(task, request)
+        except (ValueError, TypeError, LookupError) as error:
             node.on_defect(f"{CODE_FAILURE} {node.name} has asked for {error}")
+            return
+        if requests:
+            node.turns_us.append(now_us)
+
+    def _announce(self, server: str | None) -> None:
+        if server != self._node.announced:
+            self._node.announced = server
+            self._node.on_announcement()
+
+    def _resume(self, task: int, result: tuple[Status, object]) -> None:
+        self._call("step", task, result)
 
     def _after(self, delay_us: int, call: Callable[..., None], *arguments: object) -> None:
         """Make a call in this process later, or when it resumes. A crash cancels it."""
@@ -162,55 +204,61 @@ class Monitor:
     def _carry_out(self, task: int, request: object) -> None:
         """Start on a request. Raises ValueError, with a phrase, if it is not allowed."""
         node = self._node
+        self._recent_requests += 1
+        if self._recent_requests > _REQUESTS_PER_S_MAX:
+            raise ValueError(f"{_REQUESTS_PER_S_MAX:,} things in a second, as if it never waited")
         match request:
-            case ("return", answer):
-                if asker := self._askers.pop(task, None):
-                    _reply(asker, [str(answer)[:REQUEST_MAX_BYTES].encode()])
+            case ("answer", int(connection), str(answer)):
+                check_size(answer.encode())
+                if asker := self._askers.pop(connection, None):
+                    _reply(asker, [answer.encode()])
             case ("sleep", float(wait_s)):
                 self._after(duration_us(wait_s), self._resume, task, ("ok", None))
             case ("load", str(key)):
-                self._after(0, self._resume, task, ("ok", node.saved.get(key)))
+                self._after(0, self._resume, task, ("ok", deepcopy(node.saved.get(key))))
             case ("store", str(key), value):
                 node.saved[key] = value
-                self._after(0, self._resume, task, ("ok", None))
-            case ("ask", str(peer), str(message), float(timeout_s)):
-                self._send(task, peer, SENTINEL_PORT, [[b"MESSAGE", message.encode()]], timeout_s)
+                node.stores_us.append(node.world.now_us)
+                self._after(_STORE_US, self._resume, task, ("ok", None))
+            case ("ask", str(peer), str(message), float(timeout_s)) if peer in node.peers:
+                node.asks += 1
+                command = [b"MESSAGE", message.encode()]
+                question = _Request(peer, SENTINEL_PORT, [command], duration_us(timeout_s))
+                self._after(ASK_DELAY_US, self._send, task, question.checked())
             case ("send", str(server), list(commands), float(timeout_s)):
                 if server not in _addresses(node):
                     raise ValueError(f"the server {server[:40]!r}, which is not in lab.servers")
                 name = server.partition(":")[0]
                 for command in commands:
-                    self._admit(name, command)
-                self._send(task, name, PORT, commands, timeout_s)
+                    _check_allowed(command)
+                self._send(task, _Request(name, PORT, commands, duration_us(timeout_s)).checked())
             case _:
                 raise ValueError("something that is not from the module lab, such as asyncio")
 
-    def _admit(self, server: str, command: list[bytes]) -> None:
-        """Note a command if it changes a role. Raises ValueError if a monitor may not send it."""
+    def _role_changes(self, server: str, commands: list[list[bytes]]) -> Iterator[RoleChange]:
         node = self._node
-        words = [text(word).upper() for word in command]
-        if not words or words[0] not in _COMMANDS:
-            raise ValueError(f"a command other than {', '.join(_COMMANDS)}")
-        if words[0] == "REPLICAOF":
-            is_promotion = words[1:] == ["NO", "ONE"]
-            node.role_changes.append(RoleChange(node.world.now_us, server, is_promotion, node.name))
+        for command in commands:
+            match [text(word).lower() for word in command]:
+                case ["replicaof", "no", "one"]:
+                    yield RoleChange(node.name, server, None, node.world.now_us)
+                case ["replicaof", address, _]:
+                    host = node.network.find(address)
+                    primary = host.name if host else address
+                    yield RoleChange(node.name, server, primary, node.world.now_us)
 
     # Connections
 
-    def _send(
-        self, task: int, host: str, port: int, commands: list[list[bytes]], timeout_s: float
-    ) -> None:
+    def _send(self, task: int, request: _Request) -> None:
         node = self._node
-        timeout_us = duration_us(timeout_s)
-        data = b"".join(map(encode_command, commands))
-        check_size(data)
+        host, port, commands, timeout_us = request
         endpoint = node.network.connect(node, node.host, host, port)
         self._exchanges[endpoint] = _Exchange(
             task,
-            data,
+            request.encoded(),
             replies_needed=len(commands),
             deadline_us=node.world.now_us + timeout_us,
             is_message=port == SENTINEL_PORT,
+            role_changes=list(self._role_changes(host, commands)),
         )
         self._readers[endpoint] = ReplyReader()
         self._after(timeout_us, self._end, endpoint, "timeout", f"{host}: no reply in time")
@@ -233,6 +281,8 @@ class Monitor:
         exchange = self._exchanges.get(endpoint)
         if exchange and self._node.world.now_us < exchange.deadline_us:
             endpoint.send(exchange.data)
+            for change in exchange.role_changes:
+                self._node.on_role_change(change)
 
     def accepted(self, endpoint: Endpoint) -> None:
         """Await the commands of a client or a peer."""
@@ -262,25 +312,22 @@ class Monitor:
 
     def _on_message(self, endpoint: Endpoint, message: str) -> None:
         """Start a task that answers a peer."""
-        answer = self._call("receive", endpoint.peer.host.name, message)
-        if answer is not None:
-            task = answer.value
-            self._askers[task] = endpoint
-            self._task_count += 1
-            self._resume(task, None)
+        number = next(self._asker_numbers)
+        self._askers[number] = endpoint
+        self._call("receive", number, endpoint.peer.host.name, message)
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
-        """Answer SENTINEL GET-MASTER-ADDR-BY-NAME, MASTER or REPLICAS."""
-        port = b"%d" % PORT
-        if self.announced is None:
-            on_reply(None)
-        elif argv[1] == b"MASTER":
-            on_reply([b"ip", self.announced.encode(), b"port", port])
-        elif argv[1] == b"REPLICAS":
-            others = [name for name in self._node.servers if name != self.announced]
-            on_reply([[b"ip", name.encode(), b"port", port] for name in others])
-        else:
-            on_reply([self.announced.encode(), port])
+        """Answer any command as SENTINEL GET-MASTER-ADDR-BY-NAME, which the client sends."""
+        on_reply([self.announced.encode(), b"%d" % PORT] if self.announced else None)
+
+
+def _check_allowed(command: list[bytes]) -> None:
+    """Raise ValueError, with a phrase, if a monitor may not send a command."""
+    words = [text(word).upper() for word in command]
+    if not words or words[0] not in _COMMANDS:
+        raise ValueError(f"a command other than {', '.join(_COMMANDS)}")
+    if words[:2] == ["CONFIG", "REWRITE"]:
+        raise ValueError("CONFIG REWRITE, but a server must restart in its first role")
 
 
 def _reply(endpoint: Endpoint, words: Reply) -> None:

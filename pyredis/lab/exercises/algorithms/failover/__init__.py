@@ -1,0 +1,14 @@
+"""The exercise in which a student's monitor stands where Sentinel does.
+
+    library.py    the module ``lab`` of a monitor; it runs beside the student's code
+    hosts.py      the simulated process that carries out what a monitor asks for
+    rules.py      the rules of the task, which are checked during a run
+    run.py        a simulation of three servers, a client and the monitors
+    nemesis.py    injects faults into a run, and waits for the monitors' response
+    episodes.py   the combinations of faults from which a level draws
+    exercise.py   levels, verdicts and reports
+    model.txt     the model solution; a run that it fails too is not held against a student
+
+The grader knows nothing of a design's messages. It sees the commands that reach the servers, what
+each monitor announces, and which of the client's writes each server has.
+"""

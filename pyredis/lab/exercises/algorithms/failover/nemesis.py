@@ -1,0 +1,218 @@
+"""Injects faults into a run, and waits for the monitors' response. The name is Jepsen's.
+
+A schedule that is drawn in advance cannot know which server a design will promote, or when. So the
+nemesis drives the simulation: it injects a fault, lets time pass until the group has responded, and
+then draws the next one. Each fault becomes an ordinary step of the run's scenario, which can
+therefore be repeated without the nemesis.
+
+That also lets it strike *before* something that a monitor is going to do: it lets the monitor do
+it, and then repeats the run up to an earlier moment.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from random import Random
+from typing import TYPE_CHECKING, Final
+
+from pyredis.lab.clients.outages import longest_outage_us
+from pyredis.lab.exercises.algorithms.failover.hosts import ASK_DELAY_US, RoleChange
+from pyredis.lab.exercises.algorithms.failover.rules import Event, RuleChecker
+from pyredis.lab.scenario.actions.network import Partition, Release
+from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff, Resume, Start
+from pyredis.lab.scenario.model import Step
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
+
+if TYPE_CHECKING:
+    from pyredis.lab.exercises.algorithms.failover.run import MonitorRun
+    from pyredis.lab.scenario.actions import Action
+
+_POLL_US: Final = 50 * US_PER_MS
+
+
+class RunEnded(Exception):
+    """The run cannot go on. If a rule was broken, the violation is in its outcome."""
+
+
+@dataclass(frozen=True, eq=False)
+class Fault:
+    """A fault that lasts until it is repaired."""
+
+    victims: Sequence[str]  # Nothing is expected of these hosts meanwhile.
+    cut_from: Sequence[str] = ()
+    remedy: Start | Resume | None = None
+
+    def separates(self, one: str, other: str) -> bool:
+        """Return whether it blocks the routes between two hosts."""
+        if one in self.victims:
+            return other in self.cut_from
+        return one in self.cut_from and other in self.victims
+
+
+class Nemesis:
+    """The faults of one run. Each method that lets time pass can raise RunEnded."""
+
+    def __init__(self, run: MonitorRun) -> None:
+        self.run = run
+        self.rng = Random(0)  # Each episode seeds it anew.
+        self.servers = list(run.scenario.nodes)
+        self.monitors = list(run.scenario.sentinels)
+        self.client = run.rules.client.name
+        self.events: list[Event] = []
+        self._faults: list[Fault] = []
+        run.start()
+
+    @property
+    def rules(self) -> RuleChecker:
+        """The observer of the run."""
+        return self.run.rules
+
+    @property
+    def now_us(self) -> int:
+        """The virtual time."""
+        return self.run.world.now_us
+
+    @property
+    def primary(self) -> str:
+        """The server that has served the client last."""
+        return self.rules.primary
+
+    def shuffled_replicas(self) -> list[str]:
+        """Return the other two servers, in a random order."""
+        return self.rng.sample([name for name in self.servers if name != self.primary], 2)
+
+    def peers(self, monitor: str) -> list[str]:
+        """Return the other monitors."""
+        return [name for name in self.monitors if name != monitor]
+
+    def toss(self) -> bool:
+        """Return True or False, with equal chances."""
+        return self.rng.choice((True, False))
+
+    # Faults
+
+    def apply(self, description: str, *actions: Action) -> None:
+        """Carry out actions in the next microsecond."""
+        self.events.append(Event(self.now_us + 1, description))
+        for action in actions:
+            self.run.add_step(Step(self.now_us + 1, action))
+
+    def crash(self, host: str) -> Fault:
+        """Kill a process, or cut its power. In the second case its peers notice only silence."""
+        if self.toss():
+            self.apply(f"{host} crashes", Kill(host))
+        else:
+            self.apply(f"{host} loses its power", PowerOff(host))
+        return self._begin(Fault([host], remedy=Start(host)))
+
+    def pause(self, host: str) -> Fault:
+        """Suspend a process."""
+        self.apply(f"{host} is paused", Pause(host))
+        return self._begin(Fault([host], remedy=Resume(host)))
+
+    def cut(self, victims: Sequence[str], others: Sequence[str]) -> Fault:
+        """Block the routes between two groups of hosts."""
+        description = f"the network separates {', '.join(victims)} from {', '.join(others)}"
+        self.apply(description, Partition(tuple(victims), tuple(others)))
+        return self._begin(Fault(victims, cut_from=others))
+
+    def isolate(self, *victims: str) -> Fault:
+        """Cut a group of hosts off from all others, including the client."""
+        return self.cut(victims, [name for name in self.run.host_names() if name not in victims])
+
+    def _begin(self, fault: Fault) -> Fault:
+        self._faults.append(fault)
+        return fault
+
+    def repair(self, *faults: Fault) -> None:
+        """End faults. A route stays blocked as long as another fault blocks it too."""
+        for fault in faults:
+            self._faults.remove(fault)
+            for victim in fault.victims:
+                match fault.remedy:
+                    case Start():
+                        self.apply(f"{victim} restarts", fault.remedy)
+                    case Resume():
+                        self.apply(f"{victim} wakes up", fault.remedy)
+                    case None:
+                        self._reconnect(victim, fault.cut_from)
+
+    def _reconnect(self, host: str, others: Sequence[str]) -> None:
+        freed = tuple(other for other in others if not self._are_separated(host, other))
+        if freed:
+            # After ``heal``, TCP's backoff would prolong the fault by an unknown time.
+            both_ways = Release((host,), freed), Release(freed, (host,))
+            self.apply(f"{host} reaches {', '.join(freed)} again", *both_ways)
+
+    def _are_separated(self, one: str, other: str) -> bool:
+        return any(fault.separates(one, other) for fault in self._faults)
+
+    def repair_all(self) -> None:
+        """End the remaining faults, in a random order."""
+        while self._faults:
+            self.repair(self.rng.choice(self._faults))
+            self.wait_ms(1, 400)
+
+    # Time
+
+    def _advance(self, until_us: int) -> None:
+        if not self.run.is_over:
+            self.run.advance(until_us)
+        if self.run.is_over:
+            raise RunEnded
+
+    def wait_ms(self, shortest_ms: int, longest_ms: int) -> None:
+        """Let a random time pass."""
+        self._advance(self.now_us + self.rng.randint(shortest_ms, longest_ms) * US_PER_MS)
+
+    def tempt(self) -> None:
+        """Let enough time pass for a failover by this design, but less than the client may wait."""
+        longest_us = self.rules.limit_us - US_PER_S
+        if self.rules.role_changes:
+            failover_us = longest_outage_us([self.rules.client], self.now_us)
+            longest_us = min(longest_us, failover_us + US_PER_S)
+        self._advance(self.now_us + longest_us)
+
+    def await_service(self) -> None:
+        """Wait until the client is served. The rules end the run if that takes too long."""
+        since_us = self.now_us
+        while self.rules.served_us <= since_us or not self.rules.is_serving():
+            self._advance(self.now_us + _POLL_US)
+
+    def await_agreement(self) -> None:
+        """Wait until the client is served, and all hosts without a fault share its primary."""
+        self.await_service()
+        excused = {victim for fault in self._faults for victim in fault.victims}
+        deadline_us = self.now_us + self.rules.limit_us
+        while problem := next(self.rules.disagreements(excused), ""):
+            if self.now_us > deadline_us:
+                waited_s = self.rules.limit_us / US_PER_S
+                self.rules.fail("one-primary", f"after {waited_s:g} s without a fault, {problem}")
+            self._advance(self.now_us + _POLL_US)
+
+    def await_role_change(self, is_wanted: Callable[[RoleChange], bool]) -> RoleChange | None:
+        """Wait for a certain REPLICAOF. Return None if no monitor sends one in time."""
+        known = len(self.rules.role_changes)
+        deadline_us = self.now_us + 2 * self.rules.limit_us
+        while self.now_us < deadline_us:
+            self._advance(self.now_us + _POLL_US)
+            if change := next(filter(is_wanted, self.rules.role_changes[known:]), None):
+                return change
+        return None
+
+    def await_message(self, monitor: str) -> None:
+        """Wait until a monitor's message is about to leave, but for at most half of the limit."""
+        node = self.rules.monitors[monitor]
+        known = node.asks
+        deadline_us = self.now_us + self.rules.limit_us // 2
+        while node.asks == known and self.now_us < deadline_us:
+            self._advance(self.now_us + ASK_DELAY_US // 2)
+
+    def travel_to(self, time_us: int) -> None:
+        """Go on or back, so that the next fault strikes at this time, though after the last one."""
+        until_us = max(time_us - 1, self.rules.last_step_us())
+        if until_us < self.now_us:
+            self.run = self.run.repetition(self.run.scenario)
+            self.run.start()
+        self._advance(until_us)

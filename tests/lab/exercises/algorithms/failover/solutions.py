@@ -1,0 +1,104 @@
+"""Three right monitors, and wrong ones that lack what a level teaches.
+
+The right ones were written independently of each other, and two of them from the task alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import cache, partial
+from pathlib import Path
+from typing import NamedTuple
+
+from pyredis.lab.exercises.algorithms.failover.exercise import MODEL, OwnMonitor
+from pyredis.lab.exercises.library import find_exercise
+from pyredis.lab.exercises.marks import load_locally
+
+_FOLDER = Path(__file__).parent
+SOLUTIONS = {
+    "model": MODEL.read_text("utf-8"),
+    "lease": (_FOLDER / "lease.txt").read_text("utf-8"),
+    "paxos": (_FOLDER / "paxos.txt").read_text("utf-8"),
+}
+LONER = (_FOLDER / "loner.txt").read_text("utf-8")
+LEVELS = range(1, 6)
+
+
+class Mistake(NamedTuple):
+    """A right solution with some text replaced, and the level that it must then fail."""
+
+    level: int
+    old: str
+    new: str
+    solution: str = "model"
+
+    @property
+    def source(self) -> str:
+        """The wrong solution."""
+        assert self.old in SOLUTIONS[self.solution], f"{self.solution} lacks {self.old!r}"
+        return SOLUTIONS[self.solution].replace(self.old, self.new, 1)
+
+
+MISTAKES = {
+    "it promotes the first replica": Mistake(1, "max(offsets, key=offsets.get)", "min(offsets)"),
+    "it leaves a primary that returns alone": Mistake(
+        1, "source(infos[server]) != primary", "source(infos[server]) not in (None, primary)"
+    ),
+    "it announces only the first primary": Mistake(
+        1, 'announce(own["primary"])', "announce(lab.servers[0])"
+    ),
+    "it trusts only its own view of the primary": Mistake(2, " or offsets != earlier", ""),
+    "it promotes the only server in sight": Mistake(2, "len(infos) < 2", "not infos"),
+    "it compares offsets of different histories": Mistake(2, 'own["history"] is None', "True"),
+    "each monitor acts alone": Mistake(3, "import lab\n", "import lab\nlab.peers.clear()\n"),
+    "it needs all votes": Mistake(3, "2 * len(plans) <", "len(plans) <"),
+    "it does not ask who sees the primary": Mistake(
+        3, 'await ask_majority(type="suspect", epoch=epoch)', "pass"
+    ),
+    "it leads without votes": Mistake(3, 'await ask_majority(type="vote", epoch=wanted)', "[]"),
+    "it decides without votes": Mistake(
+        3,
+        "primary = await agree(view, deadline)",
+        "primary = successor(view, decided[1]) if suspects() else decided[1]; "
+        "await learn([[decided[0][0] + 1, lab.name], primary])",
+        "paxos",
+    ),
+    "it ignores the epochs of plans": Mistake(3, "max([plan, *plans],", "max([plan],"),
+    "it adopts a decision of any epoch": Mistake(
+        3, "decision[0] > decided[0]", "decision != decided", "paxos"
+    ),
+    "it does not check its lease after a pause": Mistake(
+        4, "lab.now() + TIMEOUT > deadline", "False"
+    ),
+    "it checks only its variables after a pause": Mistake(
+        4, "lab.now() > deadline or decided", "decided", "paxos"
+    ),
+    "its commands outlive the lease": Mistake(4, "*target, timeout=TIMEOUT", "*target, timeout=60"),
+    "it keeps nothing on its disk": Mistake(5, 'await lab.load("state") or ', ""),
+    "only the leader saves the plan": Mistake(
+        5, 'message["plan"]\n            await save()', 'message["plan"]'
+    ),
+}
+
+
+@cache
+def own_failover() -> OwnMonitor:
+    """Return the exercise."""
+    exercise = find_exercise("own-failover")
+    assert isinstance(exercise, OwnMonitor)
+    return exercise
+
+
+def first_failure(source: str, levels: Iterable[int] = LEVELS, secret: str = "") -> str:
+    """Make the runs of a grade, without Sentinel's. Return the first failure, or ""."""
+    exercise = own_failover()
+    with exercise.loaded(partial(load_locally, source, "monitor.py")) as modules:
+        for number in levels:
+            level = exercise.level[number - 1]
+            for seed in exercise.seeds(level, secret):
+                trial = exercise.counted_trial(level, seed, modules)
+                assert trial, f"the model solution fails each draw of level {number}, seed {seed}"
+                if trial.violation:
+                    names = [episode.name for episode in trial.episodes]
+                    return f"level {number}, seed {seed}, {names}: {trial.violation}"
+    return ""

@@ -1,0 +1,140 @@
+"""The grader of own-failover accepts right monitors, and explains what wrong ones do."""
+
+from __future__ import annotations
+
+import gc
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from pyredis.lab.exercises.algorithms.failover import exercise as failover
+from pyredis.lab.exercises.algorithms.failover.episodes import EPISODES
+from pyredis.lab.exercises.algorithms.failover.rules import RULES
+from pyredis.lab.exercises.grading import grade
+from pyredis.lab.exercises.isolation import Limits, isolated
+from pyredis.lab.exercises.marks import load_locally
+from tests.lab.exercises.algorithms.failover.judge import first_harm
+from tests.lab.exercises.algorithms.failover.solutions import (
+    LEVELS,
+    LONER,
+    MISTAKES,
+    SOLUTIONS,
+    first_failure,
+    own_failover,
+)
+
+
+def one_run(number: int, episode: str, episodes: int = 1) -> failover.OwnMonitor:
+    """Return the exercise with a single run of one level."""
+    level = own_failover().level[number - 1]
+    level = replace(level, runs=1, faults=(episode,), mixed_with=(episode,), episodes=(episodes,))
+    return replace(own_failover(), level=(level,))
+
+
+def trial_of(exercise: failover.OwnMonitor, source: str, secret: str = "") -> failover.Trial | None:
+    (level,) = exercise.level
+    with exercise.loaded(partial(load_locally, source, "monitor.py")) as modules:
+        return exercise.counted_trial(level, exercise.seeds(level, secret)[0], modules)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("level", LEVELS)
+@pytest.mark.parametrize("name", SOLUTIONS)
+def test_a_right_monitor_passes(name: str, level: int) -> None:
+    assert first_failure(SOLUTIONS[name], [level]) == ""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("title", MISTAKES)
+def test_a_mistake_breaks_a_rule_in_its_level(title: str) -> None:
+    failure = first_failure(MISTAKES[title].source, [MISTAKES[title].level])
+    assert any(f" {rule}: " in failure for rule in RULES), failure
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("level", LEVELS)
+def test_a_monitor_that_only_believes_the_servers_fails(level: int) -> None:
+    failure = first_failure(LONER, [level])
+    assert any(f" {rule}: " in failure for rule in RULES), failure
+
+
+def test_the_task_states_each_rule_and_a_grade_has_each_episode() -> None:
+    assert all(f"**{words}" in own_failover().task for words in RULES.values())
+    assert {name for level in own_failover().level for name in level.faults} == set(EPISODES)
+
+
+@pytest.mark.slow
+def test_a_secret_decides_the_faults() -> None:
+    exercise = one_run(1, "lagging-replica", episodes=3)
+    trials = [trial_of(exercise, SOLUTIONS["model"], secret) for secret in "aab"]
+    first, again, other = ([fault.text for fault in trial.faults] for trial in trials)
+    assert first == again != other
+
+
+@pytest.mark.slow
+def test_a_run_counts_only_if_the_model_passes_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    wrong = MISTAKES["it announces only the first primary"].source
+    assert not grade(one_run(1, "failover"), wrong, explain=False)["passed"]
+    monkeypatch.setattr(failover, "MODEL", tmp_path / "model.txt")
+    failover.MODEL.write_text(wrong)
+    assert trial_of(one_run(1, "failover"), wrong) is None
+
+
+@pytest.mark.slow
+def test_the_model_passes_in_a_confined_process() -> None:
+    load = partial(isolated, limits=Limits())
+    result = grade(one_run(4, "paused-chooser"), SOLUTIONS["model"], load=load)
+    assert result["passed"], result["message"]
+    assert "; Sentinel: outage " in result["checks"][0]["note"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("title", "episode", "rule", "line"),
+    [
+        ("it leaves a primary that returns alone", "failover", "one-primary", "n1 is a primary"),
+        ("its commands outlive the lease", "pause-in-promotion", "working-primary", "wakes up"),
+    ],
+)
+def test_the_report_and_the_page_show_the_same_failure(
+    title: str, episode: str, rule: str, line: str
+) -> None:
+    result = grade(one_run(MISTAKES[title].level, episode), MISTAKES[title].source)
+    assert result["message"].startswith(f'{EPISODES[episode].title}. The rule "{RULES[rule]}"')
+    assert any(line in each for each in result["last_calls"])
+    own, _ = result["stories"]
+    (violation,) = [event for event in own["events"] if event["type"] == "violation"]
+    assert f"At {violation['time'] / 1e6:.3f} s" in result["message"]
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_the_judge_tells_a_wrong_monitor_from_a_right_one() -> None:
+    assert first_harm(SOLUTIONS["model"], range(4)) == ""
+    assert "lacks" in first_harm(MISTAKES["it promotes the first replica"].source, range(20))
+    gc.collect()  # Abandoned tasks must not warn in a later test.
+
+
+def test_the_template_fails_at_its_own_line() -> None:
+    failure = first_failure(own_failover().template(), [1])
+    assert "monitor.py, line 8: the function is not written yet" in failure
+
+
+@pytest.mark.parametrize(
+    ("body", "expected"),
+    [
+        ("await lab.send(lab.servers[0], 'SETBIT', 'ledger:w', 1, 1)", "a command other than"),
+        ("await lab.send(lab.servers[0], 'CONFIG', 'rewrite')", "must restart in its first role"),
+        ("await lab.send('s2:26379', 'PING')", "not in lab.servers"),
+        ("lab.announce('n9')", "line 3: ValueError: 'n9' is not one of lab.servers"),
+        ("await lab.ask('s2', 1)", "not one of lab.peers"),
+        ("while True: await lab.load('x')", "as if it never waited"),
+        ("import asyncio; await asyncio.sleep(1)", "asyncio does not work"),
+    ],
+)
+def test_a_slip_gets_a_plain_message(body: str, expected: str) -> None:
+    assert expected in first_failure(f"import lab\nasync def monitor():\n    {body}\n", [1])
