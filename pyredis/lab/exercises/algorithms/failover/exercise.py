@@ -18,7 +18,7 @@ from pyredis.lab.exercises.algorithms.failover.episodes import EPISODES
 from pyredis.lab.exercises.algorithms.failover.nemesis import Nemesis, RunEnded
 from pyredis.lab.exercises.algorithms.failover.rules import RULES, Event
 from pyredis.lab.exercises.algorithms.failover.run import LenientRun, MonitorRun
-from pyredis.lab.exercises.marks import load_locally
+from pyredis.lab.exercises.marks import load_locally, printable
 from pyredis.lab.exercises.model import checked_scenario, require
 from pyredis.lab.nodes.server import PORT
 from pyredis.lab.scenario.parser import parse_scenario
@@ -211,15 +211,17 @@ def _verdict(trial: Trial, level: Level) -> Result:
     if violation is None:
         return Result()
     what = f"At {seconds(violation.time_us)}, {violation.text}."
-    details = tuple(_report(trial))
+    details = tuple(map(printable, _report(trial)))
     if violation.kind not in RULES:
         return Result(what, details=details)
-    broken = f'The rule "{RULES[violation.kind]}" is broken. {what}'
+    rule = RULES[violation.kind]
+    broken = f'The rule "{rule.words}" is broken. {what}'
     if not trial.episodes:
         hint = "The client can write only after a monitor has called lab.announce."
-        return Result(f"There is no fault yet. {broken}", hint, details=details)
+        return Result(f"{broken} There was no fault yet.", hint, details=details)
     episode = EPISODES[trial.episodes[-1].name]
-    return Result(f"{episode.title}. {broken}", episode.hint or level.hint, details=details)
+    problem = f'{broken} The run had begun the episode "{episode.title}".'
+    return Result(problem, f"{rule.hint} {episode.hint or level.hint}", details=details)
 
 
 def _report(trial: Trial) -> Iterator[str]:
@@ -230,6 +232,10 @@ def _report(trial: Trial) -> Iterator[str]:
     yield "The faults and repairs (*), and what the monitors did last:"
     for event in sorted(faults + acts, key=lambda event: event.time_us):
         yield f"{seconds(event.time_us):>10} {event.text}"
+    if rules.last_messages:
+        yield "The last messages between monitors, with their answers:"
+    for event in rules.last_messages:
+        yield f"{seconds(event.time_us):>10}   {event.text}"
     yield "The state at the failure:"
     for line in rules.describe_state():
         yield f"  {line}"

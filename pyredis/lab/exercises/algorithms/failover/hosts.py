@@ -73,6 +73,7 @@ class MonitorNode(SimNode):
         self.turns_us: list[int] = []  # the times at which the code has made requests
         self.stores_us: list[int] = []  # and those at which it has written to the disk
         self.asks = 0  # how often it has called ``lab.ask``
+        self.on_answer: Callable[[str], None] = lambda text: None
         self.on_print: Callable[[str], None] = lambda text: None
         self.on_announcement: Callable[[], None] = lambda: None
         self.on_role_change: Callable[[RoleChange], None] = lambda change: None
@@ -85,6 +86,11 @@ class _Request(NamedTuple):
     port: int
     commands: list[list[bytes]]
     timeout_us: int
+
+    @property
+    def is_message(self) -> bool:
+        """Whether it is for a peer."""
+        return self.port == SENTINEL_PORT
 
     def encoded(self) -> bytes:
         """Return the commands in RESP."""
@@ -101,16 +107,14 @@ class _Exchange:
     """A task's request, until all its replies have arrived."""
 
     task: int
-    data: bytes
-    replies_needed: int
+    request: _Request
     deadline_us: int
-    is_message: bool  # to a peer, as opposed to commands for a server
     role_changes: list[RoleChange]
     replies: list[Reply] = field(default_factory=list)
 
     def result(self) -> object:
         """Return what the task gets: a peer's answer as JSON text, or a server's replies."""
-        if self.is_message:
+        if self.request.is_message:
             (answer,) = self.replies[0]
             return answer.decode()
         return plain_reply(self.replies)
@@ -254,10 +258,8 @@ class Monitor:
         endpoint = node.network.connect(node, node.host, host, port)
         self._exchanges[endpoint] = _Exchange(
             task,
-            request.encoded(),
-            replies_needed=len(commands),
+            request,
             deadline_us=node.world.now_us + timeout_us,
-            is_message=port == SENTINEL_PORT,
             role_changes=list(self._role_changes(host, commands)),
         )
         self._readers[endpoint] = ReplyReader()
@@ -274,13 +276,17 @@ class Monitor:
         else:
             # A reset drops what a partition holds back, so no command arrives after its timeout.
             endpoint.reset()
+        if exchange.request.is_message:
+            ((_, message),) = exchange.request.commands
+            question = f"{self._node.name} asked {exchange.request.host} {text(message):.150}"
+            self._node.on_answer(f"{question} -> {value!s:.150}")
         self._resume(exchange.task, (status, value))
 
     def opened(self, endpoint: Endpoint) -> None:
         """Send a request, unless the process has been paused beyond its timeout."""
         exchange = self._exchanges.get(endpoint)
         if exchange and self._node.world.now_us < exchange.deadline_us:
-            endpoint.send(exchange.data)
+            endpoint.send(exchange.request.encoded())
             for change in exchange.role_changes:
                 self._node.on_role_change(change)
 
@@ -307,7 +313,7 @@ class Monitor:
                 self._on_message(endpoint, value[1].decode())
             else:
                 self.command(value, partial(_reply, endpoint), "")
-        if exchange is not None and len(exchange.replies) >= exchange.replies_needed:
+        if exchange is not None and len(exchange.replies) >= len(exchange.request.commands):
             self._end(endpoint, "ok", exchange.result())
 
     def _on_message(self, endpoint: Endpoint, message: str) -> None:

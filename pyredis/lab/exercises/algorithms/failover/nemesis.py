@@ -181,7 +181,7 @@ class Nemesis:
             self._advance(self.now_us + _POLL_US)
 
     def await_agreement(self) -> None:
-        """Wait until the client is served, and all hosts without a fault share its primary."""
+        """Wait until the client is served, and all hosts without a new fault share its primary."""
         self.await_service()
         excused = {victim for fault in self._faults for victim in fault.victims}
         deadline_us = self.now_us + self.rules.limit_us

@@ -8,6 +8,7 @@ client's acknowledged writes than a failover may lose. The other three rules are
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Collection, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -27,17 +28,44 @@ if TYPE_CHECKING:
 LOSS_MAX: Final = 5  # acknowledged writes in one failover
 WAKING_US: Final = 2 * US_PER_S  # after a pause, for a monitor to correct its announcement
 _SERVING_US: Final = 300 * US_PER_MS  # A server is serving if it has acknowledged so recently.
+_MESSAGES_KEPT: Final = 6
 _CHECK_US: Final = 50 * US_PER_MS
 
+
+class Rule(NamedTuple):
+    """A rule in the words of the task, and where to look for a mistake that breaks it."""
+
+    words: str
+    hint: str
+
+
 RULES: Final = {
-    "service": "Service returns",
-    "one-primary": "One primary remains",
-    "few-losses": f"A failover loses at most {LOSS_MAX} acknowledged writes",
-    "working-primary": "A primary that serves the client is left alone",
-    "stale-announcement": "No stale primary is announced",
-    "stale-source": "No server is told to copy a stale one",
+    "service": Rule(
+        "Service returns",
+        "Which step is missing: noticing the failure, agreeing, promoting or announcing?",
+    ),
+    "one-primary": Rule(
+        "One primary remains",
+        "Any host can miss what it is told, or forget it. Who keeps checking, and tells it again?",
+    ),
+    "few-losses": Rule(
+        f"A failover loses at most {LOSS_MAX} acknowledged writes",
+        "Why was this server chosen, although another one had more of the client's writes?",
+    ),
+    "working-primary": Rule(
+        "A primary that serves the client is left alone",
+        "Either the sender took a live primary for dead, or it acted on an outdated decision.",
+    ),
+    "stale-announcement": Rule(
+        "No stale primary is announced",
+        "Either the wrong server was chosen, or this monitor has missed or forgotten a failover.",
+    ),
+    "stale-source": Rule(
+        "No server is told to copy a stale one",
+        "Either the wrong server was chosen, or the sender acted on an outdated decision.",
+    ),
 }
-"""The words of the task for each kind of violation."""
+"""By the kind of their violations."""
 
 
 class Event(NamedTuple):
@@ -60,11 +88,13 @@ class RuleChecker:
         self.served_us = 0  # when it did so
         self.role_changes: list[RoleChange] = []  # without those that repeat a server's role
         self.events: list[Event] = []
+        self.last_messages: deque[Event] = deque(maxlen=_MESSAGES_KEPT)
         self._run = run
         self._writes: list[int] = []  # the acknowledged ones that no failover has lost
 
         self.client.on_served = self._on_served
         for monitor in self.monitors.values():
+            monitor.on_answer = self._note_message
             monitor.on_print = self._note
             monitor.on_role_change = self._on_role_change
             monitor.on_announcement = partial(self._on_announcement, monitor)
@@ -115,7 +145,7 @@ class RuleChecker:
         if monitor.resumed_us and self._run.world.now_us < monitor.resumed_us + WAKING_US:
             return
         if self._accepts_writes(server) and self._is_stale(server):
-            text = f"{monitor.name} would have sent the client to {self._with_lack(server)}"
+            text = f"{monitor.name} announced the primary {self._with_lack(server)}"
             self.fail("stale-announcement", text)
 
     def _check_periodically(self) -> None:
@@ -139,7 +169,7 @@ class RuleChecker:
                 continue
             is_connected = self._source(name) == primary and node.parts.replication.link_up
             if name != primary and not is_connected:
-                yield f"{name} was {self._role(name)}, and no connected replica of {primary}"
+                yield f"{name} was {self._role(name)}, and not a connected replica of {primary}"
             elif len(self._missing(name)) > 1:  # The latest write may be on its way.
                 yield f"the data had not reached {self._with_lack(name)}"
 
@@ -195,6 +225,9 @@ class RuleChecker:
 
     def _note(self, text: str) -> None:
         self.events.append(Event(self._run.world.now_us, text))
+
+    def _note_message(self, text: str) -> None:
+        self.last_messages.append(Event(self._run.world.now_us, text))
 
     def _with_lack(self, server: str) -> str:
         return f"{server}, which lacked {len(self._missing(server))} acknowledged writes"

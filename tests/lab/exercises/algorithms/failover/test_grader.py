@@ -61,7 +61,7 @@ def test_a_monitor_that_only_believes_the_servers_fails(level: int) -> None:
 
 
 def test_the_task_states_each_rule_and_a_grade_has_each_episode() -> None:
-    assert all(f"**{words}" in own_failover().task for words in RULES.values())
+    assert all(f"**{rule.words}" in own_failover().task for rule in RULES.values())
     assert {name for level in own_failover().level for name in level.faults} == set(EPISODES)
 
 
@@ -104,7 +104,7 @@ def test_the_report_and_the_page_show_the_same_failure(
     title: str, episode: str, rule: str, line: str
 ) -> None:
     result = grade(one_run(MISTAKES[title].level, episode), MISTAKES[title].source)
-    assert result["message"].startswith(f'{EPISODES[episode].title}. The rule "{RULES[rule]}"')
+    assert result["message"].startswith(f'The rule "{RULES[rule].words}"')
     assert any(line in each for each in result["last_calls"])
     own, _ = result["stories"]
     (violation,) = [event for event in own["events"] if event["type"] == "violation"]
