@@ -16,7 +16,6 @@ import contextlib
 import os
 import shutil
 import signal
-import subprocess
 import sys
 import time
 
@@ -33,6 +32,8 @@ class Watchdog:
 
     def __init__(self, folder: os.PathLike[str]) -> None:
         """Start the watchdog, which will remove ``folder`` at the end."""
+        import subprocess  # The script starts faster without it.
+
         variable = _MARKER_PREFIX + os.urandom(8).hex().upper()
         self.marker = {variable: "1"}
         command = [sys.executable, "-I", "-S", __file__, os.fspath(folder), variable]
@@ -78,6 +79,8 @@ def _marked_processes(variable: str) -> list[int]:
                 if entry in file.read().split(b"\0"):
                     found.append(int(name))
     else:
+        import subprocess
+
         command = ["/bin/ps", "-xEww", "-o", "pid=", "-o", "command="]  # -E adds the environment.
         for line in subprocess.run(command, capture_output=True).stdout.splitlines():
             words = line.split()

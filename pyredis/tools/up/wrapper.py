@@ -20,7 +20,8 @@ from pyredis.tools.up.session import Plan, Session, open_session
 # These exit statuses are those of a shell.
 _CANNOT_RUN: Final = 126
 _NOT_FOUND: Final = 127
-_POLL_S: Final = 0.02
+_POLL_MIN_S: Final = 0.002
+_POLL_MAX_S: Final = 0.05
 _REPLY_S: Final = 2.0
 
 
@@ -66,11 +67,14 @@ def _prepare_environment(session: Session, plan: Plan) -> dict[str, str]:
 
 
 def _serve_until_exit(session: Session, command: ForegroundCommand) -> int:
+    poll_s = _POLL_MIN_S
     while (status := command.poll()) is None:
         if session.stopping.is_set():
             session.stopping.clear()
             command.terminate()
-        session.serve(_POLL_S)
+        session.serve(poll_s)
+        # The end of a short command is noticed soon, and a long one costs little CPU time.
+        poll_s = min(2 * poll_s, _POLL_MAX_S)
     return status
 
 
