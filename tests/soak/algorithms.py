@@ -32,8 +32,8 @@ from tests.raft.simulation.runs import simulate
 _DECISION = re.compile(r"(if .*:\s+(?=.*SteppedDown))?self\.actions\.append\((?!Save|Send).*")
 """The model's reports for the server's log. They are no part of the task, and are left out."""
 
-_WALKS = 300
-_CAMPAIGN_SEEDS = (1, 2)
+_WALK_SEEDS = range(3000, 3200)  # One of them leads to Figure 8, which few walks do.
+_CAMPAIGN_SEEDS = (1, 2, 5)
 
 
 def grade_mutant(mutant: Mutant) -> str:
@@ -54,7 +54,7 @@ def judge_mutant(mutant: Mutant) -> str:
             found = (
                 exhaustive.Search(last_term=2, commands=0).run()
                 or exhaustive.Search(last_term=1, commands=1).run()
-                or exhaustive.walks(_WALKS)
+                or next(filter(None, map(exhaustive.walk, _WALK_SEEDS)), [])
             )
         except Exception as error:
             found = [repr(error)]

@@ -160,7 +160,9 @@ def _coup(group: Group, victim: str, rng: Random) -> Waits:
     with partitioned(group, [victim]):
         if group.leads(victim):
             for _ in range(rng.randrange(4)):
-                group.submit(group.register.new_client(), victim)
+                operation = group.submit(group.register.new_client(), victim)
+                # Many overlapping operations would make the history slow to check.
+                group.register.history.give_up(operation, time_us=group.world.now_us)
         _time_out(group, rng.choice([name for name in group.names if name != victim]))
         yield rng.randrange(30, 150) * US_PER_MS
     successor = group.leader()

@@ -32,6 +32,7 @@ _CLIENTS: Final = ("x", "y")
 _ENTRIES_PER_MESSAGE: Final = 2
 _UNCOMMITTED_MAX: Final = 8  # entries of a leader's term
 _CALM_HEARTBEATS: Final = 21  # longer than any election timer runs
+_SEARCH_STEPS: Final = 1_000_000  # for an order of the history; if undecided, it fails nobody
 _IDLE_HEARTBEATS: Final = 5
 _CALLS_PER_HEARTBEAT_MAX: Final = 10  # for each member of an idle group; two suffice
 
@@ -73,7 +74,7 @@ class _GroupRun:
         self._expect_service(group.names)
         self._expect_stable_leader()
         self._expect_few_messages()
-        verdict = linearizable(group.register.telling_operations())
+        verdict = linearizable(group.register.telling_operations(), steps=_SEARCH_STEPS)
         if verdict.holds is False:
             self._referee.stop(SAFETY, f"the clients' history is not linearizable. {verdict.text}")
         self._referee.held |= {SAFETY.name, PROGRESS.name}

@@ -99,6 +99,8 @@ def _replication_openings() -> Iterator[list[Action]]:
     # The log grows while requests are under way, and the subject leads a second time.
     overlap = [Run.command, Run.reply, Run.reply] * 3
     yield [*_FOLLOW, Run.win, *_COMMIT, *overlap] * 2
+    # A leader that has something to forget meets each message, and goes on committing.
+    yield [*_FOLLOW, Run.win, *_COMMIT, *_WITHIN_A_TERM, *_COMMIT, *_COMMIT]
 
 
 def _persistence_openings() -> Iterator[list[Action]]:
