@@ -186,6 +186,11 @@ def long_script() -> Iterator[Figure]:
 
 
 def large_value() -> Iterator[Figure]:
+    """A client writes a value of 100 MB."""
+    return _long_command("SET", "key", bytes(100 * MB))
+
+
+def huge_value() -> Iterator[Figure]:
     """A client writes a value of 300 MB."""
     return _long_command("SET", "key", bytes(300 * MB))
 
@@ -294,6 +299,7 @@ CASES = {
         long_script,
         endless_script,
         large_value,
+        huge_value,
         large_data,
         small_log,
         handover,
