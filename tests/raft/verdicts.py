@@ -55,7 +55,7 @@ CASES: Final = (
     Case(3, (1,), "CONFIG SET tls-replication no"),
     Case(3, (1,), "ACL SETUSER member off"),
     Case(3, (1,), "ACL SETUSER member off", reconnects=False),
-    Case(3, (1, 2), "ACL SETUSER member -raft"),
+    Case(3, (1, 2), "ACL SETUSER member -raft|hello"),  # With -raft, the leader falls at once.
     Case(3, (0,), "ACL SETUSER member -raft"),
     Case(3, (0,), "ACL SETUSER member resetpass >other", reconnects=False),
 )
