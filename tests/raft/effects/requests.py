@@ -48,6 +48,13 @@ _SCRIPTS: Final = {family: example.script for family, example in EXAMPLES.items(
         HRANDFIELD {k} 2; COPY {k} {k}2 REPLACE; RENAMENX {k}2 {k}""",
     "string": """SET {k} 1 PX 5; SET {k} 2 IFEQ 1 KEEPTTL; INCRBYFLOAT {k} 1; GETEX {k} PX 2;
         MSETEX 2 {k} 1 {k}2 2 NX PX 3; APPEND {k} 1; DELIFEQ {k}2 2; DELEX {k} IFNE 1""",
+    "hyperloglog": """PFADD {k} a b c; PFADD {k}2 c d e f; PFCOUNT {k}; PFMERGE {k} {k}2;
+        PFADD {k} 1 2 3 4 5 6; PFCOUNT {k} {k}2; PFDEBUG TODENSE {k}2; DEL {k}""",
+    "set": """SADD {k} 3 1 2 7; SADD {k}2 a b 1; SMOVE {k}2 {k} a; SPOP {k} 2; SREM {k} a;
+        SDIFFSTORE {k}2 {k}2 {k}; SORT {k} BY nosort LIMIT 0 2 STORE {k}3""",
+    "sorted-set": """ZADD {k} 0 a 0 b 1 c 2 d; SORT {k} ALPHA; ZINCRBY {k} 0.1 e;
+        ZUNIONSTORE {k}2 2 {k} {k}2 WEIGHTS 1 2; ZREMRANGEBYLEX {k} [a (b; ZREMRANGEBYSCORE {k} 1 1;
+        GEORADIUSBYMEMBER {k} b 9 km COUNT 1 ANY STORE {k}3; BZMPOP 1 1 {k}2 MIN COUNT 2""",
 }
 """For each group of commands, requests that reach states which generated ones rarely do."""
 
