@@ -49,7 +49,13 @@ def judge_mutant(mutant: Mutant) -> str:
     names: dict[str, Any] = {"__name__": "mutant"}
     exec(mutant.source, names)
     names["Role"] = Role  # The model defines its own, which the search would not recognize.
-    with patch.object(exhaustive, "Raft", names["Raft"]):
+
+    def started(*arguments: object) -> object:
+        raft = names["Raft"](*arguments)
+        raft.reset_election_timer()  # Every driver begins with this call.
+        return raft
+
+    with patch.object(exhaustive, "Raft", started):
         try:
             found = (
                 exhaustive.Search(last_term=2, commands=0).run()

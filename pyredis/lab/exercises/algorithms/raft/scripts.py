@@ -131,7 +131,9 @@ def _server_openings() -> Iterator[list[Action]]:
     # Neither time nor insistence wears down a voter, a candidate, or the rule of Figure 8.
     rivals = [Run.wait_long, Run.rival] * 12
     yield [*_BALLOT, *rivals, *_FOLLOW, Run.wait_long, *_WITHIN_A_TERM] * 2
-    yield [Run.time_out, Run.reply, Run.depose] * 12 + [Run.time_out, Run.reply] * 24
+    abandoned = [Run.time_out, Run.reply, Run.depose] * 12
+    repeated = [Run.time_out, Run.reply] * 24
+    yield [*abandoned, *repeated]
     heartbeats = [Run.heartbeat] * 60
     yield [*_SECOND_OFFICE, Run.replicate, *heartbeats, Run.wait_long, Run.reply]
 
