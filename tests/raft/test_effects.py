@@ -33,11 +33,11 @@ def test_a_follower_gets_the_data_of_its_leader(name: str) -> None:
     pair.run(Step(FOLLOWER_CLIENT, [RELOAD]))
 
 
-def test_a_strict_follower_accepts_a_payload_that_its_leader_has_corrected() -> None:
+def test_a_payload_that_a_follower_could_refuse_is_not_logged() -> None:
     pair = Pair(clock_offset_ms=0)
     pair.run(Step(FOLLOWER_CLIENT, [b"CONFIG SET sanitize-dump-payload yes".split()]))
     hash_with_wrong_count = seal(b"\x10\x0d\x0d\0\0\0\x03\0\x81a\x02\x81b\x02\xff")
-    assert pair.run(Step(0, [[b"RESTORE", b"k", b"0", hash_with_wrong_count]]))
+    assert not pair.run(Step(0, [[b"RESTORE", b"k", b"0", hash_with_wrong_count]]))
 
 
 def test_a_restored_score_of_minus_zero_is_the_same_under_any_limits() -> None:

@@ -181,8 +181,10 @@ def _is_strict(ctx: NodeContext) -> bool:
 
     Its value ``clients`` exempts the primary, the AOF, and users with ``skip-sanitize-payload``.
     """
-    if ctx.session.trusted and ctx.ks.replays_exactly:
-        return False  # A Raft follower must accept whatever its leader has accepted.
+    if ctx.ks.replays_exactly:
+        # Whether a payload can be corrected depends on a member's own limits. So a Raft leader
+        # logs only those that need no correction.
+        return not ctx.session.trusted
     mode = ctx.config.sanitize_dump_payload
     if mode != "clients" or ctx.session.trusted:
         return mode == "yes"
