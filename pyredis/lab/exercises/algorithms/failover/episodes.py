@@ -99,12 +99,14 @@ def _cut_from_both(nemesis: Nemesis, monitor: str) -> Fault:
     return nemesis.cut([monitor], nemesis.peers(monitor) + nemesis.servers)
 
 
-def _any_monitor(nemesis: Nemesis) -> str:
-    """Draw a monitor. The one that has acted last is preferred, as it may be a standing leader."""
+def _last_actor(nemesis: Nemesis) -> str:
+    """Return the monitor that has last changed a server's role. It may be a standing leader."""
     changes = nemesis.rules.role_changes
-    if changes and nemesis.toss():
-        return changes[-1].monitor
-    return nemesis.rng.choice(nemesis.monitors)
+    return changes[-1].monitor if changes else nemesis.rng.choice(nemesis.monitors)
+
+
+def _any_monitor(nemesis: Nemesis) -> str:
+    return _last_actor(nemesis) if nemesis.toss() else nemesis.rng.choice(nemesis.monitors)
 
 
 # Moments of a failover
@@ -366,6 +368,21 @@ def _rival_choices(strike: Strike, nemesis: Nemesis) -> None:
     nemesis.await_agreement()
 
 
+def _paused_election(nemesis: Nemesis) -> None:
+    """Force an election, and pause the candidate or a voter at one of its first writes to disk."""
+    _ensure_failover(nemesis)
+    predecessor = nemesis.pause(_last_actor(nemesis))
+    _fail_primary(nemesis)
+    writers = [nemesis.await_store() for _ in range(nemesis.rng.randint(1, 3))]
+    nemesis.repair(predecessor)
+    absence = nemesis.pause(writers[-1] or _any_monitor(nemesis))
+    if nemesis.toss():
+        # It wakes up while the others are still busy with the same failover.
+        nemesis.await_role_change(_is_promotion)
+        nemesis.repair(absence)
+    _await_failover(nemesis)
+
+
 def _interrupted_leader(strike: Strike, aim: Aim, nemesis: Nemesis) -> None:
     """Stop a monitor in a failover, and let it return when the server of its choice is stale."""
     lagging, chosen = nemesis.shuffled_replicas()
@@ -543,6 +560,11 @@ EPISODES: Final = {
     "paused-leader": Episode(
         partial(_interrupted_leader, Nemesis.pause, _at_any_await),
         "A monitor is paused in a failover, and wakes up after the next one",
+    ),
+    "paused-election": Episode(
+        _paused_election,
+        "A monitor is paused during an election",
+        "Does a vote bind the voter? And does a candidate that wakes up learn that it is too late?",
     ),
     "paused-chooser": Episode(
         partial(_rival_choices, Nemesis.pause),

@@ -42,7 +42,7 @@ ASK_DELAY_US: Final = US_PER_MS
 """A message leaves this long after ``lab.ask``, so that its route can be opened just for it."""
 
 _REQUESTS_PER_S_MAX: Final = 2000  # of one monitor; a good one makes about 30
-_STORE_US: Final = US_PER_MS  # It takes time, so that a fault can strike during it.
+STORE_US: Final = US_PER_MS  # It takes time, so that a fault can strike during it.
 _CARD_LINES: Final = 4  # that the page shows for a monitor
 _CARD_WIDTH: Final = 60
 _COMMANDS: Final = "PING INFO ROLE REPLICAOF CONFIG CLIENT FAILOVER MULTI EXEC".split()
@@ -223,7 +223,7 @@ class Monitor:
             case ("store", str(key), value):
                 node.saved[key] = value
                 node.stores_us.append(node.world.now_us)
-                self._after(_STORE_US, self._resume, task, ("ok", None))
+                self._after(STORE_US, self._resume, task, ("ok", None))
             case ("ask", str(peer), str(message), float(timeout_s)) if peer in node.peers:
                 node.asks += 1
                 command = [b"MESSAGE", message.encode()]

@@ -17,7 +17,7 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.clients.outages import longest_outage_us
-from pyredis.lab.exercises.algorithms.failover.hosts import ASK_DELAY_US, RoleChange
+from pyredis.lab.exercises.algorithms.failover.hosts import ASK_DELAY_US, STORE_US, RoleChange
 from pyredis.lab.exercises.algorithms.failover.rules import Event, RuleChecker
 from pyredis.lab.scenario.actions.network import Partition, Release
 from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff, Resume, Start
@@ -208,6 +208,16 @@ class Nemesis:
         deadline_us = self.now_us + self.rules.limit_us // 2
         while node.asks == known and self.now_us < deadline_us:
             self._advance(self.now_us + ASK_DELAY_US // 2)
+
+    def await_store(self) -> str | None:
+        """Wait until a monitor is writing to its disk, and return it; None if none does so soon."""
+        since_us = self.now_us
+        while self.now_us < since_us + self.rules.limit_us // 2:
+            self._advance(self.now_us + STORE_US // 2)
+            for name, node in self.rules.monitors.items():
+                if node.stores_us and node.stores_us[-1] > since_us:
+                    return name
+        return None
 
     def travel_to(self, time_us: int) -> None:
         """Go on or back, so that the next fault strikes at this time, though after the last one."""

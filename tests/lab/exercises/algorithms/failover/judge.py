@@ -101,8 +101,9 @@ class Search:
         if server is not self.primary:
             self._note(f"{server.name} serves the client")
         self.writes, self.primary, self.served_at = server.writes, server, self.world.now
-        # Now and then the client asks again, as after a lost connection.
-        if self.rng.random() < 0.1:
+        # The task's client stays with a server that works. This one sometimes asks again once any
+        # earlier primary is stale, so that announcing such a one does harm.
+        if self.rng.random() < 0.1 and self.healthy_ticks > _LOSS_MAX:
             self.connection = self._ask_for_primary() or server
 
     def _ask_for_primary(self) -> Server | None:
