@@ -95,7 +95,8 @@ def _freeze(raft: Raft, saved: Any) -> Member:
         if isinstance(save, Save):
             entries = saved[2][: save.first_index - 1] + save.entries
             saved = save.current_term, save.voted_for, entries
-    indexes = [(peer, raft.next_index[peer], raft.match_index[peer]) for peer in raft.next_index]
+    followers = raft.next_index if raft.role is Role.LEADER else {}
+    indexes = [(peer, raft.next_index[peer], raft.match_index[peer]) for peer in followers]
     return Member(
         raft.me,
         raft.current_term,
@@ -105,7 +106,7 @@ def _freeze(raft: Raft, saved: Any) -> Member:
         raft.commit_index,
         raft.role,
         frozenset(raft.votes if raft.role is Role.CANDIDATE else ()),
-        tuple(indexes if raft.role is Role.LEADER else ()),
+        tuple(indexes),
     )
 
 

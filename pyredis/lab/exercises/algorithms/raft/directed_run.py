@@ -359,17 +359,22 @@ class DirectedRun:
                 shared = common_length(subject.frozen_log.entries, leader.log.entries)
                 self._request(self._past.request_after(term, shared, leader.log.last_index, rng))
         self.time_out(rng)
-        voters = rng.sample(subject.peers, subject.majority - 1)
+        self._grant(rng.sample(subject.peers, subject.majority - 1))
+
+    def almost_win(self, rng: Random) -> None:
+        """Start an election, and grant it one vote less than it needs."""
+        self.time_out(rng)
+        self._grant(rng.sample(self._subject.peers, self._subject.majority - 2))
+
+    def _grant(self, voters: list[str]) -> None:
+        term = self._subject.current_term
         for send in self._open_requests():
-            request = send.request
             if (
                 send.peer in voters
-                and isinstance(request, RequestVote)
-                and self._may_win(request.term)
+                and isinstance(send.request, RequestVote)
+                and self._may_win(term)
             ):
-                self._deliver(
-                    self._respond(send, RequestVoteReply(request.term, vote_granted=True))
-                )
+                self._deliver(self._respond(send, RequestVoteReply(term, vote_granted=True)))
 
     def replicate(self, rng: Random) -> None:
         """Let a bare majority answer a leader until it has the leader's log and commit index."""

@@ -85,7 +85,7 @@ def _election_openings() -> Iterator[list[Action]]:
             actions += [enter_role, Run.wait, end_role, Run.reply, Run.rival]
         yield actions
     # Elections fail, with some votes or with none.
-    yield [Run.time_out, Run.reply, Run.reply, Run.reply, Run.reply_with_later_term] * 4
+    yield [Run.almost_win, Run.reply, Run.reply, Run.reply, Run.reply_with_later_term] * 4
     yield [Run.time_out] * ELECTIONS_COMPARED
 
 
@@ -116,7 +116,7 @@ def _late_message_openings() -> Iterator[list[Action]]:
     yield [*_SECOND_OFFICE, Run.command, *replies, Run.replicate]
     # Votes arrive twice, in the next election, or after the candidate has given up.
     late_votes = [Run.time_out, Run.late_votes, Run.depose, Run.late_votes]
-    yield [Run.time_out, Run.reply, Run.repeat_reply, *late_votes] * 3
+    yield [Run.almost_win, Run.repeat_reply, Run.reply, *late_votes] * 3
     # Acknowledgments arrive twice, out of order, and in the subject's next term as the leader.
     repeated = [Run.command, Run.reply, Run.repeat_reply, Run.replicate, Run.late_replies]
     delayed = [Run.command, Run.delay_replies, Run.depose, Run.late_replies]
@@ -132,7 +132,7 @@ def _server_openings() -> Iterator[list[Action]]:
     rivals = [Run.wait_long, Run.rival] * 12
     yield [*_BALLOT, *rivals, *_FOLLOW, Run.wait_long, *_WITHIN_A_TERM] * 2
     abandoned = [Run.time_out, Run.reply, Run.depose] * 12
-    repeated = [Run.time_out, Run.reply] * 24
+    repeated = [Run.almost_win] * 24
     yield [*abandoned, *repeated]
     heartbeats = [Run.heartbeat] * 60
     yield [*_SECOND_OFFICE, Run.replicate, *heartbeats, Run.wait_long, Run.reply]

@@ -38,10 +38,10 @@ end 1h
 """
 
 Episode = tuple[str, ...]
-"""Actions of the scenario language, and ``_SERVE``. They name the members by their first roles."""
+"""Actions of the scenario language, which name members by their first roles, and the two below."""
 
 _SERVE: Final = "serve"  # Clients must be served before the episode goes on.
-_SNAPSHOT: Final = "{leader}: BGREWRITEAOF"
+_COMPACT: Final = "compact"  # Each running member takes a snapshot.
 
 _EPISODES: Final[tuple[Episode, ...]] = (
     # A bare majority goes on without the leader.
@@ -49,10 +49,11 @@ _EPISODES: Final[tuple[Episode, ...]] = (
     # A leader gets entries that are overwritten later.
     ("partition {leader} from {followers}", _SERVE, "heal"),
     # A follower loses what it has acknowledged, and needs a snapshot.
-    ("kill {follower}", "erase {follower}", _SNAPSHOT, _SERVE, "start {follower}"),
+    ("kill {follower}", "erase {follower}", _COMPACT, _SERVE, "start {follower}"),
     # A follower with a snapshot of its own lags behind the leader's.
-    ("{follower}: BGREWRITEAOF", _SERVE, "kill {follower}", _SERVE, _SNAPSHOT, "start {follower}"),
-    ("power-off {everybody}", "start {everybody}"),
+    (_COMPACT, _SERVE, "kill {follower}", _SERVE, _COMPACT, "start {follower}"),
+    # After a restart, the others hold none of the entries that a follower lacks.
+    ("kill {follower}", _SERVE, _COMPACT, _SERVE, "power-off {everybody}", "start {everybody}"),
     ("{leader}: FAILOVER",),
 )
 
@@ -89,6 +90,9 @@ class _ServerRun:
             for action in episode:
                 if action == _SERVE:
                     self._expect_writes()
+                elif action == _COMPACT:
+                    for name in filter(self._simulation.is_up, self._simulation.nodes):
+                        self._apply(f"{name}: BGREWRITEAOF")
                 else:
                     self._apply(action.format_map(roles))
             self._expect_service()
