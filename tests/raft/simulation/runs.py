@@ -134,7 +134,10 @@ class Run:
         else:
             pace_us = 6 * TIMEOUT_US
             end_us = rng.choice([6, 10, 16]) * TIMEOUT_US
-            group.run(4 * TIMEOUT_US)
+            group.run(3 * TIMEOUT_US)
+            if self._theme is Theme.DAMAGE and rng.random() < 0.7:
+                self._take_snapshots()
+            group.run(TIMEOUT_US)
             if rng.random() < 0.7:
                 self._faults.leave_behind()
         while True:
@@ -144,6 +147,11 @@ class Run:
                 break
         group.run(rng.randrange(pace_us))
         self._faults.repair()
+
+    def _take_snapshots(self) -> None:
+        """Give each member a snapshot, even if its log never grows long enough for one."""
+        for node in self.group.nodes:
+            node.ask([b"BGREWRITEAOF"], lambda reply: None)
 
     def _recovery_us(self) -> int:
         """Return the time that slowness may add: twice that for all data and all writes so far."""
