@@ -56,6 +56,11 @@ class DamageChecks:
             yield from self._false_match(node, process)
         process.last_index = raft.log.last_index
 
+    def most_on_one_branch(self, names: Sequence[str]) -> int:
+        """Return how many of these members at most have committed entries of a single branch."""
+        logs = [self._processes[name].committed for name in names]
+        return max((sum(log[: len(each)] == each for each in logs) for log in logs), default=0)
+
     def _extend_commits(self, process: _Process) -> bool:
         """Record what a process has newly committed. Return whether that follows the earlier."""
         log = process.raft.log

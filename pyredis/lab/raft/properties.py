@@ -222,7 +222,7 @@ class Properties:
         self._violate = violate
         self.is_forked = False
         self._figure_3 = Figure3()
-        self._damage = DamageChecks(nodes)
+        self.damage = DamageChecks(nodes)
         self._seen: dict[str, _Process] = {}
 
     def observe(self, node: SimRaftNode) -> None:
@@ -238,7 +238,7 @@ class Properties:
         if violations and any(each.may_have_forgotten for each in self._nodes):
             self.is_forked = True
             violations.clear()
-        violations += self._damage.check(node)
+        violations += self.damage.check(node)
         violations += self._needless_election(node, seen)
         if raft.role is Role.LEADER and raft.peers:
             seen.silence.update(node)

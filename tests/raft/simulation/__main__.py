@@ -22,7 +22,7 @@ def summary(results: Sequence[Result]) -> Iterator[str]:
             yield f"{theme.name.lower()}: {len(own)} runs; {service}"
     forked = sum(each.is_forked for each in results)
     down = sum(each.has_lost_majority for each in results)
-    yield f"Damage forked the log in {forked} runs, and left no majority with its files in {down}."
+    yield f"Damage forked the log in {forked} runs, and left no intact majority in {down}."
     failed = sum(bool(each.problems) for each in results)
     acknowledged = sum(each.acknowledged for each in results)
     yield f"{len(results)} runs, {failed} failed; {acknowledged:,} operations acknowledged"

@@ -13,7 +13,7 @@ The seed selects one of three themes; see ``Theme``. Beside those of ``group.py`
 
 Damage can make a group forget committed entries. If ``Properties`` has seen that happen, the
 history is not judged, and members may stop. They are erased, as an operator would do, and the other
-checks still apply. Only a group in which no majority has kept its files may stay down.
+checks still apply. A group may stay down only if no majority has files of one branch of the log.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class Result:
     acknowledged: int = 0  # operations
     service_timeouts: float = 0  # from the last repair to the next acknowledged write
     is_forked: bool = False  # damage has made the group forget a commit or an election
-    has_lost_majority: bool = False  # damage has left no majority with its files
+    has_lost_majority: bool = False  # damage has left no majority with files of one branch
 
 
 class Run:
@@ -171,14 +171,18 @@ class Run:
         end_us = group.world.now_us + limit_us
         while not (group.violations or is_reached()):
             if group.world.now_us >= end_us:
-                intact = sum(has_its_files(each) for each in group.nodes)
-                if self._theme is Theme.DAMAGE and 2 * intact < len(group.nodes):
-                    self._result.has_lost_majority = True
+                self._result.has_lost_majority = self._has_damage_left_no_majority()
                 return self._result.has_lost_majority
             group.run(TIMEOUT_US // 2)
             if not self._faults.are_active:
                 self._restart_members()
         return True
+
+    def _has_damage_left_no_majority(self) -> bool:
+        group = self.group
+        intact = [each.name for each in group.nodes if has_its_files(each)]
+        in_agreement = group.properties.damage.most_on_one_branch(intact)
+        return self._theme is Theme.DAMAGE and 2 * in_agreement < len(group.nodes)
 
     def _restart_members(self) -> None:
         """Start those whose shutdown has just ended, and with an empty folder those that stop."""
