@@ -8,6 +8,7 @@ from functools import partial
 from random import Random
 
 from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.nodes.server import PORT
 from pyredis.lab.raft.process import SimRaftNode
 from pyredis.lab.world.world import US_PER_S
 from pyredis.server.inmemory.disk import PowerCut
@@ -94,12 +95,13 @@ class Faults:
             each.host.resolver.fails = False
 
     def _hand_over(self, node: SimRaftNode) -> Iterator[None]:
-        """End a rolling restart: the leader's turn comes soon after that of a follower."""
+        """Have the leader hand over soon after the restart of a follower."""
         follower = self._rng.choice([each for each in self._group.nodes if each is not node])
         follower.kill()
         follower.boot()
         self._group.run(self._rng.randrange(3 * TIMEOUT_US))
-        node.ask([b"SHUTDOWN"], lambda reply: None)
+        to_follower = [b"FAILOVER", b"TO", follower.name.encode(), b"%d" % PORT]
+        node.ask(self._rng.choice([[b"SHUTDOWN"], to_follower]), lambda reply: None)
         yield
 
     @property
