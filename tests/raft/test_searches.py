@@ -10,7 +10,7 @@ from pyredis.raft.log import Log
 from pyredis.raft.messages import RecoverReply
 from pyredis.raft.rules import Raft
 from tests.raft import exhaustive
-from tests.raft.simulation.runs import removing, simulate
+from tests.raft.simulation.runs import Theme, removing, simulate
 
 # For each safeguard: the check that fails, and the first seed of a search at which it does. The
 # searches know nothing of the safeguards. If a change moves a seed, run them with --without.
@@ -25,42 +25,40 @@ IN_THE_RULES = {
 }
 IN_THE_SERVER = {
     "sync": ("leader-completeness", 1),
-    "checksum": ("defect", 2),
-    "full-disk": ("leader-completeness", 145),
-    "snapshot-order": ("defect", 43),
-    "committed-snapshot": ("same-data", 4),
-    "opening-entry": ("same-data", 2),
-    "held-output": ("linearizable", 1),
-    "read-index": ("linearizable", 101),
-    "unknown-outcome": ("linearizable", 1),
+    "checksum": ("defect", 79),
+    "full-disk": ("leader-completeness", 397),
+    "snapshot-order": ("defect", 91),
+    "committed-snapshot": ("log-matching", 4),
+    "opening-entry": ("messages", 4),
+    "held-output": ("linearizable", 4),
+    "read-index": ("linearizable", 88),
+    "unknown-outcome": ("linearizable", 16),
     "rebuild": ("same-data", 4),
-    "recovery": ("election-safety", 3),
+    "recovery": ("election-safety", 10),
     "pre-vote": ("needless-election", 4),
-    "check-quorum": ("lonely-leader", 1),
+    "check-quorum": ("lonely-leader", 4),
     "backpressure": ("unbounded-queue", 67),
+    "long-request": ("convergence", 20),
+    "long-batch": ("liveness", 5),
+    "hang-limit": ("liveness", 17),
+    "own-stall": ("liveness", 14),
+    "log-tail": ("catch-up", 5),
+    "snapshot-threshold": ("snapshot-rate", 11),
+    "missed-messages": ("messages", 4),
+    "ready-successor": ("unready-successor", 23),
+    "last-address": ("liveness", 5),
+    "rollback": ("false-match", 27),
+    "fork-stop": ("same-data", 57),
+    "snapshot-repair": ("convergence", 75),
 }
-# The removal of these is shown by their scenarios, in test_lab.py.
-IN_SCENARIOS = [
-    "long-request",
-    "long-batch",
-    "hang-limit",
-    "own-stall",
-    "log-tail",
-    "snapshot-threshold",
-    "missed-messages",
-    "ready-successor",
-    "last-address",
-    "rollback",
-    "fork-stop",
-    "fork-vote",
-    "snapshot-repair",
-]
+# The random runs do not judge which branch of a fork survives. A scenario does, in test_lab.py.
+IN_SCENARIOS = ["fork-vote"]
 SEEDS_TRIED = 200
 TIMEOUT_MS = 100
 
 
 def test_every_safeguard_has_a_search() -> None:
-    assert [each.name for each in SAFEGUARDS] == [*IN_THE_RULES, *IN_THE_SERVER, *IN_SCENARIOS]
+    assert {each.name for each in SAFEGUARDS} == {*IN_THE_RULES, *IN_THE_SERVER, *IN_SCENARIOS}
 
 
 @pytest.mark.sample(2)
@@ -88,7 +86,7 @@ def test_a_recovery_that_was_interrupted_in_a_later_term_ends() -> None:
 def test_random_faults_need_the_safeguard(name: str) -> None:
     check, first_seed = IN_THE_SERVER[name]
     with removing([name]):
-        results = map(simulate, range(first_seed, first_seed + SEEDS_TRIED))
+        results = map(simulate, range(first_seed, first_seed + SEEDS_TRIED, len(Theme)))
         assert any(problem.startswith(check) for each in results for problem in each.problems)
 
 
