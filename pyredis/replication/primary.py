@@ -608,10 +608,10 @@ class Primary:
         """Disconnect the replicas that have shown no sign of life for ``repl-timeout``."""
         limit_ms = self.engine.config.repl_timeout * 1000
         for each in list(self.replicas.values()):
-            if each.is_receiving_diskless and each.session.unsent_bytes != each.last_unsent_bytes:
+            if each.is_receiving_diskless and each.session.unsent_bytes < each.last_unsent_bytes:
                 # On a slow link, a single chunk can take longer than the timeout.
-                each.last_unsent_bytes = each.session.unsent_bytes
                 each.acked_ms = now_ms
+            each.last_unsent_bytes = each.session.unsent_bytes
             if each.uses_sync or now_ms - each.acked_ms <= limit_ms:  # After SYNC, no ACK is due.
                 continue
             if each.phase is Phase.ONLINE:
