@@ -33,8 +33,8 @@ def test_each_message_shows_what_it_carries(show: Open) -> None:
         (3.01, ["pre-vote?"] * 2),  # The partition keeps back the other two.
         (3.05, ["vote?"] * 2),
         (3.07, ["✓ vote"] * 2),
-        (3.73, ["✓", "✕"]),
-        (3.75, ["1"]),  # the old entry, with its term
+        (3.65, ["✓", "✕"]),
+        (3.67, ["1"]),  # the old entry, with its term
     ]:
         seek(page, seconds)
         assert sorted(page.locator("g.packet").all_text_contents()) == expected, seconds
