@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Iterator
+from random import Random
 
 import pytest
 import redis
@@ -249,3 +250,17 @@ def test_sentinels_resolve_only_local_names() -> None:
         assert sentinel.sentinel_monitor("local", "localhost", 1, 1)
         with pytest.raises(redis.ResponseError, match="Invalid IP address or hostname"):
             sentinel.sentinel_monitor("remote", "elsewhere", 1, 1)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(20))
+def test_a_group_settles_after_stalls_that_can_split_the_vote(seed: int) -> None:
+    stalls_ms = Random(seed).choices([10, 30, 100, 200, 700], k=40)
+    with SentinelGroup(down_after_milliseconds=2000) as group, group._runtime.lock:
+        old = group.primary
+        old.kill()
+        for stall_ms in stalls_ms:
+            group._runtime.clock.advance(stall_ms)
+            group._runtime.poll()
+        group.settle()
+        assert group.primary is not old

@@ -374,6 +374,10 @@ class InProcessGroup(Closing):
         """Return the time after which the group considers a silent node failed."""
         raise NotImplementedError
 
+    def _settle_limit_ms(self) -> int:
+        """Return the time after which ``settle`` concludes that the group cannot recover."""
+        return 2 * max(self._runtime.horizon_ms, 2 * self._failure_timeout_ms())
+
     def _why_down(self) -> str:
         """Return which primary has failed and has not been replaced, or ""."""
         raise NotImplementedError
@@ -414,7 +418,7 @@ class InProcessGroup(Closing):
         Raises UsageError with its last answer if that takes too long.
         """
         runtime = self._runtime
-        limit_ms = 2 * max(runtime.horizon_ms, 2 * self._failure_timeout_ms())
+        limit_ms = self._settle_limit_ms()
         runtime.poll()
         for _ in range(limit_ms // _CHECK_MS):
             if not why_not():

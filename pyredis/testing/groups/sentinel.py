@@ -222,6 +222,12 @@ class SentinelGroup(NamedGroup):
     def _failure_timeout_ms(self) -> int:
         return max(self._view(each).settings.down_after_ms for each in self.sentinels)
 
+    def _settle_limit_ms(self) -> int:
+        # A stall of the process can make all Sentinels stand at once. After such a split vote,
+        # they wait for twice the failover timeout, as those of Redis do.
+        timeout_ms = max(self._view(each).settings.failover_timeout_ms for each in self.sentinels)
+        return super()._settle_limit_ms() + 2 * timeout_ms
+
     def _why_down(self) -> str:
         primary = self.primary
         far = [each for each in self.sentinels if each.is_running and not each._reaches(primary)]
