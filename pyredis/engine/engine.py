@@ -350,8 +350,8 @@ class Engine(Hooks):
         """Measure the values that have changed, and enforce the limits if no headroom is left."""
         ks = self.ks
         while ks.unmeasured:
-            account = ks.unmeasured.pop()
-            account.measure_changed()
+            observer = ks.unmeasured.pop()
+            observer.measure_changed()
         if ks.headroom_bytes < 0:
             # Negative headroom is only a request for this check, so clear it. If maxmemory is set,
             # the evictor then stores the real headroom.

@@ -41,6 +41,7 @@ class TimerOrder(IntEnum):
 
     LINKS = 0  # state machines with links to other nodes
     SHUTDOWN = 1  # finish a shutdown that has nothing left to wait for
+    INDEXING = 2  # add some of the existing keys to a search index
 
 
 class BeforeReplyOrder(IntEnum):

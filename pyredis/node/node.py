@@ -23,6 +23,7 @@ from pyredis.node.cluster_compatibility import CompatibilitySampler
 from pyredis.node.context import DataContext, NodeContext
 from pyredis.node.info import COMMON_SECTIONS, DATA_SECTIONS, Section
 from pyredis.node.rates import Metrics
+from pyredis.node.search import Search
 from pyredis.node.shutdown import Shutdown, ShutdownOptions
 from pyredis.persistence.child import ChildManager
 from pyredis.persistence.saver import Saver
@@ -134,8 +135,13 @@ class DataNode(Node):
         self.memory = MemoryMeter(engine, self.accounting)
         self.evictor = Evictor(engine, self.accounting, self.memory)
         self.child = ChildManager(engine)
+        self.search = Search(engine, self.memory)
         self.saver = self.saver_class(
-            engine, self.child, lambda: self.scripting.libraries, self.memory.used_bytes
+            engine,
+            self.child,
+            lambda: self.scripting.libraries,
+            self.search,
+            self.memory.used_bytes,
         )
         self.aof = self.saver.aof
         self.scripting = Scripting(engine, self.enforcer, self.saver, self.evictor)

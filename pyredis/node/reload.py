@@ -79,6 +79,7 @@ def _replay_aof(node: DataNode, folder: Disk) -> None:
     aof = node.aof
     dbs = node.engine.ks.dbs
     restore_functions = saver.functions.undo()
+    indexes = saver.indexes.saved()
     engine.own_writes.begin_stream()  # replaying the AOF is not a local write
     contents = [db.clear() for db in dbs]
     try:
@@ -94,6 +95,7 @@ def _replay_aof(node: DataNode, folder: Disk) -> None:
         for db, (data, expires) in zip(dbs, contents, strict=True):
             db.adopt(data, expires)
         restore_functions()
+        saver.indexes.restore(indexes)
         if not isinstance(error, (LoadError, OSError)):
             raise
         for line in str(error).split("\n"):

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.persistence.child import ChildManager
     from pyredis.persistence.functions import Functions
+    from pyredis.persistence.indexes import Indexes
 
 CHILD_TITLE: Final = "redis-rdb-bgsave"
 ALL: Final = frozenset(("data", "functions"))
@@ -78,6 +79,7 @@ class Saver:
         engine: Engine,
         child: ChildManager,
         functions: Callable[[], Functions],
+        indexes: Indexes,
         used_bytes: Callable[[], int],
     ) -> None:
         """Create the component and register its cron job.
@@ -89,6 +91,7 @@ class Saver:
         self.child = child
         child.take_snapshot = self.snapshot
         self._functions = functions
+        self.indexes = indexes
         self._used_bytes = used_bytes
         self.disk: Disk | None = None
         self.running: BackgroundSave | None = None
@@ -366,9 +369,10 @@ class Saver:
         snapshot = copy or self.snapshot()
         functions = snapshot.functions if "functions" in parts else []
         dbs = snapshot.keyspace.dbs if "data" in parts else []
+        indexes = snapshot.indexes if "data" in parts else None
         fields = snapshot.aux | {"aof-base": int(aof_base)}
         aux = [(name.encode(), str(value).encode()) for name, value in fields.items()]
-        for chunk in write(dbs, aux, functions, options, on_key, on_newer):
+        for chunk in write(dbs, aux, functions, options, on_key, on_newer, indexes):
             yield chunk
             if delay_us and fresh:
                 pauses = max(1, round(fresh * delay_us / 1e6 / _PAUSE_S))
@@ -391,7 +395,7 @@ class Saver:
         }
         for provider in self.aux_providers:
             fields |= provider()
-        return Snapshot(engine.ks, list(self.functions.texts()), fields)
+        return Snapshot(engine.ks, list(self.functions.texts()), self.indexes.saved(), fields)
 
     # Save points and child exit
 
@@ -569,6 +573,7 @@ class Saver:
                         self.engine.lazyfree.add_database(data)
             else:
                 dataset.merge(self.engine.ks)
+        self.indexes.restore(dataset.indexes)
         self.keys_loaded = dataset.keys
         self.keys_expired = dataset.expired
         log_summary(self.engine, dataset)

@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.keyspace import Keyspace
+    from pyredis.persistence.indexes import SavedIndexes
 
 
 class Snapshot(NamedTuple):
-    """The data, the function libraries and the AUX fields, such as the replication offset.
+    """The data, function libraries, index definitions and AUX fields (such as the offset).
 
     It refers to the live data, which is enough for a forked child or a synchronous save. A job that
     runs beside the server needs a ``copy``.
@@ -18,6 +19,7 @@ class Snapshot(NamedTuple):
 
     keyspace: Keyspace
     functions: list[bytes]
+    indexes: SavedIndexes | None
     aux: dict[str, object]
 
     def copy(self) -> Snapshot:

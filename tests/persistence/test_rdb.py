@@ -348,11 +348,12 @@ def test_redis_5_stream_is_loaded(client: EngineClient) -> None:
 
 
 def test_non_key_records_are_reported_as_events() -> None:
+    module_fields = b"\1\5\2\x40\x50\3" + bytes(4) + b"\4" + bytes(8) + b"\5\1s\0"
     data = file(
         b"\xfa\3ver\xc0\x07",
         b"\xf5\x05#!lua",
         b"\xf7\x81" + b"\1" * 8 + b"\2\1",
-        b"\1\5\2\x40\x50\3" + bytes(4) + b"\4" + bytes(8) + b"\5\1s\0",
+        module_fields,
         b"\xfe\2",
         b"\xfb\x05\1",
         b"\xf4\x40\x64\5\1",
@@ -363,7 +364,7 @@ def test_non_key_records_are_reported_as_events() -> None:
     assert read(data) == [
         Aux(b"ver", b"7", 9),
         FunctionCode(b"#!lua", data.index(b"\xf5")),
-        ModuleAux(0x0101010101010101, data.index(b"\xf7")),
+        ModuleAux(0x0101010101010101, module_fields, data.index(b"\xf7")),
         SelectDb(2, data.index(b"\xfe\2")),
         ResizeDb(5, 1),
         SlotInfo(100, 5, 1),

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 from pyredis.data.datatypes.packed import PACKABLE_CLASSES, PACKED_CLASSES
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.access import AccessTable
+from pyredis.data.keyspace.observers import Account, Indexer, Observer, Relay
 from pyredis.data.keyspace.packing import Packer
 from pyredis.data.keyspace.unit import UNWATCHED
 from pyredis.data.structures.deadlines import Deadlines
@@ -46,7 +47,7 @@ IMMUTABLE_CLASSES: Final = PACKED_CLASSES | {bytes, int}
 
 _RANDOM_KEY_TRIES: Final = 100
 _SHRINK_RATIO: Final = 8  # the tables are rebuilt when fewer than 1/8 of their keys are left
-_NOT_SWAPPED: Final = ("ks", "index", "watched", "waiting")  # the attributes that SWAPDB leaves
+_NOT_SWAPPED: Final = ("ks", "index", "indexer", "watched", "waiting")  # what SWAPDB leaves
 
 
 class ValueIndex(Protocol):
@@ -57,28 +58,6 @@ class ValueIndex(Protocol):
 
     def discard(self, key: bytes) -> None:
         """Forget a key."""
-
-
-class Account(Protocol):
-    """The running total of a database's memory, which ``engine/memory/accounting.py`` keeps."""
-
-    def begin(self, data: dict[bytes, Value]) -> None:
-        """Start again, because ``data`` has replaced the whole contents."""
-
-    def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
-        """Record that a key was set to ``new``. ``old`` is its previous value, or None."""
-
-    def changed(self, key: bytes) -> None:
-        """Record that the value of a key may have been modified in place."""
-
-    def expiry_added(self) -> None:
-        """Record that a key has been given a TTL."""
-
-    def removed(self, key: bytes, old: Value) -> None:
-        """Record that a key, whose value was ``old``, has been deleted."""
-
-    def measure_changed(self) -> None:
-        """Measure the values that were modified in place, and update the total."""
 
 
 class Database:
@@ -97,8 +76,10 @@ class Database:
         "expires_index",
         "field_deadlines",
         "index",
+        "indexer",
         "key_index",
         "ks",
+        "observer",
         "packer",
         "peak_keys",
         "ttl_mean_ms",
@@ -113,6 +94,8 @@ class Database:
         self.watched: dict[bytes, set[Any]] = {}  # the sessions that WATCH each key
         self.waiting: dict[bytes, dict[Any, None]] = {}  # the sessions blocked on each key
         self.account: Account | None = None  # set only under maxmemory
+        self.indexer: Indexer | None = None  # set only while there is a search index
+        self.observer: Observer | None = None  # stands for these two; see ``observers.py``
         self._reset_contents()
 
     def _reset_contents(self) -> None:
@@ -245,8 +228,8 @@ class Database:
             # it here, or the new value would inherit its TTL.
             self.delete_expired(key)
         old = self.data.get(key)
-        if self.account is not None:
-            self.account.replaced(key, old, value)
+        if self.observer is not None:
+            self.observer.replaced(key, old, value)
         if type(value) in PACKABLE_CLASSES:
             self.packer.add(self, key)
         if self.value_index is not None:
@@ -273,8 +256,8 @@ class Database:
         self._forget_value(key, value)
         if self.key_index is not None:
             self.key_index.discard(key)
-        if self.account is not None:
-            self.account.removed(key, value)
+        if self.observer is not None:
+            self.observer.removed(key, value)
         return value
 
     def _forget_value(self, key: bytes, old: Value) -> None:
@@ -288,6 +271,10 @@ class Database:
 
     # Reports of changes
 
+    def update_observer(self) -> None:
+        """Choose the receiver of the reports, after ``account`` or ``indexer`` has been set."""
+        self.observer = self.account if self.indexer is None else Relay(self, self.indexer)
+
     def changed(self, key: bytes, event: str, count: int = 1, subkeys: Subkeys = ()) -> None:
         """Report that a command has modified ``count`` elements of ``key``.
 
@@ -298,8 +285,8 @@ class Database:
         self.ks.dirty += count
         if self.ks.observed:
             self.notify(key, event, subkeys)
-        if self.account is not None:
-            self.account.changed(key)
+        if self.observer is not None:
+            self.observer.changed(key)
 
     def changed_silently(self, key: bytes, count: int = 1) -> None:
         """Report a modification that emits no notification and does not affect WATCH.
@@ -307,8 +294,8 @@ class Database:
         Redis treats changes inside a consumer group this way.
         """
         self.ks.dirty += count
-        if self.account is not None:
-            self.account.changed(key)
+        if self.observer is not None:
+            self.observer.changed(key)
 
     def overwritten(self, key: bytes, old: Value, new: Value) -> None:
         """Emit the events for a value that has replaced ``old`` as a whole."""
@@ -349,8 +336,8 @@ class Database:
         if key not in self.expires:
             if self.expires_index is not None:
                 self.expires_index.add(key)
-            if self.account is not None:
-                self.account.expiry_added()
+            if self.observer is not None:
+                self.observer.expiry_added()
         self.expires[key] = when_ms
         if self.ks.on_expiry is not None and not self.ks.ignore_expiry:
             # A client of a writable replica has set this TTL, so the primary will send no DEL.
@@ -475,6 +462,8 @@ class Database:
         self._reset_contents()
         if self.account is not None:
             self.account.begin(self.data)
+        if self.indexer is not None:
+            self.indexer.database_cleared()
         return old
 
     def adopt(
@@ -521,6 +510,9 @@ class Database:
                 setattr(self, name, theirs)
                 setattr(other, name, mine)
         for db in (self, other):
+            db.update_observer()
+            if db.indexer is not None:
+                db.indexer.database_swapped()
             for key in db.waiting:
                 db.signal(key)
 

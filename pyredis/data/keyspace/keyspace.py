@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Final
 
-from pyredis.data.keyspace.database import Account, Database, Value
+from pyredis.data.keyspace.database import Database, Value
 from pyredis.data.keyspace.unit import Argv, Unit
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Rng
     from pyredis.data.keyspace.access import AccessPolicy
+    from pyredis.data.keyspace.observers import Observer
 
 NO_LIMIT: Final = 1 << 61
 """A number of bytes or nanoseconds that is never reached."""
@@ -112,7 +113,7 @@ class Keyspace:
         self.unit = Unit()  # the events to deliver and the commands to propagate
         self.ready: dict[tuple[Database, bytes], None] = {}  # keys whose blocked clients may run
         self.is_packing_due = False  # ``pack_queues`` must be called
-        self.unmeasured: set[Account] = set()  # the accounts with values that have changed in place
+        self.unmeasured: set[Observer] = set()  # those that have yet to read changed values
         self.headroom_bytes = NO_LIMIT  # the distance to maxmemory; if negative, check the limit
 
         self.free: Callable[[Value], None] = _drop  # frees a deleted value (``lazyfree.py``)

@@ -185,6 +185,7 @@ class MemoryAccounting:
             for db in self._ks.dbs:
                 account = MemoryAccount(self._ks, db.data)
                 db.account = account
+                db.update_observer()
                 self._accounts.append(account)
 
     def disable(self) -> None:
@@ -193,6 +194,7 @@ class MemoryAccounting:
         self._accounts = []
         for db in self._ks.dbs:
             db.account = None
+            db.update_observer()
 
     @property
     def complete(self) -> bool:

@@ -244,7 +244,8 @@ class Evictor:
         """Evict keys in groups until usage fits, the time is ``end_ns``, or no victim is left."""
         engine = self._engine
         keys = sum(len(db.data) for db in engine.ks.dbs)
-        mean_bytes = max(1, self._accounting.current_bytes() // max(1, keys))
+        evictable_bytes = self._accounting.current_bytes() + self._memory.index_bytes
+        mean_bytes = max(1, evictable_bytes // max(1, keys))
         # A few more keys than necessary leave headroom, so that the next writes need no cycle.
         spare_keys = min(_SPARE_KEYS_MAX, keys // _KEYS_PER_SPARE)
         while True:

@@ -5,6 +5,7 @@ appear only in ``used_memory_rss``. It is the sum of:
 
     the command table and its counters    ``startup_bytes``: the usage of an empty server
     keys, values and TTLs                 ``accounting.py``
+    search indexes                        ``index_bytes``
     clients                               ``client_memory.py``
     keys tracked for client-side caching
     memory of other components            ``reporters``: scripts, the replication backlog ...
@@ -97,6 +98,7 @@ class MemoryMeter:
         "_program_bytes",
         "_refresh_ms",
         "_release_at_keys",
+        "index_bytes",
         "not_counted",
         "peak_bytes",
         "peak_time_s",
@@ -110,6 +112,7 @@ class MemoryMeter:
         self._accounting = accounting
         self.startup_bytes = self.peak_bytes = 0
         self.peak_time_s = engine.now_ms // 1000
+        self.index_bytes = 0  # always current, since it falls with each key that is evicted
         # Other components append functions that return how many bytes they hold.
         self.reporters: list[Callable[[], int]] = []
         self.not_counted: list[Callable[[], int]] = []
@@ -242,4 +245,4 @@ class MemoryMeter:
                 + len(engine.tracking.keys) * _TRACKED_BYTES
                 + sum(map(call, self.reporters))
             )
-        return self._fixed_bytes + clients
+        return self._fixed_bytes + self.index_bytes + clients

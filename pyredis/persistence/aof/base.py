@@ -54,7 +54,8 @@ def _chunks(saver: Saver, report: Report, copy: Snapshot | None) -> Iterator[byt
 
     keyspace = copy.keyspace if copy else saver.engine.ks
     texts = copy.functions if copy else saver.functions.texts()
+    indexes = copy.indexes if copy else saver.indexes.saved()
     time_s = keyspace.now_ms // 1000 if config.aof_timestamp_enabled else 0
-    for chunk in aof_commands.write(keyspace.dbs, texts, time_s, on_keys):
+    for chunk in aof_commands.write(keyspace.dbs, texts, time_s, on_keys, indexes):
         yield chunk
         report(keys)

@@ -16,6 +16,7 @@ from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database
+    from pyredis.persistence.indexes import SavedIndexes
 
 _CHUNK_BYTES: Final = 1 << 16
 _KEYS_MAX: Final = 1000
@@ -26,8 +27,9 @@ def write(
     functions: Iterable[bytes] = (),
     time_s: int = 0,
     on_keys: Callable[[int], None] = lambda count: None,
+    indexes: SavedIndexes | None = None,
 ) -> Iterator[bytes]:
-    """Yield chunks of RESP commands that recreate the function libraries and the databases.
+    """Yield chunks of RESP commands that recreate the function libraries, indexes and databases.
 
     A nonzero ``time_s`` is written first as a timestamp annotation. The data must not change until
     the iterator is exhausted. ``on_keys`` receives the number of keys written since its last call.
@@ -36,6 +38,9 @@ def write(
         yield b"#TS:%d\r\n" % time_s
     for code in functions:
         yield encode_command((b"FUNCTION", b"LOAD", code))
+    if indexes is not None:
+        # They precede the keys, which an index with SKIPINITIALSCAN would otherwise miss.
+        yield from map(encode_command, indexes.commands())
     for db in dbs:
         if db.data:
             yield encode_command((b"SELECT", b"%d" % db.index))

@@ -258,6 +258,7 @@ class _FileReplay:
                 f"{error}\nError reading the RDB {what} {self._name}, AOF loading aborted"
             ) from error
         dataset.install(engine.ks)
+        loading.saver.indexes.restore(dataset.indexes)
         loading.keys_loaded = dataset.keys
         loading.keys_expired = dataset.expired
         log_summary(engine, dataset)

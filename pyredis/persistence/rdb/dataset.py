@@ -28,6 +28,7 @@ from pyredis.persistence.rdb.reader import Reader
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database, Value
     from pyredis.data.keyspace.keyspace import Keyspace
+    from pyredis.persistence.indexes import SavedIndexes
 
 NEVER: Final = -(1 << 63)
 
@@ -50,11 +51,21 @@ class DatabaseContents:
 class Dataset:
     """The staged contents of an RDB file: databases by number, functions and aux fields."""
 
-    __slots__ = ("aux", "dbs", "expired_keys", "functions", "lost", "skipped_keys", "warnings")
+    __slots__ = (
+        "aux",
+        "dbs",
+        "expired_keys",
+        "functions",
+        "indexes",
+        "lost",
+        "skipped_keys",
+        "warnings",
+    )
 
     def __init__(self) -> None:
         self.aux: dict[bytes, bytes] = {}
         self.functions: list[bytes] = []
+        self.indexes: SavedIndexes | None = None
         self.dbs: dict[int, DatabaseContents] = {}
         self.expired_keys: list[tuple[int, bytes]] = []  # skipped because already expired
         self.skipped_keys: list[bytes] = []  # skipped because they are empty collections

@@ -119,9 +119,10 @@ class FunctionCode(NamedTuple):
 
 
 class ModuleAux(NamedTuple):
-    """The event for a module's auxiliary data. The reader skips it and reports only the ID."""
+    """The event for a module's auxiliary data. ``fields`` is encoded, and includes the end tag."""
 
     module_id: int
+    fields: bytes
     offset: int = 0
 
 

@@ -464,7 +464,7 @@ class Reader:
         elif code == SLOT_INFO:
             event = SlotInfo(source.length(), source.length(), source.length())
         elif code == MODULE_AUX:
-            event = ModuleAux(_module_aux(source), offset)
+            event = _module_aux(source, offset)
         elif code == END:
             event = self._end(source)
         else:
@@ -503,13 +503,14 @@ def _packed(value: Value | None, source: Source) -> Value | None:
     return pack(value)
 
 
-def _module_aux(source: Source) -> int:
-    """Skip a module's auxiliary data (tagged numbers and strings) and return the module's ID."""
+def _module_aux(source: Source, offset: int) -> ModuleAux:
+    """Read a module's auxiliary data (tagged numbers and strings), without decoding it."""
     module_id = source.length()
     for _ in range(2):  # the tag and value of "when": before or after the keyspace
         source.length()
+    start = source.pos
     skip_fields(source)
-    return module_id
+    return ModuleAux(module_id, bytes(source.data[start : source.pos]), offset)
 
 
 def _skip_unknown_module(source: Source) -> int:

@@ -4,6 +4,7 @@ A file has these parts (``format.py`` describes each record):
 
     the signature and the version
     auxiliary fields, such as the replication offset
+    the definitions of search indexes, if there are any
     function libraries
     for each database: its number and sizes, then a record for each key
     the end marker, and a checksum of everything before it
@@ -42,12 +43,14 @@ from pyredis.persistence.rdb.format import (
     FUNCTION,
     IDLE,
     MAGIC,
+    MODULE_AUX,
     RESIZE,
     SELECT,
 )
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database, Value
+    from pyredis.persistence.indexes import SavedIndexes
 
 _CHUNK_BYTES: Final = 64 * 1024
 _MILLISECONDS: Final = Struct("<q")
@@ -80,6 +83,7 @@ def write(
     options: Options = _DEFAULTS,
     on_key: Callable[[], None] = lambda: None,
     on_newer: Callable[[str], None] = lambda what: None,
+    indexes: SavedIndexes | None = None,
 ) -> Iterator[bytes]:
     """Yield an RDB file in chunks. The data must not change until the iterator is exhausted.
 
@@ -94,7 +98,7 @@ def write(
         raise ValueError(f"cannot write RDB version {options.version}")
     writer = _Writer(options, on_key, on_newer)
     checksum = 0  # tells a reader that the file has no checksum
-    for chunk in _in_chunks(writer.file(dbs, aux, functions)):
+    for chunk in _in_chunks(writer.file(dbs, aux, functions, indexes)):
         if options.checksum:
             checksum = crc64(chunk, checksum)
         yield chunk
@@ -133,12 +137,16 @@ class _Writer:
         dbs: Iterable[Database],
         aux: Sequence[tuple[bytes, bytes]],
         functions: Iterable[bytes],
+        indexes: SavedIndexes | None,
     ) -> Iterator[bytes]:
         """Yield the whole file except its checksum."""
         encoder = self._encoder
         yield MAGIC + b"%04d" % self._options.version
         for name, value in aux:
             yield bytes([AUX]) + encoder.string(name) + encoder.string(value)
+        if indexes is not None:
+            yield bytes([MODULE_AUX])
+            yield from indexes.encode(encoder)
         for code in functions:
             if self._options.version < VERSION_LISTPACK:  # the version that also added functions
                 self._report_newer("functions")

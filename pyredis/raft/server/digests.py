@@ -25,8 +25,9 @@ _RESULTS_KEPT: Final = 16
 
 
 def _digest(snapshot: Snapshot) -> bytes:
-    """Return the hex SHA-256 of the keys, with their expiry times, and the function libraries."""
-    content = fingerprint(snapshot.keyspace.dbs), sorted(snapshot.functions)
+    """Return the hex SHA-256 of the keys and their expiry times, the functions and the indexes."""
+    indexes = [] if snapshot.indexes is None else sorted(snapshot.indexes.commands())
+    content = fingerprint(snapshot.keyspace.dbs), sorted(snapshot.functions), *indexes
     return sha256(repr(content).encode()).hexdigest().encode()
 
 

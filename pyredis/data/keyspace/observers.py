@@ -1,0 +1,103 @@
+"""The one hook through which a database reports each change of a key.
+
+Two parts of a server keep state that is derived from the values: the memory *account* under
+``maxmemory``, and the *indexer* of search. A database has a single ``observer`` for both, so a
+write on a server that has neither pays for one comparison with None:
+
+    neither             None
+    only an account     that account
+    an indexer          a ``Relay``, which also informs the account, if there is one
+
+A command may change a value several times, also after it has reported the change. So an observer
+only notes the key, and adds itself to ``Keyspace.unmeasured``. After the command, the engine calls
+its ``measure_changed``, which reads the value.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from pyredis.data.keyspace.database import Database, Value
+
+
+class Observer(Protocol):
+    """The receiver of a database's reports about single keys."""
+
+    def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
+        """Record that a key was set to ``new``. ``old`` is its previous value, or None."""
+
+    def changed(self, key: bytes) -> None:
+        """Record that the value of a key may have been modified in place."""
+
+    def expiry_added(self) -> None:
+        """Record that a key has been given a TTL."""
+
+    def removed(self, key: bytes, old: Value) -> None:
+        """Record that a key, whose value was ``old``, has been deleted."""
+
+    def measure_changed(self) -> None:
+        """Read the values that have changed, and report the growth to ``Keyspace.allocated``."""
+
+
+class Account(Observer, Protocol):
+    """The running total of a database's memory, which ``engine/memory/accounting.py`` keeps."""
+
+    def begin(self, data: dict[bytes, Value]) -> None:
+        """Start again, because ``data`` has replaced the whole contents."""
+
+
+class Indexer(Protocol):
+    """The search indexes of a database, which the commands ``FT.*`` create."""
+
+    def note_change(self, key: bytes) -> bool:
+        """Note that the value or TTL of a key changes. Return whether that concerns an index."""
+
+    def apply_changes(self) -> None:
+        """Index the keys that were noted."""
+
+    def key_removed(self, key: bytes) -> None:
+        """Remove a key from all indexes."""
+
+    def database_cleared(self) -> None:
+        """Drop all indexes, because the data is flushed, or is replaced by that of a file."""
+
+    def database_swapped(self) -> None:
+        """Build all indexes anew, because SWAPDB has brought in other keys."""
+
+
+class Relay(Observer):
+    """The observer of a database that has an indexer."""
+
+    def __init__(self, db: Database, indexer: Indexer) -> None:
+        self._ks = db.ks
+        self._account = db.account
+        self._indexer = indexer
+
+    def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
+        if self._account is not None:
+            self._account.replaced(key, old, new)
+        self._index_later(key)
+
+    def changed(self, key: bytes) -> None:
+        if self._account is not None:
+            self._account.changed(key)
+        self._index_later(key)
+
+    def expiry_added(self) -> None:
+        if self._account is not None:
+            self._account.expiry_added()
+
+    def removed(self, key: bytes, old: Value) -> None:
+        if self._account is not None:
+            self._account.removed(key, old)
+        # This is not put off, because eviction must see at once how much memory it has freed.
+        self._indexer.key_removed(key)
+
+    def measure_changed(self) -> None:
+        self._indexer.apply_changes()
+
+    def _index_later(self, key: bytes) -> None:
+        if self._indexer.note_change(key):
+            self._ks.unmeasured.add(self)
+            self._ks.work_pending = True

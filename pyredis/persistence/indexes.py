@@ -1,0 +1,32 @@
+"""The interface through which persistence saves and loads the definitions of search indexes.
+
+Only definitions and aliases are saved. After loading, each index is built anew from the keys.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    from pyredis.data.codec.encoding import Encoder
+
+
+class SavedIndexes(Protocol):
+    """The definitions and aliases at one point in time. Later commands do not change them."""
+
+    def encode(self, encoder: Encoder) -> Iterator[bytes]:
+        """Yield the body of the RDB record in which Redis' search module saves them."""
+
+    def commands(self) -> Iterator[list[bytes]]:
+        """Yield the requests that create them."""
+
+
+class Indexes(Protocol):
+    """The search indexes of a server. Clearing database 0 drops them."""
+
+    def saved(self) -> SavedIndexes | None:
+        """Return the current definitions, or None if there is no index."""
+
+    def restore(self, saved: SavedIndexes | None) -> None:
+        """Create these indexes, in place of any that have the same names. Cannot fail."""
