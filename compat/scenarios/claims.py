@@ -71,8 +71,8 @@ def _answer(prediction: Prediction, result: Result) -> Claim:
         return Claim(tuple(f"expect {measure} {sign} {limit:g}{unit}" for sign, limit in bounds))
     conditions = (each["condition"] for each in prediction["choices"])
     condition = next(filter(result["holds"].get, conditions))
-    is_sentence = condition.startswith(("event ", "no event "))
-    return Claim((f"expect {condition}",), "it quotes the simulator's story" if is_sentence else "")
+    is_event = condition.startswith(("event ", "no event "))
+    return Claim((f"expect {condition}",), "only the simulator has this event" if is_event else "")
 
 
 def _obstacle(document: Document, name: str) -> str:

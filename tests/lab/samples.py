@@ -24,19 +24,29 @@ end 2s
 ```
 
 ```predict
-Does a reply? {MARKUP}
+at 500ms
+  Does a reply? {MARKUP}
+  mark: a
+  check: a.role == primary
 * yes {MARKUP} | reply echo contains img
 * no
+  Why not {MARKUP}
 ```
 
 ```watch
-on a replied
+on reply echo
   Caption {MARKUP}
+  mark: a
+  check: a.role == primary
 ```
 
 ```predict
-When?
-measure: time of a replied
+then
+  When?
+  mark: a
+  check: a.role == primary
+measure: time of reply echo
+mistake: 2 | Too late {MARKUP}
 ```
 """
 

@@ -130,7 +130,13 @@ def test_documents_and_results_are_json_values() -> None:
     ("old", "new", "problem"),
     [
         ("slaves == 1", "slaves == 2", "the check 'expectation' failed"),
-        ("* READONLY", "* MOVED", "no event matches"),
+        ("on reply write", "on reply writ", "no event 'reply writ' follows"),
+        ("on reply write", "at 6s", "6s is not between the previous caption and the end"),
+        ("on reply write", "on reply write + 2s", "is not between the previous caption and"),
+        ("on reply write", "then", "expected reply.write contains READONLY, found none"),
+        ("n1.role == primary", "n2.role == primary", "expected n2.role == primary, found replica"),
+        ("mark: n2", "mark: n2->n3", "there is no node n3 to mark"),
+        ("READONLY\n```", "READONLY\n  No.\n```", "is right, but is explained as a wrong one"),
         ("contains READONLY", "contains MOVED", "0 choices are right"),
         ("* OK | reply write == OK", "* OK | up n1", "2 choices are right"),
         ("goal: expect reply write == OK", "goal: expect up n1", "without any change"),
@@ -149,10 +155,17 @@ def test_the_check_finds_untrue_claims(old: str, new: str, problem: str) -> None
         ("REPLICAOF\n```", "REPLICAOF", "this block is not closed"),
         ("from refused", "from other", "no scenario named 'other'"),
         ("task accepted", "task refused", "already in use"),
-        ("on n2 replied", "n2 replied", "expected 'on EVENT'"),
+        ("on reply write", "reply write", "expected 'on EVENT'"),
+        ("on reply write", "on promotion", "expected a type of event"),
+        ("| reply write == OK", "| event promotion", "expected a type of event"),
+        ("  mark: n2\n", "", "'then' needs indented lines"),
+        ("  check: reply.write == none\n", "", "'then' needs indented lines"),
+        ("mark: n2", "mark: n2.colour", "expected a part of a card"),
+        ("n1.role ==", "n1.rank ==", "expected a fact such as n1.role, found 'n1.rank'"),
+        ("n1.role ==", "n1.role is", "expected 'NODE.FACT OPERATOR VALUE'"),
         ("goal: expect", "goal:", "a goal must begin with expect"),
         ("nodes n1 n2", "node n1 n2", "x/refused: in 'node n1 n2': expected one of title"),
-        ("write == OK\n*", "writ == OK\n*", "expected the label of a reply"),
+        ("| reply write ==", "| reply writ ==", "expected the label of a reply"),
         ("scenario refused", "scenario refused without luck", "no safeguard 'luck'"),
         ("::ReplicationHistory", "::Mystery", "does not define 'Mystery'"),
         ("history.py", "mystery.py", "no such file"),
@@ -168,7 +181,7 @@ def test_a_number_is_judged_with_its_tolerance() -> None:
     prediction, result = blocks(lesson, "predict")[1], run_experiment(lesson, "crash")
     for answer, is_right in ((40, True), (44, True), (40.5, True), (45, False), (None, False)):
         verdict = judge(prediction, result, answer)
-        assert verdict == {"is_right": is_right, "answer": "40"}
+        assert verdict == {"is_right": is_right, "answer": "40", "mistake": None}
 
 
 @pytest.mark.sample(1)

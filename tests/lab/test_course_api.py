@@ -55,7 +55,7 @@ def test_a_run_judges_the_predictions(own: Path) -> None:
     number = len(installed("lesson"))
     result = ask("experiment", kind="lesson", number=number, name="one", answers={"2": 1, "4": 1.0})
     assert [each["is_right"] for each in result["verdicts"].values()] == [False, True]
-    assert result["story"]["events"][result["scenes"][0]["event"]]["text"].startswith("a replied")
+    assert result["story"]["events"][result["scenes"][1]["event"]]["text"].startswith("a replied")
 
 
 def test_a_failed_attempt_shows_the_error_reply_to_a_command() -> None:

@@ -1,10 +1,11 @@
 """The format of a lesson or pitfall, and its parser. docs/own-lessons.md describes it for authors.
 
-A document is Markdown: a ``# Title``, a paragraph that summarizes it, and then prose and fenced
-blocks. The blocks ``scenario`` and ``task`` each define an *experiment*, which is a named scenario.
-``predict`` and ``watch`` refer to the latest experiment, and ``compare`` to two named ones.
-``reading`` lists code and documentation, and ``view`` says what the page draws of the experiments
-that follow. Any other fenced block is part of the prose.
+A document is Markdown: a ``# Title``, a paragraph with the problem that somebody has, and then
+prose and fenced blocks. The blocks ``scenario`` and ``task`` each define an *experiment*, which is
+a named scenario. ``watch`` and ``predict`` lead through the run of the latest experiment, with the
+captions of ``captions.py``, and ``compare`` refers to two named ones. ``reading`` lists code and
+documentation, and ``view`` says what the page draws of the experiments that follow. Any other
+fenced block is part of the prose.
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ import re
 from collections.abc import Callable, Collection, Iterable
 from typing import Final, Literal, NoReturn, TypeAlias, TypedDict
 
+from pyredis.lab.course.captions import Caption, parse_moment, parse_subjects
+from pyredis.lab.course.frames import parse_checks
 from pyredis.lab.scenario.tokenizer import without_comment
 
 _FENCE: Final = re.compile(
@@ -56,6 +59,14 @@ class Choice(TypedDict):
 
     text: str
     condition: str
+    why: str  # why it is tempting, and why it is wrong; "" for the right choice
+
+
+class Mistake(TypedDict):
+    """A wrong number to which a misconception leads."""
+
+    value: float
+    why: str  # why it is tempting, and why it is wrong
 
 
 class Prediction(TypedDict):
@@ -63,21 +74,15 @@ class Prediction(TypedDict):
 
     type: Literal["predict"]
     experiment: str
-    question: str
+    question: Caption  # its moment is the one at which the run stops to ask
     choices: list[Choice]
     measure: str
     tolerance: float  # the greatest difference from the measured number that counts as right
-
-
-class Caption(TypedDict):
-    """A comment on the first event after the previous caption's that matches ``pattern``."""
-
-    pattern: str  # a part of the event's sentence; ``*`` stands for any text
-    text: str
+    mistakes: list[Mistake]
 
 
 class Watch(TypedDict):
-    """The point at which an experiment is run and explained."""
+    """A part of an experiment's run. At its end, the open predictions are answered."""
 
     type: Literal["watch"]
     experiment: str
@@ -135,7 +140,7 @@ class Document(TypedDict):
 
     name: str
     title: str
-    summary: str
+    summary: str  # the problem with which it opens
     blocks: list[Block]
     experiments: dict[str, Experiment]
 
@@ -161,6 +166,22 @@ def _joined(lines: Iterable[str]) -> str:
     return " ".join(" ".join(lines).split())
 
 
+def _items(lines: list[str]) -> list[list[str]]:
+    """Group lines into items: one that is not indented, and the indented ones below it."""
+    items: list[list[str]] = []
+    for line in lines:
+        if line[0].isspace() and items:
+            items[-1].append(line.strip())
+        else:
+            items.append([line.strip()])
+    return items
+
+
+def _choice(item: list[str]) -> Choice:
+    text, _, condition = item[0].removeprefix("* ").partition(" | ")
+    return {"text": text.strip(), "condition": condition, "why": _joined(item[1:])}
+
+
 class _Parser:
     """A parser with one method for each kind of fenced block."""
 
@@ -174,7 +195,7 @@ class _Parser:
         """Parse the whole text. Raises CourseError."""
         head = re.match(r"\s*# (.+)\n\s*((?:(?!```|#).+\n)+)", text)
         if head is None:
-            self._fail("expected a line '# Title', and a paragraph that summarizes the document")
+            self._fail("expected a line '# Title', and a paragraph that states the problem")
         title, summary = head.groups()
         parsers: dict[str, Callable[[str, list[str]], Block]] = {
             "scenario": self._scenario,
@@ -288,32 +309,50 @@ class _Parser:
         return {"type": "scenario", "experiment": name, "base": base, "lines": shown}
 
     def _predict(self, header: str, lines: list[str]) -> Prediction:
-        fields = self._fields(lines, ("measure", "tolerance"))
-        options = [line[2:].partition(" | ") for line in fields[""] if line.startswith("* ")]
-        tolerance = _joined(fields["tolerance"]) or "0"
-        if bool(options) == bool(fields["measure"]):
+        if not lines:
+            self._fail("expected a question")
+        first, *answers = _items(lines)
+        question = self._caption(first)
+        choices = [_choice(item) for item in answers if item[0].startswith("* ")]
+        others = [_joined(item) for item in answers if not item[0].startswith("* ")]
+        fields = self._fields(others, ("measure", "tolerance", "mistake"))
+        if fields[""] or bool(choices) == bool(fields["measure"]):
             self._fail("expected either a line 'measure: ...' or choices that begin with '* '")
-        if not re.fullmatch(r"\d+(\.\d+)?", tolerance):
-            self._fail(f"expected a number as the tolerance, found {tolerance!r}")
+        mistakes = self._pairs(fields["mistake"])
         return {
             "type": "predict",
             "experiment": self._latest(),
-            "question": _joined(line for line in fields[""] if not line.startswith("* ")),
-            "choices": [{"text": text.strip(), "condition": rest} for text, _, rest in options],
+            "question": question,
+            "choices": choices,
             "measure": _joined(fields["measure"]),
-            "tolerance": float(tolerance),
+            "tolerance": self._number(_joined(fields["tolerance"]) or "0"),
+            "mistakes": [{"value": self._number(value), "why": why} for value, why in mistakes],
         }
 
+    def _number(self, text: str) -> float:
+        if not re.fullmatch(r"\d+(\.\d+)?", text):
+            self._fail(f"expected a number, found {text!r}")
+        return float(text)
+
     def _watch(self, header: str, lines: list[str]) -> Watch:
-        captions: list[Caption] = []
-        for line in lines:
-            if line.startswith("on "):
-                captions.append({"pattern": line[3:].strip(), "text": ""})
-            elif captions and line[0].isspace():
-                captions[-1]["text"] = _joined([captions[-1]["text"], line])
-            else:
-                self._fail(f"expected 'on EVENT' or an indented caption, found {line!r}")
+        captions = [self._caption(item) for item in _items(lines)]
         return {"type": "watch", "experiment": self._latest(), "captions": captions}
+
+    def _caption(self, item: list[str]) -> Caption:
+        moment, *body = item
+        fields = self._fields(body, ("mark", "check"))
+        try:
+            caption: Caption = {
+                "moment": parse_moment(moment),
+                "text": _joined(fields[""]),
+                "subjects": parse_subjects(_joined(fields["mark"])),
+                "checks": [check for line in fields["check"] for check in parse_checks(line)],
+            }
+        except ValueError as error:
+            self._fail(str(error))
+        if not all(fields.values()):
+            self._fail(f"{moment!r} needs indented lines: a sentence, 'mark: ...' and 'check: ...'")
+        return caption
 
     def _task(self, header: str, lines: list[str]) -> Task:
         fields = self._fields(lines, ("allow", "goal", "hint", "solution"))

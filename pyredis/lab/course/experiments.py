@@ -1,9 +1,9 @@
 """Running the experiments of a document, and judging a student's predictions and repairs.
 
-A document stores no answers: each comes from the run. A *condition* is one of the scenario
-language, evaluated at the end of the run, or ``event PATTERN`` or ``no event PATTERN``. A *measure*
+The answer to each prediction comes from the run. A *condition* is one of the scenario
+language, evaluated at the end of the run, or ``event EVENT`` or ``no event EVENT``. A *measure*
 is the left side of such a condition, such as ``lost-writes`` or ``reply x``, or
-``time of PATTERN``. Times and durations are measured in seconds.
+``time of EVENT``. Times and durations are measured in seconds.
 """
 
 from __future__ import annotations
@@ -11,9 +11,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from string import ascii_lowercase
+from textwrap import shorten
 from typing import TYPE_CHECKING, Final, TypedDict
 
-from pyredis.lab.course.document import Caption, CourseError, Document, Prediction, Task
+from pyredis.lab.checks.losses import seconds
+from pyredis.lab.course.captions import Caption, MomentError, Position, advance, check_caption
+from pyredis.lab.course.document import CourseError, Document, Prediction, Task, Watch
+from pyredis.lab.course.events import find_event, parse_selector
 from pyredis.lab.course.feedback import describe_failure
 from pyredis.lab.course.library import find_code
 from pyredis.lab.run.validation import check_config
@@ -24,7 +28,6 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.vocabulary import DURATIONS
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.counterfactual import Inquiry, finish
-from pyredis.lab.story.queries import is_raft_member, states_at
 from pyredis.lab.story.recorder import record
 from pyredis.lab.world.world import US_PER_S
 from pyredis.protocol.client.info import parse_info
@@ -32,28 +35,31 @@ from pyredis.protocol.client.replies import show, text
 
 if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
-    from pyredis.lab.story.format import Event, State, Story
+    from pyredis.lab.story.format import Event, Story
+
+PAGE_SEED: Final = 1
+"""The seed of the runs that the course's page shows, and for which captions are written."""
 
 _EVENT_CONDITION: Final = re.compile(r"(no )?event (.+)")
 _NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
 
 
 class Scene(TypedDict):
-    """A caption, and the event of this run that it is bound to."""
+    """The place of a caption or a question in this run."""
 
-    event: int  # the ID in the story
+    block: int  # an index of the document's blocks
+    caption: int  # an index of that block's captions; 0 for a question
     time: int  # in microseconds
-    sentence: str  # the event's own text
-    caption: str
-    nodes: list[str]  # the role of each data node just after the event, such as "b: down"
+    event: int | None  # the ID in the story; None if the moment is not that of an event
+    sentence: str  # the event's own text, or ""
 
 
 class Result(TypedDict):
     """The run of an experiment, with everything that its document asks about it."""
 
     story: Story
-    scenes: list[Scene]
-    unmatched: list[str]  # the patterns of captions whose event did not occur
+    scenes: list[Scene]  # only of the captions that are true of their frames
+    misfits: list[str]  # what is wrong with the others
     holds: dict[str, bool]  # by condition
     values: dict[str, str]  # by measure
 
@@ -63,6 +69,7 @@ class Verdict(TypedDict):
 
     is_right: bool
     answer: str  # what the run showed
+    mistake: int | None  # the index of the choice or the mistake that explains a wrong answer
 
 
 class Attempt(TypedDict):
@@ -93,7 +100,7 @@ def scenario_text(
 
 
 def run_experiment(
-    document: Document, name: str, seed: int = 1, *, finds_causes: bool = False
+    document: Document, name: str, seed: int = PAGE_SEED, *, finds_causes: bool = False
 ) -> Result:
     """Run an experiment, and bind the document's captions and questions to the run.
 
@@ -106,7 +113,7 @@ def run_experiment(
     story = recording.story
     if finds_causes:
         finish(Inquiry(recording, runner).of_harm())
-    result: Result = {"story": story, "scenes": [], "unmatched": [], "holds": {}, "values": {}}
+    result: Result = {"story": story, "scenes": [], "misfits": [], "holds": {}, "values": {}}
     queries = _Queries(f"{document['name']}/{name}", source, runs[0], story)
     for block in document["blocks"]:
         if block["type"] == "compare" and name in block["experiments"]:
@@ -114,8 +121,7 @@ def run_experiment(
                 result["values"][row["measure"]] = queries.value(row["measure"])
         elif block["type"] == "predict" and block["experiment"] == name:
             _evaluate_prediction(block, queries, result)
-        elif block["type"] == "watch" and block["experiment"] == name:
-            _bind_captions(block["captions"], result)
+    _place_captions(document, name, result)
     return result
 
 
@@ -127,33 +133,80 @@ def _evaluate_prediction(prediction: Prediction, queries: _Queries, result: Resu
             result["holds"][condition] = queries.holds(condition)
 
 
-def _bind_captions(captions: Sequence[Caption], result: Result) -> None:
-    """Add a scene for each caption, at the first matching event after the previous scene."""
+def captions_of(block: Watch | Prediction) -> list[Caption]:
+    """Return the captions of a block. That of a prediction is its question."""
+    return block["captions"] if block["type"] == "watch" else [block["question"]]
+
+
+def _numbered_captions(document: Document, name: str) -> Iterator[tuple[int, int, Caption]]:
+    """Yield each caption of an experiment, after the index of its block and its own."""
+    for block_index, block in enumerate(document["blocks"]):
+        if (block["type"] == "watch" or block["type"] == "predict") and block["experiment"] == name:
+            for index, caption in enumerate(captions_of(block)):
+                yield block_index, index, caption
+
+
+def _place_captions(document: Document, name: str, result: Result) -> None:
+    """Go forward through the run, and add a scene or a misfit for each caption."""
     story = result["story"]
-    start = 0
-    for caption in captions:
-        if event := _find_event(story["events"][start:], caption["pattern"]):
-            result["scenes"].append(_scene(story, event, caption["text"]))
-            start = event["id"] + 1
-        else:
-            result["unmatched"].append(caption["pattern"])
+    position = Position()
+    for block_index, index, caption in _numbered_captions(document, name):
+        beginning = shorten(caption["text"], 40, placeholder="...")
+        try:
+            position = advance(story, position, caption["moment"])
+        except MomentError as error:
+            result["misfits"].append(f"'{beginning}': {error}")
+            continue
+        time_us, event = position
+        if reasons := "; ".join(check_caption(caption, story, time_us)):
+            result["misfits"].append(f"'{beginning}' at {seconds(time_us)}: {reasons}")
+            continue
+        result["scenes"].append(
+            {
+                "block": block_index,
+                "caption": index,
+                "time": time_us,
+                "event": event["id"] if event else None,
+                "sentence": event["text"] if event else "",
+            }
+        )
 
 
 def judge(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
     """Compare a number, or the index of a choice, with the run. None is never right."""
     if prediction["choices"]:
-        right = _right_choices(prediction, result)
-        shown = (f"{ascii_lowercase[at]}) {prediction['choices'][at]['text']}" for at in right)
-        return {"is_right": answer in right, "answer": "; ".join(shown) or "none of the choices"}
+        return _judge_choice(prediction, result, answer)
+    return _judge_number(prediction, result, answer)
+
+
+def _judge_choice(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
+    choices = prediction["choices"]
+    right = _right_choices(prediction, result)
+    wrong = (at for at in range(len(choices)) if at not in right)
+    shown = (f"{ascii_lowercase[at]}) {choices[at]['text']}" for at in right)
+    return {
+        "is_right": answer in right,
+        "answer": "; ".join(shown) or "none of the choices",
+        "mistake": next((at for at in wrong if at == answer), None),
+    }
+
+
+def _judge_number(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
     value = result["values"][prediction["measure"]]
     number = _NUMBER.fullmatch(value.removesuffix(" s"))
     if answer is None or number is None:
-        return {"is_right": False, "answer": value}
+        return {"is_right": False, "answer": value, "mistake": None}
     error = round(abs(answer - float(number[0])), 6)
-    return {"is_right": error <= prediction["tolerance"], "answer": value}
+    if error <= prediction["tolerance"]:
+        return {"is_right": True, "answer": value, "mistake": None}
+    # A misconception explains an answer that is nearer to its number than to the truth.
+    distances = [abs(answer - mistake["value"]) for mistake in prediction["mistakes"]]
+    nearest = min(distances, default=error)
+    mistake = distances.index(nearest) if nearest < error else None
+    return {"is_right": False, "answer": value, "mistake": mistake}
 
 
-def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = 1) -> Attempt:
+def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = PAGE_SEED) -> Attempt:
     """Run the base of a task with a student's lines added, and check the task's goal."""
     lines = [" ".join(line.split()) for line in lines]
     for line in lines:
@@ -171,17 +224,22 @@ def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = 1)
     return {"is_solved": outcome.succeeded, "problem": describe_failure(outcome), "story": story}
 
 
-def check_document(document: Document, seed: int = 1) -> Iterator[str]:
+def check_document(document: Document, seed: int = PAGE_SEED) -> Iterator[str]:
     """Run everything in a document, and yield a sentence for each claim that is not true.
 
+    Captions name the nodes and numbers of one run, so they are checked only with ``PAGE_SEED``.
     Raises CourseError if a scenario, a condition or a reference to code is invalid.
     """
     results = {name: run_experiment(document, name, seed) for name in document["experiments"]}
     for name, result in results.items():
         yield from _check_run(document, name, result)
+        if seed == PAGE_SEED:
+            yield from (f"{name}: {misfit}" for misfit in result["misfits"])
     for block in document["blocks"]:
         if block["type"] == "predict":
-            yield from _check_prediction(block, results[block["experiment"]])
+            name = block["experiment"]
+            check = _check_choices if block["choices"] else _check_measure
+            yield from (f"{name}: {problem}" for problem in check(block, results[name]))
         elif block["type"] == "task":
             yield from _check_task(document, block, seed)
         elif block["type"] == "reading":
@@ -194,20 +252,26 @@ def _check_run(document: Document, name: str, result: Result) -> Iterator[str]:
     for event in result["story"]["events"]:
         if event["type"] == "violation" and (event["kind"] == "expectation" or not is_unsafe):
             yield f"{name}: {event['text']}"
-    for pattern in result["unmatched"]:
-        yield f"{name}: no event matches '{pattern}'"
 
 
-def _check_prediction(prediction: Prediction, result: Result) -> Iterator[str]:
-    name = prediction["experiment"]
-    if prediction["choices"]:
-        count = len(_right_choices(prediction, result))
-        if count != 1:
-            yield f"{name}: {count} choices are right for '{prediction['question']}'"
-    elif measure := prediction["measure"]:
-        value = result["values"][measure]
-        if not _NUMBER.fullmatch(value.removesuffix(" s")):
-            yield f"{name}: '{measure}' is not a number: {value}"
+def _check_choices(prediction: Prediction, result: Result) -> Iterator[str]:
+    right = _right_choices(prediction, result)
+    if len(right) != 1:
+        yield f"{len(right)} choices are right for '{prediction['question']['text']}'"
+        return
+    for at, choice in enumerate(prediction["choices"]):
+        if at in right and choice["why"]:
+            yield f"the choice '{choice['text']}' is right, but is explained as a wrong one"
+
+
+def _check_measure(prediction: Prediction, result: Result) -> Iterator[str]:
+    measure = prediction["measure"]
+    value = result["values"][measure]
+    if not _NUMBER.fullmatch(value.removesuffix(" s")):
+        yield f"'{measure}' is not a number: {value}"
+    for mistake in prediction["mistakes"]:
+        if judge(prediction, result, mistake["value"])["is_right"]:
+            yield f"the mistake {mistake['value']:g} counts as right, since '{measure}' is {value}"
 
 
 def _check_task(document: Document, task: Task, seed: int) -> Iterator[str]:
@@ -251,37 +315,8 @@ def _right_choices(prediction: Prediction, result: Result) -> list[int]:
 
 
 def _pattern(pattern: str) -> re.Pattern[str]:
-    """Compile a pattern in which ``*`` is any text. It begins at the start of a word."""
-    return re.compile(r"(?<!\w)" + ".*".join(map(re.escape, pattern.split("*"))))
-
-
-def _find_event(events: Sequence[Event], pattern: str) -> Event | None:
-    """Return the first event whose sentence contains the pattern. Answers to WHY do not count."""
-    compiled = _pattern(pattern)
-    return next((e for e in events if e["type"] != "why" and compiled.search(e["text"])), None)
-
-
-def _scene(story: Story, event: Event, caption: str) -> Scene:
-    states = states_at(story, event["time"])
-    names = [node["name"] for node in story["nodes"] if node["type"] == "data"]
-    return {
-        "event": event["id"],
-        "time": event["time"],
-        "sentence": event["text"],
-        "caption": caption,
-        "nodes": [f"{name}: {_role(states[name])}" for name in names],
-    }
-
-
-def _role(state: State) -> str:
-    if state.get("status") != "up":
-        return state.get("status", "down")
-    if is_raft_member(state):
-        role = "leader" if state["role"] == "primary" else state.get("phase") or "follower"
-        return f"{role} in term {state['epoch']}"
-    if state.get("role") == "replica":
-        return f"replica of {state.get('primary')}"
-    return state.get("role", "starting")
+    """Compile a task's pattern for the beginning of a line, in which ``*`` is any text."""
+    return re.compile(".*".join(map(re.escape, pattern.split("*"))))
 
 
 class _Queries:
@@ -291,20 +326,20 @@ class _Queries:
         self._place = place
         self._source = source
         self._run = run
-        self._events = story["events"]
+        self._story = story
 
     def holds(self, condition: str) -> bool:
         """Return whether a condition holds. Raises CourseError if it is invalid."""
         if match := _EVENT_CONDITION.fullmatch(condition):
-            negation, pattern = match.groups()
-            event = _find_event(self._events, pattern)
+            negation, selector = match.groups()
+            event = self._first_event(selector)
             return event is None if negation else event is not None
         return not check_condition(self._parse(condition), self._run)
 
     def value(self, measure: str) -> str:
         """Return the value of a measure as text. Raises CourseError if it is invalid."""
         if measure.startswith("time of "):
-            event = _find_event(self._events, measure.removeprefix("time of "))
+            event = self._first_event(measure.removeprefix("time of "))
             return "never" if event is None else _seconds(event["time"])
         is_duration = measure.partition(" ")[0] in DURATIONS
         # The parser knows only whole conditions, so the measure gets an arbitrary right side.
@@ -324,6 +359,12 @@ class _Queries:
                 return parse_info(text(self._run.ask(server, ["INFO", section]))).get(field, "none")
         raise CourseError(f"{self._place}: '{measure}' cannot be measured")
 
+    def _first_event(self, selector: str) -> Event | None:
+        try:
+            return find_event(self._story, parse_selector(selector))
+        except ValueError as error:
+            raise CourseError(f"{self._place}: in '{selector}': {error}") from error
+
     def _parse(self, condition: str) -> conditions.Condition:
         source = f"{self._source}expect {condition}\n"
         try:
@@ -333,4 +374,4 @@ class _Queries:
 
 
 def _seconds(time_us: int) -> str:
-    return f"{time_us / US_PER_S:.1f} s"
+    return f"{time_us / US_PER_S:.2f} s"

@@ -13,7 +13,8 @@ from typing import Any, Final
 from markdown_it import MarkdownIt
 from markdown_it.tree import SyntaxTreeNode
 
-from pyredis.lab.course.document import Block, Document, Reference
+from pyredis.lab.course.captions import Caption
+from pyredis.lab.course.document import Block, Document, Prediction, Reference
 from pyredis.lab.course.library import Kind, find_code, installed
 from pyredis.lab.exercises.library import all_exercises
 from pyredis.lab.web.api import Json
@@ -85,11 +86,9 @@ class _Converter:
         if block["type"] == "text":
             return {"markdown": self.prose(block["markdown"])}
         if block["type"] == "predict":
-            choices = [self._phrase(each["text"]) for each in block["choices"]]
-            return {"question": self._phrase(block["question"]), "choices": choices}
+            return self._prediction(block)
         if block["type"] == "watch":
-            texts = (each["text"] for each in block["captions"])
-            return {"captions": [[text, self._phrase(text)] for text in texts]}
+            return {"captions": list(map(self._caption, block["captions"]))}
         if block["type"] == "task":
             return {
                 "question": self._phrase(block["question"]),
@@ -103,6 +102,19 @@ class _Converter:
             ]
             return {"code": list(map(self._code, block["code"])), "docs": docs}
         return {}
+
+    def _caption(self, caption: Caption) -> Json:
+        return {"text": self._phrase(caption["text"]), "subjects": caption["subjects"]}
+
+    def _prediction(self, block: Prediction) -> Json:
+        return {
+            "question": self._caption(block["question"]),
+            "choices": [
+                {"text": self._phrase(each["text"]), "why": self._phrase(each["why"])}
+                for each in block["choices"]
+            ],
+            "mistakes": [{**each, "why": self._phrase(each["why"])} for each in block["mistakes"]],
+        }
 
     def _code(self, reference: Reference) -> Json:
         code = find_code(reference["target"])

@@ -14,9 +14,10 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final
 
 from pyredis.lab.course import experiments, library
@@ -30,6 +31,7 @@ from pyredis.lab.web.api import Json, RequestError, Sandbox, field
 
 _TEXT_MAX: Final = 20_000
 _TASK_LINES_MAX: Final = 20
+_RUNS_KEPT: Final = 2  # the page asks for a run again to have an answer judged
 _GRADES_KEPT: Final = 3  # unfinished ones, each of which may have an idle process
 
 
@@ -79,13 +81,19 @@ def _text(request: Json) -> str:
     return text.encode(errors="replace").decode()  # JSON allows lone surrogates
 
 
+@lru_cache(maxsize=_RUNS_KEPT)
+def _run(document_json: str, name: str) -> experiments.Result:
+    """Run an experiment. The whole document is the key, since its author may be editing it."""
+    return experiments.run_experiment(json.loads(document_json), name)
+
+
 def _experiment(request: Json) -> Json:
     document = _document(request)
     name = field(request, "name", str)
     answers = field(request, "answers", dict)
     if not all(type(each) in (int, float) for each in answers.values()):
         raise RequestError("The request has no valid answers.")
-    result = experiments.run_experiment(document, name)
+    result = _run(json.dumps(document), name)
     return {
         "story": result["story"],
         "scenes": result["scenes"],

@@ -7,8 +7,9 @@ import sys
 import webbrowser
 from pathlib import Path
 
-from pyredis.lab.course.experiments import check_document
+from pyredis.lab.course.experiments import PAGE_SEED, check_document, run_experiment
 from pyredis.lab.course.library import Kind, find
+from pyredis.lab.course.listing import list_events
 from pyredis.lab.display import echo
 from pyredis.lab.web.page import render_page
 from pyredis.tools.lab import web
@@ -31,6 +32,11 @@ def add_commands(commands: Commands) -> None:
         "--check", action="store_true", help="for authors: test all claims against the runs"
     )
     lesson.add_argument(
+        "--events",
+        metavar="SCENARIO",
+        help="for authors: list the events and facts of one run, as captions name them",
+    )
+    lesson.add_argument(
         "--html", type=Path, metavar="OUT", help="write a page with the first two compared runs"
     )
 
@@ -42,13 +48,17 @@ def _lesson(options: argparse.Namespace) -> int:
     name = options.name.removeprefix("pitfall/")
     kind: Kind = "lesson" if name == options.name else "pitfall"
     document = find(kind, name)
-    seed = 1 if options.seed is None else options.seed
+    seed = PAGE_SEED if options.seed is None else options.seed
+    if options.events is not None:
+        story = run_experiment(document, options.events, seed)["story"]
+        echo("\n".join(list_events(story)))
+        return 0
     if options.check:
         problems = list(check_document(document, seed))
         echo("\n".join(problems) or f"{document['name']}: all claims hold")
         return 1 if problems else 0
-    # The course's page has only the installed documents, and runs them with the seed 1.
-    needs_text = options.text or options.html or seed != 1 or name.endswith(".md")
+    # The course's page has only the installed documents, and runs them with one seed.
+    needs_text = options.text or options.html or seed != PAGE_SEED or name.endswith(".md")
     if not needs_text and sys.stdout.isatty() and _has_graphical_browser():
         return web.serve_course(f"{kind}/{name}")
     comparisons = [block for block in document["blocks"] if block["type"] == "compare"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from string import ascii_lowercase
 from typing import TYPE_CHECKING, Final
 
@@ -15,9 +16,11 @@ from rich.text import Text
 from rich.theme import Theme
 
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.course.experiments import Result, judge, run_experiment
+from pyredis.lab.course.experiments import Result, Scene, judge, run_experiment
+from pyredis.lab.course.frames import role_of
 from pyredis.lab.course.library import find_code
 from pyredis.lab.display import echo, escaped
+from pyredis.lab.story.queries import is_raft_member, states_at
 from pyredis.lab.story.summary import format_line
 
 if TYPE_CHECKING:
@@ -30,7 +33,7 @@ if TYPE_CHECKING:
         Task,
         Watch,
     )
-    from pyredis.lab.story.format import Story
+    from pyredis.lab.story.format import State, Story
 
 _WIDTH_MAX: Final = 100
 _TIME_WIDTH: Final = 10
@@ -53,7 +56,8 @@ class Printer:
         terminal_width = self._console.width if self._console.is_terminal else _WIDTH_MAX
         self._console.width = min(terminal_width, _WIDTH_MAX)
         self._results: dict[str, Result] = {}
-        self._open: list[Prediction] = []  # to be answered after the next run
+        self._open: list[Prediction] = []  # to be answered after the next captions
+        self._roles: dict[str, list[str]] = {}  # by experiment: those that were printed last
 
     def result(self, name: str) -> Result:
         """Return the result of an experiment, which is run at the first call."""
@@ -67,15 +71,15 @@ class Printer:
         """Print the title and all blocks."""
         self._print(Text(self._document["title"], "bold underline"))
         self._print(self._markdown(self._document["summary"]))
-        for block in self._document["blocks"]:
+        for index, block in enumerate(self._document["blocks"]):
             if block["type"] == "text":
                 self._text(block["markdown"])
             elif block["type"] == "scenario":
                 self._listing(block)
             elif block["type"] == "predict":
-                self._predict(block)
+                self._predict(block, index)
             elif block["type"] == "watch":
-                self._watch(block)
+                self._watch(block, index)
             elif block["type"] == "task":
                 self._task(block)
             elif block["type"] == "compare":
@@ -142,42 +146,56 @@ class Printer:
             indent=2,
         )
 
-    def _predict(self, block: Prediction) -> None:
-        letters = ascii_lowercase[: len(block["choices"])]
-        choices = zip(letters, block["choices"], strict=True)
+    def _predict(self, block: Prediction, index: int) -> None:
+        scenes = self._scenes(block["experiment"], index)
+        when = f", at {seconds(scenes[0]['time'])}" if scenes else ""
+        choices = zip(ascii_lowercase, block["choices"], strict=False)
         self._print(
-            self._markdown(f"**Predict.** {block['question']}"),
+            self._markdown(f"**Predict{when}.** {block['question']['text']}"),
             *(f"  {letter}) {choice['text']}" for letter, choice in choices),
         )
         self._open.append(block)
 
-    def _watch(self, block: Watch) -> None:
-        result = self.result(block["experiment"])
-        nodes: list[str] = []
-        for scene in result["scenes"]:
-            row = Table.grid(padding=(0, 2))
-            row.add_column(no_wrap=True)  # versions of rich disagree on what a width includes
-            row.add_row(seconds(scene["time"]).rjust(_TIME_WIDTH), Text(scene["sentence"], "bold"))
-            if changed := [each for each in scene["nodes"] if each not in nodes]:
-                row.add_row("", Text(f"[{'now ' if nodes else ''}{', '.join(changed)}]", "dim"))
-            nodes = scene["nodes"]
-            if scene["caption"]:
-                row.add_row("", self._markdown(scene["caption"]))
-            self._print(row)
-        for pattern in result["unmatched"]:
-            self._print(f"With this seed, no event matches '{pattern}'.", indent=2)
-        picture = Text(
-            f"As a picture: {self._command(block['experiment'], '--html run.html')}", "dim"
-        )
-        self._print(*_result_lines(result["story"]), picture, indent=2)
+    def _scenes(self, name: str, block_index: int) -> list[Scene]:
+        return [each for each in self.result(name)["scenes"] if each["block"] == block_index]
+
+    def _watch(self, block: Watch, index: int) -> None:
+        name = block["experiment"]
+        scenes = self._scenes(name, index)
+        for scene in scenes:
+            self._scene(name, scene, block["captions"][scene["caption"]]["text"])
+        if len(scenes) < len(block["captions"]):
+            self._print("Captions that are not true of this run are left out.", indent=2)
+        # The result of the run would give away the answers to later questions.
+        later_blocks = self._document["blocks"][index + 1 :]
+        if not any(each.get("experiment") == name for each in later_blocks):
+            picture = Text(f"As a picture: {self._command(name, '--html run.html')}", "dim")
+            self._print(*_result_lines(self.result(name)["story"]), picture, indent=2)
         self._reveal()
 
+    def _scene(self, name: str, scene: Scene, caption: str) -> None:
+        """Print a caption, and in place of the picture its event and the roles that are new."""
+        row = Table.grid(padding=(0, 2))
+        row.add_column(no_wrap=True)  # versions of rich disagree on what a width includes
+        row.add_row(seconds(scene["time"]).rjust(_TIME_WIDTH), self._markdown(caption))
+        if scene["sentence"]:
+            row.add_row("", Text(f"[{scene['sentence']}]", "dim"))
+        known = self._roles.get(name, [])
+        self._roles[name] = _roles(self.result(name)["story"], scene["time"])
+        if changed := [each for each in self._roles[name] if each not in known]:
+            row.add_row("", Text(f"[{'now ' if known else ''}{', '.join(changed)}]", "dim"))
+        self._print(row)
+
     def _reveal(self) -> None:
-        """Print the answers to the open predictions."""
+        """Print the answers to the open predictions, and what is wrong with the other answers."""
         for block in self._open:
             answer = judge(block, self.result(block["experiment"]), None)["answer"]
-            line = Text.assemble(("Answer", "bold"), f": {answer}")
-            self._print(Text(block["question"].replace("*", ""), "dim"), line, indent=2)
+            self._print(
+                Text(block["question"]["text"].replace("*", ""), "dim"),
+                Text.assemble(("Answer", "bold"), f": {answer}"),
+                *map(self._markdown, _wrong_answers(block)),
+                indent=2,
+            )
         self._open.clear()
 
     def _task(self, block: Task) -> None:
@@ -228,6 +246,30 @@ class Printer:
     def _reference(self, note: str, place: str) -> None:
         self._print(self._markdown(note), indent=2, end="")
         print(f"    {place}\n")  # never wrapped, so that a terminal can open it
+
+
+def _wrong_answers(prediction: Prediction) -> Iterator[str]:
+    for letter, choice in zip(ascii_lowercase, prediction["choices"], strict=False):
+        if choice["why"]:
+            yield f"Why not {letter})? {choice['why']}"
+    for mistake in prediction["mistakes"]:
+        yield f"Why not {mistake['value']:g}? {mistake['why']}"
+
+
+def _roles(story: Story, time_us: int) -> list[str]:
+    """Return the role of each data node at a time, such as "n2: replica of n1"."""
+    states = states_at(story, time_us)
+    names = (node["name"] for node in story["nodes"] if node["type"] == "data")
+    return [f"{name}: {_describe_role(states[name])}" for name in names]
+
+
+def _describe_role(state: State) -> str:
+    role = role_of(state)
+    if role == "replica":
+        return f"replica of {state['primary']}"
+    if is_raft_member(state) and state["status"] == "up":
+        return f"{role} in term {state['epoch']}"
+    return role
 
 
 def _result_lines(story: Story) -> list[str]:

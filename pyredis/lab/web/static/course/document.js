@@ -111,7 +111,7 @@ export class DocumentPage {
       const block = this.item.blocks[at];
       const { answer, verdict: judged } = this.state[at] ?? {};
       if (!judged) return undefined;
-      const question = asked.length > 1 && html("p.note", {}, prose(block.question));
+      const question = asked.length > 1 && html("p.note", {}, prose(block.question.text));
       const shown = `The run shows: ${judged.answer}`;
       if (answer === undefined) return verdict("neutral", "No prediction.", shown, question);
       const said = block.choices.length ? `You chose ${letter(answer)}. ` : `You said ${answer}. `;
@@ -148,7 +148,7 @@ export class DocumentPage {
       const isValid = target.value !== "" && target.validity.valid;
       this.#record(index, { answer: isValid ? Number(target.value) : undefined });
     };
-    const choice = (text, value) =>
+    const choice = ({ text }, value) =>
       html(
         "label.choice",
         {},
@@ -171,7 +171,7 @@ export class DocumentPage {
     const fields = html(
       "fieldset",
       {},
-      html("legend", {}, prose(question)),
+      html("legend", {}, prose(question.text)),
       choices.length ? choices.map(choice) : number(),
     );
     const redraw = () => {
@@ -200,7 +200,6 @@ export class DocumentPage {
 
   #watch({ experiment: name, captions }, index) {
     const { jobs, screen } = this.page;
-    const texts = new Map(captions);
     const list = html("ol.scenes");
     const status = html("div", { role: "status" });
     const outcome = html("div", { role: "status" }, this.#verdicts(name, index));
@@ -212,7 +211,8 @@ export class DocumentPage {
       for (const each of this.body.querySelectorAll(".scene")) each.ariaCurrent = null;
       if (!scenes[at]) return;
       list.children[at].firstChild.ariaCurrent = true;
-      screen.viewer.select(result.story.events[scenes[at].event]);
+      if (scenes[at].event === null) screen.viewer.seek(scenes[at].time);
+      else screen.viewer.select(result.story.events[scenes[at].event]);
       // A small screen shows only a part of the stage, which should be the part that acts.
       const acting = this.side.querySelector(".halo")?.getBoundingClientRect();
       const limit = this.side.querySelector("nav").getBoundingClientRect().top;
@@ -232,7 +232,7 @@ export class DocumentPage {
       const content = [
         html("span.time", {}, clock(time)),
         html("strong", {}, sentence),
-        html("span", {}, prose(texts.get(caption))),
+        html("span", {}, prose(captions[caption].text)),
       ];
       const scene = html("button.scene", { onclick: () => select(at), onkeydown }, content);
       list.append(html("li", {}, scene));
@@ -254,7 +254,7 @@ export class DocumentPage {
     };
     const start = async (request) => {
       result = await this.#run(request, name, index);
-      scenes = result.scenes.filter((scene) => texts.has(scene.caption));
+      scenes = result.scenes.filter((scene) => scene.block === index && captions.length > 0);
       advance();
     };
     const first = isSolution ? "Run the solution" : "Run the scenario";
