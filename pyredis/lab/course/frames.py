@@ -12,22 +12,31 @@ value or with another fact:
 from __future__ import annotations
 
 import re
+from bisect import bisect_right
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, TypeAlias, TypedDict
+from typing import Any, Final, NamedTuple, TypeAlias, TypedDict
 
 from pyredis.lab.course.events import name_of, show_value
+from pyredis.lab.history.picture import Bar
 from pyredis.lab.scenario.comparison import ORDERINGS
 from pyredis.lab.scenario.tokenizer import NUMBER
 from pyredis.lab.scenario.vocabulary import OPERATORS, Operator
-from pyredis.lab.story.format import State, Story
+from pyredis.lab.story.format import Outage, State, Story
 from pyredis.lab.story.queries import is_raft_member, states_at
 
 Frame: TypeAlias = dict[str, object]
 
-_FACT: Final = re.compile(r"(?P<owner>[A-Za-z][\w-]*)\.(?P<key>\w+)(\.\S+)?")
-_DERIVED_KEYS: Final = ("key", "entry", "last_index", "cut_off", "acked", "waits", "operation")
-_KEYS: Final = frozenset((*State.__annotations__, *_DERIVED_KEYS))
-_REPLIES: Final = "reply"  # stands in the place of a node in ``reply.LABEL``
+_NODE_FACT: Final = re.compile(r"[\w-]+\.(?P<key>\w+)(\.\S+)?")
+_KEYS: Final = frozenset(
+    (
+        *State.__annotations__,
+        *("cut_off", "slow_to"),  # of any node
+        *("key", "missing", "entry", "last_index"),  # of a server
+        *("acked", "waits", "holds_lock", "operation", "executions"),  # of a client
+    )
+)
+_REPLY_PREFIX: Final = "reply."
+_CULPRITS: Final = "history.culprits"
 
 
 class Check(TypedDict):
@@ -36,6 +45,13 @@ class Check(TypedDict):
     fact: str
     operator: Operator
     value: str  # or the name of another fact
+
+
+class _Write(NamedTuple):
+    """One of the numbered writes of a client."""
+
+    client: str
+    number: int
 
 
 def parse_checks(text: str) -> Iterator[Check]:
@@ -58,9 +74,13 @@ def for_each_node(word: str) -> list[str]:
     return [node + rest for node in nodes.split(",")]
 
 
+def _is_about_node(fact: str) -> bool:
+    return fact != _CULPRITS and not fact.startswith(_REPLY_PREFIX)
+
+
 def _validate_fact(name: str) -> None:
-    fact = _FACT.fullmatch(name)
-    if fact is None or not (fact["owner"] == _REPLIES or fact["key"] in _KEYS):
+    fact = _NODE_FACT.fullmatch(name)
+    if _is_about_node(name) and (fact is None or fact["key"] not in _KEYS):
         raise ValueError(f"expected a fact such as n1.role, found {name!r}")
 
 
@@ -68,7 +88,7 @@ def why_untrue(check: Check, frame: Frame) -> str:
     """Return why a check fails in a frame; "" if it holds. An absent fact has the value none."""
     fact = check["fact"]
     owner = fact.partition(".")[0]
-    if owner != _REPLIES and not has_node(frame, owner):
+    if _is_about_node(fact) and not has_node(frame, owner):
         return f"there is no node {owner}"
     found = frame.get(fact)
     wanted = show_value(frame.get(check["value"], check["value"]))
@@ -104,19 +124,24 @@ def has_node(frame: Frame, name: str) -> bool:
 def frame_at(story: Story, time_us: int) -> Frame:
     """Return all facts at a time. They include the effects of all events with that same time."""
     states = states_at(story, time_us)
-    blocked = states.get("", {}).get("blocked", [])
-    frame: Frame = {}
+    network = states.get("", {})
+    blocked = network.get("blocked", [])
+    slow = network.get("slow", [])
+    acknowledged = _acknowledged_writes(story, _last_sample_us(story, time_us))
+    culprits = (bar for bar in _operations(story, time_us) if bar["marked"])
+    frame: Frame = {_CULPRITS: [bar["label"] for bar in culprits]}
     for node in story["nodes"]:
         name = node["name"]
         if node["type"] == "client":
             facts = {**states[name], **_client_facts(story, name, time_us)}
         else:
-            facts = _server_facts(states[name])
+            facts = _server_facts(states[name], acknowledged)
         facts["cut_off"] = [target for source, target in blocked if source == name]
+        facts["slow_to"] = [target for source, target, _ in slow if source == name]
         frame.update(_flattened(name, facts))
     for event in story["events"]:
         if event["type"] == "reply" and event["time"] <= time_us:
-            frame[f"{_REPLIES}.{name_of(story, event)}"] = event["reply"]
+            frame[_REPLY_PREFIX + name_of(story, event)] = event["reply"]
     return frame
 
 
@@ -129,13 +154,36 @@ def role_of(state: State) -> str:
     return state.get("role", "down")
 
 
-def _server_facts(state: State) -> dict[str, Any]:
+def _last_sample_us(story: Story, time_us: int) -> int:
+    """Return when the servers' writes were last seen to change. The picture has no later ones."""
+    times = (change["time"] for change in story["states"] if "writes" in change["set"])
+    return max((each for each in times if each <= time_us), default=0)
+
+
+def _acknowledged_writes(story: Story, time_us: int) -> set[_Write]:
+    writes: set[_Write] = set()
+    for series in story.get("acks", ()):
+        count = bisect_right(series["times"], time_us)
+        writes.update(_Write(series["client"], number) for number in series["numbers"][:count])
+    return writes
+
+
+def _held_writes(state: State) -> set[_Write]:
+    writes: set[_Write] = set()
+    for client, ranges in state["writes"].items():
+        for first, last in ranges:
+            writes.update(_Write(client, number) for number in range(first, last + 1))
+    return writes
+
+
+def _server_facts(state: State, acknowledged: set[_Write]) -> dict[str, Any]:
     facts: dict[str, Any] = {**state, "role": role_of(state)}
     if "writes" in state:
-        ranges = [each for ledger in state["writes"].values() for each in ledger]
-        facts["writes"] = sum(last - first + 1 for first, last in ranges)
+        held = _held_writes(state)
+        facts["writes"] = len(held)
+        facts["missing"] = len(acknowledged - held)
     if "keys" in state:
-        facts["key"] = {name: value for name, value in state["keys"]}  # noqa: C416
+        facts["key"] = dict(state["keys"])
         facts["keys"] = list(facts["key"])
     if is_raft_member(state):
         facts["entry"] = {
@@ -146,24 +194,30 @@ def _server_facts(state: State) -> dict[str, Any]:
 
 
 def _client_facts(story: Story, name: str, time_us: int) -> dict[str, Any]:
-    series = (each for each in story.get("acks", ()) if each["client"] == name)
-    begun = (o for o in story["outages"] if o["client"] == name and o["from"] <= time_us)
-    return {
+    outages = (each for each in story["outages"] if each["client"] == name)
+    grants = (each for each in story["events"] if each["type"] == "lock" and each["node"] == name)
+    facts = {
         "role": "client",
-        "acked": sum(ack_us <= time_us for each in series for ack_us in each["times"]),
-        "waits": any(time_us < outage["until"] or not outage["ended"] for outage in begun),
-        "operation": _last_operation(story, name, time_us),
+        "acked": sum(write.client == name for write in _acknowledged_writes(story, time_us)),
+        "waits": any(_is_during(outage, time_us) for outage in outages),
+        "holds_lock": any(grant["time"] <= time_us < grant["until"] for grant in grants),
     }
+    if operations := [bar for bar in _operations(story, time_us) if bar["client"] == name]:
+        latest = operations[-1]
+        has_ended = latest["end_time"] is not None and latest["end_time"] <= time_us
+        facts["operation"] = latest["label"] if has_ended else "open"
+        facts["executions"] = sum(instant["time"] <= time_us for instant in latest["instants"])
+    return facts
 
 
-def _last_operation(story: Story, client: str, time_us: int) -> str | None:
-    """Return the label of a client's latest operation in the history; "open" until its end."""
+def _is_during(outage: Outage, time_us: int) -> bool:
+    return outage["from"] <= time_us and (time_us < outage["until"] or not outage["ended"])
+
+
+def _operations(story: Story, time_us: int) -> list[Bar]:
+    """Return the operations of the history that have been called by a time."""
     bars = story["history"]["bars"] if "history" in story else []
-    for bar in reversed(bars):
-        if bar["client"] == client and (bar["call_time"] or 0) <= time_us:
-            has_ended = bar["end_time"] is not None and bar["end_time"] <= time_us
-            return bar["label"] if has_ended else "open"
-    return None
+    return [bar for bar in bars if (bar["call_time"] or 0) <= time_us]
 
 
 def _flattened(prefix: str, facts: Mapping[Any, object]) -> Iterator[tuple[str, object]]:
