@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import urlencode
@@ -33,14 +34,23 @@ def now(page: Any) -> list[float]:
     return [float(each.get_attribute("aria-valuenow")) for each in page.get_by_role("slider").all()]
 
 
+def wait_for_step(page: Any) -> str:
+    """Wait until the present step of a lesson is drawn, and return its type."""
+    return str(page.get_attribute('.deck > main[aria-busy="false"]', "data-step"))
+
+
+def advance_to(page: Any, step_type: str) -> None:
+    """Go on in a lesson, by keyboard, unless or until its step has this type."""
+    while wait_for_step(page) != step_type:
+        button = page.get_by_role("button", name=re.compile("Next|Skip"))
+        assert button.is_enabled(), f"no {step_type} follows"
+        button.press("Enter")
+
+
 def watch(page: Any) -> str:
-    """Run the last scenario by keyboard, go through its captions, and return the verdicts."""
-    section = page.locator(".activity").nth(page.locator(".activity").count() - 1)
-    section.get_by_role("button", name="Run the").press("Enter")
-    section.locator(".scene, .verdict").first.wait_for()
-    while section.get_by_role("button", name="Next event").count():
-        page.keyboard.press("Enter")
-    return " ".join(section.locator(".verdict").all_inner_texts())
+    """Go through the captions of a run, and return the verdict that follows them."""
+    advance_to(page, "review")
+    return " ".join(page.inner_text(".verdict").split())
 
 
 def grade(page: Any, text: str | None = None) -> str:

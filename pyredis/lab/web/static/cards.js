@@ -3,16 +3,21 @@
 // A card is { look, role, lines, corner?, tag?, isWrong?, timer?, lease?, keys?, target?, redirect? }. `look`
 // selects shape and color, and `target` is the other end of its arrow. `lines` are { text, short?,
 // alert?, timed?, marks? } in order of importance; `short` and `shortest` replace a text that is too long.
+// A line's `part` has the words by which a caption can mark it (see subjects.js).
 
-import { clock, count, counted, duration, namedSlots, shortId } from "./dom.js";
+import { clock, count, counted, duration, namedSlots, shortId, wrap } from "./dom.js";
 import { HEADER, ROW, WIDE_CARD } from "./layout.js";
-import { lastIndex, termColor } from "./logs.js";
+import { lastIndex, termAt, termColor } from "./logs.js";
 import { appearance, lastAtMost, roleName } from "./run.js";
+import { PAD, TEXT } from "./shapes.js";
 
 const IDLE_US = 200_000; // after a client's last write
 const REDIRECT_US = 90_000; // how long a command and its redirection stay on the stage
 
 const line = (text, alert = false) => ({ text, alert });
+
+/** Return a line, if there is one, as a part of its card. */
+const named = (part, content) => content && { ...content, part };
 
 /** Return the nodes that a node believes to be primaries. */
 function primariesOf({ primaries, groups, primary, server }) {
@@ -54,21 +59,38 @@ function activity(run, name, state, time) {
   return [
     showsBallot(run) &&
       ballot && {
+        part: "votes",
         text: `${votes} in epoch ${ballot.epoch}`,
         short: votes,
         shortest: `needs ${ballot.needed}`,
         marks: { names: ballot.voters, needed: ballot.needed },
       },
     phase === "tilt" && line("TILT mode", true),
-    ...suspicions(run, state),
-    run.shows("votes") && vote && vote !== name && epoch > 0 && line(`last vote: ${vote}`),
+    ...suspicions(run, state).map((each) => named("suspicion", each)),
+    run.shows("votes") &&
+      vote &&
+      vote !== name &&
+      epoch > 0 &&
+      named("votes", line(`last vote: ${vote}`)),
     run.shows("timers") &&
-      time < deadline?.at && { text: `timer: ${deadline.name}`, short: deadline.name, timed: true },
+      time < deadline?.at && {
+        text: `timer: ${deadline.name}`,
+        short: deadline.name,
+        part: "timer",
+        timed: true,
+      },
   ];
 }
 
 function openSlots(verb, ranges = []) {
-  return ranges.length > 0 && { text: `${verb} ${namedSlots(ranges)}`, short: verb, timed: true };
+  return (
+    ranges.length > 0 && {
+      text: `${verb} ${namedSlots(ranges)}`,
+      short: verb,
+      part: "slots",
+      timed: true,
+    }
+  );
 }
 
 const epochOf = (run, { epoch }) => run.shows("epochs") && epoch !== undefined && `epoch ${epoch}`;
@@ -79,7 +101,11 @@ function remaining(lease, time) {
   return left > 0 ? { left, share: Math.min(1, left / (lease.until - lease.from)) } : undefined;
 }
 
-const leaseLine = ({ left }) => ({ text: `lease ${duration(left, 2)}`, timed: true });
+const leaseLine = ({ left }) => ({
+  text: `lease ${duration(left, 2)}`,
+  part: "lease",
+  timed: true,
+});
 
 /** Return a line if a partition separates a client from the server that it tries to use. */
 function unreachable(run, name, server, time) {
@@ -110,7 +136,13 @@ function actorCard(run, name, state, time) {
     role: "client",
     lines: [
       lease && leaseLine(lease),
-      { text: status, short: isUnknown ? `${call}: ?` : call, alert: isUnknown, look: "strong" },
+      {
+        part: "status",
+        text: status,
+        short: isUnknown ? `${call}: ?` : call,
+        alert: isUnknown,
+        look: "strong",
+      },
     ].filter(Boolean),
     lease,
     target: last && (isOpen ? (last.instants[0]?.node ?? state.server) : last.node || state.server),
@@ -132,6 +164,7 @@ function clientCard(run, name, state, time) {
   const done = times?.filter((each) => each <= until).length;
   const server = time > times?.at(-1) + IDLE_US && !outage ? undefined : state.server;
   const total = done && {
+    part: "acked",
     text: `${count(done)} acknowledged`,
     short: counted(done, "write"),
     look: "quiet",
@@ -151,9 +184,12 @@ function clientCard(run, name, state, time) {
   return {
     look: "client",
     role: "client",
-    lines: [status, error?.time >= outage?.from && line(error.name, true), waits, total].filter(
-      Boolean,
-    ),
+    lines: [
+      named("status primary", status),
+      error?.time >= outage?.from && line(error.name, true),
+      waits,
+      total,
+    ].filter(Boolean),
     target: redirect ? undefined : server,
     broken: !!outage,
     redirect,
@@ -180,12 +216,18 @@ export function consoleCard(run, actor, time, event, box) {
     time,
   );
   const isWide = box.width >= WIDE_CARD;
-  const lines = sent.flatMap(({ node, text, answer }, at) => {
+  const exchanges = sent.map(({ node, text, answer }, at) => {
     const reply = isPast(answer) && answer.reply.replace(/^\(\w+\) /, "");
     const style = { isOwnRow: true, look: at < sent.length - 1 ? "quiet" : "strong" };
     const texts = [`${node}> ${text}`, reply && `→ ${reply}`].filter(Boolean);
-    return (isWide ? [texts.join("  ")] : texts).map((each) => ({ text: each, ...style }));
+    const rows = (isWide ? [texts.join("  ")] : texts).flatMap((each) =>
+      wrap(each, box.width - 2 * PAD, TEXT, 600),
+    );
+    return rows.map((each) => ({ text: each, ...style }));
   });
+  // Older commands leave as a whole. Of one that is too long alone, the beginning stays.
+  const room = Math.floor((box.height - HEADER) / ROW);
+  while (exchanges.length > 1 && exchanges.flat().length > room) exchanges.shift();
   const { node, answer, event: step } = sent.at(-1) ?? {};
   const redirect = isPast(answer) ? run.redirect(answer) : undefined;
   const isRecent = time - (isPast(answer) ? answer : step)?.time < REDIRECT_US;
@@ -194,8 +236,9 @@ export function consoleCard(run, actor, time, event, box) {
     role: isPaused ? "paused" : "",
     lease: actor && lease,
     tag: actor && grant && (lease ? leaseLine(lease).text : "lease expired"),
+    tagPart: "lease",
     isWrong: !lease,
-    lines: lines.slice(-Math.floor((box.height - HEADER) / ROW)),
+    lines: exchanges.flat(),
     target: (isRecent && !redirect) || (answer && !isPast(answer)) ? node : undefined,
     redirect: isRecent ? redirect : undefined,
   };
@@ -216,16 +259,23 @@ function backlogLine(run, { primary, link, status, replid, offset }, time) {
   const source = primary && !(link && status === "up") ? run.state(primary, time) : {};
   const isTooOld = run.shows("backlog") && source.replid === replid && offset + 1 < source.backlog;
   const text = `what it needs has left the backlog of ${primary}`;
-  return isTooOld && { text, short: "beyond the backlog", alert: true };
+  return isTooOld && { text, short: "beyond the backlog", part: "backlog", alert: true };
 }
 
 function idLine({ streams, isPlain }, name, { replid }) {
   const isShown = replid && streams.has(name) && !isPlain;
-  return isShown && { text: shortId(replid), look: `id ${streams.color(name, replid)}` };
+  return (
+    isShown && { text: shortId(replid), part: "id", look: `id ${streams.color(name, replid)}` }
+  );
+}
+
+function offsetLine(run, { offset }) {
+  const isShown = offset > 0 && run.shows("streams") && !run.isPlain;
+  return isShown && { text: `offset ${count(offset)}`, part: "offset", look: "quiet" };
 }
 
 function dataCard(run, name, state, time) {
-  const { role, primary, link, offset, priority } = state;
+  const { role, primary, link, priority } = state;
   const slots = (state.slots ?? []).reduce((sum, [first, last]) => sum + last - first + 1, 0);
   const rivals = primary ? [] : run.rivals(name, time);
   const disputed = run.shows("keys") && run.disputedKey(name, time);
@@ -257,14 +307,12 @@ function dataCard(run, name, state, time) {
       backlogLine(run, state, time),
       run.shows("priorities") &&
         primary &&
-        priority >= 0 && { text: `priority ${priority}`, look: "strong" },
-      primary && line(`${link ? "follows" : "no link to"} ${primary}`, !link),
-      run.shows("disk") && diskLine(state),
-      slots > 0 && run.shows("slots") && line(counted(slots, "slot")),
+        priority >= 0 && { text: `priority ${priority}`, part: "priority", look: "strong" },
+      primary && named("primary", line(`${link ? "follows" : "no link to"} ${primary}`, !link)),
+      run.shows("disk") && named("disk", diskLine(state)),
+      slots > 0 && run.shows("slots") && named("slots", line(counted(slots, "slot"))),
       idLine(run, name, state),
-      !run.isPlain &&
-        run.shows("streams") &&
-        offset > 0 && { text: `offset ${count(offset)}`, look: "quiet" },
+      offsetLine(run, state),
     ],
   };
 }
@@ -276,7 +324,11 @@ function sentinelCard(run, name, state, time) {
   }
   const short = `primary: ${primariesOf(state).join(", ")}`;
   const hasEpoch = epochOf(run, state) && primariesOf(state).length === 1 && !run.isPlain;
-  const belief = { text: hasEpoch ? `${short}, config epoch ${state.config_epoch}` : short, short };
+  const belief = {
+    text: hasEpoch ? `${short}, config epoch ${state.config_epoch}` : short,
+    short,
+    part: "primary",
+  };
   const doing = activity(run, name, state, time).filter(Boolean);
   const urgent = doing.filter((each) => each.alert || each.marks);
   const leads = ({ ballot, status }) => status === "up" && ballot?.voters.length >= ballot?.needed;
@@ -303,10 +355,23 @@ function copiesLine(run, name, state) {
   const members = run.names("data");
   const names = members.filter((each) => each === name || matches[each] > commit);
   const needed = Math.floor(members.length / 2) + 1;
-  const text = `${names.length > 1 ? "have" : "has"} entry ${commit + 1}`;
+  const entry = `entry ${commit + 1}`;
+  const text = `${names.length > 1 ? "have" : "has"} ${entry} of term ${termAt(state, commit + 1)}`;
   return (
-    lastIndex(state) > commit && { text, short: `entry ${commit + 1}`, marks: { names, needed } }
+    lastIndex(state) > commit && { text, part: "copies", short: entry, marks: { names, needed } }
   );
+}
+
+/** Return a line with what the latest leader has noted about the log of the member `name`. */
+function progressLine(run, name, time) {
+  const [leader] = run
+    .names("data")
+    .map((each) => ({ ...run.state(each, time), name: each }))
+    .filter(({ status, nexts }) => status === "up" && nexts?.[name])
+    .sort((a, b) => b.epoch - a.epoch);
+  if (!leader) return undefined;
+  const short = `next_index ${leader.nexts[name]}, match_index ${leader.matches[name]}`;
+  return { text: `${leader.name} notes: ${short}`, short, part: "progress" };
 }
 
 /** Return the card of a member of a Raft group. */
@@ -331,12 +396,30 @@ function memberCard(run, name, state, time) {
     keys: run.shows("keys") && (state.keys ?? []),
     keyCount: (state.key_count ?? 0) - Object.keys(state.writes ?? {}).length,
     lines: [
-      run.shows("epochs") && { text: `term ${epoch}`, look: `id ${termColor(epoch)}` },
-      hasBallot && { text: votes, marks: { names: ballot.voters, needed: ballot.needed } },
-      held > 0 && { text: held > 1 ? `${held} replies held` : "1 reply held", timed: true },
+      run.shows("epochs") && {
+        text: `term ${epoch}`,
+        part: "epoch",
+        look: `id ${termColor(epoch)}`,
+      },
+      hasBallot && {
+        text: votes,
+        part: "votes",
+        marks: { names: ballot.voters, needed: ballot.needed },
+      },
+      held > 0 && {
+        text: held > 1 ? `${held} replies held` : "1 reply held",
+        part: "held",
+        timed: true,
+      },
       isLeader && run.shows("logs") && copiesLine(run, name, state),
-      !isLeader && !hasBallot && line(primary ? `follows ${primary}` : "knows no leader", !primary),
-      run.shows("votes") && vote && vote !== name && { text: `vote: ${vote}`, look: "quiet" },
+      !isLeader &&
+        !hasBallot &&
+        named("primary", line(primary ? `follows ${primary}` : "knows no leader", !primary)),
+      run.shows("votes") &&
+        vote &&
+        vote !== name && { text: `vote: ${vote}`, part: "votes", look: "quiet" },
+      run.shows("commit") && { text: `commit index ${state.commit}`, part: "commit" },
+      run.shows("progress") && progressLine(run, name, time),
     ],
   };
 }
@@ -345,6 +428,7 @@ function memberCard(run, name, state, time) {
 export function actualCard(run, node, time) {
   const state = run.state(node.name, time);
   const look = appearance(node, state);
+  const isShown = (each) => each && !run.omitted.includes(each.part);
   if (look === "client") {
     const card = clientCard(run, node.name, state, time);
     const apart = unreachable(run, node.name, card.target, time);
@@ -356,10 +440,11 @@ export function actualCard(run, node, time) {
       backlogLine(run, state, time),
       since && line(`since ${clock(since.from)}`),
       state.role && line(`was ${roleName(state)}`),
-      node.type === "data" && run.shows("disk") && diskLine(state),
+      node.type === "data" && run.shows("disk") && named("disk", diskLine(state)),
       idLine(run, node.name, state),
+      offsetLine(run, state),
     ];
-    return { look, role: look, lines: lines.filter(Boolean) };
+    return { look, role: look, lines: lines.filter(isShown) };
   }
   // An introduction explains only the timer that leads to a suspicion.
   const shown = run.isPlain && state.suspects?.length ? { ...state, deadline: null } : state;
@@ -368,7 +453,7 @@ export function actualCard(run, node, time) {
   const { since, at } = shown.deadline ?? {};
   const timer = run.shows("timers") &&
     time < at && { left: at - time, share: (at - time) / Math.max(1, at - since) };
-  return { ...card, timer, lines: card.lines.filter(Boolean) };
+  return { ...card, timer, lines: card.lines.filter(isShown) };
 }
 
 /** Return the card of a node as `observer` believes it to be. A wrong belief gets a tag. */

@@ -49,6 +49,18 @@ export function fit(text, width, size, weight) {
   return `${kept}…`;
 }
 
+/** Break a text at its spaces into lines that fit the width. A longer word has a line of its own. */
+export function wrap(text, width, size, weight) {
+  const [first, ...words] = text.split(" ");
+  const lines = [first];
+  for (const word of words) {
+    const longer = `${lines.at(-1)} ${word}`;
+    if (textWidth(longer, size, weight) <= width) lines[lines.length - 1] = longer;
+    else lines.push(word);
+  }
+  return lines;
+}
+
 export const clamp = (value, low, high) => Math.max(low, Math.min(high, value));
 
 export const count = (number) => number.toLocaleString("en-US");

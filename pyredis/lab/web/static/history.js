@@ -72,7 +72,8 @@ export class Operations {
     fill(this.scroller, svg("svg", box(width), this.#notes(), this.cursor, barShapes));
     fill(
       this.element,
-      this.#heading(history, this.showsAll || shown.length < history.bars.length),
+      history.verdicts.length > 0 &&
+        this.#heading(history, this.showsAll || shown.length < history.bars.length),
       html("div.rows", {}, this.scroller, svg("svg.names", box(left), rows)),
       legend(history),
     );
@@ -187,6 +188,22 @@ export class Operations {
   }
 }
 
+/** Return a history as far as it is known at a time. It has its verdicts once they are certain. */
+export function historyUntil(history, time) {
+  const isOpen = (bar) => (bar.end_time ?? bar.call_time) > time;
+  const deciding = history.bars.filter((bar) => bar.marked || history.holds !== false);
+  const verdicts = deciding.some(isOpen) ? [] : history.verdicts;
+  const known = (bar) => {
+    const marked = bar.marked && verdicts.length > 0;
+    const instants = bar.instants.filter((instant) => instant.time <= time);
+    if (!isOpen(bar)) return { ...bar, marked, instants };
+    const label = `${bar.label.split(/:| ->/)[0]} …`;
+    return { ...bar, marked, instants, label, status: "info", end: null, end_time: null };
+  };
+  const bars = history.bars.filter((bar) => bar.call_time <= time).map(known);
+  return { ...history, verdicts, bars, total: bars.length };
+}
+
 const rowY = (row) => ROWS_Y + row * PITCH;
 
 const byName = (a, b) => a.localeCompare(b, "en", { numeric: true });
@@ -284,7 +301,7 @@ function legend({ bars }) {
     {},
     "Each bar goes from a call to its reply, in order but not to scale.",
     bars.some((bar) => bar.instants.length) && " A dot: the instant at which a server executed it.",
-    bars.some((bar) => bar.marked) && " Red: the operations of the verdict.",
+    bars.some((bar) => bar.marked) && " Filled: the operations of the verdict.",
     has("info") && " Dashed: no reply, so it may take effect at any later time, or never.",
   );
 }

@@ -51,9 +51,16 @@ export class Inspector {
     }
     for (const item of this.panel.querySelectorAll("button.event")) {
       const isCurrent = Number(item.dataset.id) === event?.id;
-      if (isCurrent && item.ariaCurrent === "false") item.scrollIntoView({ block: "nearest" });
+      if (isCurrent && item.ariaCurrent === "false") this.#scrollTo(item);
       item.setAttribute("aria-current", isCurrent);
     }
+  }
+
+  /** Scroll only the panel. On a phone, scrolling the page would push the picture out of view. */
+  #scrollTo(item) {
+    const visible = this.panel.getBoundingClientRect();
+    const { top, bottom } = item.getBoundingClientRect();
+    this.panel.scrollTop += Math.min(0, top - visible.top) + Math.max(0, bottom - visible.bottom);
   }
 
   #story(run) {

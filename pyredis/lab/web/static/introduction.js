@@ -27,7 +27,7 @@ export class Introduction {
       leave({ time: this.time, event, inspecting: true, tab: "why" });
     };
     const button = (label, onclick) => html("button", { onclick }, label);
-    this.stage = new Stage(this.run, () => {});
+    this.stage = new Stage(this.run);
     this.sentence = html("p", { "aria-live": "polite" });
     this.clock = html("span.clock");
     this.progress = html("progress", { max: story.end, "aria-label": "Time" });
@@ -102,8 +102,8 @@ export class Introduction {
   }
 
   #draw() {
-    this.stage.draw({ time: this.time, event: this.#event(), node: null, observer: null });
-    this.glossary.underline(this.stage.drawing);
+    this.stage.draw({ time: this.time, event: this.#event() });
+    this.glossary.annotate(this.stage.drawing);
     fill(this.clock, clock(this.time));
     this.progress.value = this.time;
     fill(this.count, `${this.index + 1} of ${this.scenes.length}`);

@@ -2,9 +2,10 @@
 //
 // The stage is a stack of bands, a band is a row of columns, and a column is a stack of tiles. Each
 // tile has one card in its middle. The tiles cover the stage, so their edges can carry a wall.
-// Nothing is ever scaled down: if the cards do not fit, they wrap, and the stage becomes higher.
+// A layout scales nothing down: if the cards do not fit, they wrap, and the stage becomes higher.
 
 import { clamp } from "./dom.js";
+import { subjectName } from "./run.js";
 
 export const SLOT_BAND = 40;
 export const HEADER = 32; // heights of the parts of a card
@@ -18,7 +19,7 @@ const CLIENT = 112; // the least width of its card
 const NARROW = 600; // below this width, clients, servers and Sentinels are not side by side
 const SIDES = [-1, 1].map((x) => ({ x, y: 0 })).concat([-1, 1].map((y) => ({ x: 0, y })));
 const SAMPLES = 48; // points of a route
-const MEMBER = { width: 520, gap: 11 }; // of the cards of a Raft group
+const MEMBER = { width: 600, gap: 11 }; // of the cards of a Raft group
 const ARCS = { narrow: 62, least: 100, most: 210 }; // the room for its messages, beside the cards
 
 /** Return a column of cards with `width`, a range of rows of text, and at best `gap` apart. */
@@ -28,10 +29,11 @@ function column(names, width, rows, extra = 0, gap = 2 * GAP) {
 }
 
 /** Return the members of a Raft group as a column. It shares `room` with their messages. */
-function memberColumn(names, room, extra) {
+function memberColumn(run, names, room, extra) {
   const aside = room < WIDE_CARD ? ARCS.narrow : clamp(room - MEMBER.width, ARCS.least, ARCS.most);
   const width = Math.min(MEMBER.width, room - aside);
-  const rows = width < WIDE_CARD ? [1, 2] : [0, 0];
+  const added = run.shows("progress") ? 1 : 0;
+  const rows = width < WIDE_CARD ? [1 + added, 2 + added] : [added, added];
   return { ...column(names, width, rows, extra), leastGap: MEMBER.gap, aside };
 }
 
@@ -64,7 +66,7 @@ function bands(run, width) {
   const data = Math.max(...run.groups.map(extra));
   const isRaft = run.story.kind === "raft";
   if (width < NARROW) {
-    if (isRaft) return [...above, [memberColumn(servers, width - 20, data)]];
+    if (isRaft) return [...above, [memberColumn(run, servers, width - 20, data)]];
     const below = sentinels.map((name) => column([name], 220, [3, 3]));
     return [...above, [column(servers, width - 84, [1, 2], data)], ...wrapped(below, width)];
   }
@@ -76,7 +78,7 @@ function bands(run, width) {
   const room = width - (sentinels.length ? rightWidth + gutter : 30);
   if (isRaft) {
     const clientColumn = column(left, leftWidth, consoles.length ? [3, 6] : [1, 2]);
-    const members = memberColumn(servers, width - 20 - (left.length && leftWidth + 36), data);
+    const members = memberColumn(run, servers, width - 20 - (left.length && leftWidth + 36), data);
     return [left.length ? [clientColumn, members] : [members]];
   }
   const serverColumn = (names, most) => {
@@ -115,6 +117,8 @@ export class Layout {
     this.width = width;
     this.height = Math.max(height, sum(least) + reserved);
     this.isRoomy = height >= sum(most) + reserved;
+    const full = all.map((band) => heightOf(band, (each) => each.most + each.leastGap));
+    this.hasAllRows = height >= sum(full) + reserved;
     this.boxes = new Map(); // by name: the center and the size of the card
     this.tiles = new Map(); // by name: left, right, top and bottom
     this.routes = new Map();
@@ -170,11 +174,16 @@ export class Layout {
   /**
    * Return the points of a curve from the edge of one card to that of another, around the others.
    * Between neighbors it makes a detour to reach `minLength`. `shift` moves its ends along the
-   * edges, so that arrows of different kinds do not cover each other.
+   * edges, so that arrows of different kinds do not cover each other. The array also has `ends`, which
+   * names the two cards (see subjects.js).
    */
   route(from, to, minLength = 0, shift = 0) {
     const key = `${from} ${to} ${minLength} ${shift}`;
-    if (!this.routes.has(key)) this.routes.set(key, this.#findRoute(from, to, minLength, shift));
+    if (!this.routes.has(key)) {
+      const points = this.#findRoute(from, to, minLength, shift);
+      const ends = `${subjectName(from)} ${subjectName(to)}`;
+      this.routes.set(key, Object.assign(points, { ends }));
+    }
     return this.routes.get(key);
   }
 

@@ -1,17 +1,19 @@
 // The log of a member of a Raft group, as a row of cells. Equal columns are equal indexes.
 
 import { svg, textWidth } from "./dom.js";
-import { PAD, streamLabels, TEXT } from "./shapes.js";
+import { PAD, part, streamLabels, TEXT } from "./shapes.js";
 
 export const CELL = 25; // from one entry to the next
 const HEIGHT = 20;
+const LARGE = { least: 68, most: 190, height: 36, gap: 9 }; // an entry that has room for words
 const COLORS = 5;
 const RULER = 5; // every index that is a multiple of this is labeled
 
 export const termColor = (term) => `history-${(term + COLORS - 1) % COLORS}`;
 
 export const lastIndex = ({ log, snapshot = 0 }) => log?.at(-1)?.[2] ?? snapshot;
-const termAt = ({ log }, index) => log?.find((run) => run[1] <= index && index <= run[2])?.[0];
+export const termAt = ({ log }, index) =>
+  log?.find((run) => run[1] <= index && index <= run[2])?.[0];
 
 /** Return the terms of the entries that a member has discarded until `time`, by index. */
 function discarded(run, name, time) {
@@ -38,9 +40,55 @@ export function cell(look, term, x, y, height) {
   );
 }
 
-/** Draw a member's log in a card of `cardWidth`. If the logs are long, only their end is shown. */
-export function logShapes(run, name, time, cardWidth) {
+/** Draw a member's log in a card of `cardWidth`. `marked` are the parts that a caption marks. */
+export function logShapes(run, name, time, cardWidth, marked) {
   const width = cardWidth - 2 * PAD;
+  const horizon = Math.max(time, run.horizon);
+  const states = run
+    .names("data")
+    .flatMap((each) => run.history(each))
+    .filter((state) => state.log && state.time <= horizon);
+  const longest = states.reduce((most, state) => Math.max(most, lastIndex(state)), 1);
+  const pitch = Math.min(LARGE.most, (width + LARGE.gap) / longest);
+  const isShort = pitch >= LARGE.least && states.every((state) => state.commands);
+  return isShort
+    ? shortLog(run.state(name, time), longest, pitch)
+    : longLog(run, name, time, width, marked);
+}
+
+/** Draw `length` places of a log. Each entry has its index, its term and its command. */
+function shortLog(state, length, pitch) {
+  const width = pitch - LARGE.gap;
+  const fitting = (texts, weight) =>
+    texts.find((text) => textWidth(text, TEXT, weight) < width - 4) ?? texts.at(-1);
+  const place = (index) => {
+    const box = { x: (index - 1) * pitch, y: -1, width, height: LARGE.height, rx: 5 };
+    const term = termAt(state, index);
+    if (!term) return svg("rect.track", box);
+    const x = box.x + width / 2;
+    const title = fitting(
+      [`entry ${index} · term ${term}`, `${index}: term ${term}`, `${index}: t${term}`],
+      600,
+    );
+    const words = (state.commands[index - 1] || "(empty)").split(" ");
+    const beginnings = words.map((_, dropped) => words.slice(0, words.length - dropped).join(" "));
+    return svg(
+      "g.entry.large",
+      { class: `${termColor(term)} ${index <= state.commit ? "committed" : "open"}` },
+      svg("rect", box),
+      svg("text", { x, y: 14 }, title),
+      svg("text.command", { x, y: 30 }, fitting([...beginnings, "write"], 400)),
+    );
+  };
+  const indexes = Array.from({ length }, (_, at) => at + 1);
+  return part(
+    "log",
+    indexes.map((index) => part(`entry.${index}`, place(index))),
+  );
+}
+
+/** Draw a log as small cells with their terms. If it is too long even so, only its end is shown. */
+function longLog(run, name, time, width, marked) {
   const state = run.state(name, time);
   const { commit = 0, snapshot = 0 } = state;
   const end = Math.max(...run.names("data").map((each) => lastIndex(run.state(each, time))));
@@ -53,6 +101,9 @@ export function logShapes(run, name, time, cardWidth) {
   const struck = indexes.filter((index) => gone.get(index));
   const last = lastIndex(state);
   const labels = [
+    ...indexes
+      .filter((index) => marked.includes(`entry.${index}`))
+      .map((index) => ({ look: "strong", span: under(index), texts: [`entry ${index}`] })),
     last > 0 && last < first && { look: "alert", span: [0, 0], texts: [`← log ends at ${last}`] },
     struck.length > 0 && {
       look: "alert",
@@ -66,7 +117,14 @@ export function logShapes(run, name, time, cardWidth) {
   ];
   const snapshotWidth = left(snapshot + 1) - 3;
   return [
-    svg("rect.track", { x: -1, y: -3, width: width + 1, height: HEIGHT + 2, rx: 3 }),
+    svg("rect.track", {
+      "data-part": "log",
+      x: -1,
+      y: -3,
+      width: width + 1,
+      height: HEIGHT + 2,
+      rx: 3,
+    }),
     snapshot >= first &&
       svg(
         "g.entry.history-4.committed",
@@ -76,7 +134,8 @@ export function logShapes(run, name, time, cardWidth) {
       ),
     indexes.map((index) => {
       const term = termAt(state, index);
-      return term && cell(index <= commit ? "committed" : "open", term, left(index), -2, HEIGHT);
+      const look = index <= commit ? "committed" : "open";
+      return term && part(`entry.${index}`, cell(look, term, left(index), -2, HEIGHT));
     }),
     struck.map((index) => cell("discarded", gone.get(index), left(index), HEIGHT + 2, 16)),
     commit >= first && svg("path.fork", { d: `M${left(commit + 1) - 0.5} -5v${HEIGHT + 6}` }),

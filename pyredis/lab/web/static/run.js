@@ -5,6 +5,9 @@ import { Streams } from "./streams.js";
 /** The names of the cards of whoever sends the scenario's commands begin so, and no node's does. */
 export const CONSOLE = ">";
 
+/** Return the name by which a caption refers to a card: that of a node or an actor, or "commands". */
+export const subjectName = (card) => card.replace(CONSOLE, "") || "commands";
+
 /** Return the index of the last item whose key is at most `value`, or -1. */
 export function lastAtMost(items, value, key = (item) => item) {
   let low = 0;
@@ -17,6 +20,7 @@ export function lastAtMost(items, value, key = (item) => item) {
   return low - 1;
 }
 
+const AFTERMATH_US = 1e6; // what is of interest after the last major event
 const STREAMS_MAX = 9; // with more servers, streams are drawn only on request
 
 const latest = (items, time) => items[lastAtMost(items, time, (item) => item.time)];
@@ -60,7 +64,37 @@ export class Run {
     this.showsAll = false;
     this.hidden = new Set(); // the nodes that an introduction has not shown yet
     this.isPlain = false; // cards leave out the details of replication
+    this.omitted = []; // the parts of cards that a lesson has not introduced yet
+    // Streams and logs are scaled to the length that they have at this time.
+    this.horizon = (this.majorEvents.at(-1)?.time ?? 0) + AFTERMATH_US;
     this.streams = new Streams(this);
+  }
+
+  /** Return this run as if it had been stopped at a time. */
+  until(time) {
+    const { events, states, outages, losses, end } = this.story;
+    if (time >= end) return this;
+    const isPast = (each) => each.time <= time;
+    const begun = (spans) =>
+      spans
+        .filter((span) => span.from < time)
+        .map((span) => ({ ...span, until: Math.min(span.until, time) }));
+    const dropped = Math.max(
+      0,
+      ...[...this.streams.drops.values()]
+        .flat()
+        .filter(isPast)
+        .map((drop) => drop.time),
+    );
+    return new Run({
+      ...this.story,
+      end: time,
+      events: events.filter(isPast),
+      states: states.filter(isPast),
+      outages: begun(outages).map((outage) => ({ ...outage, phases: begun(outage.phases) })),
+      // Writes are not known to be lost before a server has dropped them.
+      losses: losses.filter((loss) => loss.until <= dropped),
+    });
   }
 
   /** Return the names of the nodes of a type: "data", "sentinel" or "client". */

@@ -16,7 +16,7 @@ import { CHIPS, HEADER, ROW, STREAM, WIDE_CARD } from "./layout.js";
 
 export const TEXT = 14; // the size of the smallest text
 export const PAD = 11;
-const CELL = { pitch: 12, most: 22, height: 18 };
+const CELL = { pitch: 12, most: 44, height: 18 };
 
 // Each look has its own symbol, so that color is never the only signal.
 export const SYMBOLS = {
@@ -33,6 +33,8 @@ export const SYMBOLS = {
 const round = (number) => Math.round(number * 10) / 10;
 export const translate = ({ x, y }) => `translate(${round(x)} ${round(y)})`;
 const text = (look, x, y, content) => svg("text", { class: look, x: round(x), y }, content);
+/** Group shapes as a part of a card, which a caption can mark (see subjects.js). */
+export const part = (name, ...shapes) => svg("g", { "data-part": name }, shapes);
 export const polyline = (points) => points.map(({ x, y }) => `${round(x)},${round(y)}`).join(" ");
 
 export function arrow(classes, points) {
@@ -43,7 +45,7 @@ export function arrow(classes, points) {
   const angle = (Math.atan2(tip.y - points[last].y, tip.x - points[last].x) * 180) / Math.PI;
   return svg(
     "g",
-    { class: classes },
+    { class: classes, "data-ends": points.ends },
     svg("polyline", { points: polyline(last ? points.slice(0, last + 1) : points) }),
     svg("path", { d: "M1 0-10 5.5V-5.5Z", transform: `${translate(tip)} rotate(${round(angle)})` }),
   );
@@ -77,20 +79,35 @@ export function cardShapes(name, card, { width, height }, stream) {
   const cornerWidth = corner ? textWidth(corner, TEXT) + 6 : 0;
   const hasCorner = corner && nameWidth + cornerWidth + 24 < width;
   const hasRole = card.role && nameWidth + roleWidth + (hasCorner ? cornerWidth : 0) + 24 < width;
-  const lines = [...card.lines, !hasCorner && card.corner && { text: card.corner }].filter(Boolean);
+  const lines = [
+    ...card.lines,
+    !hasCorner && card.corner && { text: card.corner, part: "epoch" },
+  ].filter(Boolean);
+  const setLines = (ordered) =>
+    flow(ordered, isBeside ? [beside, ...rows] : rows, width - PAD, isBeside);
+  const isMarked = (line) => card.marked.some((name) => line.part?.split(" ").includes(name));
+  let lineShapes = setLines(lines);
+  // If there is no room for all lines, those that a caption speaks of go first.
+  if (lines.some((line, at) => isMarked(line) && !lineShapes[at])) {
+    lineShapes = setLines(lines.toSorted((a, b) => isMarked(b) - isMarked(a)));
+  }
   return [
     svg("rect.body", { width: round(width), height, rx: 11 }),
     svg("rect.plate", { x: 6, y: 5, width: round(nameWidth), height: 23, rx: 7 }),
     svg("path.symbol", { d: SYMBOLS[card.look], transform: "translate(20 16.5) scale(0.9)" }),
     text("name", 33, 22, label),
     hasRole && text("role", nameWidth + 14, 22, card.role),
-    hasCorner && text("corner", width - PAD, 22, corner),
-    flow(lines, isBeside ? [beside, ...rows] : rows, width - PAD, isBeside),
+    hasCorner && part("epoch", text("corner", width - PAD, 22, corner)),
+    lineShapes,
     card.lease && leaseBar(card.lease, PAD, height - 5, width - 2 * PAD),
     card.keys && chips(card, bottom + 2, width),
     stream && svg("g.stream", { transform: `translate(${PAD} ${height - STREAM - 1})` }, stream),
     card.timer && timerRing(card.timer, width, height, card.tag),
-    card.tag && pill(card.isWrong ? "tag held" : "tag", card.tag, tagPlace(card.tag, width)),
+    card.tag &&
+      part(
+        card.tagPart,
+        pill(card.isWrong ? "tag held" : "tag", card.tag, tagPlace(card.tag, width)),
+      ),
   ];
 }
 
@@ -129,10 +146,12 @@ function flow(lines, rows, right, isDense) {
     const { y } = rows[chosen.row];
     ends[chosen.row] += line.isOwnRow ? Infinity : widthOf(chosen.content) + 16;
     const look = line.alert ? "alert" : line.timed ? "timed" : line.marks ? "strong" : line.look;
-    return [
+    return svg(
+      "g.line",
+      { "data-part": line.part },
       line.marks && svg("g.tally", { class: look, transform: translate({ x, y }) }, marks.shapes),
       text(look, x + marks.width, y, chosen.content),
-    ];
+    );
   });
 }
 
@@ -163,12 +182,22 @@ function chips({ keys, keyCount }, y, width) {
     if (x + size > width - PAD - (drawn.length + 1 < keyCount ? 34 : 0)) break;
     const shapes = [svg("rect", { width: size, height: 22, rx: 5 }), text("", size / 2, 16, label)];
     if (lease) shapes.push(leaseBar(lease, 0, 20, size));
-    drawn.push(svg("g.key", { "data-key": key, transform: translate({ x, y }) }, shapes));
-    x += size + 5;
+    drawn.push(
+      svg(
+        "g.key",
+        {
+          "data-key": key,
+          "data-part": lease ? "keys lease" : "keys",
+          transform: translate({ x, y }),
+        },
+        shapes,
+      ),
+    );
+    x += size + 12;
   }
   const rest = keyCount - drawn.length;
   const note = drawn.length ? rest && `+${rest}` : rest ? counted(rest, "key") : "no keys";
-  return [drawn, note && text("quiet", x, y + 16, note)];
+  return [drawn, note && part(drawn.length ? undefined : "keys", text("quiet", x, y + 16, note))];
 }
 
 /** Draw the time left until a deadline, as a ring and a number on an edge of a card. */
@@ -179,7 +208,10 @@ function timerRing({ left, share }, width, height, tag) {
   const ring = { r: 4.5, transform: "translate(11 0) rotate(-90)" };
   return svg(
     "g.timer",
-    { transform: translate({ x: width - size - 8, y: isTaken ? height + 4 : -4 }) },
+    {
+      "data-part": "timer",
+      transform: translate({ x: width - size - 8, y: isTaken ? height + 4 : -4 }),
+    },
     svg("rect", { y: -10, width: size, height: 20, rx: 10 }),
     svg("circle.elapsed", ring),
     svg("circle", { ...ring, pathLength: 1, "stroke-dasharray": `${share.toFixed(2)} 1` }),
@@ -194,6 +226,7 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
   const found = streams.at(name, time);
   const { cell, cells, size, forks } = streams.scale(name, time, Math.floor(width / CELL.pitch));
   const pitch = Math.min(CELL.most, width / cells);
+  const hasIds = !run.isPlain && !run.omitted.includes("id");
   const cellsOf = (writes) => new Set(writes.map((write) => cell.get(write)));
   const held = cellsOf(found.held);
   const gone = cellsOf(found.gone);
@@ -211,8 +244,8 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
   };
   const byId = (writes) => [...Map.groupBy(writes, (write) => write.replid)];
   const colored = (writes, isGone) =>
-    byId(writes).map(([replid, part]) =>
-      boxes(`${streams.color(name, replid)} ${isGone ? "gone" : "held"}`, cellsOf(part), isGone),
+    byId(writes).map(([replid, own]) =>
+      boxes(`${streams.color(name, replid)} ${isGone ? "gone" : "held"}`, cellsOf(own), isGone),
     );
   const strike = (index, [y, height] = lane(index, true)) =>
     `M${round(index * pitch - 1)} ${y + height / 2}h${round(pitch)}`;
@@ -248,16 +281,16 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
       found.missing.length > 1 &&
       about("quiet", found.missing, "behind", "behind"),
     hasBacklog && { look: "strong", span: span(found.backlog), texts: ["backlog"] },
-    ...(run.isPlain ? [] : forks).map((fork) => ({
+    ...(hasIds ? forks : []).map((fork) => ({
       look: "strong",
       span: [forkX(fork), forkX(fork)],
       texts: ["fork"],
     })),
     // The card itself names the current ID.
-    ...byId(found.held.filter((write) => write.replid !== replid && !run.isPlain)).map(
-      ([replid, part]) => ({
+    ...byId(found.held.filter((write) => write.replid !== replid && hasIds)).map(
+      ([replid, own]) => ({
         look: `id ${streams.color(name, replid)}`,
-        span: span(part),
+        span: span(own),
         texts: [shortId(replid)],
         isLoose: true,
       }),
@@ -275,14 +308,21 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
   };
   const clickable = found.gone.length ? found.gone : isAtRisk && found.alone;
   return [
-    svg("rect.track", { x: -1, y: -1, width: round(width + 1), height: CELL.height + 2, rx: 3 }),
+    svg("rect.track", {
+      "data-part": "stream",
+      x: -1,
+      y: -1,
+      width: round(Math.max(1, cells) * pitch + 1),
+      height: CELL.height + 2,
+      rx: 3,
+    }),
     boxes("missing", cellsOf(found.missing).difference(held).difference(gone)),
     colored(found.gone, true),
     colored(found.held, false),
     gone.size > 0 && svg("path.strike", { d: [...gone].map((index) => strike(index)).join("") }),
-    hasBacklog && frame("backlog", found.backlog, 3.5),
+    hasBacklog && part("backlog", frame("backlog", found.backlog, 3.5)),
     isAtRisk && frame("risk", found.alone, 2),
-    isUnsynced && frame("risk", found.unsynced, 2),
+    isUnsynced && part("disk", frame("risk", found.unsynced, 2)),
     !run.isPlain &&
       forks.map((fork) => svg("path.fork", { d: `M${round(forkX(fork))} -4v${CELL.height + 8}` })),
     streamLabels(labels.filter(Boolean), width),

@@ -16,7 +16,7 @@ import {
 import { contains, Layout, SLOT_BAND } from "./layout.js";
 import { logShapes } from "./logs.js";
 import { packet } from "./packets.js";
-import { CONSOLE } from "./run.js";
+import { CONSOLE, subjectName } from "./run.js";
 import {
   arrow,
   cardShapes,
@@ -29,6 +29,7 @@ import {
   translate,
   twoHistories,
 } from "./shapes.js";
+import { markSubjects, partName } from "./subjects.js";
 
 const SLOTS = 16384;
 const CROWD = 8; // above this many messages, only those to the node in focus are drawn
@@ -42,6 +43,7 @@ const SYNC_US = 1000;
 const SHIFTS = { client: -14, stream: 8, message: -4, fault: 8 }; // of the ends of arrows
 
 export class Stage {
+  /** With `onNode(name)`, the cards are buttons. */
   constructor(run, onNode) {
     this.run = run;
     this.onNode = onNode;
@@ -51,14 +53,26 @@ export class Stage {
     this.keys = []; // where the chips were drawn last
   }
 
+  /** Lay out the cards, and enlarge them if there is room to spare. */
   resize() {
+    this.#scale([1.3, 1.15, 1], (layout) => layout.isRoomy && layout.width >= ROOMY_WIDTH);
+  }
+
+  /** Lay out the cards at the first of some decreasing scales at which they fit the stage. */
+  fit(scales) {
+    this.#scale(scales, (layout, growth) => {
+      return layout.hasAllRows && (growth <= 1 || layout.width >= ROOMY_WIDTH);
+    });
+  }
+
+  #scale(growths, isGood) {
     this.element.style.minHeight = "";
     const { clientWidth, clientHeight } = this.element;
     let scale;
-    for (const growth of [1.3, 1.15, 1]) {
+    for (const growth of growths) {
       scale = zoom() * growth;
       this.layout = new Layout(this.run, clientWidth / scale, clientHeight / scale);
-      if (this.layout.isRoomy && this.layout.width >= ROOMY_WIDTH) break;
+      if (isGood(this.layout, growth)) break;
     }
     const { width, height } = this.layout;
     if (height * scale > clientHeight + 0.01) {
@@ -70,8 +84,11 @@ export class Stage {
     this.keys = [];
   }
 
-  /** Draw the moment `time`. `event` and `node` are highlighted; `observer` limits the view. */
-  draw({ time, event, node, observer }) {
+  /**
+   * Draw the moment `time`. `observer` limits the view. A caption's `subjects` are highlighted, or
+   * else `event` and `node`.
+   */
+  draw({ time, event = undefined, node = null, observer = null, subjects = [] }) {
     const { run } = this;
     const cardOf = observer ? believedCard : actualCard;
     const cards = new Map(
@@ -82,6 +99,9 @@ export class Stage {
     for (const name of observer ? [] : run.consoles()) {
       const box = this.layout.boxes.get(name);
       cards.set(name, consoleCard(run, name.slice(CONSOLE.length), time, event, box));
+    }
+    for (const [name, card] of cards) {
+      card.marked = subjects.filter((each) => each.node === name).map(partName);
     }
     const network = observer ? {} : run.state("", time);
     const moves = observer ? [] : slotMoves(run, time);
@@ -94,14 +114,21 @@ export class Stage {
       [...cards].map(([name, card]) => card.redirect && this.#redirect(name, card.redirect)),
       !observer && this.#traffic(time, event, node, network),
     ];
+    above.push(this.#missingLinks(subjects, [links, above], time, network));
     fill(
       this.drawing,
-      svg("g.walls", {}, walls),
+      svg("g.walls", { "data-part": walls && "partition" }, walls),
       svg("g.links", {}, links),
       [...cards].map(([name, card]) => {
         const isActive =
           event?.node === name || (event?.nodes?.length < 4 && event.nodes.includes(name));
-        return this.#card(name, card, !observer && time, isActive, name === node);
+        return this.#card(
+          name,
+          card,
+          !observer && time,
+          isActive && !subjects.length,
+          name === node,
+        );
       }),
       svg(
         "g.above",
@@ -110,8 +137,11 @@ export class Stage {
         this.packets.map((each) => each.drawing),
         this.#placeLabels(cards),
       ),
-      run.shows("slots") && !observer && [this.#slots(time), this.#movingSlots(moves)],
+      run.shows("slots") &&
+        !observer &&
+        svg("g.slot-band", { "data-part": "slots" }, this.#slots(time), this.#movingSlots(moves)),
     );
+    markSubjects(this.drawing, subjects);
     this.#flyKeys();
     for (const card of this.drawing.querySelectorAll(".card")) {
       if (card.dataset.node === focused) card.focus({ preventScroll: true });
@@ -125,32 +155,64 @@ export class Stage {
     const { x, y, width, height } = box;
     const transform = translate({ x: x - width / 2, y: y - height / 2 });
     if (name.startsWith(CONSOLE)) {
-      const label = name.slice(CONSOLE.length) || "commands";
-      return svg("g.console", { class: card.look, transform }, cardShapes(label, card, box));
+      const label = subjectName(name);
+      const names = { "data-card": label, "data-part": "commands" };
+      return svg(
+        "g.console",
+        { class: card.look, transform, ...names },
+        cardShapes(label, card, box),
+      );
     }
     const onLost = () => fill(this.popover, twoHistories(run, name, time)).showPopover();
     const hasStream = time !== false && run.hasCells(name);
-    const cells = run.shows("logs") ? logShapes : streamShapes;
+    const cells = () =>
+      run.shows("logs")
+        ? logShapes(run, name, time, width, card.marked)
+        : streamShapes(run, name, time, width, onLost);
+    const button = this.onNode && {
+      role: "button",
+      tabindex: 0,
+      onpointerdown: () => this.onNode(name),
+      onkeydown: ({ key }) => key === "Enter" && this.onNode(name),
+    };
     const description = [`${name}: ${card.role}`, ...card.lines.map((line) => line.text), card.tag];
     const attributes = {
       class: [card.look, isSelected && "selected", card.isWrong && "rival"]
         .filter(Boolean)
         .join(" "),
       transform,
-      role: "button",
-      tabindex: 0,
+      role: "group",
       "data-node": name,
+      "data-card": name,
       "aria-label": description.filter(Boolean).join("; "),
-      onpointerdown: () => this.onNode(name),
-      onkeydown: ({ key }) => key === "Enter" && this.onNode(name),
+      ...button,
     };
     return svg(
       "g.card",
       attributes,
       isActive &&
         svg("rect.halo", { x: -5, y: -5, width: width + 10, height: height + 10, rx: 15 }),
-      cardShapes(name, card, box, hasStream && cells(run, name, time, width, onLost)),
+      cardShapes(name, card, box, hasStream && cells()),
     );
+  }
+
+  /** Draw the marked links that have no arrow among `drawn`: as cut, or with their last message. */
+  #missingLinks(subjects, drawn, time, { blocked = [] }) {
+    const { run } = this;
+    const joined = drawn.flat(Infinity).map((element) => element?.dataset?.ends);
+    return subjects
+      .filter(({ part }) => part === "link")
+      .map(({ node: from, item: to }) => {
+        if (joined.includes(`${from} ${to}`) || joined.includes(`${to} ${from}`)) return null;
+        if (blocked.some(([a, b]) => a === from && b === to)) {
+          return cutLink("", this.layout.route(from, to, MESSAGE_LENGTH, SHIFTS.fault));
+        }
+        const last = run.messages.findLast((e) => e.node === from && e.to === to && e.time <= time);
+        return (
+          last &&
+          this.#labelled(from, to, "message", "subject", messageLabel(run, last), SHIFTS.message)
+        );
+      });
   }
 
   /** Return the walls and the links. Where there are too many faulty links, cards get tags. */
@@ -281,7 +343,7 @@ export class Stage {
       const fallback = isOptional ? undefined : points[points.length >> 1];
       const place = this.layout.placeLabel(points, width, taken) ?? fallback;
       if (place) taken.push({ ...place, width, height: 20 });
-      return place && pill(look, label, place);
+      return place && svg("g", { "data-ends": points.ends }, pill(look, label, place));
     });
   }
 
@@ -357,7 +419,12 @@ export class Stage {
       d: "M-5 11h10l-5 6Z",
       transform: `scale(1 ${Math.sign(points.at(-1).y - points[0].y)})`,
     });
-    const drawing = svg("g.packet", { class: look, transform: translate(place) }, tip, shapes);
+    const drawing = svg(
+      "g.packet",
+      { class: look, transform: translate(place), "data-ends": points.ends },
+      tip,
+      shapes,
+    );
     this.packets.push({ ...place, width, height: 24, drawing });
   }
 

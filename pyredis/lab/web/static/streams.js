@@ -5,7 +5,6 @@
 // has none; there a cell is a sample of the primary's offset, and no write is counted.
 
 const COLORS = 5;
-const AFTERMATH_US = 1e6; // the scale is constant until this long after the last major event
 
 const inRanges = (ranges, number) =>
   !!ranges?.some(([first, last]) => first <= number && number <= last);
@@ -161,7 +160,7 @@ export class Streams {
    */
   scale(name, time, most) {
     const { writes } = this.#group(name);
-    const horizon = Math.max(time, (this.run.majorEvents.at(-1)?.time ?? 0) + AFTERMATH_US);
+    const horizon = Math.max(time, this.run.horizon);
     const shown = writes.filter((write) => write.time <= horizon);
     const forks = [...this.forks.values()]
       .map((fork) => {

@@ -1,4 +1,4 @@
-// The definitions of the words on the stage, shown on hover or tap.
+// The definitions of the words on the stage, shown on hover, tap or focus.
 
 import { clamp, fill, html, tagged } from "./dom.js";
 
@@ -47,8 +47,10 @@ export class Glossary {
     this.tip = html("dl.definitions", { role: "tooltip", popover: "manual" });
     this.listening = new AbortController();
     const options = { signal: this.listening.signal, capture: true };
-    root.addEventListener("pointerover", (event) => this.#point(event), options);
-    root.addEventListener("pointerdown", (event) => this.#point(event), options);
+    for (const type of ["pointerover", "pointerdown", "focusin"]) {
+      root.addEventListener(type, (event) => this.#point(event), options);
+    }
+    root.addEventListener("focusout", () => this.tip.remove(), options);
   }
 
   remove() {
@@ -77,14 +79,14 @@ export class Glossary {
     const parts = [];
     let end = 0;
     for (const { 0: word, index } of sentence.matchAll(this.#pattern(run.story.terms))) {
-      parts.push(tagged(sentence.slice(end, index), run), html("span.term", {}, word));
+      parts.push(tagged(sentence.slice(end, index), run), html("span.term", { tabindex: 0 }, word));
       end = index + word.length;
     }
     return [parts, tagged(sentence.slice(end), run)];
   }
 
-  /** Mark the texts of a drawing that contain a term. */
-  underline(drawing) {
+  /** Let each text of a drawing that contains a term show its definition. */
+  annotate(drawing) {
     const own = this.ownTerms(drawing);
     for (const text of drawing.querySelectorAll("text")) {
       if (this.#termsIn(text.textContent, own).length) text.classList.add("term");

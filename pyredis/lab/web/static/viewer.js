@@ -323,7 +323,7 @@ export class Viewer {
       element.classList.toggle("current", run === view.run);
       if (view.messages) diagram.draw({ ...view, event }, this.axis);
       else stage.draw({ ...view, event, observer });
-      this.glossary.underline(stage.drawing);
+      this.glossary.annotate(stage.drawing);
       if (!view.presenting) panels[view.panel].draw(view);
       this.#caption(pane, event, observer);
     }

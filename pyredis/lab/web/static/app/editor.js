@@ -39,7 +39,10 @@ export class Editor {
       return html("div", attributes, content);
     });
     fill(this.lines, lines);
-    lines[number - 1]?.scrollIntoView({ block: "nearest" });
+    const line = lines[number - 1];
+    if (look === "wrong") line?.scrollIntoView({ block: "nearest" });
+    // On a phone the editor is below the picture, which an added line must not push out of view.
+    else if (line) this.element.scrollTop = line.offsetTop - this.element.clientHeight / 2;
   }
 }
 

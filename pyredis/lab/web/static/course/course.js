@@ -1,6 +1,6 @@
 // The course's page: its contents, and the item that the fragment names, such as `#lesson/6`.
 //
-// A fragment only selects an installed item. It carries no text, and starts no run.
+// A fragment only selects an installed item. It carries no text that could be run.
 
 import { fill, html } from "../dom.js";
 import { DocumentPage } from "./document.js";
@@ -51,6 +51,7 @@ class Course {
     const item = name && this.#all(kind).find((each) => names(each).includes(name));
     this.jobs.cancel();
     this.screen.hide();
+    this.documentPage?.close();
     if (item) this.#showItem(item);
     else this.#showContents(name && `This course has no such ${kind}.`);
     scrollTo(0, 0);
@@ -62,7 +63,7 @@ class Course {
     return this.items.filter((item) => item.kind === kind);
   }
 
-  #show(look, eyebrow, title, content, side) {
+  #show(look, eyebrow, title, content) {
     document.title = `${title} · pyredis lab`;
     const top = html(
       "div.top",
@@ -74,12 +75,12 @@ class Course {
       link("#", "Sandbox"),
     );
     const heading = [html("p.eyebrow", {}, eyebrow), html("h1", { tabindex: -1 }, title)];
-    const article = html("article", {}, top, heading, content);
-    fill(document.body, html(`div.course.${look}`, {}, article, side));
+    const article = html("article.prose", {}, top, heading, content);
+    fill(document.body, html(`div.course.${look}`, {}, article));
   }
 
   #showItem(item) {
-    const { kind, number, type } = item;
+    const { kind, type, title } = item;
     const siblings = this.#all(kind);
     const next = siblings[siblings.indexOf(item) + 1];
     const footer = html(
@@ -88,15 +89,16 @@ class Course {
       link(`#${kind}s`, `All ${kind}s`),
       next && link(address(next), `Next: ${next.title}`),
     );
-    const given = { jobs: this.jobs, screen: this.screen, footer, restart: () => this.route() };
-    const page = new (kind === "exercise" ? ExercisePage : DocumentPage)(item, given);
-    const eyebrow = {
-      lesson: `Lesson ${number}`,
-      pitfall: "Pitfall",
-      exercise: `Exercise: ${type}`,
-    };
-    const side = page instanceof DocumentPage ? page.side : undefined;
-    this.#show(kind, eyebrow[kind], item.title, page.content, side);
+    const { backend, jobs, screen } = this;
+    const given = { backend, jobs, screen, footer, restart: () => this.route() };
+    if (kind === "exercise") {
+      this.#show(kind, `Exercise: ${type}`, title, new ExercisePage(item, given).content);
+    } else {
+      document.title = `${title} · pyredis lab`;
+      this.documentPage = new DocumentPage(item, given);
+      fill(document.body, this.documentPage.element);
+      this.documentPage.open();
+    }
     this.backend.prepare?.();
   }
 

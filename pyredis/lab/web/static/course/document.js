@@ -1,386 +1,305 @@
-// A lesson or a pitfall. Its blocks appear up to the next run or task, since later text has answers.
+// A lesson or a pitfall, shown one step at a time (see steps.js).
 
-import { clock, fill, html } from "../dom.js";
-import { control, link, listing, prose, reveal, showCode, verdict } from "./parts.js";
+import { fill, html } from "../dom.js";
+import {
+  answerForm,
+  comparison,
+  judgment,
+  reading,
+  scenarioListing,
+  taskForm,
+} from "./activities.js";
+import { ending, Experiments } from "./experiments.js";
+import { Figure } from "./figure.js";
+import { control, link, prose, showDialog, verdict } from "./parts.js";
 import { load, save } from "./progress.js";
-
-const STOPS = ["watch", "task"];
-const letter = (index) => String.fromCharCode(97 + index);
+import { stepsOf } from "./steps.js";
 
 export class DocumentPage {
-  /** `page` has `jobs`, `screen`, `footer`, and `restart()`, which builds the page again. */
+  /** `page` has `backend`, `jobs`, `screen`, `footer`, and `restart()`, which builds it again. */
   constructor(item, page) {
     this.item = item;
     this.page = page;
     this.state = load(item);
-    this.predictions = new Map(); // the function that redraws each, by the index of its block
-    this.shown = 0; // the number of blocks
-    this.body = html("div.blocks");
-    this.end = html("div.end");
-    this.side = html("div.side");
-    this.content = [html("p.summary", {}, prose(item.summary)), this.body, this.end];
-    this.#extend();
+    this.steps = stepsOf(item);
+    this.experiments = new Experiments(item, page.backend);
+    this.index = Math.min(this.state.step ?? 0, this.steps.length - 1);
+    this.shown = []; // the runs on the screen, each with its `story` and its `figure`
+    this.listening = new AbortController();
+    this.notes = html("div.notes.prose", { tabindex: 0, role: "group", "aria-label": "Text" });
+    this.figures = html("div.figures");
+    this.slide = html("main", {}, this.notes, this.figures);
+    this.announcement = html("p.unseen", { "aria-live": "polite" });
+    this.deck = html("div.deck", {}, this.#header(), this.slide, this.#controls());
+    this.element = html(`div.course.${item.kind}`, {}, this.deck);
+  }
+
+  /** Show the step at which the student has left. `element` must be on the page. */
+  open() {
+    const { signal } = this.listening;
+    document.addEventListener("keydown", (event) => this.#onKey(event), { signal });
+    addEventListener("resize", () => this.#redraw(), { signal });
+    this.#show();
+  }
+
+  close() {
+    this.listening.abort();
+    this.#place([]);
+  }
+
+  get #step() {
+    return this.steps[this.index];
+  }
+
+  #header() {
+    const { kind, number, title } = this.item;
+    const names = [...new Set(this.steps.map((step) => step.section))];
+    const options = names.map((value) => html("option", { value }, value || "The problem"));
+    const onchange = ({ target }) =>
+      this.#go(this.steps.findIndex((step) => step.section === target.value));
+    this.sections = html("select.control", { "aria-label": "Section", onchange }, options);
+    return html(
+      "header",
+      {},
+      html("span.eyebrow", {}, kind === "lesson" ? `Lesson ${number}` : "Pitfall"),
+      html("h1", { tabindex: -1 }, title),
+      this.sections,
+      link(`#${kind}s`, "Contents"),
+    );
+  }
+
+  #controls() {
+    this.back = control("Back", () => this.#go(this.index - 1));
+    this.next = control("Next", () => this.#advance(), { class: "main" });
+    this.progress = html("progress", { max: this.steps.length, "aria-label": "Progress" });
+    this.count = html("span.note.count");
+    this.tools = html(
+      "span.row",
+      {},
+      control("Scenario", () => this.#showScenarios()),
+      control("Show everything", () => this.#showEverything()),
+    );
+    const content = [this.back, this.next, this.progress, this.count, this.tools];
+    return html("nav", {}, content, this.announcement);
+  }
+
+  #onKey(event) {
+    if (this.deck.hidden || event.ctrlKey || event.metaKey || event.altKey) return;
+    if (event.target.closest("input, textarea, select, dialog, .extras")) return;
+    if (event.key === "ArrowRight") this.#advance();
+    else if (event.key === "ArrowLeft") this.#go(this.index - 1);
+    else return;
+    event.preventDefault();
+  }
+
+  /** Go to the next step, but never past a caption that has not appeared yet. */
+  #advance() {
+    if (this.shown.some(({ figure }) => figure.isTraveling)) this.#redraw();
+    else if (this.slide.ariaBusy !== "true") this.#go(this.index + 1);
+  }
+
+  #go(index) {
+    if (!this.steps[index]) return;
+    this.index = this.state.step = index;
+    this.state.isDone ||= index === this.steps.length - 1;
+    save(this.item, this.state);
+    this.page.jobs.cancel();
+    this.#show();
   }
 
   /** Change and save the state of the block with this index. */
-  #record(index, changes) {
-    this.state[index] = { ...this.state[index], ...changes };
+  #record(block, changes) {
+    this.state[block] = { ...this.state[block], ...changes };
     save(this.item, this.state);
+    this.#updateControls();
   }
 
-  /** Mark a run or a task as finished, and show what follows it. */
-  #finish(index) {
-    this.#record(index, { isDone: true });
-    this.#extend();
+  #updateControls() {
+    const { type, block, section, runs } = this.#step;
+    const { answer, verdict: judged, isSolved } = this.state[block] ?? {};
+    const isAsking = type === "question" && !judged;
+    const isSkipping = (isAsking && answer === undefined) || (type === "task" && !isSolved);
+    fill(this.next, isSkipping ? "Skip" : "Next").classList.toggle("main", !isSkipping);
+    this.back.ariaDisabled = this.index === 0;
+    this.next.ariaDisabled = this.index === this.steps.length - 1;
+    // The whole run would give the answer away.
+    for (const tool of this.tools.children) tool.disabled = isAsking || !runs.length;
+    this.sections.value = section;
+    this.progress.value = this.index + 1;
+    fill(this.count, `${this.index + 1} of ${this.steps.length}`);
   }
 
-  #extend() {
-    const { item, state } = this;
-    const isOpen = (types) => (block, at) => types.includes(block.type) && !state[at]?.isDone;
-    const stop = this.showsAll ? -1 : item.blocks.findIndex(isOpen(STOPS));
-    for (; this.shown < (stop < 0 ? item.blocks.length : stop + 1); this.shown++) {
-      this.body.append(this.#block(item.blocks[this.shown], this.shown));
+  /** Wait for the runs and the verdicts that the present step needs, and draw it. */
+  async #show() {
+    const step = this.#step;
+    const isWanted = () => step === this.#step && !this.listening.signal.aborted;
+    this.#updateControls();
+    this.slide.ariaBusy = true;
+    if (this.slide.contains(document.activeElement)) this.next.focus();
+    if (!this.shown.length) this.#write([]); // The text can be read while the scenario runs.
+    try {
+      const runs = await Promise.all(step.runs.map((name) => this.experiments.load(name)));
+      await this.#judge(step);
+      if (!isWanted()) return;
+      this.#draw(runs);
+      // The next run is computed while the student looks at this one.
+      const later = this.steps.slice(this.index).flatMap((each) => each.runs);
+      const upcoming = later.find((name) => !step.runs.includes(name));
+      if (upcoming) this.experiments.load(upcoming);
+    } catch ({ message }) {
+      if (!isWanted()) return;
+      this.#place([]);
+      this.#write([verdict("wrong", "Error.", message), control("Try again", () => this.#show())]);
     }
-    if (!item.blocks.some(isOpen([...STOPS, "compare"]))) {
-      state.isDone = true;
-      save(item, state);
+    this.slide.ariaBusy = false;
+  }
+
+  async #judge({ runs, judged = [] }) {
+    if (judged.every((block) => this.state[block]?.verdict)) return;
+    const answers = Object.fromEntries(judged.map((block) => [block, this.state[block]?.answer]));
+    const verdicts = await this.experiments.judge(runs[0], answers);
+    for (const block of judged) {
+      this.#record(block, { answer: answers[block], verdict: verdicts[block] });
     }
-    const showAll = () => {
-      this.showsAll = true;
-      this.#extend();
+  }
+
+  #draw(runs) {
+    const step = this.#step;
+    const staysInRun = runs.length === 1 && this.shown[0] === runs[0];
+    this.#write(this.#activity(runs));
+    this.#place(runs);
+    runs.forEach((run, at) => {
+      fill(run.figure.label, step.type === "compare" && step.runs[at]);
+      if (staysInRun) run.figure.travel(this.#scene(run));
+      else run.figure.show(this.#scene(run));
+    });
+    const headlines = runs.map(({ figure }) => figure.headline.textContent);
+    fill(this.announcement, [...headlines, this.notes.innerText].join(" "));
+    if (step.type === "question") this.notes.focus({ preventScroll: true });
+  }
+
+  #redraw() {
+    if (this.deck.hidden) return;
+    for (const { figure } of this.shown) figure.show(figure.scene);
+  }
+
+  #place(runs) {
+    for (const { figure } of this.shown) figure.stop();
+    this.shown = runs;
+    const elements = runs.map(({ figure }) => figure.element);
+    fill(this.figures, elements);
+  }
+
+  /** Return the scene in which the present step shows a run. */
+  #scene({ scenes, story }) {
+    const { type, block, caption } = this.#step;
+    const own = scenes.find((scene) => scene.block === block && scene.caption === caption);
+    if (own) return own;
+    const last = scenes.findLast((scene) => scene.block < block);
+    const scene = last && !last.isQuestion ? last : ending(story);
+    if (type === "task") return { ...scene, text: this.item.blocks[block].question, subjects: [] };
+    return scene;
+  }
+
+  /** Fill the column beside the picture with the step's text and its activity. */
+  #write(activity) {
+    const { type, notes } = this.#step;
+    const problem = this.index === 0 && html("p.summary", {}, prose(this.item.summary));
+    // A heading alone is not worth a column, since the header names the section.
+    const text = notes.some(([tag]) => tag !== "h2") && html("div", {}, prose(notes));
+    const isConclusion = ["review", "compare"].includes(type);
+    fill(this.notes, problem, isConclusion ? [activity, text] : [text, activity]);
+    this.slide.dataset.step = type;
+    this.slide.scrollTop = this.notes.scrollTop = 0;
+  }
+
+  #activity(runs) {
+    const { type, block, judged = [] } = this.#step;
+    const { blocks } = this.item;
+    switch (type) {
+      case "question":
+        return answerForm(blocks[block], this.state[block] ?? {}, {
+          onAnswer: (answer) => this.#record(block, { answer }),
+          onSubmit: () => this.#advance(),
+        });
+      case "review":
+        return judged.map((each) => judgment(blocks[each], this.state[each]));
+      case "task":
+        return this.#task(block);
+      case "compare":
+        return comparison(blocks[block], runs);
+      default:
+        return this.index === this.steps.length - 1 && this.#closing();
+    }
+  }
+
+  #task(block) {
+    const { kind, number, blocks, experiments } = this.item;
+    const task = blocks[block];
+    const onTry = async (request, text) => {
+      const tried = await request({ type: "attempt", kind, number, block, text });
+      if (tried.is_solved) this.#record(block, { isSolved: true });
+      if (tried.story) {
+        const story = { ...tried.story, title: "Your attempt" };
+        const figure = new Figure(story, []);
+        this.#place([{ story, figure }]);
+        fill(figure.label, story.title);
+        figure.show({ ...ending(story), text: task.question });
+      }
+      return tried;
     };
+    const onDraft = (text) => this.#record(block, { text });
+    const draft = this.state[block]?.text ?? "";
+    return taskForm(task, experiments[task.base], draft, { jobs: this.page.jobs, onDraft, onTry });
+  }
+
+  #closing() {
+    const { item, state, page } = this;
     const restart = () => {
       save(item, {});
-      this.page.restart();
+      page.restart();
     };
     const judged = Object.values(state).filter((each) => each.verdict && each.answer !== undefined);
     const right = judged.filter((each) => each.verdict.is_right).length;
-    fill(
-      this.end,
+    return [
+      item.blocks.filter((block) => block.type === "reading").map(reading),
       html(
-        "p.note",
+        "p.note.end",
         {},
-        stop >= 0 && "The text continues after this step. ",
-        stop >= 0 && html("button.rule", { onclick: showAll }, "Show all of it"),
-        stop < 0 && judged.length > 0 && `Right predictions: ${right} of ${judged.length}.`,
-        " ",
-        stop < 0 &&
-          item.blocks.some((_, at) => state[at]) &&
-          html("button.rule", { onclick: restart }, "Start again"),
+        judged.length > 0 && `Right predictions: ${right} of ${judged.length}. `,
+        html("button.rule", { onclick: restart }, "Start again"),
       ),
-      stop < 0 && this.page.footer,
-    );
-  }
-
-  #block(block, index) {
-    const build = {
-      text: () => html("div", {}, prose(block.markdown)),
-      scenario: () => this.#scenario(block),
-      predict: () => this.#predict(block, index),
-      watch: () => this.#watch(block, index),
-      task: () => this.#task(block, index),
-      compare: () => this.#compare(block, index),
-      reading: () => reading(block),
-    };
-    return build[block.type]();
-  }
-
-  /** Return the indexes of the predictions about an experiment, up to the block `index`. */
-  #predictionsOf(name, index) {
-    const isAbout = (at) => at <= index && this.item.blocks[at].experiment === name;
-    return [...this.predictions.keys()].filter(isAbout);
-  }
-
-  /** Run an experiment for the block `index`, and have the predictions before it judged. */
-  async #run(request, name, index) {
-    const { kind, number } = this.item;
-    const asked = this.#predictionsOf(name, index);
-    const answers = Object.fromEntries(asked.map((at) => [at, this.state[at]?.answer]));
-    const result = await request({ type: "experiment", kind, number, name, answers });
-    for (const at of asked) {
-      // This also undoes a change of the answer during the run.
-      this.#record(at, { verdict: result.verdicts[at], answer: answers[at] });
-      this.predictions.get(at)();
-    }
-    return result;
-  }
-
-  #verdicts(name, index) {
-    const asked = this.#predictionsOf(name, index);
-    return asked.map((at) => {
-      const block = this.item.blocks[at];
-      const { answer, verdict: judged } = this.state[at] ?? {};
-      if (!judged) return undefined;
-      const question = asked.length > 1 && html("p.note", {}, prose(block.question.text));
-      const shown = `The run shows: ${judged.answer}`;
-      if (answer === undefined) return verdict("neutral", "No prediction.", shown, question);
-      const said = block.choices.length ? `You chose ${letter(answer)}. ` : `You said ${answer}. `;
-      if (judged.is_right) return verdict("right", "Right.", shown, question);
-      return verdict("wrong", "Wrong.", said, shown, question);
-    });
-  }
-
-  #wholeScenario(name, label) {
-    const lines = this.item.experiments[name].text.trimEnd().split("\n");
-    return html("details", {}, html("summary", {}, label), listing(lines));
-  }
-
-  // Blocks
-
-  #scenario({ experiment, base, lines }) {
-    const { without } = this.item.experiments[experiment];
-    const caption = [
-      ["Scenario ", html("strong", {}, experiment)],
-      base && [", like ", html("strong", {}, base)],
-      without.map((name) => [", without the safeguard ", html("strong", {}, name)]),
+      page.footer,
     ];
-    return html(
-      "figure",
-      {},
-      html("figcaption", {}, caption),
-      lines.length > 0 && listing(lines, !!base),
-      base && this.#wholeScenario(experiment, "The whole scenario"),
-    );
   }
 
-  #predict({ experiment, question, choices, tolerance }, index) {
-    const oninput = ({ target }) => {
-      const isValid = target.value !== "" && target.validity.valid;
-      this.#record(index, { answer: isValid ? Number(target.value) : undefined });
-    };
-    const choice = ({ text }, value) =>
-      html(
-        "label.choice",
-        {},
-        html("input", { type: "radio", name: `choice-${index}`, value, oninput }),
-        html("span", {}, `${letter(value)}) `, prose(text)),
-      );
-    const number = () =>
-      html(
-        "label.number",
-        {},
-        html("input", {
-          type: "number",
-          min: 0,
-          step: "any",
-          "aria-label": "Your answer",
-          oninput,
-        }),
-        tolerance > 0 && html("span.note", {}, `± ${tolerance} counts as right`),
-      );
-    const fields = html(
-      "fieldset",
-      {},
-      html("legend", {}, prose(question.text)),
-      choices.length ? choices.map(choice) : number(),
-    );
-    const redraw = () => {
-      const { answer, verdict: judged } = this.state[index] ?? {};
-      fields.disabled = !!judged;
-      for (const input of fields.querySelectorAll("input")) {
-        if (choices.length) input.checked = Number(input.value) === answer;
-        else input.value = answer ?? "";
-      }
-    };
-    this.predictions.set(index, redraw);
-    redraw();
-    // Enter leads to the next field, and finally to the button that runs the scenario.
-    const onkeydown = (event) => {
-      if (event.key !== "Enter" || !event.target.matches("input")) return;
-      event.preventDefault();
-      element.nextElementSibling?.querySelector("input, button.main")?.focus();
-    };
-    const element = html("section.activity", { onkeydown }, heading("Predict"), fields);
-    const later = this.item.blocks.slice(index + 1);
-    if (later.some((block) => block.type === "watch" && block.experiment === experiment)) {
-      return element;
-    }
-    return html("div", {}, element, this.#watch({ experiment, captions: [] }, index));
+  #showScenarios() {
+    const listings = this.#step.runs.map((name) => [
+      html("p.note", {}, name),
+      scenarioListing(this.item.experiments[name]),
+    ]);
+    showDialog("Scenario", listings);
   }
 
-  #watch({ experiment: name, captions }, index) {
-    const { jobs, screen } = this.page;
-    const list = html("ol.scenes");
-    const status = html("div", { role: "status" });
-    const outcome = html("div", { role: "status" }, this.#verdicts(name, index));
-    const isSolution = this.item.blocks.some((b) => b.type === "task" && b.experiment === name);
-    let result;
-    let scenes;
-    const select = (at) => {
-      screen.show(this.side, [result.story], result.experiment);
-      for (const each of this.body.querySelectorAll(".scene")) each.ariaCurrent = null;
-      if (!scenes[at]) return;
-      list.children[at].firstChild.ariaCurrent = true;
-      if (scenes[at].event === null) screen.viewer.seek(scenes[at].time);
-      else screen.viewer.select(result.story.events[scenes[at].event]);
-      // A small screen shows only a part of the stage, which should be the part that acts.
-      const acting = this.side.querySelector(".halo")?.getBoundingClientRect();
-      const limit = this.side.querySelector("nav").getBoundingClientRect().top;
-      if (acting)
-        this.side.scrollTop += Math.max(0, acting.bottom - limit) + Math.min(0, acting.top);
-    };
-    const onkeydown = (event) => {
-      const at = [...list.children].indexOf(event.currentTarget.parentNode);
-      const next = list.children[at + { ArrowUp: -1, ArrowDown: 1 }[event.key]]?.firstChild;
-      if (!next) return;
-      event.preventDefault();
-      next.focus();
-      next.click();
-    };
-    const addScene = ({ time, sentence, caption }) => {
-      const at = list.children.length;
-      const content = [
-        html("span.time", {}, clock(time)),
-        html("strong", {}, sentence),
-        html("span", {}, prose(captions[caption].text)),
-      ];
-      const scene = html("button.scene", { onclick: () => select(at), onkeydown }, content);
-      list.append(html("li", {}, scene));
-    };
-    const advance = () => {
-      const at = list.children.length;
-      const isRevision = this.state[index]?.isDone;
-      scenes.slice(at, isRevision ? undefined : at + 1).forEach(addScene);
-      select(at);
-      if (list.children.length < scenes.length) {
-        fill(button, `Next event (${at + 2} of ${scenes.length})`);
-      } else {
-        list.children[at]?.firstChild.focus({ preventScroll: true });
-        button.remove();
-        fill(outcome, harms(result.story), this.#verdicts(name, index));
-        this.#finish(index);
-      }
-      reveal(isRevision ? list : outcome);
-    };
-    const start = async (request) => {
-      result = await this.#run(request, name, index);
-      scenes = result.scenes.filter((scene) => scene.block === index && captions.length > 0);
-      advance();
-    };
-    const first = isSolution ? "Run the solution" : "Run the scenario";
-    const label = this.state[index]?.isDone ? "Watch again" : first;
-    const onclick = () => (result ? advance() : jobs.run(status, start));
-    const button = control(label, onclick, { class: label === first ? "main" : undefined });
-    if (label === first) fill(outcome);
-    return html("section.activity", {}, heading("Watch"), list, button, status, outcome);
-  }
-
-  #task({ base, question, hint, solution }, index) {
-    const { jobs, screen } = this.page;
-    const { kind, number } = this.item;
-    const status = html("div", { role: "status" });
-    const outcome = html("div", { role: "status" });
-    const help = html("div", { role: "status" });
-    const showHint = () => fill(help, verdict("neutral", "Hint:", prose(hint)));
-    const showSolution = () => fill(help, html("p.note", {}, "One solution:"), listing(solution));
-    const attempt = async (request) => {
-      fill(outcome);
-      const text = input.value;
-      const tried = await request({ type: "attempt", kind, number, block: index, text });
-      if (tried.story) screen.show(this.side, [{ ...tried.story, title: "Your attempt" }]);
-      if (tried.is_solved) {
-        fill(outcome, harms(tried.story), verdict("right", "Solved."));
-        showSolution();
-        this.#finish(index);
-      } else {
-        fill(outcome, harms(tried.story), verdict("wrong", "Not yet:", tried.problem));
-      }
-      reveal(outcome);
-    };
-    const run = () => jobs.run(status, attempt);
-    const input = html("textarea.answer-lines", {
-      "aria-label": "Your lines",
-      rows: 2,
-      spellcheck: false,
-      autocapitalize: "off",
-      oninput: () => this.#record(index, { text: input.value }),
-      onkeydown: (event) => {
-        if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
-        event.preventDefault();
-        run();
-      },
+  /** Replace the lesson by the whole viewer, at the same moment, until that is closed. */
+  #showEverything() {
+    if (!this.shown.length) return;
+    const { screen } = this.page;
+    const [{ figure, experiment }] = this.shown;
+    // The viewer labels each of two runs with the first line in which their scenarios differ.
+    const stories = this.shown.map(({ story }, at) => ({
+      ...story,
+      scenario: story.scenario.replace(/^title .*/, `title ${this.#step.runs[at]}`),
+    }));
+    this.#redraw(); // This stops the clock.
+    this.deck.hidden = true;
+    screen.show(this.element, stories, experiment, () => {
+      this.deck.hidden = false;
+      this.#redraw();
+      this.next.focus();
     });
-    input.value = this.state[index]?.text ?? "";
-    const giveUp = () => {
-      showSolution();
-      this.#finish(index);
-    };
-    return html(
-      "section.activity",
-      {},
-      heading("Your turn"),
-      html("p", {}, prose(question)),
-      this.#wholeScenario(base, `Your lines are added to the scenario “${base}”`),
-      input,
-      html("p.note", {}, "Enter runs it. Shift+Enter begins another line."),
-      html(
-        "div.row",
-        {},
-        control("Try it", run, { class: "main" }),
-        hint.length > 0 && control("Hint", showHint),
-        control("Solution", giveUp),
-      ),
-      status,
-      outcome,
-      help,
-    );
+    const { time, event } = figure.scene;
+    screen.viewer.update({ time, event: stories[0].events[event] });
+    screen.element.focus();
   }
-
-  #compare({ experiments: names, rows, simulator_only: limitation }, index) {
-    const { jobs, screen } = this.page;
-    const status = html("div", { role: "status" });
-    const table = html("div");
-    const place = html("div.wide");
-    const compare = async (request) => {
-      const results = [];
-      for (const name of names) results.push(await this.#run(request, name, index));
-      const cells = ({ measure }) => results.map(({ values }) => html("td", {}, values[measure]));
-      const row = (each) => html("tr", {}, html("th", { scope: "row" }, each.label), cells(each));
-      const head = html(
-        "tr",
-        {},
-        html("td"),
-        names.map((name) => html("th", {}, name)),
-      );
-      fill(table, html("table", {}, head, rows.map(row)));
-      // The viewer labels each run with the first line in which their scenarios differ.
-      const labeled = ({ story }, at) => {
-        const scenario = story.scenario.replace(/^title .*/, `title ${names[at]}`);
-        return { ...story, title: this.item.title, scenario };
-      };
-      screen.show(place, results.map(labeled), results[0].experiment);
-      this.#finish(index);
-      reveal(table, "start");
-    };
-    const button = control("Run both", () => jobs.run(status, compare), { class: "main" });
-    const note = limitation && html("p.note", {}, `Only the simulator shows this: ${limitation}`);
-    const box = html("section.activity", {}, heading("Compare"), button, status, table, note);
-    return html("div.comparison", {}, box, place);
-  }
-}
-
-const heading = (text) => html("h3", {}, text);
-
-/** List the outages, losses, cache statistics and broken guarantees of a run, if there was a run. */
-function harms(story) {
-  const isHarm = ({ kind }) => ["outage", "loss-total", "cache", "broken-guarantee"].includes(kind);
-  const lines = story?.summary.filter(isHarm) ?? [];
-  return html(
-    "ul.harms",
-    {},
-    lines.map((line) => html("li", {}, line.text)),
-  );
-}
-
-function reading({ code, docs }) {
-  const source = (each) => {
-    const onclick = () => showCode(each);
-    const button = html("button.rule", { onclick }, html("code", {}, each.name));
-    return html("li", {}, button, ": ", prose(each.note));
-  };
-  const page = ({ target, note }) => {
-    const publisher = target.startsWith("https://redis.io/") ? "Redis documentation: " : "";
-    return html("li", {}, publisher, link(target, prose(note)));
-  };
-  return html("ul", {}, code.map(source), docs.map(page));
 }

@@ -20,25 +20,25 @@ export function link(href, ...content) {
   return html("a", { href, ...external }, content);
 }
 
-/** Create the elements of a tree of Markdown (see catalog.py). */
-export function prose(tree) {
+/** Create the elements of a tree of Markdown (see catalog.py). `decorate` gets all text but code. */
+export function prose(tree, decorate = (text) => text) {
   return tree.map((node) => {
-    if (typeof node === "string") return node;
+    if (typeof node === "string") return decorate(node);
     const [tag, { href }, children] = node;
     if (tag === "a") return link(href, prose(children));
     if (tag === "pre") return listing(children[0].split("\n"));
-    return html(TAGS.test(tag) ? tag : "span", {}, prose(children));
+    if (tag === "code") return html("code", {}, children);
+    return html(TAGS.test(tag) ? tag : "span", {}, prose(children, decorate));
   });
 }
 
 /** Show lines of a scenario. A comment moves to its own line if it does not fit. */
-export function listing(lines, areChanges = false) {
+export function listing(lines) {
   const row = (line) => {
     const [, statement, comment] = line.match(/^(.*?)(?:(?:^|\s+)(#.*))?$/s);
-    const look = areChanges ? { "+": "plus", "-": "minus" }[line[0]] : undefined;
     return html(
       "span",
-      { class: look },
+      {},
       statement && html("span", {}, statement),
       comment && html("span.comment", {}, comment),
     );
@@ -62,12 +62,18 @@ export function colorPython(text) {
 /** Open a dialog with the source of a function or class. */
 export function showCode({ file, line, name, text }) {
   const row = (content, index) => html("div", { "data-line": line + index }, content);
-  const dialog = html(
-    "dialog.code",
-    { "aria-label": name, onclose: () => dialog.remove() },
-    html("p.lead", {}, name),
+  showDialog(name, [
     html("p.note", {}, file),
     html("div.editor", { tabindex: 0 }, html("pre", {}, colorPython(text).map(row))),
+  ]);
+}
+
+export function showDialog(title, content) {
+  const dialog = html(
+    "dialog.code",
+    { "aria-label": title, onclose: () => dialog.remove() },
+    html("p.lead", {}, title),
+    content,
     html(
       "footer",
       {},

@@ -1,4 +1,4 @@
-// The page's one viewer, which is placed beside the text or within it.
+// The page's one viewer, which is placed within an exercise, or takes the place of a lesson.
 
 import { findCauses } from "../app/causes.js";
 import { toFragment, toLink } from "../app/link.js";
@@ -23,8 +23,11 @@ export class Screen {
     document.addEventListener("keydown", (event) => this.hasKeys || event.stopPropagation());
   }
 
-  /** Show stories in the element `place`. `experiment`, if given, can be opened in the sandbox. */
-  show(place, stories, experiment) {
+  /**
+   * Show stories in the element `place`. `experiment`, if given, can be opened in the sandbox.
+   * `onClose()` is called when the user has closed the viewer.
+   */
+  show(place, stories, experiment, onClose = () => {}) {
     if (this.element.parentNode === place && stories[0] === this.story) return;
     this.hide();
     this.story = stories[0];
@@ -32,7 +35,10 @@ export class Screen {
     fill(
       this.tools,
       experiment && control("Open in the sandbox", () => openInSandbox(experiment)),
-      control("Close", () => this.hide()),
+      control("Close", () => {
+        this.hide();
+        onClose();
+      }),
     );
     place.append(this.element);
     this.viewer.show(stories);

@@ -1,0 +1,140 @@
+// What stands beside the picture of a lesson: choices, verdicts, a task, numbers and references.
+
+import { fill, html } from "../dom.js";
+import { control, link, listing, prose, reveal, showCode, verdict } from "./parts.js";
+
+const letter = (index) => String.fromCharCode(97 + index);
+
+/** Return the fields of a prediction. `saved` has the `answer`, and later also its `verdict`. */
+export function answerForm({ choices, tolerance }, saved, { onAnswer, onSubmit }) {
+  const oninput = ({ target }) => {
+    const isValid = target.value !== "" && target.validity.valid;
+    onAnswer(isValid ? Number(target.value) : undefined);
+  };
+  const choice = ({ text }, value) => {
+    const checked = value === saved.answer ? "" : undefined;
+    return html(
+      "label.choice",
+      {},
+      html("input", { type: "radio", name: "choice", value, checked, oninput }),
+      html("span", {}, `${letter(value)}) `, prose(text)),
+    );
+  };
+  const field = { type: "number", min: 0, step: "any", value: saved.answer, oninput };
+  const number = html(
+    "label.number",
+    {},
+    html("input", { ...field, "aria-label": "Your answer" }),
+    tolerance > 0 && html("span.note", {}, `± ${tolerance} counts as right`),
+  );
+  const onkeydown = (event) => {
+    if (event.key !== "Enter") return;
+    event.preventDefault();
+    onSubmit();
+  };
+  return html(
+    "fieldset",
+    { disabled: saved.verdict ? "" : undefined, onkeydown },
+    html("legend.eyebrow", {}, "Your prediction"),
+    choices.length ? choices.map(choice) : number,
+  );
+}
+
+/** Return the verdict on a prediction. That on a known mistake says why it is one. */
+export function judgment({ question, choices, mistakes }, { answer, verdict: judged }) {
+  const asked = html("p.note.asked", {}, prose(question.text));
+  const shown = html("p", {}, "The run shows: ", html("strong", {}, judged.answer));
+  if (answer === undefined) return [asked, verdict("neutral", "No prediction.", shown)];
+  if (judged.is_right) return [asked, verdict("right", "Right.", shown)];
+  const said = choices.length ? ["“", prose(choices[answer].text), "”"] : `${answer}`;
+  const mistake = (choices.length ? choices : mistakes)[judged.mistake];
+  const why = mistake && html("p", {}, prose(mistake.why));
+  return [asked, verdict("wrong", "Wrong.", "You said ", said, ".", why, shown)];
+}
+
+/**
+ * Return a task's scenario with a field for more lines, which holds `draft`. `onTry(request, text)`
+ * is run as one of `jobs`, and returns the response to "attempt".
+ */
+export function taskForm({ hint, solution }, scenario, draft, { jobs, onDraft, onTry }) {
+  const status = html("div", { role: "status" });
+  const outcome = html("div", { role: "status" });
+  const tell = (...content) => reveal(fill(outcome, content));
+  const oneSolution = [html("p.note", {}, "One solution:"), listing(solution)];
+  const attempt = async (request) => {
+    fill(outcome);
+    const { is_solved: isSolved, problem, story } = await onTry(request, input.value);
+    if (isSolved) tell(verdict("right", "Solved."), harms(story), oneSolution);
+    else tell(verdict("wrong", "Not yet:", problem), harms(story));
+  };
+  const run = () => jobs.run(status, attempt);
+  const input = html("textarea.answer-lines", {
+    "aria-label": "Your lines",
+    placeholder: "Add your lines here",
+    rows: 2,
+    spellcheck: false,
+    autocapitalize: "off",
+    oninput: () => onDraft(input.value),
+    onkeydown: (event) => {
+      if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
+      event.preventDefault();
+      run();
+    },
+  });
+  input.value = draft;
+  return [
+    html("p.eyebrow", {}, "Your turn"),
+    scenarioListing(scenario),
+    input,
+    html("p.note", {}, "Enter runs the scenario. Shift+Enter begins another line."),
+    html(
+      "div.row",
+      {},
+      control("Try it", run, { class: "main" }),
+      hint.length > 0 && control("Hint", () => tell(verdict("neutral", "Hint:", prose(hint)))),
+      control("Solution", () => tell(oneSolution)),
+    ),
+    status,
+    outcome,
+  ];
+}
+
+/** Return the lines of an experiment, and the safeguards that it lacks. */
+export function scenarioListing({ text, without }) {
+  const lacking = without.map((name) => `# without the safeguard ${name}`);
+  return listing([...lacking, ...text.trimEnd().split("\n")]);
+}
+
+/** List the outages, losses, cache statistics and broken guarantees of a run, if there was a run. */
+function harms(story) {
+  const isHarm = ({ kind }) => ["outage", "loss-total", "cache", "broken-guarantee"].includes(kind);
+  const lines = story?.summary.filter(isHarm) ?? [];
+  const items = lines.map((line) => html("li", {}, line.text));
+  return html("ul.harms", {}, items);
+}
+
+/** Return the table of a comparison, given the responses to "experiment". */
+export function comparison({ experiments, rows, simulator_only: limitation }, results) {
+  const cells = ({ measure }) => results.map(({ values }) => html("td", {}, values[measure]));
+  const row = (each) => html("tr", {}, html("th", { scope: "row" }, each.label), cells(each));
+  const names = experiments.map((name) => html("th", {}, name));
+  return html(
+    "div",
+    {},
+    html("table", {}, html("tr", {}, html("td"), names), rows.map(row)),
+    limitation && html("p.note", {}, `Only the simulator shows this: ${limitation}`),
+  );
+}
+
+export function reading({ code, docs }) {
+  const source = (each) => {
+    const onclick = () => showCode(each);
+    const button = html("button.rule", { onclick }, html("code", {}, each.name));
+    return html("li", {}, button, ": ", prose(each.note));
+  };
+  const page = ({ target, note }) => {
+    const publisher = target.startsWith("https://redis.io/") ? "Redis documentation: " : "";
+    return html("li", {}, publisher, link(target, prose(note)));
+  };
+  return html("ul", {}, code.map(source), docs.map(page));
+}

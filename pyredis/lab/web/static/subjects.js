@@ -1,0 +1,57 @@
+// Leads the eye on a stage that has been drawn: marks what a caption speaks of, and fades the rest.
+//
+// The drawing names its elements. A card has `data-card`, a part of a card or of the stage has
+// `data-part`, and an arrow or its label has `data-ends`. The last two are lists of words.
+
+import { svg } from "./dom.js";
+
+/**
+ * What a caption speaks of; see course/captions.py. A value is "" if it does not apply.
+ * @typedef {{ node: string, part: string, item: string }} Subject
+ */
+
+const MARGIN = { x: 5, y: 2 }; // around a marked part
+
+/** Return the word in `data-part` that stands for a subject, such as "entry.2". */
+export const partName = ({ part, item }) => (item ? `${part}.${item}` : part);
+
+/** Return the elements of a drawing that show a subject. */
+export function elementsOf(drawing, subject) {
+  const { node, part, item } = subject;
+  const has = (name, word) => `[data-${name}~="${CSS.escape(word)}"]`;
+  if (part === "link") return [...drawing.querySelectorAll(has("ends", node) + has("ends", item))];
+  const selectors = [node ? has("card", node) : ":scope >", part && has("part", partName(subject))];
+  return [...drawing.querySelectorAll(selectors.join(" "))];
+}
+
+/** Mark the subjects in a drawing that is on the page. @param {Subject[]} subjects */
+export function markSubjects(drawing, subjects) {
+  const marked = new Set(subjects.flatMap((subject) => elementsOf(drawing, subject)));
+  for (const element of marked) {
+    element.classList.add("marked");
+    if (element.parentNode.closest("[data-card]")) element.before(highlight(element));
+  }
+  const names = subjects.flatMap(({ node, part, item }) => (part === "link" ? [node, item] : node));
+  const cards = [...drawing.querySelectorAll("[data-card]")];
+  const lit = cards.filter((card) => marked.has(card) || names.includes(card.dataset.card));
+  // A caption about a wall or a panel alone concerns all nodes.
+  if (!lit.length) return;
+  const isLit = (name) => lit.some((card) => card.dataset.card === name);
+  for (const card of cards) card.classList.toggle("receded", !lit.includes(card));
+  for (const link of drawing.querySelectorAll("[data-ends]")) {
+    link.classList.toggle("receded", !link.dataset.ends.split(" ").every(isLit));
+  }
+}
+
+function highlight(element) {
+  const { x, y, width, height } = element.getBBox();
+  const marginY = element.matches(".line") ? MARGIN.y : 2 * MARGIN.y;
+  return svg("rect.highlight", {
+    x: x - MARGIN.x,
+    y: y - marginY,
+    width: width + 2 * MARGIN.x,
+    height: height + 2 * marginY,
+    rx: 6,
+    transform: element.getAttribute("transform"),
+  });
+}
