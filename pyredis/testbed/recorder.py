@@ -43,7 +43,8 @@ _SENDERS: Final = "candidate candidate_id voter voter_id sender_id claimant_id l
 """The fields in which such a decision can name the sender."""
 _SERIES_US: Final = 1000 * US_PER_MS  # equal errors that are closer form one series
 _SAMPLES_MAX: Final = 3000  # state changes; beyond that, old samples are thinned out
-_SAMPLED: Final = {"offset", "log", "commit", "matches", "held", "deadline"}  # they change often
+# These keys of a state change often.
+_SAMPLED: Final = {"offset", "log", "commit", "matches", "nexts", "held", "deadline"}
 
 
 class LiveRecorder(StoryBuilder):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.run.narrator import (
@@ -19,6 +20,7 @@ from pyredis.lab.run.narrator import (
     answer_lines,
     next_deadline,
 )
+from pyredis.protocol import pipelines
 from pyredis.raft import messages
 from pyredis.raft.actions import Refusal, StepDown
 from pyredis.raft.extensions.pre_vote import PreVoting
@@ -26,6 +28,7 @@ from pyredis.raft.extensions.recovery import Phase, Recovery
 from pyredis.raft.machine import Machine
 from pyredis.raft.rules import Raft, Role
 from pyredis.raft.server import status
+from pyredis.raft.server.dataset import ID_LENGTH
 from pyredis.raft.server.links import REQUEST_TYPES, message_of
 from pyredis.raft.server.node import RaftNode
 from pyredis.raft.server.service import Service
@@ -34,6 +37,9 @@ if TYPE_CHECKING:
     from pyredis.node.node import Node
     from pyredis.protocol.client.replies import Reply
     from pyredis.raft.log import Log
+
+_SHORT_LOG: Final = 8  # The picture of a longer log has no room for commands.
+_FRAMING: Final = (b"SELECT", b"MULTI", b"EXEC")
 
 _SENTENCES: Final = {
     "LeaderMissed": Sentence(
@@ -152,6 +158,12 @@ class RaftNarrator(Narrator):
         machine = node.service.machine
         state = rules_state(machine.raft, clock, names)
         state["held"] = sum(each.held_bytes > 0 for each in node.engine.sessions.values())
+        state["commands"] = _commands(machine.raft.log)
+        state["nexts"] = {
+            names.named(peer): index
+            for peer, index in machine.raft.next_index.items()
+            if machine.raft.role is Role.LEADER
+        }
         if supporters := machine.pre_voting.supporters:
             state["ballot"] = _ballot(machine.raft, state["epoch"] + 1, supporters, names)
         if machine.recovery.phase is not Phase.RECOVERED:
@@ -252,6 +264,23 @@ def message_fields(message: messages.Request | messages.Reply, names: Names) -> 
         elif name != "data":  # the bytes of a snapshot
             fields[name] = names.named(value) if type(value) is str else value
     return fields
+
+
+def _commands(log: Log) -> list[str] | None:
+    """Return the first write of each entry, or None if the log is long or has a snapshot."""
+    if log.snapshot_index or log.last_index > _SHORT_LOG:
+        return None
+    return [_first_write(log[index].command) for index in range(1, log.last_index + 1)]
+
+
+@lru_cache(maxsize=2 * _SHORT_LOG)
+def _first_write(command: bytes) -> str:
+    """Return the first two words of an entry's first write, such as "SET x"; "" if it has none."""
+    if len(command) <= ID_LENGTH:
+        return ""
+    requests, _ = pipelines.parse(command)
+    words = next((argv[:2] for argv in requests if argv[0] not in _FRAMING), [])
+    return f"{b' '.join(words).decode(errors='replace'):.40}"
 
 
 def _runs(log: Log) -> list[list[int]]:

@@ -185,6 +185,8 @@ class State(TypedDict, total=False):
     snapshot: int  # the last entry that the snapshot has replaced
     commit: int
     matches: dict[str, int]  # of a leader: the last entry that each follower has acknowledged
+    nexts: dict[str, int]  # of a leader: the entry that it will send to each follower next
+    commands: list[str] | None  # of a short log: each entry's first write, such as "SET x", or ""
     held: int  # the clients whose replies wait
     # Clients
     server: str  # the server that acknowledged the last write

@@ -3,6 +3,7 @@
     index.html, *.js, *.css     the page
     start.json                  the response to ``open``, and the first run, which is shown at once
     course.json                 the response to ``course``
+    lessons/NUMBER.json         a lesson's first run, which is shown while Python starts
     pyredis.zip                 this package, its dependencies, and the files in $PYREDIS_COURSE
     pyodide/                    CPython compiled to WebAssembly, from the npm package
 
@@ -71,11 +72,25 @@ def site_files(sandbox: Sandbox, pyodide_archive: bytes) -> dict[str, bytes]:
     course = _ask(sandbox, {"type": "course"})
     return {
         **app_files("app/site.js", "pyredis lab"),
-        "start.json": json.dumps({**start, "result": result}, separators=(",", ":")).encode(),
-        "course.json": json.dumps(course, separators=(",", ":")).encode(),
+        "start.json": _encode({**start, "result": result}),
+        "course.json": _encode(course),
+        **dict(_first_runs(sandbox, course["lesson"])),
         "pyredis.zip": _zip(dict(_sources())),
         **pyodide,
     }
+
+
+def _first_runs(sandbox: Sandbox, lessons: list[Json]) -> Iterator[tuple[str, bytes]]:
+    """Yield the name and content of a file with the first run of each lesson that has one."""
+    for lesson in lessons:
+        if name := next(iter(lesson["experiments"]), None):
+            number = lesson["number"]
+            request = {"type": "experiment", "kind": "lesson", "number": number, "name": name}
+            yield f"lessons/{number}.json", _encode(_ask(sandbox, {**request, "answers": {}}))
+
+
+def _encode(value: Json) -> bytes:
+    return json.dumps(value, separators=(",", ":")).encode()
 
 
 def _ask(sandbox: Sandbox, request: Json) -> Json:

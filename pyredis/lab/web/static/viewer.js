@@ -174,8 +174,10 @@ export class Viewer {
     const keys = "elastic inspecting interval messages presenting everything panel".split(" ");
     if (keys.some((key) => this.view[key] !== before[key])) this.resize();
     else this.draw();
-    // On a phone, the inspector opens below the screen.
-    if (changes.inspecting) this.inspector.element.scrollIntoView({ block: "nearest" });
+    // On a phone, the inspector opens below the screen. A page that merely begins with an open
+    // inspector names no tab, and must keep its picture in view.
+    if (changes.inspecting && changes.tab)
+      this.inspector.element.scrollIntoView({ block: "nearest" });
   }
 
   /** Show `factor` times as much of the time axis, around the cursor. */
@@ -516,7 +518,7 @@ export class Viewer {
   }
 
   #toggle(key) {
-    this.update({ [key]: !this.view[key] });
+    this.update({ [key]: !this.view[key], tab: this.view.tab });
   }
 
   #onKey(event) {

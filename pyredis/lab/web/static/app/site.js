@@ -43,12 +43,15 @@ export async function request(body) {
   return response;
 }
 
-async function open(type) {
+async function read(file) {
   try {
-    return await (await fetch({ open: "start.json", course: "course.json" }[type])).json();
+    return await (await fetch(file)).json();
   } catch {
     throw new Error("The files of this site are damaged. Create them again with pyredis lab site.");
   }
 }
 
-start({ request, open, prepare, stop });
+const open = (type) => read({ open: "start.json", course: "course.json" }[type]);
+const firstRun = (lesson) => read(`lessons/${lesson}.json`);
+
+start({ request, open, firstRun, prepare, stop });

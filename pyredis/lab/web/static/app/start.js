@@ -6,7 +6,8 @@ const isCourse = () => /^#(course|lesson|pitfall|exercise)s?(\/|$)/.test(locatio
 
 /**
  * Build the page. `backend` has `request(body)`, `open(type)` for the requests "open" and "course",
- * and, if Python runs in the browser, `prepare()` and `stop()` to start and end it.
+ * and, if Python runs in the browser, `prepare()` and `stop()` to start and end it, and
+ * `firstRun(lesson)`, which returns a lesson's first "experiment" without waiting for Python.
  */
 export async function start(backend) {
   const wasCourse = isCourse();

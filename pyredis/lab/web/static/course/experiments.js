@@ -17,7 +17,7 @@ export class Experiments {
   /** Return the response to "experiment", with the captions in its `scenes`, and its `figure`. */
   load(name) {
     if (!this.loading.has(name)) {
-      const loading = this.#request(name, {}).then((response) => {
+      const loading = this.#fetch(name).then((response) => {
         const scenes = response.scenes.map((scene) => this.#captioned(name, scene));
         return { ...response, scenes, figure: new Figure(response.story, scenes) };
       });
@@ -32,6 +32,14 @@ export class Experiments {
     const isSkipped = Object.values(answers).every((answer) => answer === undefined);
     const response = await (isSkipped ? this.load(name) : this.#request(name, answers));
     return response.verdicts;
+  }
+
+  #fetch(name) {
+    const { kind, number, experiments } = this.item;
+    const isFirst = kind === "lesson" && name === Object.keys(experiments)[0];
+    return isFirst && this.backend.firstRun
+      ? this.backend.firstRun(number)
+      : this.#request(name, {});
   }
 
   #request(name, answers) {
