@@ -1,13 +1,14 @@
 // The log of a member of a Raft group, as a row of cells. Equal columns are equal indexes.
 
-import { svg, textWidth } from "./dom.js";
+import { clamp, svg, textWidth } from "./dom.js";
 import { PAD, part, streamLabels, TEXT } from "./shapes.js";
 
 export const CELL = 25; // from one entry to the next
+const CELL_MAX = 60; // if a long log has room to spare
 const HEIGHT = 20;
 const LARGE = { least: 68, most: 190, height: 36, gap: 9 }; // an entry that has room for words
 const COLORS = 5;
-const RULER = 5; // every index that is a multiple of this is labeled
+const RULER = 5; // every index that is a multiple of this is labeled, if not all fit
 
 export const termColor = (term) => `history-${(term + COLORS - 1) % COLORS}`;
 
@@ -29,14 +30,15 @@ function discarded(run, name, time) {
 }
 
 /** Draw an entry of a term. `look` is "committed", "open" or "discarded". */
-export function cell(look, term, x, y, height) {
-  const label = textWidth(`${term}`, TEXT, 600) < CELL - 3 && term;
+export function cell(look, term, x, y, height, pitch = CELL) {
+  const label = [`term ${term}`, `${term}`].find((text) => textWidth(text, TEXT, 600) < pitch - 3);
   return svg(
     "g.entry",
     { class: `${termColor(term)} ${look}` },
-    svg("rect", { x: x + 1, y, width: CELL - 3, height, rx: 3 }),
-    label && svg("text", { x: x + CELL / 2 - 0.5, y: y + height / 2 + 5 }, `${label}`),
-    look === "discarded" && svg("path.strike", { d: `M${x} ${y + height}l${CELL - 1} ${-height}` }),
+    svg("rect", { x: x + 1, y, width: pitch - 3, height, rx: 3 }),
+    label && svg("text", { x: x + pitch / 2 - 0.5, y: y + height / 2 + 5 }, label),
+    look === "discarded" &&
+      svg("path.strike", { d: `M${x} ${y + height}l${pitch - 1} ${-height}` }),
   );
 }
 
@@ -53,7 +55,7 @@ export function logShapes(run, name, time, cardWidth, marked) {
   const isShort = pitch >= LARGE.least && states.every((state) => state.commands);
   return isShort
     ? shortLog(run.state(name, time), longest, pitch)
-    : longLog(run, name, time, width, marked);
+    : longLog(run, name, time, { width, longest, marked });
 }
 
 /** Draw `length` places of a log. Each entry has its index, its term and its command. */
@@ -88,31 +90,42 @@ function shortLog(state, length, pitch) {
 }
 
 /** Draw a log as small cells with their terms. If it is too long even so, only its end is shown. */
-function longLog(run, name, time, width, marked) {
+function longLog(run, name, time, { width, longest, marked }) {
   const state = run.state(name, time);
   const { commit = 0, snapshot = 0 } = state;
   const end = Math.max(...run.names("data").map((each) => lastIndex(run.state(each, time))));
-  const length = Math.floor(width / CELL);
-  const first = Math.max(1, end - length + 2);
+  const pitch = clamp(Math.floor(width / longest), CELL, CELL_MAX);
+  const length = Math.floor(width / pitch);
+  const first = longest <= length ? 1 : Math.max(1, end - length + 2);
   const indexes = Array.from({ length }, (_, at) => first + at);
-  const left = (index) => Math.max(0, index - first) * CELL;
-  const under = (index) => [left(index), left(index) + CELL - 1];
+  const left = (index) => Math.max(0, index - first) * pitch;
+  const under = (index) => [left(index), left(index) + pitch - 1];
   const gone = discarded(run, name, time);
   const struck = indexes.filter((index) => gone.get(index));
   const last = lastIndex(state);
   const labels = [
     ...indexes
       .filter((index) => marked.includes(`entry.${index}`))
-      .map((index) => ({ look: "strong", span: under(index), texts: [`entry ${index}`] })),
+      .map((index) => ({
+        look: "strong",
+        span: under(index),
+        texts: [`entry ${index}`],
+        isFixed: true,
+      })),
     last > 0 && last < first && { look: "alert", span: [0, 0], texts: [`← log ends at ${last}`] },
     struck.length > 0 && {
       look: "alert",
       span: [left(struck[0]) - 10, left(struck.at(-1) + 1) + 10],
       texts: ["discarded"],
     },
-    commit >= first && { look: "strong", span: under(commit), texts: [`commit ${commit}`] },
+    commit >= first && {
+      look: "strong",
+      span: under(commit),
+      texts: [`commit ${commit}`],
+      isFixed: true,
+    },
     ...indexes
-      .filter((index) => index === first || index % RULER === 0)
+      .filter((index) => pitch > CELL || index === first || index % RULER === 0)
       .map((index) => ({ look: "quiet", span: under(index), texts: [`${index}`], isFixed: true })),
   ];
   const snapshotWidth = left(snapshot + 1) - 3;
@@ -135,9 +148,9 @@ function longLog(run, name, time, width, marked) {
     indexes.map((index) => {
       const term = termAt(state, index);
       const look = index <= commit ? "committed" : "open";
-      return term && part(`entry.${index}`, cell(look, term, left(index), -2, HEIGHT));
+      return term && part(`entry.${index}`, cell(look, term, left(index), -2, HEIGHT, pitch));
     }),
-    struck.map((index) => cell("discarded", gone.get(index), left(index), HEIGHT + 2, 16)),
+    struck.map((index) => cell("discarded", gone.get(index), left(index), HEIGHT + 2, 16, pitch)),
     commit >= first && svg("path.fork", { d: `M${left(commit + 1) - 0.5} -5v${HEIGHT + 6}` }),
     streamLabels(labels.filter(Boolean), width, struck.map(under)),
   ];
