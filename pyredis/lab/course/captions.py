@@ -39,6 +39,12 @@ CARD_PARTS: Final = (
     "lease",
     "log",
     "primary",
+    "status",
+    "acked",
+    "commit",
+    "copies",
+    "held",
+    "progress",
 )
 """What a caption can mark on a node's card, as ``NODE.PART``."""
 PAGE_PARTS: Final = (
