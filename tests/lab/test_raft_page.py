@@ -34,7 +34,7 @@ def test_each_message_shows_what_it_carries(show: Open) -> None:
         (3.05, ["vote?"] * 2),
         (3.07, ["✓ vote"] * 2),
         (3.65, ["✓", "✕"]),
-        (3.67, ["1"]),  # the old entry, with its term
+        (3.67, ["entry 2"]),
     ]:
         seek(page, seconds)
         assert sorted(page.locator("g.packet").all_text_contents()) == expected, seconds

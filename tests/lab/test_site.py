@@ -11,7 +11,7 @@ import pytest
 from pyredis.tools.lab import SHIPPED, main
 from tests.lab.exercises.answers import ANSWERS
 from tests.lab.exercises.clients import CORRECT
-from tests.lab.pages import click, grade, link, looks, watch
+from tests.lab.pages import advance_to, click, grade, link, looks, watch
 from tests.lab.samples import OWN, PAIR
 from tests.soak.site_stories import differences
 from tests.support.browser import choose, serve_directory, wait_for_run, watched_page
@@ -60,7 +60,8 @@ def test_the_course_runs_in_the_browser_and_python_restarts_after_stop(
     with watched_page(browser, url) as page:
         page.set_default_timeout(200_000)  # one wait includes a start of Python and a whole grade
         page.goto(f"{url}#lesson/own")
-        page.get_by_label("a) yes").check()
+        advance_to(page, "question")
+        page.get_by_label("yes").check()
         assert watch(page).startswith("Right.")
 
         page.goto(f"{url}#exercise/replica-choice")
@@ -97,3 +98,5 @@ def test_a_runtime_that_does_not_load_gets_one_message(browser: Any, url: str) -
         page.goto(url)
         assert "could not be loaded" in page.locator(".notice.alert").inner_text()
         looks(page, "a", "primary")
+        page.goto(f"{url}#lesson/commit-rule")  # A lesson's first run needs no Python either.
+        looks(page, "n5", "replica")

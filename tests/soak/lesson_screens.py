@@ -138,7 +138,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("addresses", nargs="*", help="such as lesson/18 pitfall/4; default: all")
     parser.add_argument("--size", choices=SIZES, default="laptop", help="of the window")
-    parser.add_argument("--save", type=Path, metavar="FOLDER", help="write a JPEG of each screen")
+    parser.add_argument("--save", type=Path, metavar="FOLDER", help="write a PNG of each screen")
     parser.add_argument("--axe", action="store_true", help="also run axe-core, which needs npm")
     options = parser.parse_args()
     if unknown := set(options.addresses) - documents().keys():
@@ -148,7 +148,7 @@ def main() -> int:
         for address in options.addresses or documents():
             for name, problems in screens(page, address):
                 if options.save:
-                    page.screenshot(path=options.save / f"{name}.jpg", caret="initial")
+                    page.screenshot(path=options.save / f"{name}.png", caret="initial")
                 if options.axe:
                     problems.extend(accessibility_problems(page))
                 if problems:

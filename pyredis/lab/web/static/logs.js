@@ -3,10 +3,10 @@
 import { clamp, svg, textWidth } from "./dom.js";
 import { PAD, part, streamLabels, TEXT } from "./shapes.js";
 
-export const CELL = 25; // from one entry to the next
+const CELL = 25; // from one entry to the next
 const CELL_MAX = 60; // if a long log has room to spare
 const HEIGHT = 20;
-const LARGE = { least: 68, most: 190, height: 36, gap: 9 }; // an entry that has room for words
+const LARGE = { least: 68, most: 190, height: 36, gap: 10 }; // an entry that has room for words
 const COLORS = 5;
 const RULER = 5; // every index that is a multiple of this is labeled, if not all fit
 
@@ -30,7 +30,7 @@ function discarded(run, name, time) {
 }
 
 /** Draw an entry of a term. `look` is "committed", "open" or "discarded". */
-export function cell(look, term, x, y, height, pitch = CELL) {
+function cell(look, term, x, y, height, pitch) {
   const label = [`term ${term}`, `${term}`].find((text) => textWidth(text, TEXT, 600) < pitch - 3);
   return svg(
     "g.entry",
@@ -54,20 +54,23 @@ export function logShapes(run, name, time, cardWidth, marked) {
   const pitch = Math.min(LARGE.most, (width + LARGE.gap) / longest);
   const isShort = pitch >= LARGE.least && states.every((state) => state.commands);
   return isShort
-    ? shortLog(run.state(name, time), longest, pitch)
+    ? shortLog(run.state(name, time), longest, pitch, marked)
     : longLog(run, name, time, { width, longest, marked });
 }
 
 /** Draw `length` places of a log. Each entry has its index, its term and its command. */
-function shortLog(state, length, pitch) {
+function shortLog(state, length, pitch, marked) {
   const width = pitch - LARGE.gap;
   const fitting = (texts, weight) =>
     texts.find((text) => textWidth(text, TEXT, weight) < width - 4) ?? texts.at(-1);
   const place = (index) => {
     const box = { x: (index - 1) * pitch, y: -1, width, height: LARGE.height, rx: 5 };
     const term = termAt(state, index);
-    if (!term) return svg("rect.track", box);
     const x = box.x + width / 2;
+    if (!term) {
+      const note = marked.includes(`entry.${index}`) && fitting([`no entry ${index}`, "none"], 400);
+      return [svg("rect.track", box), note && svg("text.absent", { x, y: 22 }, note)];
+    }
     const title = fitting(
       [`entry ${index} · term ${term}`, `${index}: term ${term}`, `${index}: t${term}`],
       600,
@@ -131,7 +134,6 @@ function longLog(run, name, time, { width, longest, marked }) {
   const snapshotWidth = left(snapshot + 1) - 3;
   return [
     svg("rect.track", {
-      "data-part": "log",
       x: -1,
       y: -3,
       width: width + 1,
@@ -145,11 +147,14 @@ function longLog(run, name, time, { width, longest, marked }) {
         svg("rect", { x: 1, y: -2, width: snapshotWidth, height: HEIGHT, rx: 3 }),
         snapshotWidth > 70 && svg("text", { x: snapshotWidth / 2, y: 13 }, "snapshot"),
       ),
-    indexes.map((index) => {
-      const term = termAt(state, index);
-      const look = index <= commit ? "committed" : "open";
-      return term && part(`entry.${index}`, cell(look, term, left(index), -2, HEIGHT, pitch));
-    }),
+    part(
+      "log",
+      indexes.map((index) => {
+        const term = termAt(state, index);
+        const look = index <= commit ? "committed" : "open";
+        return term && part(`entry.${index}`, cell(look, term, left(index), -2, HEIGHT, pitch));
+      }),
+    ),
     struck.map((index) => cell("discarded", gone.get(index), left(index), HEIGHT + 2, 16, pitch)),
     commit >= first && svg("path.fork", { d: `M${left(commit + 1) - 0.5} -5v${HEIGHT + 6}` }),
     streamLabels(labels.filter(Boolean), width, struck.map(under)),

@@ -1,12 +1,12 @@
 // The messages between the members of a Raft group. Each has a shape that tells what it carries.
 
 import { svg, textWidth } from "./dom.js";
-import { cell, CELL } from "./logs.js";
-import { TEXT, translate } from "./shapes.js";
+import { termColor } from "./logs.js";
+import { TEXT } from "./shapes.js";
 
 const HEIGHT = 20;
-const ENTRIES_MAX = 3;
 const LABELS = {
+  AppendEntries: ["heartbeat", "·"],
   RequestVote: ["vote?", "?"],
   PreVote: ["pre-vote?", "?"],
   InstallSnapshot: ["snapshot", "all"],
@@ -22,23 +22,17 @@ function badge(look, label) {
   return { look, width, shapes: [svg("rect", box), svg("text", { y: 5 }, label)] };
 }
 
-/** Draw entries as the cells that they will be in a log. The last cell counts any further ones. */
-function entries(terms, most) {
-  const shown = terms.length > most ? terms.slice(0, most - 1) : terms;
-  const rest = terms.length > most && badge("rest", `+${terms.length - shown.length}`);
-  const width = shown.length * CELL + (rest ? rest.width : 0);
-  const left = (at) => at * CELL - width / 2;
-  const restPlace = rest && translate({ x: (width - rest.width) / 2, y: 0 });
-  const shapes = [
-    shown.map((term, at) => cell("open", term, left(at), -HEIGHT / 2, HEIGHT)),
-    rest && svg("g.rest", { transform: restPlace }, rest.shapes),
-  ];
-  return { look: "entries", width, shapes };
+/** Name the entries of a request by their indexes, in the color of the last one's term. */
+function entries({ prev_log_index: before, entries: terms }, isTerse) {
+  const isOne = terms.length === 1;
+  const indexes = isOne ? `${before + 1}` : `${before + 1}–${before + terms.length}`;
+  const label = isTerse ? indexes : `${isOne ? "entry" : "entries"} ${indexes}`;
+  return badge(`AppendEntries ${termColor(terms.at(-1))}`, label);
 }
 
 /** Return the drawing of a message, as { look, width, shapes } around the origin. */
 export function packet(run, { name, fields, reply_to: request }, isTerse) {
-  if (name === "AppendEntries") return entries(fields.entries, isTerse ? 2 : ENTRIES_MAX);
+  if (name === "AppendEntries" && fields.entries.length) return entries(fields, isTerse);
   if (name !== "reply") return badge(name, LABELS[name]?.[Number(isTerse)] ?? name);
   const asked = run.story.events[request]?.name;
   const verdict = fields.vote_granted ?? fields.success;

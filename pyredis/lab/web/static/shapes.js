@@ -258,7 +258,8 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
   // One write is always on its way to the replicas at some instant; that is not worth a warning.
   const isAtRisk = found.alone.length > (status === "down" ? 0 : 1) && !found.isLast;
   const isUnsynced = run.shows("disk") && found.unsynced.length > 0;
-  const hasBacklog = run.shows("backlog") && found.backlog.length > 0;
+  const hasBacklog =
+    run.shows("backlog") && !run.omitted.includes("backlog") && found.backlog.length > 0;
   const isTerse = width < WIDE_CARD || (found.gone.length > 0 && (isAtRisk || isUnsynced));
   const about = (look, writes, long, short) => ({
     look,
@@ -309,16 +310,19 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
   const clickable = found.gone.length ? found.gone : isAtRisk && found.alone;
   return [
     svg("rect.track", {
-      "data-part": "stream",
       x: -1,
       y: -1,
       width: round(Math.max(1, cells) * pitch + 1),
       height: CELL.height + 2,
       rx: 3,
     }),
-    boxes("missing", cellsOf(found.missing).difference(held).difference(gone)),
-    colored(found.gone, true),
-    colored(found.held, false),
+    part(
+      "stream",
+      boxes("missing", cellsOf(found.missing).difference(held).difference(gone)),
+      colored(found.gone, true),
+      colored(found.held, false),
+      !held.size && !gone.size && !found.missing.length && text("quiet", 4, 14, "no writes"),
+    ),
     gone.size > 0 && svg("path.strike", { d: [...gone].map((index) => strike(index)).join("") }),
     hasBacklog && part("backlog", frame("backlog", found.backlog, 3.5)),
     isAtRisk && frame("risk", found.alone, 2),

@@ -10,7 +10,7 @@ import { svg } from "./dom.js";
  * @typedef {{ node: string, part: string, item: string }} Subject
  */
 
-const MARGIN = { x: 5, y: 2 }; // around a marked part
+const MARGIN = 4; // around a marked part
 
 /** Return the word in `data-part` that stands for a subject, such as "entry.2". */
 export const partName = ({ part, item }) => (item ? `${part}.${item}` : part);
@@ -29,7 +29,12 @@ export function markSubjects(drawing, subjects) {
   const marked = new Set(subjects.flatMap((subject) => elementsOf(drawing, subject)));
   for (const element of marked) {
     element.classList.add("marked");
-    if (element.parentNode.closest("[data-card]")) element.before(highlight(element));
+    if (element.parentNode.closest("[data-card]")) highlight(element);
+  }
+  if (subjects.some(({ part }) => part === "entry")) {
+    for (const entry of drawing.querySelectorAll(".entry.large:not(.marked[data-part] *)")) {
+      entry.classList.add("receded");
+    }
   }
   const names = subjects.flatMap(({ node, part, item }) => (part === "link" ? [node, item] : node));
   const cards = [...drawing.querySelectorAll("[data-card]")];
@@ -43,15 +48,19 @@ export function markSubjects(drawing, subjects) {
   }
 }
 
+/** Put a box behind a part of a card. */
 function highlight(element) {
   const { x, y, width, height } = element.getBBox();
-  const marginY = element.matches(".line") ? MARGIN.y : 2 * MARGIN.y;
-  return svg("rect.highlight", {
-    x: x - MARGIN.x,
+  const marginY = element.matches(".line") || element.querySelector(".frame") ? 1.5 : MARGIN;
+  const box = svg("rect.highlight", {
+    x: x - MARGIN,
     y: y - marginY,
-    width: width + 2 * MARGIN.x,
+    width: width + 2 * MARGIN,
     height: height + 2 * marginY,
     rx: 6,
     transform: element.getAttribute("transform"),
   });
+  const row = element.closest(".stream");
+  if (row) row.prepend(box);
+  else element.before(box);
 }

@@ -74,11 +74,16 @@ export class Glossary {
     return [...new Set([...text.matchAll(this.#pattern(own))].map((match) => match[1]))];
   }
 
-  /** Return a sentence in which the names of nodes are tags, and terms have their definitions. */
-  marked(sentence, run) {
+  /**
+   * Return a sentence in which the names of nodes are tags, and terms have their definitions.
+   * Each term is marked once; `seen` collects those that have been.
+   */
+  marked(sentence, run, seen = new Set()) {
     const parts = [];
     let end = 0;
-    for (const { 0: word, index } of sentence.matchAll(this.#pattern(run.story.terms))) {
+    for (const { 0: word, 1: term, index } of sentence.matchAll(this.#pattern(run.story.terms))) {
+      if (seen.has(term)) continue;
+      seen.add(term);
       parts.push(tagged(sentence.slice(end, index), run), html("span.term", { tabindex: 0 }, word));
       end = index + word.length;
     }

@@ -44,7 +44,7 @@ const HELP = [
   ["Ring", "time left until a node's next deadline"],
   ["Cells", "acknowledged writes, colored by replication ID; hollow if a replica lacks them"],
   ["Numbered cells", "a Raft log: each entry has its term, and is hollow until it is committed"],
-  ["Moving shapes", "Raft's messages: cells are entries, ✓ and ✕ replies, and dots heartbeats"],
+  ["Moving shapes", "Raft's messages: labels are requests, ✓ and ✕ replies, and dots heartbeats"],
   ["Red cells", "framed: on one server only; struck out: discarded. Click for the two histories"],
   ["Arrows", "writes and replication; dashed if interrupted, amber for a message"],
   ["✕, held, +1 s", "a link is cut, as by a wall; one direction is blocked; one direction is slow"],

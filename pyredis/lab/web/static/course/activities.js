@@ -17,7 +17,7 @@ export function answerForm({ choices, tolerance }, saved, { onAnswer, onSubmit }
       "label.choice",
       {},
       html("input", { type: "radio", name: "choice", value, checked, oninput }),
-      html("span", {}, `${letter(value)}) `, prose(text)),
+      html("span", {}, prose(text)),
     );
   };
   const field = { type: "number", min: 0, step: "any", value: saved.answer, oninput };
@@ -42,8 +42,10 @@ export function answerForm({ choices, tolerance }, saved, { onAnswer, onSubmit }
 
 /** Return the verdict on a prediction. That on a known mistake says why it is one. */
 export function judgment({ question, choices, mistakes }, { answer, verdict: judged }) {
-  const asked = html("p.note.asked", {}, prose(question.text));
-  const shown = html("p", {}, "The run shows: ", html("strong", {}, judged.answer));
+  const asked = html("p.note", {}, prose(question.text));
+  const right = choices.find((_, at) => judged.answer.startsWith(`${letter(at)}) `));
+  const result = right ? prose(right.text) : judged.answer;
+  const shown = html("p", {}, "The run shows: ", html("strong", {}, result));
   if (answer === undefined) return [asked, verdict("neutral", "No prediction.", shown)];
   if (judged.is_right) return [asked, verdict("right", "Right.", shown)];
   const said = choices.length ? ["“", prose(choices[answer].text), "”"] : `${answer}`;

@@ -169,13 +169,20 @@ export class DocumentPage {
     this.#write(this.#activity(runs));
     this.#place(runs);
     runs.forEach((run, at) => {
-      fill(run.figure.label, step.type === "compare" && step.runs[at]);
+      fill(run.figure.label, this.#label(step.runs[at]));
       if (staysInRun) run.figure.travel(this.#scene(run));
       else run.figure.show(this.#scene(run));
     });
     const headlines = runs.map(({ figure }) => figure.headline.textContent);
     fill(this.announcement, [...headlines, this.notes.innerText].join(" "));
     if (step.type === "question") this.notes.focus({ preventScroll: true });
+  }
+
+  /** Return the words that tell a run from others with which it could be confused. */
+  #label(name) {
+    if (this.#step.type === "compare") return name;
+    const isSolution = (block) => block.type === "task" && block.experiment === name;
+    return this.item.blocks.some(isSolution) ? "One solution" : "";
   }
 
   #redraw() {

@@ -4,7 +4,7 @@ import { Figure } from "./figure.js";
 import { captionsOf } from "./steps.js";
 
 // These parts of a card appear with the first caption that marks them.
-const INTRODUCED = ["id", "offset", "progress"];
+const INTRODUCED = ["id", "offset", "backlog", "commit", "progress"];
 
 export class Experiments {
   /** `backend` is described in start.js. */

@@ -38,6 +38,10 @@ const VIEWS = {
   entry: ["logs"],
 };
 
+/** Keep a number on one line with its noun or its unit. */
+const unbroken = (text) =>
+  text.replace(/(?<=entry|term|epoch|slot) (?=\d)|(?<=\d) (?=m?s\b)/gi, "\u00a0");
+
 const ignore = () => {};
 
 export class Figure {
@@ -72,10 +76,11 @@ export class Figure {
     const { time, subjects } = scene;
     const event = run.story.events[scene.event];
     const wants = (panel) => subjects.some(({ part }) => part === panel);
+    const seen = new Set();
     run.omitted = scene.omitted ?? [];
     fill(
       this.headline,
-      prose(scene.text, (words) => this.glossary.marked(words, run)),
+      prose(scene.text, (words) => this.glossary.marked(unbroken(words), run, seen)),
     );
     fill(this.clock, clock(time));
     fill(this.panels);
