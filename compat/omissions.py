@@ -96,6 +96,10 @@ MISSING_GLOBALS: Final = frozenset(
 NOT_IN_REDIS: Final = {
     "Redis 8.10": "cluster-bus-port-protected-mode",
     "Older releases, or test builds": "io-threads-do-reads enable-debug-assert",
+    "Redis' search module": """
+        search-default-dialect search-default-scorer search-max-prefix-expansions
+        search-max-search-results search-min-prefix search-on-timeout search-timeout
+    """,
     "Hosted services": "close-on-replica-write close-on-slave-write repl-diskless-sync-period",
     "Valkey": """
         availability-zone cluster-blacklist-ttl cluster-config-save-behavior

@@ -360,6 +360,20 @@ class Settings:
     busy_reply_threshold: int = number(5000, 0, LONG_MAX, aliases=("lua-time-limit",))
     lua_enable_deprecated_api: bool = yes_no(default=False, change=AT_START, hidden=True)
 
+    # -- search
+    search_default_dialect: int = number(1, 1, 2, note="Dialects 3 and 4 are not supported.")
+    search_default_scorer: str = choice(
+        "BM25STD",
+        "BM25STD BM25STD.NORM BM25STD.TANH BM25 TFIDF TFIDF.DOCNORM DISMAX DOCSCORE HAMMING",
+    )
+    search_max_prefix_expansions: int = number(200, 1)
+    search_max_search_results: int = number(1_000_000)
+    search_min_prefix: int = number(2, 1)
+    search_on_timeout: str = choice("return", "return fail")
+    search_timeout: int = number(
+        500, note="Limits counted work, not time. No query may do more than 500 allows."
+    )
+
     # -- snapshots
     save: tuple[SavePoint, ...] = special(
         SavePoints(), (SavePoint(3600, 1), SavePoint(300, 100), SavePoint(60, 10000))

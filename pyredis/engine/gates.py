@@ -414,8 +414,6 @@ def _unknown_command(argv: list[bytes]) -> Error:
             break
         text += b"'%b' " % _truncated(arg, _SHOWN_BYTES - len(text))
     name = _truncated(argv[0], _SHOWN_BYTES)
-    if name[:3].upper() == b"FT.":
-        return Error(b"ERR unknown command '%b': this server has no search (FT.*) commands" % name)
     if len(argv) == 1:
         return Error(b"ERR unknown command '%b'" % name)
     return Error(b"ERR unknown command '%b', with args beginning with: %b" % (name, text))

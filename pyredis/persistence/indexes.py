@@ -6,10 +6,15 @@ Only definitions and aliases are saved. After loading, each index is built anew 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
+
+from pyredis.data.codec.module_data import module_id_of
 
 if TYPE_CHECKING:
     from pyredis.data.codec.encoding import Encoder
+
+INDEXES_MODULE_ID: Final = module_id_of("ft_index0", 23)
+"""The one encoding of the definitions that is written and read: that of RediSearch 2.10."""
 
 
 class SavedIndexes(Protocol):

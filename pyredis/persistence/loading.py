@@ -249,12 +249,8 @@ def log_summary(engine: Engine, dataset: Dataset) -> None:
             engine.log("notice", f"Key loaded with a warning: {_shown(name)}: {warning}")
     if warnings:
         engine.log("notice", f"Keys of the RDB file corrected while loading: {len(warnings)}.")
-    if dataset.lost:
-        engine.log(
-            "warning",
-            "Skipped the records of the search module, which is not available. Any of its "
-            f"{' and '.join(sorted(dataset.lost))} are lost; the keys are not affected.",
-        )
+    for what in sorted(dataset.lost):
+        engine.log("warning", f"Skipped data of the search module: {what}. No key is affected.")
     counts = f"keys loaded: {dataset.keys}, keys expired: {dataset.expired}"
     if skipped:
         counts += f", empty keys skipped: {len(skipped)}"

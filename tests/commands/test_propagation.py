@@ -136,7 +136,8 @@ def check_command(entry: Entry, pair: Pair) -> None:
 CORE_WRITES = {
     entry.spec.name: entry
     for entry in WRITES
-    if entry.spec.group not in FAMILY_EXAMPLES and entry.spec.name not in NEEDS_A_NETWORK
+    if entry.spec.group not in (*FAMILY_EXAMPLES, "search")
+    and entry.spec.name not in NEEDS_A_NETWORK
 }
 
 

@@ -117,7 +117,7 @@ def test_a_command_that_is_not_understood_causes_a_full_sync(commands: str, read
     assert replica("GET", "a") == b"2"
 
 
-@pytest.mark.parametrize("failing", ["FT.CREATE index", "MULTI|SET b 1|NEWCOMMAND|EXEC", "LPOP a"])
+@pytest.mark.parametrize("failing", ["GRAPH.QUERY g", "MULTI|SET b 1|NEWCOMMAND|EXEC", "LPOP a"])
 def test_nothing_is_applied_after_a_command_that_fails(failing: str) -> None:
     group = Group()
     primary, replica = group.pair()

@@ -26,7 +26,7 @@ from typing import Final, NamedTuple
 from pyredis.commands.args import double, integer, syntax_error
 from pyredis.commands.data.zsets import zadd, zset_of
 from pyredis.data.structures import geohash
-from pyredis.data.structures.geohash import Box, Circle, Found, Polygon, Position, Shape
+from pyredis.data.structures.geohash import UNITS_M, Box, Circle, Found, Polygon, Position, Shape
 from pyredis.data.structures.zset import ZSet
 from pyredis.engine.context import Context
 from pyredis.protocol.doubles import format_double
@@ -35,7 +35,6 @@ from pyredis.protocol.specs.registry import CommandGroup, after, first
 
 command = CommandGroup("geo", acl="geo")
 
-_UNITS_M: Final = {b"M": 1.0, b"KM": 1000.0, b"FT": 0.3048, b"MI": 1609.34}
 _ADD_OPTIONS: Final = frozenset((b"NX", b"XX", b"CH"))
 _NO_MEMBER: Final = "ERR could not decode requested zset member"
 _DISTANCE: Final = itemgetter(0)
@@ -54,7 +53,7 @@ _BY_MEMBER_HISTORY: Final = [("6.2.0", "Added the ANY option of COUNT."), _UNIT_
 
 def _unit_m(arg: bytes) -> float:
     """Return the length of a unit (M, KM, FT or MI) in meters. Raises Error for other units."""
-    unit_m = _UNITS_M.get(arg.upper())
+    unit_m = UNITS_M.get(arg.upper())
     if unit_m is None:
         raise Error("ERR unsupported unit provided. please use M, KM, FT, MI")
     return unit_m

@@ -30,7 +30,7 @@ CORE_TYPES: Final[tuple[DataType[Any], ...]] = (
 )
 """The types that have RDB type numbers of their own, except for arrays (see ``_decode_array``)."""
 
-MODULE_PATHS: Final = {family.stored_name: family.path for family in FAMILIES if family.module}
+MODULE_PATHS: Final = {family.stored_name: family.path for family in FAMILIES if family.stored_name}
 """The Python module that registers each module type, by the type's name in files.
 
 A type is imported on first use: by its commands, or through this table if its first value arrives

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from pyredis.config.kinds import encode
 from pyredis.engine.acl.log import AclLog
-from pyredis.engine.acl.rules import Denial
+from pyredis.engine.acl.rules import READ, WRITE, Denial
 from pyredis.engine.acl.user import User
 from pyredis.engine.acl.users import DEFAULT, Acl, AclError
 from pyredis.protocol.resp import Error
@@ -208,7 +208,16 @@ class AclEnforcer:
         """Return those of the keys found by a request (TS.MGET) that it may read."""
         if not session.restricted or session.user is None:
             return keys
-        return self._user(session.user).readable_keys(entry, argv, session.db.index, keys)
+        return self._user(session.user).permitted_keys(entry, argv, session.db.index, keys, READ)
+
+    def may_write_keys(
+        self, session: Session, entry: Entry, argv: list[bytes], keys: list[bytes]
+    ) -> bool:
+        """Return whether a request may change all of the keys that it has found (FT.DROPINDEX)."""
+        if not session.restricted or session.user is None:
+            return True
+        user = self._user(session.user)
+        return user.permitted_keys(entry, argv, session.db.index, keys, WRITE) == keys
 
     def may_read(self, session: Session, key: bytes) -> bool:
         """Return whether the session's user may read a key, ignoring command permissions."""

@@ -266,12 +266,12 @@ class User:
             for selector in self.selectors
         )
 
-    def readable_keys(
-        self, entry: Entry, argv: Sequence[bytes], db: int, keys: list[bytes]
+    def permitted_keys(
+        self, entry: Entry, argv: Sequence[bytes], db: int, keys: list[bytes], permission: int
     ) -> list[bytes]:
-        """Return the keys that a selector which allows this request without keys may read."""
+        """Return the keys on which a selector that allows this request grants ``permission``."""
         allowing = [each for each in self.selectors if each.denies(entry, argv, (), db) is None]
-        return [key for key in keys if any(each.allows_key(key, READ) for each in allowing)]
+        return [key for key in keys if any(each.allows_key(key, permission) for each in allowing)]
 
     def may_read(self, key: bytes) -> bool:
         """Return whether any selector grants read access to a key."""

@@ -11,8 +11,10 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from pyredis.data.codec.module_data import module_name
+from pyredis.base import starting
+from pyredis.data.codec.module_data import module_name, module_version
 from pyredis.data.structures.limits import Limits
+from pyredis.persistence.indexes import INDEXES_MODULE_ID, SavedIndexes
 from pyredis.persistence.rdb.format import (
     Aux,
     FunctionCode,
@@ -28,12 +30,13 @@ from pyredis.persistence.rdb.reader import Reader
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database, Value
     from pyredis.data.keyspace.keyspace import Keyspace
-    from pyredis.persistence.indexes import SavedIndexes
 
 NEVER: Final = -(1 << 63)
 
 _SEARCH_DATA: Final = {"ft_index0": "index definitions", "scdtype00": "spelling dictionaries"}
 """The auxiliary data of the search module, which Redis Stack writes even if it is not used."""
+_NO_DATA: Final = (b"\0", b"\2\0\0")  # only the end tag, or a count of 0 before it
+_INDEX_DECODER: Final = "pyredis.commands.modules.search.record"
 
 
 class DatabaseContents:
@@ -70,7 +73,7 @@ class Dataset:
         self.expired_keys: list[tuple[int, bytes]] = []  # skipped because already expired
         self.skipped_keys: list[bytes] = []  # skipped because they are empty collections
         self.warnings: dict[bytes, str] = {}  # by key: what was corrected or dropped
-        self.lost: set[str] = set()  # the kinds of the search module's data that were skipped
+        self.lost: set[str] = set()  # descriptions of the search module's data that was skipped
 
     @property
     def keys(self) -> int:
@@ -186,12 +189,22 @@ class Loader:
         elif isinstance(event, FunctionCode):
             self._dataset.functions.append(event.code)
         elif isinstance(event, ModuleAux):
-            name = module_name(event.module_id)
-            if name not in _SEARCH_DATA:
-                raise UnreadableError(
-                    f"data of the module {name}, which is not available", event.offset
-                )
-            self._dataset.lost.add(f"{_SEARCH_DATA[name]} ({name})")
+            self._take_module_data(event)
+
+    def _take_module_data(self, event: ModuleAux) -> None:
+        dataset = self._dataset
+        name = module_name(event.module_id)
+        if name not in _SEARCH_DATA:
+            raise UnreadableError(
+                f"data of the module {name}, which is not available", event.offset
+            )
+        if event.fields in _NO_DATA:
+            return
+        if event.module_id == INDEXES_MODULE_ID:
+            dataset.indexes = starting.load(_INDEX_DECODER).decode(event.fields, dataset.lost)
+        else:
+            version = module_version(event.module_id)
+            dataset.lost.add(f"{_SEARCH_DATA[name]} ({name}, encoding {version})")
 
     def _select(self, found: SelectDb) -> DatabaseContents:
         number, offset = found

@@ -20,12 +20,14 @@ class Family(NamedTuple):
     module: str
     """The Redis module that has these commands, as MODULE LIST names it; "" for a core type."""
     stored_name: str
-    """The name of a module type in RDB files and DUMP payloads; "" for a core type."""
+    """The name of a module type in RDB files and DUMP payloads; "" if there is none."""
     prefix: str
     reads: str
     writes: str
     fast: str = ""
     """The commands among ``reads`` and ``writes`` that are in the ACL category ``fast``."""
+    admin: str = ""
+    """The commands that neither read nor write data, but manage the server."""
 
     @property
     def path(self) -> str:
@@ -34,16 +36,23 @@ class Family(NamedTuple):
 
     def commands(self) -> list[str]:
         """Return the full names of all commands, in upper case."""
-        return [self.prefix + word for word in f"{self.reads} {self.writes}".split()]
+        return [self.prefix + word for word in f"{self.reads} {self.writes} {self.admin}".split()]
 
     def categories(self) -> dict[str, list[str]]:
         """Return the full names of the commands in each ACL category that has some."""
-        read, write, fast = (
+        read, write, fast, admin = (
             [self.prefix + word for word in words.split()]
-            for words in (self.reads, self.writes, self.fast)
+            for words in (self.reads, self.writes, self.fast, self.admin)
         )
-        slow = [name for name in read + write if name not in fast]
-        return {self.name: read + write, "read": read, "write": write, "fast": fast, "slow": slow}
+        return {
+            self.name: self.commands(),
+            "read": read,
+            "write": write,
+            "fast": fast,
+            "slow": [name for name in self.commands() if name not in fast],
+            "admin": admin,
+            "dangerous": admin,
+        }
 
 
 ARRAYS: Final = Family(
@@ -65,6 +74,24 @@ VECTOR_SETS: Final = Family(
     writes="ADD REM SETATTR",
     fast="EMB GETATTR LINKS CARD DIM INFO SETATTR",
 )
+
+UNSUPPORTED_SEARCH: Final = (
+    "HYBRID SPELLCHECK PROFILE EXPLAIN EXPLAINCLI SYNADD SYNUPDATE SYNDUMP DICTADD DICTDEL "
+    "DICTDUMP SUGADD SUGGET SUGDEL SUGLEN ADD DEL"
+)
+"""The commands of search that only reply that they are not supported."""
+
+SEARCH: Final = Family(
+    "search",
+    module="search",
+    stored_name="",
+    prefix="FT.",
+    reads=f"SEARCH AGGREGATE CURSOR INFO _LIST TAGVALS GET MGET {UNSUPPORTED_SEARCH}",
+    writes="CREATE ALTER DROPINDEX DROP ALIASADD ALIASUPDATE ALIASDEL _CREATEIFNX _ALTERIFNX "
+    "_DROPINDEXIFX _DROPIFX _ALIASADDIFNX _ALIASDELIFX",
+    admin="CONFIG",
+)
+"""The one family without a data type: its commands index the values of others."""
 
 FAMILIES: Final = (
     ARRAYS,
@@ -131,6 +158,7 @@ FAMILIES: Final = (
         reads="GET RANGE REVRANGE INFO QUERYINDEX MGET MRANGE MREVRANGE",
         writes="CREATE ALTER ADD MADD INCRBY DECRBY DEL CREATERULE DELETERULE",
     ),
+    SEARCH,
 )
 
 MODULES: Final = tuple(dict.fromkeys(family.module for family in FAMILIES if family.module))

@@ -40,9 +40,9 @@ _IN_VALKEY: Final = {
 }
 
 _STACK_MODULES: Final = {
-    "stack-7.4": {"ReJSON": 20800, "bf": 20800, "timeseries": 11200},
-    "stack-7.2": {"ReJSON": 20600, "bf": 20600, "timeseries": 11000},
-    "stack-6.2": {"ReJSON": 20400, "bf": 20400, "timeseries": 10800},
+    "stack-7.4": {"ReJSON": 20800, "bf": 20800, "timeseries": 11200, "search": 21005},
+    "stack-7.2": {"ReJSON": 20600, "bf": 20600, "timeseries": 11000, "search": 20800},
+    "stack-6.2": {"ReJSON": 20400, "bf": 20400, "timeseries": 10800, "search": 20600},
 }
 
 
@@ -76,7 +76,7 @@ class Release(NamedTuple):
 
     @property
     def has_modules(self) -> bool:
-        """Whether the release has JSON, the filters and sketches, and time series."""
+        """Whether the release has JSON, the filters and sketches, time series and search."""
         return self.product == "stack" or self.has("8.0")
 
     @property

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from hashlib import sha256
 from typing import TYPE_CHECKING, Final
 
+from pyredis.data.codec.encoding import Encoder
 from pyredis.data.keyspace.fingerprint import fingerprint
 from pyredis.protocol.resp import Error
 
@@ -26,7 +27,7 @@ _RESULTS_KEPT: Final = 16
 
 def _digest(snapshot: Snapshot) -> bytes:
     """Return the hex SHA-256 of the keys and their expiry times, the functions and the indexes."""
-    indexes = [] if snapshot.indexes is None else sorted(snapshot.indexes.commands())
+    indexes = [] if snapshot.indexes is None else snapshot.indexes.encode(Encoder(compresses=False))
     content = fingerprint(snapshot.keyspace.dbs), sorted(snapshot.functions), *indexes
     return sha256(repr(content).encode()).hexdigest().encode()
 

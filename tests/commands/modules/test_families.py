@@ -21,7 +21,7 @@ from pyredis.lab.run.simulation import Simulation
 from pyredis.persistence.rdb import payload, writer
 from pyredis.persistence.rdb.format import Key
 from pyredis.persistence.rdb.reader import Reader
-from pyredis.protocol.specs.families import FAMILIES, Family, wire_name
+from pyredis.protocol.specs.families import FAMILIES, SEARCH, Family, wire_name
 from pyredis.protocol.specs.registry import catalog_of
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.testing import Cluster, FakeRedis
@@ -34,9 +34,10 @@ from tests.support.simlog import again, rewrite
 from tests.support.simserver import SimServer
 
 KEY = b"{k}"
+WITH_A_TYPE = [family for family in FAMILIES if family is not SEARCH]
 
 
-@pytest.fixture(params=FAMILIES, ids=lambda family: family.name)
+@pytest.fixture(params=WITH_A_TYPE, ids=lambda family: family.name)
 def family(request: pytest.FixtureRequest) -> Family:
     return request.param
 
@@ -392,14 +393,10 @@ def test_a_command_of_a_family_can_be_renamed() -> None:
     ("release", "expected"),
     [
         ("7.4", {}),
-        ("stack-7.2", {b"ReJSON": 20600, b"bf": 20600, b"timeseries": 11000}),
-        ("8.2", {b"vectorset": 1, **dict.fromkeys((b"ReJSON", b"bf", b"timeseries"), 80200)}),
+        ("stack-7.2", {b"ReJSON": 20600, b"bf": 20600, b"timeseries": 11000, b"search": 20800}),
+        ("8.2", {b"vectorset": 1, **dict.fromkeys(b"ReJSON bf timeseries search".split(), 80200)}),
     ],
 )
 def test_the_modules_are_those_of_the_announced_release(release: str, expected: Any) -> None:
     listed = new_client(announced_version=release)("MODULE", "LIST")
     assert {module[1]: module[3] for module in listed} == expected
-
-
-def test_search_commands_get_one_error() -> None:
-    assert is_error(new_client()("ft.create", "index"), "this server has no search (FT.*) commands")

@@ -114,8 +114,7 @@ def test_a_file_of_redis_stack_loads(samples: list[dict[str, Any]]) -> None:
     assert server("DBSIZE") == 17
     for number, sample in enumerate(samples):
         check_probes(server, sample, f"{sample['type']}:{number}")
-    warning = "index definitions (ft_index0) and spelling dictionaries (scdtype00) are lost"
-    assert warning in "".join(server.log)
+    assert "search module" not in "".join(server.log)  # Its records in this file are empty.
     run(server, "TS.ADD {r}raw 2100 0")
     assert server("TS.RANGE", "{r}avg", "-", "+") == [[0, b"2"], [1000, b"15"]]
     assert server("TS.RANGE", "{r}max", "-", "+") == [[0, b"3"], [1000, b"20"]]

@@ -32,6 +32,16 @@ class Budget:
         self._unread_bytes = 0
         self._seen: set[Hashable] = set()
 
+    @property
+    def spent(self) -> float:
+        """The steps that have been counted."""
+        return STEPS_MAX - self._steps
+
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether ``spend`` has raised its error."""
+        return self._steps < 0
+
     def allow_for(self, document: Document) -> None:
         """Allow reading as much as a document holds, unless it has been allowed before."""
         if document not in self._seen:

@@ -1,0 +1,293 @@
+"""The indexes of a server: their definitions and aliases, and when documents are indexed.
+
+Definitions and aliases are state, like function libraries: they are saved (``record.py``), and the
+commands that change them are propagated. The content of an index is not. Each server derives it
+from its own keys, so no failover or restart can leave the two in disagreement.
+
+While there is an index, the catalog is the *indexer* of database 0
+(``data/keyspace/observers.py``). It indexes the keys of a write right after the command. Existing
+keys are indexed in time slices between batches, so that the server keeps answering its peers.
+
+A server without the extra ``search`` keeps the definitions that it gets from a file or from its
+primary, and passes them on. It only builds no index for them.
+
+Differs from Redis: a query waits until its index is complete. Redis answers from the part that it
+has, so that a restart or a failover makes documents disappear for a while.
+"""
+
+from __future__ import annotations
+
+import math
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from pyredis.commands.modules.search.aggregation.cursors import Cursors
+from pyredis.commands.modules.search.live_index import LiveIndex
+from pyredis.commands.modules.search.record import Record
+from pyredis.engine.hooks import TimerOrder
+from pyredis.engine.sessions.session import Block
+from pyredis.protocol.resp import Error
+
+if TYPE_CHECKING:
+    from pyredis.commands.modules.search.index import Index
+    from pyredis.commands.modules.search.schema import Definition
+    from pyredis.engine.context import Context
+    from pyredis.engine.engine import Engine
+    from pyredis.engine.memory.meter import MemoryMeter
+    from pyredis.node.context import DataContext
+    from pyredis.persistence.indexes import SavedIndexes
+
+_SLICE_NS: Final = 10_000_000
+_BATCH_MS_MAX: Final = 100
+"""Commands work on a backlog only this long after their batch has begun, however many they are."""
+_TRANSACTION_MS_MAX: Final = 400
+"""The same for a query in a transaction or script, which cannot wait."""
+_KEYS_AT_ONCE: Final = 100
+"""Of the keys that one transaction or script has changed, the others go to the backlog."""
+_RETRY_MS: Final = 10
+_INCOMPLETE: Final = "TRYAGAIN The index is still being built, and this query cannot wait for it"
+
+
+def catalog_of(ctx: DataContext) -> Catalog:
+    """Return the catalog of the server that runs a command."""
+    catalog = ctx.node.search.catalog()
+    assert isinstance(catalog, Catalog)
+    return catalog
+
+
+class Catalog:
+    """All indexes of one server. ``aliases`` has the name of the index for each alias."""
+
+    def __init__(self, engine: Engine, memory: MemoryMeter) -> None:
+        self._engine = engine
+        self._memory = memory
+        self._db = engine.ks.dbs[0]
+        self._definitions: dict[bytes, Definition] = {}
+        # Each definition is in one of these two: it has an index, or the error that prevents one.
+        self._live: dict[bytes, LiveIndex] = {}
+        self._errors: dict[bytes, bytes] = {}
+        self._changed: dict[bytes, None] = {}  # the keys of the running execution unit, in order
+        self.aliases: dict[bytes, bytes] = {}
+        self.cursors = Cursors(engine.ks, self._count_memory)
+        engine.cron_jobs.append(self.cursors.close_idle)
+
+    # Lookups. Each accepts an alias in place of a name.
+
+    def names(self) -> list[bytes]:
+        """Return the names of all indexes, the oldest first."""
+        return list(self._definitions)
+
+    def definition(self, name: bytes) -> Definition | None:
+        """Return the definition of an index, or None. This works without the extra."""
+        return self._definitions.get(self._resolve(name))
+
+    def find(self, name: bytes) -> Index | None:
+        """Return an index, or None. It may be incomplete, unless ``wait_for`` has returned None.
+
+        Raises Error if this server cannot build it, because a library is missing.
+        """
+        name = self._resolve(name)
+        if name in self._errors:
+            raise Error(self._errors[name])
+        if name not in self._live:
+            return None
+        self._catch_up(self._live[name], _BATCH_MS_MAX)
+        return self._live[name].index
+
+    def progress(self, name: bytes) -> float:
+        """Return the share of the existing keys that a usable index has examined, from 0 to 1."""
+        return self._live[self._resolve(name)].progress
+
+    def wait_for(self, ctx: Context, name: bytes) -> Block | None:
+        """Return None if a query may run now, or else a ``Block`` that has it tried again soon.
+
+        Raises Error if the query would have to wait inside a transaction or script.
+        """
+        live = self._live.get(self._resolve(name))
+        if live is None:
+            return None
+        if ctx.session.trusted:  # A command of the primary or the AOF may neither wait nor fail.
+            self._catch_up(live, math.inf)
+        elif ctx.ks.unit.depth > 0:
+            self._catch_up(live, _TRANSACTION_MS_MAX)
+            if not live.is_current():
+                raise Error(_INCOMPLETE)
+        else:
+            self._catch_up(live, _BATCH_MS_MAX)
+        if live.is_current():
+            return None
+        return Block((), 0, Error(_INCOMPLETE), retry_ms=ctx.monotonic_ms + _RETRY_MS)
+
+    def _resolve(self, name: bytes) -> bytes:
+        return name if name in self._definitions else self.aliases.get(name, name)
+
+    # Changes by commands. Each counts as a write, so that the command is propagated.
+
+    def create(self, definition: Definition) -> None:
+        """Add an index. Raises Error if it cannot be built, except to the primary or the AOF."""
+        self._define_by_command(definition)
+        if not definition.skips_initial_scan:
+            self._scan(definition.name)
+
+    def alter(self, definition: Definition) -> None:
+        """Replace the definition of an index, and build it anew. Raises as ``create`` does."""
+        self._define_by_command(definition)
+        self._scan(definition.name)
+
+    def drop(self, name: bytes) -> None:
+        """Remove an index with its aliases and cursors."""
+        self._remove(self._resolve(name))
+        self._db.ks.dirty += 1
+
+    def set_alias(self, alias: bytes, name: bytes) -> None:
+        """Make an alias stand for an index."""
+        self.aliases[alias] = self._resolve(name)
+        self._db.ks.dirty += 1
+
+    def remove_alias(self, alias: bytes) -> None:
+        """Remove an alias that exists."""
+        del self.aliases[alias]
+        self._db.ks.dirty += 1
+
+    def _define_by_command(self, definition: Definition) -> None:
+        self.apply_changes()  # Earlier writes of this transaction are older than the index.
+        if self._engine.ctx.session.trusted:
+            self._keep(definition)
+        else:
+            self._define(definition, LiveIndex(self._db, definition))
+        self._db.ks.dirty += 1
+
+    def _keep(self, definition: Definition) -> None:
+        """Add a definition that was accepted elsewhere, even if no index can be built here."""
+        try:
+            self._define(definition, LiveIndex(self._db, definition))
+        except Error as error:
+            self._define(definition, error)
+            reason = error.text.decode("utf-8", "backslashreplace")
+            self._engine.log("warning", f"A search index is kept, but cannot be used: {reason}")
+
+    def _define(self, definition: Definition, built: LiveIndex | Error) -> None:
+        self._discard_index(definition.name)
+        self._definitions[definition.name] = definition
+        if isinstance(built, Error):
+            self._errors[definition.name] = built.text
+        else:
+            self._live[definition.name] = built
+        self._update_hooks()
+
+    def _remove(self, name: bytes) -> None:
+        self._discard_index(name)
+        del self._definitions[name]
+        self.aliases = {alias: each for alias, each in self.aliases.items() if each != name}
+        self._update_hooks()
+
+    def _discard_index(self, name: bytes) -> None:
+        self._errors.pop(name, None)
+        self._live.pop(name, None)
+        self.cursors.close_all(name)
+
+    def _update_hooks(self) -> None:
+        """Observe the database only while there is a definition."""
+        self._db.indexer = self if self._definitions else None
+        self._db.update_observer()
+        self._count_memory()
+
+    # Persistence; see ``Indexes`` in ``persistence/indexes.py``
+
+    def saved(self) -> SavedIndexes | None:
+        """Return the current definitions, or None if there is no index."""
+        if not self._definitions:
+            return None
+        return Record(tuple(self._definitions.values()), dict(self.aliases))
+
+    def restore(self, saved: SavedIndexes | None) -> None:
+        """Create these indexes, in place of any that have the same names."""
+        if isinstance(saved, Record):
+            for definition in saved.definitions:
+                self._keep(definition)
+                self._scan(definition.name)
+            self.aliases.update(saved.aliases)
+
+    # Reports of the database; see ``Indexer`` in ``data/keyspace/observers.py``
+
+    def note_change(self, key: bytes) -> bool:
+        """Note that the value or TTL of a key changes. Return whether that concerns an index."""
+        for live in self._live.values():
+            if live.index.definition.covers(key):
+                self._changed[key] = None
+                return True
+        return False
+
+    def apply_changes(self) -> None:
+        """Index the keys that were noted, or as many as there is time for."""
+        changed, self._changed = self._changed, {}
+        for live in self._live.values():
+            for key in islice(changed, _KEYS_AT_ONCE):
+                # A defect is logged, and must not keep the other keys from being indexed.
+                self._engine.run(live.refresh, key)
+            if len(changed) > _KEYS_AT_ONCE:
+                live.postpone(islice(changed, _KEYS_AT_ONCE, None))
+                self._catch_up(live, _BATCH_MS_MAX)
+        self._count_memory()
+
+    def key_removed(self, key: bytes) -> None:
+        """Remove a key from all indexes."""
+        for live in self._live.values():
+            live.discard(key)
+        self._count_memory()
+
+    def database_cleared(self) -> None:
+        """Drop all indexes."""
+        for name in self.names():
+            self._remove(name)
+
+    def database_swapped(self) -> None:
+        """Build all indexes anew."""
+        self.restore(self.saved())
+
+    def _count_memory(self) -> None:
+        total = self.cursors.memory_bytes
+        for live in self._live.values():
+            total += live.memory_bytes
+        self._db.ks.allocated(total - self._memory.index_bytes)
+        self._memory.index_bytes = total
+
+    # The backlogs
+
+    def _scan(self, name: bytes) -> None:
+        """Have all existing keys indexed."""
+        if name in self._live:
+            self._live[name].postpone(self._db.data)
+            self._schedule()
+
+    def _catch_up(self, live: LiveIndex, batch_ms_max: float) -> None:
+        """Bring an index up to date, but only until the current batch has lasted so long."""
+        if self._changed:
+            self.apply_changes()
+        if not live.is_current():
+            self._work(live, (self._engine.monotonic_ms + batch_ms_max) * 1_000_000)
+            self._schedule()
+
+    def _run_slice(self) -> None:
+        """Work on the backlogs for a moment, at the end of a batch."""
+        end_ns = self._engine.clock_ns() + _SLICE_NS
+        for live in self._live.values():
+            self._work(live, end_ns)
+        self._schedule()
+
+    def _work(self, live: LiveIndex, end_ns: float) -> None:
+        while not live.is_current():
+            live.refresh_next()
+            if self._engine.clock_ns() >= end_ns:
+                break
+        self._count_memory()
+
+    def _schedule(self) -> None:
+        """Ask for one batch after another, for as long as an index is not current."""
+        engine = self._engine
+        is_behind = not all(live.is_current() for live in self._live.values())
+        engine.on_timers.set(TimerOrder.INDEXING, self._run_slice, wanted=is_behind)
+        engine.deadlines.set(0, self._now_ms, wanted=is_behind)
+
+    def _now_ms(self) -> int:
+        return self._engine.monotonic_ms
