@@ -84,6 +84,7 @@ class MarkedSdown(GroupEvent):
     reason: SdownReason
     silence_ms: int  # how long a valid reply to PING has been outstanding
     down_after_ms: int
+    ping_error: str  # the code of the error with which it answers PING, such as "MISCONF", or ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -334,6 +334,7 @@ class Group:
                 reason,
                 silence_ms=member.link.silence_ms(now_ms),
                 down_after_ms=self.settings.down_after_ms,
+                ping_error=member.link.ping_error.partition(" ")[0],
             )
         )
         if error := member.link.ping_error:

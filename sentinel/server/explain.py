@@ -81,8 +81,9 @@ def first_unmet(group: Group, tilt: Tilt, now_ms: int) -> tuple[Requirement, str
         at_ms, _ = down_at(group, primary)
         if at_ms < NEVER and primary.link.ping_pending_since_ms is not None:
             silence = seconds(primary.link.silence_ms(now_ms))
+            symptom = "given no valid reply" if primary.link.ping_error else "been silent"
             return Requirement.SDOWN, (
-                f"not needed yet: the primary has been silent for {silence}, and counts as down "
+                f"not needed yet: the primary has {symptom} for {silence}, and counts as down "
                 f"in {seconds(at_ms - now_ms)}"
             )
         return Requirement.SDOWN, "not needed: the primary answers"

@@ -207,6 +207,15 @@ def test_the_cause_of_a_suspicion_is_the_step_that_had_the_effect(
 
 
 @pytest.mark.slow
+def test_a_primary_that_answers_with_an_error_is_not_called_silent() -> None:
+    scenario = parse_scenario(f"{SENTINELS}set appendonly yes\nat 2s fill-disk a\nend 5s")
+    story = record(scenario, 1).story
+    assert "(answering PING with MISCONF for 1." in find(story, rule="MarkedSdown")[0]["text"]
+    on_the_error = [event["text"] for event in story["events"] if "MISCONF" in event["text"]]
+    assert [text for text in on_the_error if "silent" in text] == []
+
+
+@pytest.mark.slow
 def test_causes_stay_within_their_group() -> None:
     story = story_of((SHIPPED / "split-brain.txt").read_text())
     for promotion in find(story, rule="ReplicaPromoted"):

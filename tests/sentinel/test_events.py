@@ -122,7 +122,7 @@ def test_sdown_has_its_reason(reason: SdownReason) -> None:
     detection.check_sdown(rig.group, rig.now)
     silence_ms = 1000 if reason is SdownReason.NO_VALID_REPLY else 0
     primary = rig.group.as_member(rig.primary)
-    assert rig.decisions == [events.MarkedSdown(NAME, primary, reason, silence_ms, 1000)]
+    assert rig.decisions == [events.MarkedSdown(NAME, primary, reason, silence_ms, 1000, "")]
 
 
 def test_a_split_vote_is_reported_with_its_tally() -> None:

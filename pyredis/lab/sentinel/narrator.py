@@ -44,7 +44,7 @@ _SENTENCES: Final = {
     "ReplicaAdded": Sentence("listed {replica} as a replica"),
     "MarkedSdown": Sentence(
         "marked {member} as down (SDOWN): {reason:words} "
-        "(silent for {silence_ms:ms}, down-after {down_after_ms:ms})",
+        "({ping_error:symptom} for {silence_ms:ms}, down-after {down_after_ms:ms})",
         is_major=True,
         ends="detect",
         about="member",
