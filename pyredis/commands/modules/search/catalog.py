@@ -18,6 +18,7 @@ has, so that a restart or a failover makes documents disappear for a while.
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
@@ -44,6 +45,8 @@ _TRANSACTION_MS_MAX: Final = 400
 """The same for a query in a transaction or script, which cannot wait."""
 _KEYS_AT_ONCE: Final = 100
 """Of the keys that one transaction or script has changed, the others go to the backlog."""
+_FREED_AT_ONCE_MAX: Final = 10_000
+"""An index with more documents is emptied in slices after it is dropped."""
 _RETRY_MS: Final = 10
 _INCOMPLETE: Final = "TRYAGAIN The index is still being built, and this query cannot wait for it"
 
@@ -67,8 +70,9 @@ class Catalog:
         self._live: dict[bytes, LiveIndex] = {}
         self._errors: dict[bytes, bytes] = {}
         self._changed: dict[bytes, None] = {}  # the keys of the running execution unit, in order
+        self._disposals: list[Iterator[None]] = []  # each item frees a dropped index's document
         self.aliases: dict[bytes, bytes] = {}
-        self.cursors = Cursors(engine.ks, self._count_memory)
+        self.cursors = Cursors(engine.ks, self._count_growth)
         engine.cron_jobs.append(self.cursors.close_idle)
 
     # Lookups. Each accepts an alias in place of a name.
@@ -154,13 +158,13 @@ class Catalog:
         if self._engine.ctx.session.trusted:
             self._keep(definition)
         else:
-            self._define(definition, LiveIndex(self._db, definition))
+            self._define(definition, LiveIndex(self._db, definition, self._count_growth))
         self._db.ks.dirty += 1
 
     def _keep(self, definition: Definition) -> None:
         """Add a definition that was accepted elsewhere, even if no index can be built here."""
         try:
-            self._define(definition, LiveIndex(self._db, definition))
+            self._define(definition, LiveIndex(self._db, definition, self._count_growth))
         except Error as error:
             self._define(definition, error)
             reason = error.text.decode("utf-8", "backslashreplace")
@@ -183,14 +187,17 @@ class Catalog:
 
     def _discard_index(self, name: bytes) -> None:
         self._errors.pop(name, None)
-        self._live.pop(name, None)
         self.cursors.close_all(name)
+        if (live := self._live.pop(name, None)) is not None:
+            self._count_growth(-live.memory_bytes)
+            if len(live.index) > _FREED_AT_ONCE_MAX:
+                self._disposals.append(map(live.index.discard, list(live.index)))
+                self._schedule()
 
     def _update_hooks(self) -> None:
         """Observe the database only while there is a definition."""
         self._db.indexer = self if self._definitions else None
         self._db.update_observer()
-        self._count_memory()
 
     # Persistence; see ``Indexes`` in ``persistence/indexes.py``
 
@@ -228,13 +235,11 @@ class Catalog:
             if len(changed) > _KEYS_AT_ONCE:
                 live.postpone(islice(changed, _KEYS_AT_ONCE, None))
                 self._catch_up(live, _BATCH_MS_MAX)
-        self._count_memory()
 
     def key_removed(self, key: bytes) -> None:
         """Remove a key from all indexes."""
         for live in self._live.values():
             live.discard(key)
-        self._count_memory()
 
     def database_cleared(self) -> None:
         """Drop all indexes."""
@@ -245,12 +250,9 @@ class Catalog:
         """Build all indexes anew."""
         self.restore(self.saved())
 
-    def _count_memory(self) -> None:
-        total = self.cursors.memory_bytes
-        for live in self._live.values():
-            total += live.memory_bytes
-        self._db.ks.allocated(total - self._memory.index_bytes)
-        self._memory.index_bytes = total
+    def _count_growth(self, size_bytes: int) -> None:
+        self._memory.index_bytes += size_bytes
+        self._db.ks.allocated(size_bytes)
 
     # The backlogs
 
@@ -273,21 +275,29 @@ class Catalog:
         end_ns = self._engine.clock_ns() + _SLICE_NS
         for live in self._live.values():
             self._work(live, end_ns)
+        if self._disposals:
+            self._dispose(self._engine.clock_ns() + _SLICE_NS)
         self._schedule()
+
+    def _dispose(self, end_ns: int) -> None:
+        for _ in self._disposals[-1]:
+            if self._engine.clock_ns() >= end_ns:
+                return
+        self._disposals.pop()
 
     def _work(self, live: LiveIndex, end_ns: float) -> None:
         while not live.is_current():
             live.refresh_next()
             if self._engine.clock_ns() >= end_ns:
                 break
-        self._count_memory()
 
     def _schedule(self) -> None:
-        """Ask for one batch after another, for as long as an index is not current."""
+        """Ask for one batch after another, for as long as there is work."""
         engine = self._engine
         is_behind = not all(live.is_current() for live in self._live.values())
-        engine.on_timers.set(TimerOrder.INDEXING, self._run_slice, wanted=is_behind)
-        engine.deadlines.set(0, self._now_ms, wanted=is_behind)
+        has_work = is_behind or bool(self._disposals)
+        engine.on_timers.set(TimerOrder.INDEXING, self._run_slice, wanted=has_work)
+        engine.deadlines.set(0, self._now_ms, wanted=has_work)
 
     def _now_ms(self) -> int:
         return self._engine.monotonic_ms

@@ -15,7 +15,7 @@ The index is *current* when the backlog is empty and no such time has passed.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
 from pyredis.commands.modules.json.document import Document
@@ -55,9 +55,14 @@ def _hides_expired(db: Database) -> bool:
 
 
 class LiveIndex:
-    """An ``Index``, with the keys for which it may be out of date."""
+    """An ``Index``, with the keys for which it may be out of date.
 
-    def __init__(self, db: Database, definition: Definition) -> None:
+    ``on_growth`` gets each change of ``memory_bytes``, which is an estimate.
+    """
+
+    def __init__(
+        self, db: Database, definition: Definition, on_growth: Callable[[int], None]
+    ) -> None:
         """Create an empty index. Raises Error for an invalid FILTER, or if a library is missing."""
         self.index = Index(definition)
         self._db = db
@@ -69,11 +74,9 @@ class LiveIndex:
         self._hidden: dict[bytes, None] = {}
         self._hidden_at_ms = 0  # when the last of them was refreshed
         self._was_raft_leader = db.ks.is_raft_leader
-
-    @property
-    def memory_bytes(self) -> int:
-        """An estimate of the memory in use. O(1)."""
-        return self.index.memory_bytes + len(self._deadlines) * _DEADLINE_BYTES
+        self._on_growth = on_growth
+        self.memory_bytes = 0
+        self._measure()
 
     @property
     def progress(self) -> float:
@@ -91,12 +94,15 @@ class LiveIndex:
         else:
             self.index.discard(key)
         self._watch_expiry(key)
+        self._measure()
 
     def discard(self, key: bytes) -> None:
         """Forget a key that has been deleted."""
-        self.index.discard(key)
-        self._deadlines.discard(key)
-        self._hidden.pop(key, None)
+        if self.index.definition.covers(key):
+            self.index.discard(key)
+            self._deadlines.discard(key)
+            self._hidden.pop(key, None)
+            self._measure()
 
     def postpone(self, keys: Iterable[bytes]) -> None:
         """Add keys to the backlog."""
@@ -121,6 +127,11 @@ class LiveIndex:
         else:
             [key] = self._deadlines.due(self._db.ks.now_ms - 1, count=1)
         self.refresh(key)
+
+    def _measure(self) -> None:
+        size_bytes = self.index.memory_bytes + len(self._deadlines) * _DEADLINE_BYTES
+        self._on_growth(size_bytes - self.memory_bytes)
+        self.memory_bytes = size_bytes
 
     def _watch_expiry(self, key: bytes) -> None:
         """Record when the visible content of a key will next change by itself."""

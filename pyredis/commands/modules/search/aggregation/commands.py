@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 command = FamilyCommands("search", since="1.1.0")
 
 _CURSOR_BYTES: Final = 4000
-_BYTES_PER_STEP: Final = 64  # Whatever a pipeline holds, it has paid steps for.
+_BYTES_PER_STEP: Final = 64  # a rough estimate: a pipeline has paid steps for all that it holds
 
 
 @command.read(

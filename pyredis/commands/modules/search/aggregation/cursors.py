@@ -36,13 +36,12 @@ class Cursor:
 
 
 class Cursors:
-    """The cursors by ID. ``on_change`` is called whenever ``memory_bytes`` has changed."""
+    """The cursors by ID. ``on_growth`` gets each change of their memory, in bytes."""
 
-    def __init__(self, ks: Keyspace, on_change: Callable[[], None]) -> None:
+    def __init__(self, ks: Keyspace, on_growth: Callable[[int], None]) -> None:
         self._ks = ks
-        self._on_change = on_change
+        self._on_growth = on_growth
         self._by_id: dict[int, Cursor] = {}
-        self.memory_bytes = 0
 
     def __len__(self) -> int:
         return len(self._by_id)
@@ -60,8 +59,7 @@ class Cursors:
         while not cursor_id or cursor_id in self._by_id:
             cursor_id = self._ks.rng.getrandbits(_ID_BITS)
         self._by_id[cursor_id] = cursor
-        self.memory_bytes += cursor.memory_bytes
-        self._on_change()
+        self._on_growth(cursor.memory_bytes)
         return cursor_id
 
     def find(self, cursor_id: int, user: User | None) -> Cursor | None:
@@ -73,8 +71,7 @@ class Cursors:
 
     def close(self, cursor_id: int) -> None:
         """Forget an open cursor."""
-        self.memory_bytes -= self._by_id.pop(cursor_id).memory_bytes
-        self._on_change()
+        self._on_growth(-self._by_id.pop(cursor_id).memory_bytes)
 
     def close_all(self, index_name: bytes) -> None:
         """Forget the cursors of an index."""

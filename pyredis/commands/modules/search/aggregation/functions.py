@@ -43,8 +43,8 @@ def _fixed_steps(steps: int) -> Callable[..., float]:
     return lambda *arguments: steps
 
 
-def _steps_per_byte(steps: float) -> Callable[..., float]:
-    return lambda *arguments: 15 + steps * sum(len(as_text(each)) for each in arguments)
+def _scanning_steps(*arguments: Value) -> float:
+    return 10 + sum(len(as_text(each)) for each in arguments) / 4
 
 
 # Numbers
@@ -119,6 +119,11 @@ def _contains_steps(value: Value, part: Value) -> float:
     return 2 + occurrences_max * cost_of(wanted)
 
 
+def _time_steps(value: Value, layout: Value = times.DEFAULT_FORMAT) -> float:
+    """One directive, such as %c, may stand for seven."""
+    return (15 + cost_of(value)) * (1 + len(as_text(layout)))
+
+
 def _substr(value: Value, offset: Value, count: Value) -> Value:
     """Return a part of a string. A negative offset or count is measured from the end."""
     text = string_argument(value, "substr")
@@ -180,9 +185,9 @@ FUNCTIONS: Final = {
     "startswith": Function(_startswith, 2, 2),
     "contains": Function(_contains, 2, 2, _contains_steps),
     "substr": Function(_substr, 3, 3),
-    "format": Function(_format, 1, _ARGUMENTS_MAX, _steps_per_byte(0.25)),
-    "split": Function(_split, 1, 3, _steps_per_byte(0.25)),
-    "timefmt": Function(times.timefmt, 1, 2, _steps_per_byte(3)),
-    "parsetime": Function(times.parsetime, 2, 2, _steps_per_byte(3)),
+    "format": Function(_format, 1, _ARGUMENTS_MAX, _scanning_steps),
+    "split": Function(_split, 1, 3, _scanning_steps),
+    "timefmt": Function(times.timefmt, 1, 2, _time_steps),
+    "parsetime": Function(times.parsetime, 2, 2, _time_steps),
     **{name: Function(partial(times.part_of, name), steps=_fixed_steps(8)) for name in times.PARTS},
 }

@@ -12,19 +12,21 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import Enum, auto
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple, assert_never
+from typing import TYPE_CHECKING, Final, NamedTuple, assert_never
 
 from pyredis.commands.modules.search.aggregation import request as syntax
 from pyredis.commands.modules.search.aggregation.expressions import Expression, parse_expression
 from pyredis.commands.modules.search.aggregation.steps import SCORE, Execution, Row
 from pyredis.commands.modules.search.aggregation.values import as_reply, cost_of
-from pyredis.commands.modules.search.schema import Field, Source
+from pyredis.commands.modules.search.schema import Field, NumericField, Source
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
     from pyredis.commands.modules.search.index import Index
     from pyredis.node.context import DataContext
     from pyredis.protocol.resp import Reply
+
+_ROW_STEPS: Final = 8  # for building and encoding its reply
 
 
 class Page(NamedTuple):
@@ -67,7 +69,7 @@ class Pipeline:
 
     def _shown(self, row: Row) -> dict[bytes, Reply]:
         properties = row.properties
-        steps = len(self._origins) + 2 * sum(map(cost_of, properties.values()))
+        steps = _ROW_STEPS + len(self._origins) + 4 * sum(map(cost_of, properties.values()))
         self.execution.budget.spend(steps)
         ordered = {name: properties[name] for name in self._origins if name in properties}
         return {name: as_reply(value) for name, value in (ordered | properties).items()}
@@ -161,10 +163,15 @@ class Pipeline:
         return fields
 
     def _fetch(self, fields: list[Field]) -> None:
-        """Add fields to the rows: sortable ones from the index, and the others from documents."""
+        """Add fields to the rows: from the index if it keeps them, and else from the documents."""
         self._origins |= {field.name: _Origin.SORT_VALUE for field in fields}
         # A value that the client has loaded must not be replaced by its form in lower case.
-        stored = [field for field in fields if field.is_sortable and not self._has_all_hash_fields]
+        stored = [
+            field
+            for field in fields
+            if isinstance(field, NumericField)
+            or (field.is_sortable and not self._has_all_hash_fields)
+        ]
         if stored:
             self._rows = self.execution.load_sort_values(self._rows, stored)
         stored_names = {field.name for field in stored}

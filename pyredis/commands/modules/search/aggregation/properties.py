@@ -14,6 +14,8 @@ from pyredis.protocol.resp import Error
 
 KEY: Final = b"__key"
 
+_PROPERTY_STEPS: Final = 3
+_SERIALIZING_FACTOR: Final = 10
 _CONDITION_TIMEOUT_MS: Final = 25
 
 
@@ -41,7 +43,9 @@ def read_properties(
                 properties[name] = as_number(value)
             else:
                 properties[name] = documents.format_value(value)
-        budget.spend(2 * cost_of(properties.get(name)))
+            if isinstance(value, list | dict):
+                budget.spend(_SERIALIZING_FACTOR * cost_of(properties[name]))
+        budget.spend(_PROPERTY_STEPS + cost_of(properties.get(name)))
     return properties
 
 
@@ -61,6 +65,7 @@ class Condition:
         sources = {name: name for name in self._expression.names()}
         budget = Budget(_CONDITION_TIMEOUT_MS)
         try:
+            budget.spend(self._expression.size)
             properties = read_properties(self._definition, key, content, sources, budget)
             return bool(self._expression.evaluate(Scope(properties, budget)))
         except Error:

@@ -6,7 +6,6 @@ once, so a cursor reads a document only when its page is asked for.
 
 from __future__ import annotations
 
-import math
 from collections import deque
 from collections.abc import Container, Iterator, Mapping, Sequence
 from functools import partial
@@ -28,8 +27,10 @@ if TYPE_CHECKING:
 
 SCORE: Final = b"__score"
 
-_ROW_STEPS: Final = 2
-_DOCUMENT_STEPS: Final = 4
+_HIT_STEPS: Final = 6
+_EVALUATION_STEPS: Final = 3
+_DOCUMENT_STEPS: Final = 9
+_GROUP_STEPS: Final = 8
 _REDUCER_STEPS: Final = 6
 
 
@@ -83,6 +84,7 @@ class Execution:
                 waiting = deque(current[hit.key] for hit in waiting if hit.key in current)
 
     def _row_of(self, hit: Hit) -> Row:
+        self.budget.spend(_HIT_STEPS)
         row = Row(dict(hit.distances), hit)
         if self._scores is not None:
             row.properties[SCORE] = self._scores[hit.document]
@@ -110,7 +112,7 @@ class Execution:
             yield row
 
     def load_sort_values(self, rows: Rows, fields: Sequence[Field]) -> Rows:
-        """Add the values that the index keeps for sortable fields, without reading documents."""
+        """Add the values that the index keeps for some fields, without reading documents."""
         for row in rows:
             assert row.hit is not None
             self.budget.spend(len(fields))
@@ -123,6 +125,9 @@ class Execution:
         assert row.hit is not None
         self.budget.spend(_DOCUMENT_STEPS)
         content = content_of(self._ctx.ks.dbs[0], row.hit.key, self._index.definition.source)
+        if isinstance(content, dict):
+            # A small hash may have been unpacked for this, field by field.
+            self.budget.spend(min(len(content), self._ctx.config.hash_max_listpack_entries))
         return {} if content is None else content
 
     # Expressions
@@ -142,7 +147,7 @@ class Execution:
                 self.total -= 1
 
     def _evaluate(self, expression: Expression, row: Row) -> Value:
-        self.budget.spend(_ROW_STEPS + expression.size)
+        self.budget.spend(_EVALUATION_STEPS + 2 * expression.size)
         scope = Scope(row.properties, self.budget, partial(self._matched_terms, row))
         return expression.evaluate(scope)
 
@@ -154,25 +159,32 @@ class Execution:
     def group(self, rows: Rows, step: GroupBy) -> Rows:
         """Yield a row for each combination of values, in the order of their first appearance."""
         groups: dict[object, _Group] = {}
-        reduced = [name for reducer in step.reducers.values() for name in reducer.names]
+        groups_by_values: dict[tuple[Value, ...], list[_Group]] = {}
         for properties, _ in rows:
-            # A row with a list is in the group of each element.
-            choices = [_elements(properties.get(name)) for name in step.names]
-            steps = _ROW_STEPS + sum(cost_of(properties.get(name)) for name in step.names + reduced)
-            self.budget.spend(steps * math.prod(map(float, map(len, choices))))
-            for values in product(*choices):
-                key = sort_key(values)
-                if key not in groups:
-                    groups[key] = _Group(values, [])
-                groups[key].members.append(properties)
+            values = tuple(map(properties.get, step.names))
+            if values not in groups_by_values:
+                groups_by_values[values] = list(self._groups_for(values, groups))
+            its_groups = groups_by_values[values]
+            self.budget.spend(cost_of(values) + len(its_groups))
+            for group in its_groups:
+                group.members.append(properties)
 
         self.total = len(groups)
         for group in groups.values():
-            self.budget.spend(_ROW_STEPS + _REDUCER_STEPS * len(step.reducers))
             properties = dict(zip(step.names, group.values, strict=True))
             for name, reducer in step.reducers.items():
+                inputs = (row.get(each) for each in reducer.names for row in group.members)
+                self.budget.spend(_REDUCER_STEPS + 2 * sum(map(cost_of, inputs)))
                 properties[name] = reducer.compute(group.members)
             yield Row(properties)
+
+    def _groups_for(
+        self, values: tuple[Value, ...], groups: dict[object, _Group]
+    ) -> Iterator[_Group]:
+        """Find or add the groups of a row. One with a list is in the group of each element."""
+        for combination in product(*map(_elements, values)):
+            self.budget.spend(_GROUP_STEPS + 2 * cost_of(combination))
+            yield groups.setdefault(sort_key(combination), _Group(combination, []))
 
     def sort(self, rows: Rows, keys: Sequence[SortKey]) -> Rows:
         """Sort the rows. Those that lack a property come last, in both directions."""

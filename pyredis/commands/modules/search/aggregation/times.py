@@ -11,8 +11,9 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from pyredis.base.starting import load
 from pyredis.commands.modules.search.aggregation.values import Value, as_number, string_argument
+
+DEFAULT_FORMAT: Final = b"%FT%TZ"
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _FORMAT_BYTES_MAX: Final = 128
@@ -41,10 +42,32 @@ _COMPUTED: Final[dict[str, Callable[[datetime], str]]] = {
     "s": lambda time: f"{time.timestamp():.0f}",
     "Z": lambda time: "GMT",
 }
-_DAY_DIRECTIVES: Final = frozenset("dejUVW")
-_TEXT_REMAINS: Final = "unconverted data remains: "
-_DAY_S: Final = 86_400
-_PARSED_AS: Final = {"e": "%d", "k": "%H", "l": "%I"}
+
+# What ``parsetime`` reads for each directive
+_TOKEN: Final = re.compile("%(.)|.", re.DOTALL)
+_DIGITS: Final = re.compile("[0-9]+")
+_PARSED_AS: Final = {"e": "d", "k": "H", "l": "I", "A": "a", "B": "b"}
+_RANGES: Final = {
+    "Y": range(1, 10_000),
+    "y": range(100),
+    "m": range(1, 13),
+    "d": range(1, 32),
+    "j": range(1, 367),
+    "H": range(24),
+    "I": range(1, 13),
+    "M": range(60),
+    "S": range(62),
+    "s": range(10**15),
+}
+_NAMES: Final = {
+    "a": "sunday monday tuesday wednesday thursday friday saturday".split(),
+    "b": (
+        "january february march april may june july august september october november december"
+    ).split(),
+    "p": ["am", "pm"],
+}
+_ZONES: Final = {"z": re.compile(r"Z|[-+]\d\d(:?\d\d)?"), "Z": re.compile(r"\S*")}
+"""Redis reads a time zone, but takes the time as UTC."""
 
 PARTS: Final[dict[str, Callable[[datetime], float]]] = {
     "minute": lambda time: time.replace(second=0).timestamp(),
@@ -67,7 +90,7 @@ def part_of(name: str, value: Value) -> Value:
     return None if time is None else float(PARTS[name](time))
 
 
-def timefmt(value: Value, layout: Value = b"%FT%TZ") -> Value:
+def timefmt(value: Value, layout: Value = DEFAULT_FORMAT) -> Value:
     """Return a time as text. An unknown directive is copied."""
     directives = _expanded(string_argument(layout, "timefmt"))
     seconds = as_number(value)
@@ -85,33 +108,57 @@ def timefmt(value: Value, layout: Value = b"%FT%TZ") -> Value:
 
 
 def parsetime(value: Value, layout: Value) -> Value:
-    """Return the time that a text names, or NULL if the text does not have the format."""
+    """Return the time at the start of a text, or NULL if that does not have the format.
+
+    Python's ``strptime`` is of no use here. It refuses text after the time, and compiles each
+    format, which takes so long that a query with many formats would stall the server.
+    """
     text = string_argument(value, "parsetime").decode("latin-1")
     directives = _expanded(string_argument(layout, "parsetime"))
-    if directives is None:
+    parts = None if directives is None else _scan(text, directives)
+    if parts is None:
         return None
-    if directives == "%s":
-        return as_number(value)
-    try:
-        time = _parse_start(text, _replaced(directives, _PARSED_AS))
-    except (ValueError, re.error):  # The second is raised for a directive that is repeated.
-        return None
-    seconds = time.replace(tzinfo=time.tzinfo or UTC).timestamp()
-    if _DAY_DIRECTIVES.isdisjoint(_DIRECTIVE.findall(directives)):
-        seconds -= _DAY_S  # In C, and so in Redis, the day of the month defaults to 0.
-    return seconds
+    if "s" in parts:
+        return float(parts["s"])
+    year = parts.get("Y", 1900)
+    if "y" in parts:
+        year = parts["y"] + (1900 if parts["y"] >= 69 else 2000)
+    hour = parts["I"] % 12 + 12 * parts.get("p", 0) if "I" in parts else parts.get("H", 0)
+    month = parts.get("m", parts.get("b", 0) + 1)
+    day = parts.get("d", parts.get("j", 0))  # As in C, the default is the day before the first.
+    into_month = timedelta(day - 1, parts.get("S", 0), minutes=parts.get("M", 0), hours=hour)
+    return datetime(year, month, 1, tzinfo=UTC).timestamp() + into_month.total_seconds()
 
 
-def _parse_start(text: str, directives: str) -> datetime:
-    """Parse a time, and ignore what follows it, as C does. Raises ValueError."""
-    load("_strptime")  # which ``strptime`` would otherwise import by itself
-    try:
-        return datetime.strptime(text, directives)
-    except ValueError as error:
-        if not str(error).startswith(_TEXT_REMAINS):
-            raise
-        rest = str(error).removeprefix(_TEXT_REMAINS)
-        return datetime.strptime(text.removesuffix(rest), directives)
+def _scan(text: str, directives: str) -> dict[str, int] | None:
+    """Return the number that a text has for each directive, or None if it does not match."""
+    parts: dict[str, int] = {}
+    for token in _TOKEN.finditer(directives):
+        letter = _PARSED_AS.get(token[1], token[1])
+        if token[0].isspace():
+            text = text.lstrip()
+        elif letter in (None, "%") and text.startswith(token[0][0]):
+            text = text[1:]
+        elif found := _read_part(letter, text.lstrip()):
+            parts[letter], text = found
+        else:
+            return None
+    return parts
+
+
+def _read_part(letter: str, text: str) -> tuple[int, str] | None:
+    """Return the value of a directive at the start of a text, and the rest; None if it has none."""
+    if letter in _RANGES:
+        digits = _DIGITS.match(text, endpos=len(str(_RANGES[letter][-1])))
+        if digits and int(digits[0]) in _RANGES[letter]:
+            return int(digits[0]), text[digits.end() :]
+    elif letter in _ZONES and (zone := _ZONES[letter].match(text)):
+        return 0, text[zone.end() :]
+    for number, name in enumerate(_NAMES.get(letter, ())):
+        for form in (name, name[:3]):
+            if text[: len(form)].lower() == form:
+                return number, text[len(form) :]
+    return None
 
 
 def _time_at(seconds: float) -> datetime | None:
@@ -125,8 +172,5 @@ def _expanded(layout: bytes) -> str | None:
     """Return a format without abbreviations such as %F, or None if it is too long."""
     if len(layout) > _FORMAT_BYTES_MAX:
         return None
-    return _replaced(layout.decode("latin-1"), _ABBREVIATIONS)
-
-
-def _replaced(directives: str, by_letter: dict[str, str]) -> str:
-    return _DIRECTIVE.sub(lambda each: by_letter.get(each[1], each[0]), directives)
+    directives = layout.decode("latin-1")
+    return _DIRECTIVE.sub(lambda each: _ABBREVIATIONS.get(each[1], each[0]), directives)
