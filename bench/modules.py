@@ -15,7 +15,7 @@ from itertools import count, islice
 from typing import Any
 
 from pyredis.base.interfaces.machine import Address
-from pyredis.base.interfaces.system import ManualClock
+from pyredis.base.interfaces.system import Clock, ManualClock
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
@@ -33,8 +33,8 @@ def wire(words: Iterable[Any]) -> bytes:
 class Server:
     """A server with one client. ``reply`` is the last one, encoded."""
 
-    def __init__(self) -> None:
-        self.engine = Engine(Config(), ManualClock(), random.Random(1), command_table())
+    def __init__(self, clock: Clock | None = None) -> None:
+        self.engine = Engine(Config(), clock or ManualClock(), random.Random(1), command_table())
         self.node = DataNode(self.engine)
         self.session = self.engine.connect(Address("127.0.0.1:50000", "127.0.0.1:6379"))
         self.reply = b""
