@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 
 from pyredis.cluster.server.commands import command_table as cluster_table
-from pyredis.protocol.specs.families import FAMILIES
+from pyredis.protocol.specs.families import FAMILIES, UNSUPPORTED_SEARCH
 from pyredis.protocol.specs.releases import RELEASES
 from tests.commands.modules.examples import EXAMPLES
 from tests.soak.costs import Scale, Side, compare_servers
@@ -19,6 +19,7 @@ from tests.support.hostile import Input, case, populate, targets
 SEED = 1
 LIMIT_S = 1.5
 DESTRUCTIVE = "RESTORE JSON.DEL JSON.FORGET DELEX MSETEX SET BITOP GEOSEARCHSTORE".split()
+DESTRUCTIVE += "FT.DROP FT.DROPINDEX FT._DROPIFX FT._DROPINDEXIFX".split()
 
 
 def furnished() -> EngineClient:
@@ -61,6 +62,8 @@ def test_every_new_command_gets_past_its_checks() -> None:
     missing |= {f"RESTORE {example.type_name.decode()}" for example in EXAMPLES.values()}
     missing |= {"RESTORE stream", "GEOSEARCH BYPOLYGON", "GEOSEARCHSTORE BYPOLYGON"}
     missing -= {"CLUSTER MIGRATION", "CLUSTER SYNCSLOTS", "TRIMSLOTS"}  # refused to all clients
+    missing -= {f"FT.{name}" for name in UNSUPPORTED_SEARCH.split()}
+    missing.remove("FT.CURSOR")  # Its IDs are random, and it runs the steps of FT.AGGREGATE.
     # Commands that delete keys or replace them come last, so that the others find their data.
     for entry in sorted(entries, key=lambda each: each.spec.name in DESTRUCTIVE):
         name = entry.spec.name

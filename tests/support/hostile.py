@@ -28,7 +28,7 @@ from pyredis.protocol.specs.releases import numbers as version_of
 from pyredis.protocol.specs.synopsis import Argument, arguments
 from tests.commands.modules.examples import EXAMPLES
 from tests.soak.fuzz_restore import mutant
-from tests.support import new_client
+from tests.support import hostile_search, new_client
 from tests.support.payloads import seal
 
 INPUT_MAX_BYTES: Final = 64 * 1024
@@ -140,6 +140,7 @@ def populate() -> Iterator[Argv]:
         rule = b"AGGREGATION", aggregator, b"1000"
         yield [b"TS.CREATERULE", big, b"timeseries:%d" % number, *rule]
     yield [b"TS.MADD", *(word for at in numbers for word in (big, at + b"0", at))]
+    yield from hostile_search.populate()
 
 
 def day_of_samples() -> Iterator[Argv]:
@@ -381,6 +382,11 @@ class _Writer:
         )
         self.argv += key, b"%d" % cursor, _damaged(self.rng, data)
 
+    def search(self) -> None:
+        """Send a query, a pipeline or a definition that is valid, or nearly so."""
+        size = self.room if self.rng.random() < self.heavy else 100
+        self.argv += hostile_search.arguments(self.rng, self.argv[0], size)
+
     def _vector(self) -> None:
         rng = self.rng
         size = rng.choice((3, 3, 3, 64, 1000, 15_000))
@@ -414,6 +420,8 @@ class _Writer:
         if self.is_large and self.is_plausible and (self.is_repeating or kind != "string"):
             aims = False  # the room is for many arguments
         size = rng.choice((100, 4000, self.room - 200)) if aims else 0
+        if self.argv[0].startswith(b"FT.") and name in hostile_search.POOLS and rng.random() < 0.9:
+            return rng.choice(hostile_search.POOLS[name])
         if self.is_plausible and (pool := self._expected(argument)):
             return rng.choice(pool)
         if kind == "key" and not (aims and rng.random() < 0.05):
@@ -459,8 +467,9 @@ _BY_HAND: Final[dict[str, Callable[[_Writer], None]]] = {
     "RESTORE": _Writer.restore,
     "BF.LOADCHUNK": _Writer.load_chunk,
     "CF.LOADCHUNK": _Writer.load_chunk,
+    **dict.fromkeys(("FT.SEARCH", "FT.AGGREGATE", "FT.CREATE", "FT._CREATEIFNX"), _Writer.search),
 }
-"""The generators for most requests of the commands that random bytes never get past a checksum."""
+"""The generators for most requests of the commands whose checksum or parser stops random bytes."""
 
 
 def is_new(spec: Spec) -> bool:

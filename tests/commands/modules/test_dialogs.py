@@ -61,7 +61,8 @@ def test_dialog(dialog: str) -> None:
             assert re.fullmatch(pattern, shown(reply), re.DOTALL), f"{line}: {shown(reply)}"
         seen = [message[2].partition(b"__:")[2].decode() for message in subscriber.replies()]
         assert seen == events.split(), line
-        assert bool(propagated) == bool(events), line
+        has_created_index = request.startswith("FT.CREATE") and expected == "OK"
+        assert bool(propagated) == (bool(events) or has_created_index), line
         for _db, argv in propagated:
             assert not isinstance(replica(*argv), ReplyError), line
         propagated.clear()
