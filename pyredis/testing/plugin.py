@@ -156,6 +156,10 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     config = session.config
     url = config.getoption("pyredis_url")
     flush = config.getoption("pyredis_flush")
+    try:
+        config.getini("pyredis_reset")
+    except (ValueError, TypeError, pytest.UsageError):  # the class depends on pytest's version
+        raise pytest.UsageError("pyredis_reset must be true or false.") from None
     if url is None:
         _refuse_fixed_address_with_xdist(config)
     if flush and url is None:

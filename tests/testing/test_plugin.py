@@ -545,3 +545,9 @@ def test_a_fault_may_fire_in_a_later_subtest(run_pytest_here: RunPytest) -> None
     output = run_pytest_here(source, "--tb=line").stdout
     assert "fail_next(command='DEL') never fired; the server saw GET key, SET key 1." in output
     assert " 1 failed, 1 passed" in output
+
+
+@pytest.mark.slow
+def test_an_invalid_pyredis_reset_is_named(run_pytest: RunPytest) -> None:
+    result = run_pytest("def test_it(): pass", "-o", "pyredis_reset=maybe")
+    assert "pyredis_reset must be true or false." in result.stdout + (result.stderr or "")

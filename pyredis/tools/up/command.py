@@ -103,7 +103,10 @@ def main(arguments: Sequence[str], program: str) -> int:
         verb += f" {words.pop(0)}"  # primary of slot 7: COMMAND
     known = ("status", "env", "logs", "load", *BY_VERB)
     if verb not in known and not verb.endswith(":"):
-        raise ToolError(f"{program}: unknown command {verb!r}; see {program} --help")
+        advice = f"see {program} --help"
+        if shutil.which(verb):
+            advice = f"to run that program, write: {program} -- {shlex.join([verb, *words])}"
+        raise ToolError(f"{program}: unknown command {verb!r}; {advice}")
     if "-h" in words or "--help" in words:
         print(HELP, end="")
         return 0
