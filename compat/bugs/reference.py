@@ -30,12 +30,17 @@ class Aim(NamedTuple):
 
 
 class _Proxy:
-    """A TCP proxy that applies one fault. To it, a transaction is one command, EXEC."""
+    """A TCP proxy that applies one fault. To it, a transaction is one command, EXEC.
+
+    Its failover has only the effect of one: the server crashes after a reply, and returns with the
+    data that it had before the request or the pipeline.
+    """
 
     def __init__(self, site: RedisServer) -> None:
         self.socket = socket.create_server((local.HOST, 0))
         self.aim: Aim | None = None  # until the fault fires
         self.commands: list[str] = []  # the names of those that it has seen
+        self.missed_scripts: set[bytes] = set()  # the digests that have got NOSCRIPT
         self._is_bypassed = False
         self._site = site
         self._lock = threading.Lock()
@@ -75,6 +80,7 @@ class _Proxy:
                     name = argv[0].upper()
                     is_queued = name == b"MULTI" or (is_queued and name not in _ENDS_OF_MULTI)
                     if not is_queued and (fault := self._fault_for(argv)):
+                        self._prepare(fault, argv)
                         faults.append(fault)
                     if faults == ["dropped-connection"]:
                         server.sendall(data[:end])  # the start of a pipeline has arrived
@@ -84,11 +90,22 @@ class _Proxy:
                 server.sendall(data)
             server.shutdown(socket.SHUT_RDWR)
 
+    def _prepare(self, fault: str, argv: list[bytes]) -> None:
+        """Do what a fault needs before its command is passed on."""
+        if fault == "failover":
+            self._site.server.call("SAVE")
+        # To lose a script again that the client has just had to load would be a second fault.
+        elif fault == "script-flush" and argv[1] not in self.missed_scripts:
+            self._site.server.call("SCRIPT", "FLUSH")
+
     def _reply(self, server: socket.socket, client: socket.socket, faults: list[str]) -> None:
         with contextlib.suppress(OSError):
             while (data := server.recv(_READ_BYTES)) and faults != ["lost-reply"]:
                 if faults == ["restart"]:
                     self._site.restart()
+                if faults == ["failover"]:
+                    faults.clear()
+                    self._site.lose_unsaved_writes()
                 if faults != ["late-reply"]:
                     client.sendall(data)
         with contextlib.suppress(OSError):
@@ -99,12 +116,13 @@ class _Proxy:
             if self._is_bypassed:
                 return None
             name = argv[0].decode().upper()
+            if name == "EVALSHA" and self._site.server.call("SCRIPT", "EXISTS", argv[1]) == [0]:
+                self.missed_scripts.add(argv[1])
+                return None
             self.commands.append(name)
             if self.aim is None or name != self.aim.command:
                 return None
             fault, command, nth = self.aim
-            if command == "EVALSHA" and self._site.server.call("SCRIPT", "EXISTS", argv[1]) == [0]:
-                return None
             self.aim = Aim(fault, command, nth - 1) if nth > 1 else None
             return None if self.aim else fault
 
@@ -124,6 +142,7 @@ class RedisServer(Site):
         self.server.call("FLUSHALL")
         self.server.call("SCRIPT", "FLUSH")
         self.proxy.commands.clear()
+        self.proxy.missed_scripts.clear()
         yield self
         if self.proxy.aim is not None:
             raise RuntimeError(f"the proxy has missed {self.proxy.aim}")
@@ -138,6 +157,12 @@ class RedisServer(Site):
         self.server.call("SAVE")
         self.server.kill()
         self.server.start()
+
+    def lose_unsaved_writes(self) -> None:
+        """Crash and start again, if the data has changed since the last SAVE."""
+        if b"rdb_changes_since_last_save:0" not in self.server.call("INFO", "persistence"):
+            self.server.kill()
+            self.server.start()
 
     def hang(self) -> contextlib.AbstractContextManager[object]:
         return self.server.paused()

@@ -43,6 +43,7 @@ class Channel:
         self.eof = False  # the node has closed the connection; ``output`` is still readable
         self.resets = False  # the end of ``output`` is a reset, not an orderly close
         self.on_output: Callable[[], None] | None = None  # called when one of these changes
+        self.has_client_left = False  # the client has closed its end, or at least its sending side
         # The node's side:
         self.session: Session | None = None  # None until accepted, and after closing
         self.proxy: Proxy | None = None  # of a client, while it has a session
@@ -67,6 +68,7 @@ class Channel:
         client's ``__del__`` at any point, even in the middle of a batch.
         """
         self.on_output = None
+        self.has_client_left = True
         if not self.eof or self.session is not None:  # after a lost reply, the node still reads
             self.node.later(self.node.disconnect, self)
 

@@ -327,7 +327,6 @@ class _Bridge:
         self.channel = channel
         self._listener = listener
         self._events = 0
-        self._reads = True  # False once the client has closed its sending side
         channel.on_output = self._flush
         listener.bridges.add(self)
         self._watch()
@@ -335,7 +334,7 @@ class _Bridge:
     def on_ready(self, events: int) -> None:
         if self.sock.fileno() < 0:
             return  # closed by another thread since ``select`` returned
-        if events & selectors.EVENT_READ and self._reads:
+        if events & selectors.EVENT_READ and not self.channel.has_client_left:
             self._read()
         else:
             self._flush()
@@ -360,7 +359,7 @@ class _Bridge:
         if data:
             self.channel.write(data)
         else:
-            self._reads = False
+            self.channel.has_client_left = True
             self.channel.node.later(self.channel.node.disconnect, self.channel)
             self._watch()
 
@@ -378,7 +377,7 @@ class _Bridge:
             self.close()
             return
         if channel.eof and not channel.output:
-            if channel.session is None or not self._reads:
+            if channel.session is None or channel.has_client_left:
                 self.close()
                 return
             with contextlib.suppress(OSError):
@@ -386,7 +385,7 @@ class _Bridge:
         self._watch()
 
     def _watch(self) -> None:
-        events = selectors.EVENT_READ if self._reads else 0
+        events = 0 if self.channel.has_client_left else selectors.EVENT_READ
         if self.channel.output:
             events |= selectors.EVENT_WRITE
         if events != self._events:

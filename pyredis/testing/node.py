@@ -109,6 +109,7 @@ class InProcessNode:
         self.recorder = CommandRecorder() if records else None
         self.armed: list[NodeFault] = []  # the faults in effect, oldest first
         self.blocked: list[Proxy] = []  # those that wait for the reply of a blocking command
+        self.probed_scripts: set[bytes] = set()  # the digests of NOSCRIPT and SCRIPT EXISTS
         self.log: deque[str] = deque(maxlen=_LOG_LINES)
         self.ports: list[Port] = []  # its real TCP port and Unix socket, if it has any
         self.after_batch: list[Callable[[], None]] = [self._refuse_links]
@@ -128,6 +129,7 @@ class InProcessNode:
         self._inbox: deque[tuple[Callable[..., object], tuple[Any, ...]]] = deque()
         self._delayed: dict[Channel, None] = {}  # channels with delayed output
         self._memory_settings: dict[str, str] = {}  # to restore after ``out_of_memory``
+        self._keeps_listening = False  # during ``restart_without_gap``
         self._is_hung = False  # paused by a fault
         self._cron_ms = self._cron_wall_ms = 0  # the next cron tick, on both clocks
         self._connections = 0
@@ -234,6 +236,18 @@ class InProcessNode:
         self.start()
         self.runtime.run()
 
+    def restart_without_gap(self) -> None:
+        """Like ``restart``, but a client that connects meanwhile waits instead of being refused.
+
+        Whether another thread's retries outlast the restart then does not depend on timing.
+        """
+        self._keeps_listening = True
+        try:
+            self.restart()
+        finally:
+            self._keeps_listening = False
+            self._update_port()
+
     def complete_aof(self) -> None:
         """Finish writing the first append-only file, if that has just been turned on."""
         # One cron tick starts a scheduled rewrite, and the next one collects it.
@@ -283,11 +297,17 @@ class InProcessNode:
             self.engine.table.entries["CONFIG"].children[b"RESETSTAT"].reset()
             self.engine.started_ms = self.engine.monotonic_ms
         self._is_restarted = False
+        self.probed_scripts.clear()
         self.log.clear()
         if self.runtime.order is not None:
             self.runtime.order.rewind()
         if self.recorder is not None:
             self.recorder.clear()
+
+    def flush_scripts(self) -> None:
+        """Empty the script cache of this node alone."""
+        assert isinstance(self.parts, DataNode)
+        self.parts.scripting.flush()
 
     def operate(self, *requests: str) -> bool:
         """Execute inline requests with all permissions. Return whether each has replied OK."""
@@ -329,7 +349,7 @@ class InProcessNode:
 
     def _update_port(self) -> None:
         for port in self.ports:
-            if not self.is_up or self.armed_of(Kind.REFUSE):
+            if not (self.is_up or self._keeps_listening) or self.armed_of(Kind.REFUSE):
                 port.set_mode("refuse")
             elif self.armed_of(Kind.IGNORE):
                 port.set_mode("ignore")

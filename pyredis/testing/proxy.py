@@ -141,9 +141,13 @@ class Proxy:
             return None
         name = entry.spec.name
         is_lookup = name.startswith("SENTINEL") and node.engine.mode != "sentinel"  # with Raft
-        if name in ("EVALSHA", "EVALSHA_RO") and self._session.multi is None:
+        if name == "SCRIPT EXISTS":
+            node.probed_scripts.update(map(bytes.lower, argv[2:]))
+        digest = argv[1].lower() if name in ("EVALSHA", "EVALSHA_RO") else None
+        if digest is not None and self._session.multi is None:
             assert isinstance(node.parts, DataNode)
-            if not node.parts.scripting.scripts.get(argv[1].lower()):
+            if digest not in node.parts.scripting.scripts:
+                node.probed_scripts.add(digest)
                 return None  # the client will load the script and try again
         return Call(
             self._session.id,
@@ -153,6 +157,7 @@ class Proxy:
             port=node.engine.config.port or node.engine.config.tls_port,
             queued=tuple(self._transaction) if name == "EXEC" else (),
             is_setup=is_lookup or name in _SETUP or name.partition(" ")[0] in _SETUP,
+            assumes_script=digest is not None and digest not in node.probed_scripts,
         )
 
     def _serve_call(self, call: Call, data: bytes) -> Iterator[None]:

@@ -51,6 +51,8 @@ class Call(Command):
         port: The port of the server that received it.
         queued: For EXEC, the transaction's commands from MULTI on.
         is_setup: Whether it is of a kind that client libraries send on their own; see ``Aim``.
+        assumes_script: Whether it is an EVALSHA of a script for which no client has got NOSCRIPT
+            or has sent SCRIPT EXISTS.
         changed_data: Whether it has changed data or published a message. False until it has run.
         error: Its error reply. None if it has succeeded, or has not run yet.
     """
@@ -60,6 +62,7 @@ class Call(Command):
     port: int
     queued: tuple[Call, ...]
     is_setup: bool
+    assumes_script: bool = False
     changed_data: bool = False
     error: str | None = None
 

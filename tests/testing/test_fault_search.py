@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import queue
 import re
 import textwrap
 from collections.abc import Iterator
@@ -147,7 +148,7 @@ FAILING = {
     "`SET key 1` (command 1), before that write is replicated": """
         @fault_search(faults="failover")
         def test_it(pyredis_cluster):
-            client = pyredis_cluster.client(socket_timeout=2)  # a retry would write again
+            client = pyredis_cluster.client(socket_timeout=None)
             client.set("key", 1)
             assert client.get("key")
         """,
@@ -315,6 +316,61 @@ FAILING = {
             pyredis_session_server.reset()
             assert pyredis_client.incr("reset") == 1
         """,
+    "`SET piped 1` (command 1), before that write is replicated": """
+        @fault_search(faults="failover")
+        def test_it(pyredis_sentinel):
+            client = pyredis_sentinel.client(socket_timeout=None)
+            retried(lambda: client.pipeline(transaction=False).set("piped", 1).dbsize().execute())
+            assert client.get("piped")
+        """,
+    "--pyredis-fault=script-flush:EVALSHA:1": """
+        @fault_search
+        def test_it(pyredis_client):
+            pyredis_client.evalsha(pyredis_client.script_load("return 1"), 0)
+        """,
+    "--pyredis-fault=script-flush:EXEC:1": """
+        @fault_search(faults="script-flush")
+        def test_it(pyredis_session_server, pyredis_client):
+            pyredis_client.pipeline().evalsha(pyredis_client.script_load("return 1"), 0).execute()
+        """,
+    "is lost (AssertionError: in a cancelled task": """
+        @fault_search
+        def test_it(pyredis_async_client):
+            async def count():
+                assert await pyredis_async_client.incr("n") == 1, "in a cancelled task"
+            async def main():
+                task = asyncio.create_task(count())
+                await asyncio.wait([task])
+                task.cancel()
+            asyncio.run(main())
+        """,
+    "is lost (AssertionError: in the loop's executor": """
+        @fault_search
+        def test_it(pyredis_client):
+            def count():
+                assert pyredis_client.incr("n") == 1, "in the loop's executor"
+            async def main():
+                await asyncio.wait([asyncio.get_running_loop().run_in_executor(None, count)])
+            asyncio.run(main())
+        """,
+    "is lost (AssertionError: in a callback": """
+        @fault_search
+        def test_it(pyredis_client):
+            def count():
+                assert pyredis_client.incr("n") == 1, "in a callback"
+            async def main():
+                asyncio.get_running_loop().call_soon(count)
+            asyncio.run(main())
+        """,
+    "is lost (Failed: it has not ended after 1.3 seconds": """
+        @fault_search(timeout=1.3)
+        def test_it(pyredis_server):
+            client = pyredis_server.client(socket_timeout=None)
+            with no_faults():
+                client.rpush("jobs", "a")
+            with contextlib.suppress(BaseException):
+                client.blpop("jobs")
+        """,
     "Accepting ExceptionGroup would": "@fault_search(accept=ExceptionGroup)\ndef test_it(): pass",
     "The test fails without a fault": """
         runs = itertools.count()
@@ -376,6 +432,24 @@ INCONCLUSIVE = {
             with ThreadPoolExecutor() as threads:
                 threads.submit(lambda: {1: None}[pyredis_client.incr("n")])
         """,
+    "IndexError ended a thread or a task": """
+        @pytest.fixture
+        def counts():
+            yield (counts := [])
+            with ThreadPoolExecutor() as threads:
+                threads.submit(lambda: ("none", "one")[counts[0]])
+
+        @fault_search(faults="lost-reply")
+        def test_it(pyredis_client, counts): counts.append(pyredis_client.incr("n"))
+        """,
+    "SystemExit ended a thread or a task": """
+        @fault_search(faults="lost-reply")
+        def test_it(pyredis_client):
+            def count():
+                raise SystemExit(pyredis_client.incr("n") != 1)
+            (thread := threading.Thread(target=count)).start()
+            thread.join()
+        """,
     "ConnectionError ended the teardown": """
         @pytest.fixture
         def client(pyredis_server):
@@ -436,6 +510,20 @@ def test_a_search_with_an_unchecked_case_is_neither_red_nor_green(
 
 
 @pytest.mark.slow
+def test_a_failover_is_unchecked_if_the_client_has_not_waited(run_pytest_here: RunPytest) -> None:
+    source = """
+        @fault_search(faults="failover")
+        def test_it(pyredis_sentinel):
+            primary = pyredis_sentinel.primary
+            with socket.create_connection(("127.0.0.1", primary.port)) as connection:
+                connection.sendall(b"SET key 1\\n")
+                connection.shutdown(socket.SHUT_WR)
+                connection.recv(100)
+    """
+    assert "Unchecked, since the client's timeout" in run_pytest_here(source_of(source)).stdout
+
+
+@pytest.mark.slow
 def test_a_restart_raises_no_alarm_in_asyncio(run_pytest_here: RunPytest) -> None:
     source = """
         @fault_search(faults="restart")
@@ -466,6 +554,23 @@ def test_an_operation_is_repeated_after_an_error_that_lists_connection_errors() 
 def test_an_operation_is_not_repeated_after_another_error() -> None:
     with pytest.raises(redis.ResponseError):
         retried(mock.Mock(side_effect=[redis.ResponseError, "done"]))
+
+
+@pytest.mark.parametrize("kind", [redis.ResponseError, queue.Full])
+def test_a_failure_in_a_handler_is_no_connection_error(kind: type[Exception]) -> None:
+    error = kind()
+    error.__context__ = redis.ConnectionError()
+    with pytest.raises(kind):
+        retried(mock.Mock(side_effect=[error, "done"]))
+
+
+def test_no_attempt_is_made_while_the_search_replaces_a_server() -> None:
+    steps = mock.MagicMock()
+    steps.operation.side_effect = [redis.ConnectionError, "done"]
+    with mock.patch("pyredis.testing.fault_search.marks.fault_in_progress", steps.lock):
+        retried(steps.operation)
+    attempt = ["lock.__enter__", "lock.__exit__", "operation"]
+    assert [name for name, _, _ in steps.mock_calls] == attempt * 2
 
 
 PASSING = """
@@ -504,6 +609,42 @@ def test_error_of_a_future_is_handled(pyredis_server):
     with ThreadPoolExecutor() as threads, contextlib.suppress(redis.ConnectionError):
         threads.submit(pyredis_server.client(retry=None).get, "key").result()
 
+@fault_search(faults="lost-reply")
+def test_late_fixture(request, pyredis_client):
+    request.getfixturevalue("prepared")
+    pyredis_client.get("n")
+
+@pytest.fixture(scope="module")
+def script():
+    with Server() as server:
+        server.client().script_load("return 1")
+        yield server.client().register_script("return 1")
+
+@fault_search(faults=["restart", "script-flush"])
+def test_script_is_loaded_again(script):
+    assert script() == script() == 1
+
+@fault_search
+def test_pipeline_asks_for_its_script(pyredis_client):
+    pyredis_client.register_script("return 1")(client=pyredis_client.pipeline()).execute()
+
+@pytest.fixture
+def worker_that_always_raises():
+    yield
+    with ThreadPoolExecutor() as threads:
+        threads.submit([].pop)
+
+@fault_search(faults="lost-reply")
+def test_worker_ends_as_usual(pyredis_client, worker_that_always_raises):
+    pyredis_client.get("key")
+
+@fault_search(faults="restart")
+def test_restart_refuses_nobody(pyredis_server, pyredis_client, monkeypatch):
+    address = ("127.0.0.1", pyredis_server.port)
+    connect = lambda: socket.create_connection(address).close()
+    monkeypatch.setattr(pyredis_server._node, "on_stop", [connect])
+    pyredis_client.get("key")
+
 @fault_search(max_runs=5)
 def test_bounded(pyredis_client):
     for _ in range(3):
@@ -530,7 +671,7 @@ def test_is_never_run():
     pytest.exit("it has run")
 
 @fault_search
-@pytest.mark.xfail(strict=True)
+@pytest.mark.xfail(strict=True, raises=AssertionError)
 def test_known_bug(pyredis_client):
     assert pyredis_client.incr("n") == 1
 """
@@ -539,7 +680,7 @@ def test_known_bug(pyredis_client):
 @pytest.mark.slow
 def test_runs_are_counted_bounded_and_isolated(run_pytest_here: RunPytest) -> None:
     output = run_pytest_here(source_of(PASSING)).stdout
-    assert " 6 passed, 2 xfailed, 1 inconclusive in " in output
+    assert " 11 passed, 2 xfailed, 1 inconclusive in " in output
     assert "test_accepted: inconclusive; 5 of 6 cases checked\n" in output
     assert "test_idempotent: passed; 3 of 3 cases checked; 1 command exempt\n" in output
     assert "test_bounded: passed; 5 of 9 cases checked, 4 repetitions left out by" in output

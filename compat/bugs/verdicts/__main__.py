@@ -3,6 +3,7 @@
     python -m compat.bugs.verdicts                            300 generated programs
     python -m compat.bugs.verdicts --first 17 --programs 1    only the one of seed 17
     python -m compat.bugs.verdicts -- -o pyredis_env=URL      on the session's server
+    python -m compat.bugs.verdicts --on sentinel              with a failover after each write
 
 "Passed" is right only if no fault breaks or interrupts the program on Redis, and "bug" only if one
 breaks it. Of the programs with retries that none breaks, at least 90 % must pass.
@@ -19,7 +20,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from compat.bugs.reference import RedisServer
-from compat.bugs.verdicts.programs import Program
+from compat.bugs.verdicts.programs import Deployment, Program
 from compat.bugs.verdicts.searched import Verdict, verdicts_of
 from compat.bugs.verdicts.truth import Truth, truth_of
 
@@ -68,13 +69,16 @@ def main() -> int:
     )
     parser.add_argument("--programs", type=int, default=300, help="how many to generate")
     parser.add_argument("--first", type=int, default=1, help="the seed of the first one")
+    parser.add_argument("--on", type=Deployment, choices=Deployment, default=Deployment.SERVER)
     parser.add_argument("pytest_options", nargs="*")
     options = parser.parse_args()
     programs = [Program.draw(options.first + index) for index in range(options.programs)]
-    verdicts = verdicts_of(programs, options.pytest_options)
+    verdicts = verdicts_of(programs, options.on, options.pytest_options)
     with contextlib.ExitStack() as cleanup:
         site = RedisServer(cleanup)
-        results = [Result(each, truth_of(each, site), verdicts[each.seed]) for each in programs]
+        results = [
+            Result(each, truth_of(each, options.on, site), verdicts[each.seed]) for each in programs
+        ]
     return int(not judge(results))
 
 

@@ -11,8 +11,11 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Final
 
+import redis
+
 _CHARGE: Final = "redis.call('incrby', KEYS[1], 30)"
 _CHARGE_ONCE: Final = f"if redis.call('setnx', KEYS[1] .. ':paid', 1) == 1 then {_CHARGE} end"
+_ASSIGN: Final = "redis.call('set', KEYS[1], 30)"
 
 
 @dataclass(frozen=True)
@@ -62,6 +65,10 @@ async def _assign_in_pipeline(client: Any, key: str) -> None:
     await _reply(client.pipeline(transaction=False).set(key, 30).expire(key, 600).execute())
 
 
+async def _assign_and_read_in_pipeline(client: Any, key: str) -> None:
+    await _reply(client.pipeline(transaction=False).set(key, 30).get(key).execute())
+
+
 async def _increment_in_pipeline(client: Any, key: str) -> None:
     await _reply(client.pipeline(transaction=False).incrby(key, 30).expire(key, 600).execute())
 
@@ -84,8 +91,20 @@ async def _charge_once_by_script(client: Any, key: str) -> None:
 
 async def _rely_on_loaded_script(client: Any, key: str) -> None:
     sha = await _reply(client.script_load(_CHARGE_ONCE))
-    await _reply(client.get(key))
     await _reply(client.evalsha(sha, 1, key))
+
+
+async def _assign_by_registered_script(client: Any, key: str) -> None:
+    await _reply(client.register_script(_ASSIGN)([key]))
+
+
+async def _rename_again_after_error(client: Any, key: str) -> None:
+    if await _reply(client.exists(key)):
+        return
+    try:
+        await _reply(client.rename(queue_of(key), key))
+    except redis.ConnectionError:
+        await _reply(client.rename(queue_of(key), key))
 
 
 async def _move_job(client: Any, key: str) -> None:
@@ -124,6 +143,8 @@ IDEMPOTENT: Final = (
     Operation(_assign, _is_charged_once),
     Operation(_assign_with_random_receipt, _is_charged_once),
     Operation(_assign_in_pipeline, _is_charged_at_most_once),
+    Operation(_assign_and_read_in_pipeline, _is_charged_once),
+    Operation(_assign_by_registered_script, _is_charged_once),
     Operation(_replace_in_transaction, _has_one_job),
     Operation(_charge_once_by_script, _is_charged_once),
     Operation(_move_job, _has_kept_the_job),
@@ -136,6 +157,7 @@ FRAGILE: Final = (
     Operation(_append_in_transaction, _has_one_job),
     Operation(_charge_by_script, _is_charged_at_most_once),
     Operation(_rely_on_loaded_script, _is_charged_once),
+    Operation(_rename_again_after_error, _has_one_job),
     Operation(_pop_and_push_job, _has_kept_the_job),
     Operation(_leak_connection_on_error, _is_charged_once),
 )

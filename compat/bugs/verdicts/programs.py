@@ -6,10 +6,10 @@ import asyncio
 import contextlib
 import random
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from enum import Enum, auto
+from enum import Enum, StrEnum, auto
 from typing import Any
 
 import redis
@@ -17,6 +17,13 @@ import redis.asyncio
 from redis.backoff import NoBackoff
 
 from compat.bugs.verdicts.operations import FRAGILE, IDEMPOTENT, Operation, queue_of
+
+
+class Deployment(StrEnum):
+    """What the programs run on. A Sentinel group meets only failovers."""
+
+    SERVER = auto()
+    SENTINEL = auto()
 
 
 class Retries(Enum):
@@ -42,6 +49,8 @@ class Place(Enum):
     WORKER = auto()  # a thread whose exception does not reach the test
     EXECUTOR = auto()
     ASYNCIO = auto()
+    TASK = auto()  # which the test cancels at the end, without asking for its result
+    LOOP_EXECUTOR = auto()  # ``run_in_executor``, whose result nobody asks for
 
 
 class Assertions(Enum):
@@ -142,7 +151,7 @@ class Program:
 class Harness:
     """What Redis' side and the fault search's side each provide in their own way."""
 
-    url: str
+    connect: Callable[..., Any]  # takes ``redis`` or ``redis.asyncio``, and a client's options
     retried: Callable[..., Any]
     no_faults: Callable[[], contextlib.AbstractContextManager[object]]
 
@@ -153,6 +162,7 @@ class Execution:
     def __init__(self, program: Program, harness: Harness) -> None:
         self._program = program
         self._harness = harness
+        self.step_errors: list[Exception] = []  # also those that do not reach the test
         self._clients = {retries: self._connect(redis, retries) for retries in Retries}
         self._inspector = self._connect(redis, Retries.CLIENT)
         with harness.no_faults():
@@ -162,7 +172,7 @@ class Execution:
     def _connect(self, library: Any, retries: Retries) -> Any:
         retry = library.retry.Retry(NoBackoff(), 3 if retries is Retries.CLIENT else 0)
         # Without ``driver_info``, each connection would read the package's metadata from disk.
-        return library.from_url(self._harness.url, retry=retry, max_connections=1, driver_info=None)
+        return self._harness.connect(library, retry=retry, max_connections=1, driver_info=None)
 
     def close(self) -> None:
         """Close the clients."""
@@ -184,13 +194,37 @@ class Execution:
                         executor.submit(self._perform_blocking, step).result()
                 case Place.ASYNCIO:
                     asyncio.run(self._perform_async(step))
+                case Place.TASK:
+                    asyncio.run(self._perform_in_task(step))
+                case Place.LOOP_EXECUTOR:
+                    asyncio.run(self._perform_in_loop_executor(step))
 
     def _perform_blocking(self, step: Step) -> None:
-        self._call(step, step.perform_blocking, self._clients[step.retries])
+        with self._noting_errors():
+            self._call(step, step.perform_blocking, self._clients[step.retries])
 
     async def _perform_async(self, step: Step) -> None:
         async with self._connect(redis.asyncio, step.retries) as client:
-            await self._call(step, step.perform, client)
+            with self._noting_errors():
+                await self._call(step, step.perform, client)
+
+    async def _perform_in_task(self, step: Step) -> None:
+        task = asyncio.create_task(self._perform_async(step))
+        await asyncio.wait([task])
+        task.cancel()
+
+    async def _perform_in_loop_executor(self, step: Step) -> None:
+        loop = asyncio.get_running_loop()
+        loop.set_exception_handler(lambda loop, context: None)  # it would log the step's error
+        await asyncio.wait([loop.run_in_executor(None, self._perform_blocking, step)])
+
+    @contextlib.contextmanager
+    def _noting_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            self.step_errors.append(error)
+            raise
 
     def _call(self, step: Step, function: Callable[..., Any], *args: object) -> Any:
         if step.retries is Retries.CALLER:

@@ -7,13 +7,19 @@ import itertools
 import os
 from collections.abc import Generator, Iterator, Sequence
 from enum import StrEnum
-from typing import Any
+from typing import Any, Final
 
 import pytest
+import redis
 
-from compat.bugs.verdicts.programs import Assertions, Execution, Harness, Program, Step
+from compat.bugs.verdicts.programs import Assertions, Deployment, Execution, Harness, Program, Step
 from compat.environments import ROOT
-from pyredis.testing import Server, no_faults, retried
+from pyredis.testing import no_faults, retried
+
+_MARKERS: Final = {
+    Deployment.SERVER: pytest.mark.pyredis_fault_search,
+    Deployment.SENTINEL: pytest.mark.pyredis_fault_search(faults="failover"),
+}
 
 
 class Verdict(StrEnum):
@@ -24,9 +30,11 @@ class Verdict(StrEnum):
     BUG = "failed"
 
 
-def verdicts_of(programs: Sequence[Program], options: Sequence[str]) -> dict[int, Verdict]:
+def verdicts_of(
+    programs: Sequence[Program], deployment: Deployment, options: Sequence[str]
+) -> dict[int, Verdict]:
     """Run pytest in this process, with further ``options``. Return the verdicts by seed."""
-    collector = _Collector(programs)
+    collector = _Collector(programs, deployment)
     os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
     command = [__file__, "-c", os.devnull, f"--rootdir={ROOT}", "-ppyredis.testing.plugin"]
     command += ["-pno:cacheprovider", "-qq", "--no-summary", "--tb=native", *options]
@@ -38,13 +46,19 @@ def verdicts_of(programs: Sequence[Program], options: Sequence[str]) -> dict[int
 class _Collector:
     """A plugin that makes a test of each program, and keeps its verdict."""
 
-    def __init__(self, programs: Sequence[Program]) -> None:
+    def __init__(self, programs: Sequence[Program], deployment: Deployment) -> None:
+        self._deployment = deployment
         self._programs = programs
         self.verdicts: dict[int, Verdict] = {}
 
+    @pytest.fixture
+    def servers(self, request: pytest.FixtureRequest) -> Any:
+        return request.getfixturevalue(f"pyredis_{self._deployment}")
+
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
+        marker = _MARKERS[self._deployment]
         tests = [
-            pytest.param(each, itertools.cycle(each.orders), id=str(each.seed))
+            pytest.param(each, itertools.cycle(each.orders), id=str(each.seed), marks=marker)
             for each in self._programs
         ]
         metafunc.parametrize(("program", "orders"), tests)
@@ -76,16 +90,19 @@ class _SoftAssertions:
 
 
 @pytest.fixture
-def execution(program: Program, pyredis_server: Server) -> Iterator[Execution]:
+def execution(program: Program, servers: Any) -> Iterator[Execution]:
     """The clients and the data of a program, and the assertion of its teardown."""
-    harness = Harness(pyredis_server.url, retried, no_faults)
+
+    def connect(library: Any, **options: Any) -> Any:
+        return servers.client(**options) if library is redis else servers.async_client(**options)
+
+    harness = Harness(connect, retried, no_faults)
     with contextlib.closing(Execution(program, harness)) as started:
         yield started
         if program.assertions is Assertions.TEARDOWN:
             assert started.has_effects()
 
 
-@pytest.mark.pyredis_fault_search
 def test_program(
     program: Program,
     orders: Iterator[Sequence[Step]],

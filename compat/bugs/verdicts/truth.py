@@ -15,6 +15,7 @@ import redis
 from compat.bugs.reference import Aim, RedisServer
 from compat.bugs.verdicts.programs import (
     Assertions,
+    Deployment,
     Execution,
     Harness,
     Program,
@@ -22,7 +23,10 @@ from compat.bugs.verdicts.programs import (
     UnavailableError,
 )
 
-_FAULTS: Final = ("lost-reply", "dropped-connection", "restart")
+_FAULTS: Final = {
+    Deployment.SERVER: ("lost-reply", "dropped-connection", "restart", "script-flush"),
+    Deployment.SENTINEL: ("failover",),
+}
 _SETUP_COMMANDS: Final = ("HELLO", "CLIENT", "SCRIPT")
 _RETRIES: Final = 4
 
@@ -35,13 +39,13 @@ class Truth(IntEnum):
     BROKEN = 2  # an assertion has failed, or there was another error
 
 
-def truth_of(program: Program, site: RedisServer) -> Truth:
+def truth_of(program: Program, deployment: Deployment, site: RedisServer) -> Truth:
     """Try each fault at each command. Raises RuntimeError if the program fails without any."""
     worst = Truth.UNHARMED
     for steps in program.orders:
         if _run(program, steps, site) is not Truth.UNHARMED:
             raise RuntimeError(f"this program fails without a fault: {program}")
-        for aim in list(_aims(site.proxy.commands)):
+        for aim in list(_aims(_FAULTS[deployment], site.proxy.commands)):
             site.proxy.aim = aim
             worst = max(worst, _run(program, steps, site))
             if worst is Truth.BROKEN:
@@ -49,27 +53,33 @@ def truth_of(program: Program, site: RedisServer) -> Truth:
     return worst
 
 
-def _aims(commands: Sequence[str]) -> Iterator[Aim]:
+def _aims(faults: Sequence[str], commands: Sequence[str]) -> Iterator[Aim]:
     counts = Counter(name for name in commands if name not in _SETUP_COMMANDS)
-    for fault in _FAULTS:
+    for fault in faults:
         for name, count in counts.items():
+            if fault == "script-flush" and name != "EVALSHA":
+                continue
             for nth in range(1, count + 1):
                 yield Aim(fault, name, nth)
 
 
 def _run(program: Program, steps: Sequence[Step], site: RedisServer) -> Truth:
+    def connect(library: Any, **options: Any) -> Any:
+        return library.from_url(site.url, **options)
+
     errors: list[BaseException] = []
-    harness = Harness(site.url, _retried, site.proxy.bypassed)
+    harness = Harness(connect, _retried, site.proxy.bypassed)
     with (
         site.fresh(),
         contextlib.closing(Execution(program, harness)) as execution,
-        mock.patch("threading.excepthook", lambda info: errors.append(info.exc_value)),
+        mock.patch("threading.excepthook"),
     ):
         try:
             execution.perform(steps)
             assert execution.has_effects()
         except Exception as error:
             errors.append(error)
+        errors += execution.step_errors
         # A teardown also runs after an error.
         if program.assertions is Assertions.TEARDOWN and not execution.has_effects():
             return Truth.BROKEN

@@ -17,17 +17,17 @@ import pytest
 
 
 class BackgroundErrors:
-    """The exceptions of threads, and those of tasks and futures whose result nobody has read."""
+    """The exceptions of threads and callbacks, and of tasks and futures that nobody has read."""
 
     def __init__(self) -> None:
-        self._of_threads: deque[BaseException] = deque()
-        self._ended_tasks: deque[asyncio.Task[Any]] = deque()
+        self._uncaught: deque[BaseException] = deque()
+        self._ended_tasks: deque[asyncio.Future[Any]] = deque()
         self._unread_futures: dict[Future[Any], None] = {}
 
     def take(self) -> Iterator[BaseException]:
         """Yield the exceptions since the last call."""
-        while self._of_threads:
-            yield self._of_threads.popleft()
+        while self._uncaught:
+            yield self._uncaught.popleft()
         while self._ended_tasks:
             task = self._ended_tasks.popleft()
             # By this flag asyncio logs an unread exception, but only when the task is collected.
@@ -46,27 +46,47 @@ class BackgroundErrors:
 
         def on_thread_error(info: threading.ExceptHookArgs) -> None:
             error = info.exc_value
-            if error is None or isinstance(error, SystemExit):
+            if error is None or (isinstance(error, SystemExit) and not error.code):
                 return
-            self._of_threads.append(error)
-            if not is_handled(error):
+            self._uncaught.append(error)
+            if not (isinstance(error, SystemExit) or is_handled(error)):
                 warn(info)
 
         with pytest.MonkeyPatch.context() as patches:
             patches.setattr(threading, "excepthook", on_thread_error)
             self._watch_tasks(patches)
+            self._watch_callbacks(patches)
             self._watch_futures(patches)
             yield
 
     def _watch_tasks(self, patches: pytest.MonkeyPatch) -> None:
-        create_task = asyncio.BaseEventLoop.create_task
+        def on_end(task: asyncio.Future[Any]) -> None:
+            # Tests usually cancel their workers at last. That does nothing to one that has died,
+            # except that its exception would count as read.
+            task.cancel = lambda msg=None: False  # type: ignore[method-assign]
+            self._ended_tasks.append(task)
 
-        def create_watched_task(*args: Any, **options: Any) -> asyncio.Task[Any]:
-            task = create_task(*args, **options)
-            task.add_done_callback(self._ended_tasks.append)
-            return task
+        def watched(method: Callable[..., asyncio.Future[Any]]) -> Callable[..., Any]:
+            def start(*args: Any, **options: Any) -> asyncio.Future[Any]:
+                task = method(*args, **options)
+                task.add_done_callback(on_end)
+                return task
 
-        patches.setattr(asyncio.BaseEventLoop, "create_task", create_watched_task)
+            return start
+
+        loop_class = asyncio.BaseEventLoop
+        patches.setattr(loop_class, "create_task", watched(loop_class.create_task))
+        patches.setattr(loop_class, "run_in_executor", watched(loop_class.run_in_executor))
+
+    def _watch_callbacks(self, patches: pytest.MonkeyPatch) -> None:
+        log = asyncio.BaseEventLoop.call_exception_handler
+
+        def on_loop_error(loop: asyncio.BaseEventLoop, context: dict[str, Any]) -> None:
+            if "handle" in context and "exception" in context:
+                self._uncaught.append(context["exception"])
+            log(loop, context)
+
+        patches.setattr(asyncio.BaseEventLoop, "call_exception_handler", on_loop_error)
 
     def _watch_futures(self, patches: pytest.MonkeyPatch) -> None:
         submit = ThreadPoolExecutor.submit

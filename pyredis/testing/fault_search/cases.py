@@ -25,6 +25,7 @@ FAULTS: Final = {
     "lost-reply": "the reply to {} is lost",
     "dropped-connection": "the connection drops before {} is executed",
     "restart": "the server restarts after {}",
+    "script-flush": "the server loses its scripts before {}, as in a restart",
     "late-reply": "the reply to {} comes late",
     "failover": "the primary dies after {}, before that write is replicated",
     "slot-move": "the slot moves to another node during {}",
@@ -93,6 +94,11 @@ class SentCommand:
         self.keys = [key for each in self._calls for key in each.keys]
         parts = re.split(rb"[\W_]", b" ".join(self.keys))
         self.key_words = frozenset(part for part in parts if part.isalpha())
+
+    @property
+    def assumes_script(self) -> bool:
+        """Whether it calls a script whose absence the program has neither met nor tested for."""
+        return any(each.assumes_script for each in self._calls)
 
     def case(self, fault: str) -> Case:
         """Return the case of a fault at this command."""

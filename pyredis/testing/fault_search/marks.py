@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import inspect
+import sys
+import traceback
+from _thread import RLock
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, Final, ParamSpec, TypeVar, cast
 
@@ -18,6 +21,7 @@ _REFUSALS: Final = ("MaxConnectionsError", "AuthenticationError", "Authorization
 """The libraries derive these from their ConnectionError, although no connection has broken."""
 
 exemptions: Final[list[None]] = []  # one for each open ``no_faults``; a list changes atomically
+fault_in_progress: Final = RLock()  # held while the fault search restarts or replaces a server
 
 
 class _Exemption(contextlib.ContextDecorator):
@@ -69,6 +73,8 @@ def retried(operation: Callable[P, T], /, *args: P.args, **options: P.kwargs) ->
     """
 
     def attempt(repetitions: int) -> Any:
+        with fault_in_progress:
+            pass  # otherwise, one failover could use up all attempts of another thread
         try:
             result = operation(*args, **options)
         except Exception as error:
@@ -94,15 +100,16 @@ def is_connection_error(error: object) -> bool:
 
     An exception is such a translation if it was raised ``from`` a connection error, or if it is of
     a program's own class and was raised while one was handled or lists some, as after a failed
-    quorum. A failed assertion never is, nor is an exhausted pool or a refused login.
+    quorum. A failed assertion never is, nor is an error reply, an exhausted pool or a refused
+    login.
     """
     if not isinstance(error, Exception) or isinstance(error, AssertionError):
         return False
     if isinstance(error, ExceptionGroup):
         return all(map(is_connection_error, error.exceptions))
     for kind in type(error).__mro__:
-        is_of_a_client = kind.__module__.partition(".")[0] in _LIBRARIES
-        if is_of_a_client and kind.__name__ in _REFUSALS:
+        is_of_a_client = _package_of(kind.__module__) in _LIBRARIES
+        if is_of_a_client and kind.__name__ in ("ResponseError", *_REFUSALS):
             return False
         if is_of_a_client and kind.__name__ in ("ConnectionError", "TimeoutError"):
             return True
@@ -110,8 +117,23 @@ def is_connection_error(error: object) -> bool:
         return True
     if any(map(is_connection_error, _listed_in(error))):
         return True
-    is_translation = error.__suppress_context__ or type(error).__module__ != "builtins"
+    is_own_class = _package_of(type(error).__module__) not in sys.stdlib_module_names
+    is_translation = error.__suppress_context__ or is_own_class
     return is_translation and is_connection_error(error.__cause__ or error.__context__)
+
+
+def may_come_from_closing(error: BaseException) -> bool:
+    """Return whether an error is of a kind that a worker gets when its client is closed.
+
+    Besides connection errors, a client library then raises ValueError, AttributeError and others.
+    """
+    frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
+    packages = {_package_of(frame.f_globals.get("__name__", "")) for frame in frames}
+    return is_connection_error(error) or not packages.isdisjoint(_LIBRARIES)
+
+
+def _package_of(module: str) -> str:
+    return module.partition(".")[0]
 
 
 def _listed_in(error: Exception) -> Iterator[object]:

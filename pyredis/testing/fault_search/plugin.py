@@ -24,7 +24,7 @@ from pyredis.testing.clock import real_ns
 from pyredis.testing.errors import UsageError, require
 from pyredis.testing.fault_search.background import BackgroundErrors
 from pyredis.testing.fault_search.cases import Case, Pairing
-from pyredis.testing.fault_search.marks import is_connection_error, no_faults
+from pyredis.testing.fault_search.marks import is_connection_error, may_come_from_closing, no_faults
 from pyredis.testing.fault_search.options import Options
 from pyredis.testing.fault_search.run import Run
 from pyredis.testing.fault_search.verdict import OVER_MAX_RUNS, Attempt, Findings, Obstacle
@@ -101,7 +101,9 @@ class FaultSearch:
         cases = recording.cases(options.faults)
         findings.case_count = len(cases)
         if not recording.commands:
-            findings.doubt = "the test sent no command to a server of pyredis.testing"
+            findings.doubt = (
+                "the test sent no command to a fixture of pyredis, a Server or a FakeRedis"
+            )
         elif not cases:
             findings.doubt = f"no command of the test can meet {' or '.join(options.faults)}"
         by_repetition = sorted(cases, key=lambda case: recording.repetitions[case])
@@ -193,15 +195,21 @@ class FaultSearch:
                 stack.enter_context(attempt.run.watching())
             except UsageError as error:  # the process of the session's server has ended
                 self._misuse = str(error)
-            stack.enter_context(_time_limit(attempt.timeout_s))
+            stack.enter_context(_time_limit(attempt))
             self._is_in_test = True
             yield
             self._is_in_test = False
 
+    @pytest.hookimpl(hookwrapper=True)
+    def pytest_fixture_setup(self) -> Iterator[None]:
+        """Exempt a fixture that the test asks for only while it runs."""
+        with no_faults() if self._is_in_test else contextlib.nullcontext():
+            yield
+
     @pytest.hookimpl(hookwrapper=True, trylast=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
         """Limit the time of a fixture that waits for what a fault has prevented."""
-        with self._patches, _time_limit(self._attempt.timeout_s if self._attempt else None):
+        with self._patches, _time_limit(self._attempt):
             yield
 
     def pytest_sessionfinish(self) -> None:
@@ -221,6 +229,9 @@ class FaultSearch:
         self._set_aside_interruptions(attempt, item, call)
         if not self._is_in_test:
             self._add_background_errors(attempt, call)
+        if attempt.hang is not None and call.excinfo is None:  # a bare ``except`` has caught it
+            _set_error(call, attempt.hang)
+        attempt.hang = None
         report = (yield).get_result()
         if report.failed and call.excinfo is not None:
             attempt.error = attempt.error or call.excinfo.value
@@ -259,11 +270,17 @@ class FaultSearch:
 
     def _add_background_errors(self, attempt: Attempt, call: pytest.CallInfo[None]) -> None:
         """Let an assertion in a thread or a task fail the run, and other errors interrupt it."""
+        usual_endings = self._findings.usual_endings
         for error in self._background.take():
+            # A teardown often ends a worker by closing its client, its server or its queue.
+            is_ended_by_teardown = call.when == "teardown" and (
+                type(error) in usual_endings or may_come_from_closing(error)
+            )
             if self._options.has_failed_assertion(error):
                 _set_error(call, error)
-            # A teardown often ends a worker by closing its client or its server.
-            elif attempt.run.hit is not None and call.when == "call":
+            elif attempt.run.hit is None:
+                usual_endings.add(type(error))
+            elif not is_ended_by_teardown:
                 obstacle = Obstacle.of(error, "a thread or a task")
                 attempt.interruption = attempt.interruption or obstacle
 
@@ -297,6 +314,7 @@ class FaultSearch:
             cause = f"{type(error).__name__}: {error}"
         first_line = cause.partition("\n")[0].rstrip(".: ")
         self._findings.failure = f"{clause} ({first_line}).\n{advice}\n\n{report.longrepr}"
+        self._findings.error = attempt.error
         self._findings.sections = list(report.sections)
 
     def _explain_last_failure(self, run: Run, report: pytest.TestReport) -> None:
@@ -335,6 +353,8 @@ class FaultSearch:
             report.longrepr = item.repr_failure(call.excinfo)
             report.sections = findings.sections
             report.pyredis_is_of_fault_search = True
+            if findings.error is not None and not self._misuse and item.get_closest_marker("xfail"):
+                _set_error(call, findings.error)  # the marker's ``raises`` names this exception
         elif findings.is_inconclusive:
             path, line, _ = item.location
             report.outcome = "skipped"
@@ -357,11 +377,13 @@ def _set_error(call: pytest.CallInfo[None], error: BaseException) -> None:
 
 
 @contextlib.contextmanager
-def _time_limit(timeout_s: float | None) -> Iterator[None]:
+def _time_limit(attempt: Attempt | None) -> Iterator[None]:
     """Fail a test that a fault leaves waiting forever. All systems have SIGINT."""
-    if timeout_s is None or threading.current_thread() is not threading.main_thread():
+    is_main_thread = threading.current_thread() is threading.main_thread()
+    if attempt is None or attempt.timeout_s is None or not is_main_thread:
         yield
         return
+    timeout_s = attempt.timeout_s
     is_over = threading.Event()
     has_ended = threading.Event()
 
@@ -376,7 +398,8 @@ def _time_limit(timeout_s: float | None) -> Iterator[None]:
         if not is_over.is_set():
             raise KeyboardInterrupt
         if not has_ended.is_set():
-            pytest.fail(f"it has not ended after {timeout_s:.3g} seconds")
+            attempt.hang = pytest.fail.Exception(f"it has not ended after {timeout_s:.3g} seconds")
+            raise attempt.hang
 
     previous = signal.signal(signal.SIGINT, on_interrupt)
     timer = threading.Thread(target=expire)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from _thread import RLock
 from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
@@ -11,13 +10,14 @@ from typing import TYPE_CHECKING, NamedTuple
 from pyredis.testing import current
 from pyredis.testing.errors import UsageError
 from pyredis.testing.fault_search.cases import FAULTS, Case, Pairing, Recording, SentCommand
-from pyredis.testing.fault_search.marks import exemptions
+from pyredis.testing.fault_search.marks import exemptions, fault_in_progress
 from pyredis.testing.groups.cluster import Cluster
 from pyredis.testing.groups.group import GroupRuntime
 from pyredis.testing.node import InProcessNode
 from pyredis.testing.runtime import RUNTIMES
 
 if TYPE_CHECKING:
+    from pyredis.testing.channel import Channel
     from pyredis.testing.faults import Fault
     from pyredis.testing.groups.group import GroupNode
     from pyredis.testing.recorder import Call
@@ -45,6 +45,7 @@ class Run:
     Attributes:
         recording: The commands, if the run has no case.
         hit: Where the fault was injected, or None.
+        has_client_left: The client did not wait for the reply that a failover had held back.
     """
 
     def __init__(
@@ -55,14 +56,18 @@ class Run:
         self._pairing = pairing
         self.recording = Recording()
         self.hit: Hit | None = None
+        self.has_client_left = False
         self._counts: Counter[str] = Counter()  # of the commands, by name
         self._faults: dict[Target, list[Fault]] = {}
-        self._acting = RLock()
 
     @property
     def has_fired(self) -> bool:
         """Whether the fault has happened as its case describes it."""
-        return self.hit is not None and _has_effect(self.hit.case.fault, self.hit.command)
+        if self.hit is None:
+            return False
+        if self.hit.case.fault == "failover":  # it has to lose a write that was acknowledged
+            return self.hit.command.call.changed_data and not self.has_client_left
+        return True
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
@@ -80,7 +85,7 @@ class Run:
             yield
 
     def _end_faults(self) -> None:
-        with self._acting:  # the test may have ended without waiting for a reply
+        with fault_in_progress:  # the test may have ended without waiting for a reply
             while self._faults:
                 for fault in self._faults.popitem()[1]:
                     fault._is_protected = False
@@ -124,11 +129,15 @@ class Run:
             case "restart":
                 restart = self._action(node, lambda: _restart(node))
                 return [faults.after_next(restart, where=is_target, optional=True)]
+            case "script-flush":
+                flush = self._action(node, lambda: self._flush_scripts(node))
+                return [faults.before_next(flush, where=is_target, optional=True)]
             case "late-reply":
                 return [faults.delay_next_reply(self._delay_s, where=is_target, optional=True)]
         if not isinstance(node, InProcessNode):
             return []  # the other faults need a group
-        return around(_fail_over(node) if self.case.fault == "failover" else self._move_slot(node))
+        steps = self._fail_over if self.case.fault == "failover" else self._move_slot
+        return around(steps(node))
 
     def _count(self, call: Call) -> SentCommand | None:
         """Give a command its position, or return None if it is exempt."""
@@ -160,11 +169,43 @@ class Run:
 
     def _action(self, node: Target, act: Callable[[], object]) -> Callable[[], None]:
         def action() -> None:
-            with self._acting:
+            with fault_in_progress:
                 if not (isinstance(node, InProcessNode) and node.runtime.closed):
                     act()
 
         return action
+
+    def _flush_scripts(self, node: Target) -> None:
+        assert self.hit is not None
+        if not self.hit.command.assumes_script:
+            return  # the program has met this fault already, on a server that outlives the runs
+        if isinstance(node, InProcessNode):
+            with node.runtime.lock:
+                node.flush_scripts()
+        else:
+            node.call("flush_scripts")
+
+    def _fail_over(self, node: InProcessNode) -> Iterator[None]:
+        """The write is acknowledged and lost. The old primary comes back as a replica."""
+        assert self.hit is not None
+        primary = _member(node)
+        with node.runtime.lock:
+            channel = _channel_of(node, self.hit.command.call)
+        lags = [each.lag(optional=True) for each in primary._group._followers(primary)]
+        yield
+        with node.runtime.changing():
+            # The rest of a pipeline runs, too. Without its replies, the client would write again.
+            if channel.proxy is not None:
+                node.later(channel.proxy.proceed)
+                node.runtime.run()
+            primary.kill()
+            for lag in lags:
+                lag.end()
+            _settle(node)
+            primary.restart()
+            _settle(node)
+            node.runtime.catch_up()
+            self.has_client_left = channel.has_client_left
 
     def _move_slot(self, node: InProcessNode) -> Iterator[None]:
         """The command gets ASK or TRYAGAIN, and later ones get MOVED."""
@@ -179,6 +220,8 @@ class Run:
 
 def _has_effect(fault: str, command: SentCommand) -> bool:
     """Return whether a fault matters to an executed command. A failover needs a write to lose."""
+    if fault == "script-flush":
+        return command.assumes_script
     return fault != "failover" or command.call.changed_data
 
 
@@ -201,26 +244,17 @@ def _member(node: InProcessNode) -> GroupNode:
     return next(each for each in node.runtime.group.nodes if each._node is node)
 
 
+def _channel_of(node: InProcessNode, call: Call) -> Channel:
+    by_client_id = {each.session.id: each for each in node.channels if each.session is not None}
+    return by_client_id[call.client_id]
+
+
 def _restart(node: Target) -> None:
     if not isinstance(node, InProcessNode):
-        node.restart()
+        node.call("restart_without_gap")
         return
     with node.runtime.lock:
-        node.restart()
-        _settle(node)
-
-
-def _fail_over(node: InProcessNode) -> Iterator[None]:
-    """The write is acknowledged and lost. The old primary comes back as a replica."""
-    primary = _member(node)
-    lags = [each.lag(optional=True) for each in primary._group._followers(primary)]
-    yield
-    with node.runtime.lock:
-        primary.kill()
-        for lag in lags:
-            lag.end()
-        _settle(node)
-        primary.restart()
+        node.restart_without_gap()
         _settle(node)
 
 

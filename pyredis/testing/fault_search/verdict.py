@@ -48,6 +48,10 @@ NOT_SENT: Final = Obstacle(
     "Each run must send the same commands, with the same effects. Create clients and data anew in\n"
     "each, and wait with an event or a blocking command instead of polling.",
 )
+CLIENT_LEFT: Final = Obstacle(
+    "the client's timeout was shorter than the simulation of the failover",
+    "In this test, give the client a timeout of several seconds.",
+)
 SKIPPED: Final = Obstacle("a part of the test was skipped", "Let the test run to its end.")
 OVER_MAX_RUNS: Final = Obstacle("max_runs left it out", "Raise max_runs, or split the test.")
 
@@ -61,6 +65,7 @@ class Attempt:
     reports: list[pytest.TestReport] = field(default_factory=list)  # of its phases and subtests
     error: BaseException | None = None  # the first exception that has failed it
     interruption: Obstacle | None = None
+    hang: BaseException | None = None  # what the time limit has raised, until it is reported
 
     @property
     def failure(self) -> pytest.TestReport | None:
@@ -70,6 +75,8 @@ class Attempt:
     @property
     def obstacle(self) -> Obstacle | None:
         """Why a run that has not failed leaves its case unchecked, or None if that is checked."""
+        if self.run.has_client_left:
+            return CLIENT_LEFT
         if self.interruption is not None:
             return self.interruption
         if not all(report.passed for report in self.reports):
@@ -82,12 +89,14 @@ class Findings:
     """What the runs of one test have shown."""
 
     recording: Recording = field(default_factory=Recording)
+    usual_endings: set[type] = field(default_factory=set)  # workers' exceptions without a fault
     case_count: int = 0
     checked_count: int = 0
     left_out_count: int = 0  # of repetitions, which need not be checked
     unchecked: dict[Case, Obstacle] = field(default_factory=dict)
     doubt: str = ""  # a clause that makes the search inconclusive, but concerns no single case
     failure: str = ""  # the message that fails the test
+    error: BaseException | None = None  # the exception of the failed run
     sections: list[tuple[str, str]] = field(default_factory=list)  # of the failed run's report
 
     @property

@@ -88,6 +88,16 @@ class Child(Server):
                 miss_message=miss,
             )
 
+    def restart_without_gap(self) -> None:
+        """Restart, and refuse no connection meanwhile."""
+        with self._runtime.changing():
+            self._node.restart_without_gap()
+
+    def flush_scripts(self) -> None:
+        """Empty the script cache."""
+        with self._runtime.lock:
+            self._node.flush_scripts()
+
     def await_actions(self) -> None:
         """Wait until the actions of all faults have ended."""
         await_actions()
