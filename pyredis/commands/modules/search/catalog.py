@@ -6,7 +6,8 @@ from its own keys, so no failover or restart can leave the two in disagreement.
 
 While there is an index, the catalog is the *indexer* of database 0
 (``data/keyspace/observers.py``). It indexes the keys of a write right after the command. Existing
-keys are indexed in time slices between batches, so that the server keeps answering its peers.
+keys, and those of a flood of writes, are indexed in time slices between batches, so that the server
+keeps answering its peers.
 
 A server without the extra ``search`` keeps the definitions that it gets from a file or from its
 primary, and passes them on. It only builds no index for them.
@@ -18,8 +19,8 @@ has, so that a restart or a failover makes documents disappear for a while.
 from __future__ import annotations
 
 import math
+from collections import deque
 from collections.abc import Iterator
-from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from pyredis.commands.modules.search.aggregation.cursors import Cursors
@@ -39,15 +40,13 @@ if TYPE_CHECKING:
     from pyredis.persistence.indexes import SavedIndexes
 
 _SLICE_NS: Final = 10_000_000
-_BATCH_MS_MAX: Final = 100
-"""Commands work on a backlog only this long after their batch has begun, however many they are."""
-_TRANSACTION_MS_MAX: Final = 400
-"""The same for a query in a transaction or script, which cannot wait."""
-_KEYS_AT_ONCE: Final = 100
-"""Of the keys that one transaction or script has changed, the others go to the backlog."""
+_BATCH_NS_MAX: Final = 100_000_000
+"""How long all commands of a batch may spend on indexing. The rest is left to the slices."""
+_TRANSACTION_NS_MAX: Final = 400_000_000
+"""The same if a query in a transaction or script needs the index, and cannot wait for it."""
 _FREED_AT_ONCE_MAX: Final = 10_000
 """An index with more documents is emptied in slices after it is dropped."""
-_RETRY_MS: Final = 10
+_RETRY_MS: Final = 50
 _INCOMPLETE: Final = "TRYAGAIN The index is still being built, and this query cannot wait for it"
 
 
@@ -71,6 +70,8 @@ class Catalog:
         self._errors: dict[bytes, bytes] = {}
         self._changed: dict[bytes, None] = {}  # the keys of the running execution unit, in order
         self._disposals: list[Iterator[None]] = []  # each item frees a dropped index's document
+        self._batch_ms = 0  # the monotonic time of the last batch that has indexed
+        self._spent_ns = 0  # on indexing, in that batch
         self.aliases: dict[bytes, bytes] = {}
         self.cursors = Cursors(engine.ks, self._count_growth)
         engine.cron_jobs.append(self.cursors.close_idle)
@@ -95,7 +96,7 @@ class Catalog:
             raise Error(self._errors[name])
         if name not in self._live:
             return None
-        self._catch_up(self._live[name], _BATCH_MS_MAX)
+        self._catch_up(self._live[name], _BATCH_NS_MAX)
         return self._live[name].index
 
     def progress(self, name: bytes) -> float:
@@ -113,11 +114,11 @@ class Catalog:
         if ctx.session.trusted:  # A command of the primary or the AOF may neither wait nor fail.
             self._catch_up(live, math.inf)
         elif ctx.ks.unit.depth > 0:
-            self._catch_up(live, _TRANSACTION_MS_MAX)
+            self._catch_up(live, _TRANSACTION_NS_MAX)
             if not live.is_current():
                 raise Error(_INCOMPLETE)
         else:
-            self._catch_up(live, _BATCH_MS_MAX)
+            self._catch_up(live, _BATCH_NS_MAX)
         if live.is_current():
             return None
         return Block((), 0, Error(_INCOMPLETE), retry_ms=ctx.monotonic_ms + _RETRY_MS)
@@ -229,12 +230,12 @@ class Catalog:
         """Index the keys that were noted, or as many as there is time for."""
         changed, self._changed = self._changed, {}
         for live in self._live.values():
-            for key in islice(changed, _KEYS_AT_ONCE):
-                # A defect is logged, and must not keep the other keys from being indexed.
-                self._engine.run(live.refresh, key)
-            if len(changed) > _KEYS_AT_ONCE:
-                live.postpone(islice(changed, _KEYS_AT_ONCE, None))
-                self._catch_up(live, _BATCH_MS_MAX)
+            keys = deque(filter(live.index.definition.covers, changed))
+            while keys and self._spent_in_batch_ns() < _BATCH_NS_MAX:
+                self._refresh(live, keys.popleft())
+            if keys:
+                live.postpone(keys)
+                self._schedule()
 
     def key_removed(self, key: bytes) -> None:
         """Remove a key from all indexes."""
@@ -262,19 +263,35 @@ class Catalog:
             self._live[name].postpone(self._db.data)
             self._schedule()
 
-    def _catch_up(self, live: LiveIndex, batch_ms_max: float) -> None:
-        """Bring an index up to date, but only until the current batch has lasted so long."""
+    def _catch_up(self, live: LiveIndex, limit_ns: float) -> None:
+        """Bring an index up to date, but stop when this batch has spent so long on indexing."""
         if self._changed:
             self.apply_changes()
+        self._work(live, limit_ns)
         if not live.is_current():
-            self._work(live, (self._engine.monotonic_ms + batch_ms_max) * 1_000_000)
             self._schedule()
+
+    def _work(self, live: LiveIndex, limit_ns: float) -> None:
+        while self._spent_in_batch_ns() < limit_ns and not live.is_current():
+            self._refresh(live, live.next_key())
+
+    def _refresh(self, live: LiveIndex, key: bytes) -> None:
+        start_ns = self._engine.clock_ns()
+        # A defect is logged, and must not keep the other keys from being indexed.
+        self._engine.run(live.refresh, key)
+        self._spent_ns += self._engine.clock_ns() - start_ns
+
+    def _spent_in_batch_ns(self) -> int:
+        if self._batch_ms != self._engine.monotonic_ms:
+            self._batch_ms = self._engine.monotonic_ms
+            self._spent_ns = 0
+        return self._spent_ns
 
     def _run_slice(self) -> None:
         """Work on the backlogs for a moment, at the end of a batch."""
-        end_ns = self._engine.clock_ns() + _SLICE_NS
+        limit_ns = self._spent_in_batch_ns() + _SLICE_NS
         for live in self._live.values():
-            self._work(live, end_ns)
+            self._work(live, limit_ns)
         if self._disposals:
             self._dispose(self._engine.clock_ns() + _SLICE_NS)
         self._schedule()
@@ -284,12 +301,6 @@ class Catalog:
             if self._engine.clock_ns() >= end_ns:
                 return
         self._disposals.pop()
-
-    def _work(self, live: LiveIndex, end_ns: float) -> None:
-        while not live.is_current():
-            live.refresh_next()
-            if self._engine.clock_ns() >= end_ns:
-                break
 
     def _schedule(self) -> None:
         """Ask for one batch after another, for as long as there is work."""

@@ -120,13 +120,12 @@ class LiveIndex:
         has_expired = _hides_expired(self._db) and self._deadlines.is_due(self._db.ks.now_ms - 1)
         return not (self._backlog or has_expired)
 
-    def refresh_next(self) -> None:
-        """Refresh one key of an index that is not current."""
+    def next_key(self) -> bytes:
+        """Return a key that the caller must refresh. The index must not be current."""
         if self._backlog:
-            key = self._backlog.popleft()
-        else:
-            [key] = self._deadlines.due(self._db.ks.now_ms - 1, count=1)
-        self.refresh(key)
+            return self._backlog.popleft()
+        [key] = self._deadlines.due(self._db.ks.now_ms - 1, count=1)
+        return key
 
     def _measure(self) -> None:
         size_bytes = self.index.memory_bytes + len(self._deadlines) * _DEADLINE_BYTES
