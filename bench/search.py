@@ -1,6 +1,6 @@
 """``python -m bench.search``: what search costs, and whether indexing causes a failover.
 
-Times are CPU time of a server in this process, except in the section ``failover``, which has real
+Times are CPU time of a server in this process, except in ``sentinel`` and ``raft``, which have real
 processes. No Redis with search is packaged, so there is no ratio to it.
 """
 
@@ -143,27 +143,31 @@ def _longest_wait_ms(primary: local.Member) -> float:
         with primary.connect(timeout_s=60) as searcher:
             searcher.send("FT.SEARCH", "items", "common", "LIMIT", 0, 0)
             local.wait_until(is_query_waiting)
-            local.wait_until(lambda: not is_query_waiting(), timeout_s=600, poll_s=0)
+            local.wait_until(lambda: not is_query_waiting(), timeout_s=600, poll_s=0.002)
             assert searcher.read() == [MANY]
     return max(waits_ms)
 
 
-def failover() -> Iterator[str]:
-    """Groups with a timeout of 1 s index 100,000 keys, while a query waits (wall clock)."""
+def sentinel() -> Iterator[str]:
+    """A Sentinel group with a timeout of 1 s indexes 100,000 keys (wall clock)."""
     with local.LocalSentinelGroup([local.PYREDIS] * 2, down_after_ms=1000) as group:
         wait_ms = _longest_wait_ms(group.primary())
         alarms = sum(each.read_log().count("+sdown") for each in group.live_sentinels())
-        yield f"Sentinel: a request waits up to {wait_ms:.0f} ms; {alarms} times +sdown"
-    with local.LocalRaftGroup(election_timeout_ms=1000) as raft:
-        leader = raft.primary()
+        yield f"a request waits up to {wait_ms:.0f} ms; {alarms} times +sdown"
+
+
+def raft() -> Iterator[str]:
+    """A Raft group with a timeout of 1 s indexes 100,000 keys (wall clock)."""
+    with local.LocalRaftGroup(election_timeout_ms=1000) as group:
+        leader = group.primary()
         term = int(leader.info("raft")["raft_term"])
         wait_ms = _longest_wait_ms(leader)
         elections = int(leader.info("raft")["raft_term"]) - term
-        yield f"Raft: a request waits up to {wait_ms:.0f} ms; {elections} elections"
+        yield f"a request waits up to {wait_ms:.0f} ms; {elections} elections"
 
 
 def main() -> None:
-    sections = {each.__name__: each for each in (documents, vectors, failover)}
+    sections = {each.__name__: each for each in (documents, vectors, sentinel, raft)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", nargs="+", choices=sections, default=list(sections))
     gc.set_threshold(5_000, 2, 1 << 30)  # as in a server process

@@ -13,6 +13,7 @@ from pyredis.commands.modules.search import libraries
 from pyredis.protocol.specs.families import SEARCH
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.testing import Server
+from pyredis.testing.session.checkpoint import Checkpoint
 from tests.support import EngineClient, new_client
 from tests.support.clocks import TickingClock
 from tests.support.group import Group
@@ -207,6 +208,22 @@ def test_the_reset_of_a_test_server_drops_indexes(keep_connections: bool) -> Non
         server.client().execute_command(*CREATE)
         server.reset(keep_connections=keep_connections)
         assert not server.client().execute_command("FT._LIST")
+
+
+def test_a_shared_test_server_returns_to_the_indexes_of_its_checkpoint() -> None:
+    with Server() as server:
+        call = server.client(protocol=2).execute_command
+        call(*CREATE)
+        call("HSET", "item", "price", 1)
+        with server._runtime.lock:
+            checkpoint = Checkpoint(server._node)
+            checkpoint.save()
+        call("FT.DROPINDEX", "items")
+        call(*"FT.CREATE other SCHEMA title TEXT".split())
+        with server._runtime.lock:
+            checkpoint.restore()
+        assert call("FT._LIST") == [b"items"]
+        assert call(*COUNT) == [1]
 
 
 @pytest.mark.slow
