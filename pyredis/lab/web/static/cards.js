@@ -126,7 +126,8 @@ function actorCard(run, name, state, time) {
   const last = history.bars.findLast((bar) => isOwn(bar) && bar.call_time <= time);
   const isOpen = last && (last.end_time === null || time < last.end_time);
   const call = last?.label.split(/:| ->/)[0];
-  const outcome = { ok: last?.label.replace("->", "→"), info: `${call}: no reply` }[last?.status];
+  const result = last?.label === call ? `${call} ✓` : last?.label.replace("->", "→");
+  const outcome = { ok: result, info: `${call}: no reply` }[last?.status];
   const grant = events.findLast((e) => e.type === "lock" && e.node === name && e.time <= time);
   const lease = remaining(grant && { from: grant.time, until: grant.until }, time);
   const isUnknown = !isOpen && last?.status === "info";
@@ -371,7 +372,7 @@ function progressLine(run, name, time) {
     .sort((a, b) => b.epoch - a.epoch);
   if (!leader) return undefined;
   const short = `next_index ${leader.nexts[name]}, match_index ${leader.matches[name]}`;
-  return { text: `${leader.name} notes: ${short}`, short, part: "progress" };
+  return { text: `${leader.name} notes: ${short}`, short, part: "progress", isOwnRow: true };
 }
 
 /** Return the card of a member of a Raft group. */
@@ -381,7 +382,8 @@ function memberCard(run, name, state, time) {
   // A peer that the grader of an exercise plays has no state of its own.
   if (epoch === undefined) return { look: role, role: roleName(state), lines: [] };
   const terms = isLeader ? run.rivals(name, time).map((each) => run.state(each, time).epoch) : [];
-  const kind = phase === "candidate" ? "vote" : "pre-vote";
+  const isPreVoting = ballot && phase !== "candidate";
+  const kind = isPreVoting ? "pre-vote" : "vote";
   const votes = ballot && `${counted(ballot.voters.length, kind)}, needs ${ballot.needed}`;
   const hasBallot = run.shows("votes") && ballot;
   const isWrong = terms.includes(epoch);
@@ -417,7 +419,8 @@ function memberCard(run, name, state, time) {
         named("primary", line(primary ? `follows ${primary}` : "knows no leader", !primary)),
       run.shows("votes") &&
         vote &&
-        vote !== name && { text: `vote: ${vote}`, part: "votes", look: "quiet" },
+        vote !== name &&
+        !isPreVoting && { text: `vote: ${vote}`, part: "votes", look: "quiet" },
       run.shows("commit") && { text: `commit index ${state.commit}`, part: "commit" },
       run.shows("progress") && progressLine(run, name, time),
     ],

@@ -128,6 +128,7 @@ function longLog(run, name, time, { width, longest, marked }) {
       isFixed: true,
     },
     ...indexes
+      .filter((index) => index <= end)
       .filter((index) => pitch > CELL || index === first || index % RULER === 0)
       .map((index) => ({ look: "quiet", span: under(index), texts: [`${index}`], isFixed: true })),
   ];

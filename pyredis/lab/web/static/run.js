@@ -284,7 +284,7 @@ export class Run {
 
   outage(client, time) {
     return this.story.outages.find(
-      (each) => each.client === client && each.from <= time && (time < each.until || !each.ended),
+      (each) => each.client === client && each.from < time && (time < each.until || !each.ended),
     );
   }
 

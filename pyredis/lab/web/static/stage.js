@@ -199,7 +199,10 @@ export class Stage {
   /** Draw the marked links that have no arrow among `drawn`: as cut, or with their last message. */
   #missingLinks(subjects, drawn, time, { blocked = [] }) {
     const { run } = this;
-    const joined = drawn.flat(Infinity).map((element) => element?.dataset?.ends);
+    const joined = drawn
+      .flat(Infinity)
+      .filter((element) => element && element.matches(".link"))
+      .map((link) => link.dataset.ends);
     return subjects
       .filter(({ part }) => part === "link")
       .map(({ node: from, item: to }) => {
@@ -363,7 +366,12 @@ export class Stage {
       const points = layout.route(from, to, MESSAGE_LENGTH, SHIFTS.message);
       const point = points[Math.floor(progress * points.length)];
       const dot =
-        point && svg("circle.packet", { transform: translate(point), r: message ? 5 : 3 });
+        point &&
+        svg("circle.packet", {
+          "data-ends": points.ends,
+          transform: translate(point),
+          r: message ? 5 : 3,
+        });
       return [message && arrow("link faint", points), dot];
     });
     if (!subject || run.redirect(subject)) return drawn;
@@ -399,7 +407,11 @@ export class Stage {
       const share = progress > 0 && !isBlocked(from, to) ? progress : STILL;
       if (message && isOnArc) this.#placePacket(message, points, share);
       const point = !(message && isOnArc) && points[Math.floor(share * points.length)];
-      return [path, point && svg("circle.packet", { transform: translate(point), r: 3.5 })];
+      return [
+        path,
+        point &&
+          svg("circle.packet", { "data-ends": points.ends, transform: translate(point), r: 3.5 }),
+      ];
     });
   }
 
@@ -496,7 +508,8 @@ function cutLink(look, points) {
   const middle = points[points.length >> 1];
   return [
     arrow(`link broken ${look}`, points),
-    middle && svg("path.cut", { d: SYMBOLS.down, transform: translate(middle) }),
+    middle &&
+      svg("path.cut", { "data-ends": points.ends, d: SYMBOLS.down, transform: translate(middle) }),
   ];
 }
 

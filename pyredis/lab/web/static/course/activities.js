@@ -24,7 +24,7 @@ export function answerForm({ choices, tolerance }, saved, { onAnswer, onSubmit }
   const number = html(
     "label.number",
     {},
-    html("input", { ...field, "aria-label": "Your answer" }),
+    html("input", { ...field, "aria-label": "Your answer", placeholder: "number" }),
     tolerance > 0 && html("span.note", {}, `± ${tolerance} counts as right`),
   );
   const onkeydown = (event) => {
