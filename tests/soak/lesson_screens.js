@@ -25,6 +25,12 @@ async (subjects) => {
     else if (!elements.every(isInView)) problems.push(`${name} is out of view`);
   }
 
+  for (const bar of all(".culprit rect")) {
+    if (!fitsAcross(boxOf(bar), boxOf(bar.closest(".bars")))) {
+      problems.push(`"${bar.nextSibling.textContent}" of the verdict is out of view`);
+    }
+  }
+
   const texts = all(".stage > svg text, .timeline text, .headline .when").map((element) => ({
     element,
     words: element.textContent,

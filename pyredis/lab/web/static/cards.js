@@ -3,7 +3,8 @@
 // A card is { look, role, lines, corner?, tag?, isWrong?, timer?, lease?, keys?, target?, redirect? }. `look`
 // selects shape and color, and `target` is the other end of its arrow. `lines` are { text, short?,
 // alert?, timed?, marks? } in order of importance; `short` and `shortest` replace a text that is too long.
-// A line's `part` has the words by which a caption can mark it (see subjects.js).
+// A line's `part` has the words by which a caption can mark it (see subjects.js). A marked line with
+// `pieces` is not shortened, but broken into these.
 
 import { clock, count, counted, duration, namedSlots, shortId, wrap } from "./dom.js";
 import { HEADER, ROW, WIDE_CARD } from "./layout.js";
@@ -62,7 +63,7 @@ function activity(run, name, state, time) {
         part: "votes",
         text: `${votes} in epoch ${ballot.epoch}`,
         short: votes,
-        shortest: `needs ${ballot.needed}`,
+        shortest: ballot.voters.length > ballot.needed ? "won" : `needs ${ballot.needed}`,
         marks: { names: ballot.voters, needed: ballot.needed },
       },
     phase === "tilt" && line("TILT mode", true),
@@ -325,11 +326,8 @@ function sentinelCard(run, name, state, time) {
   }
   const short = `primary: ${primariesOf(state).join(", ")}`;
   const hasEpoch = epochOf(run, state) && primariesOf(state).length === 1 && !run.isPlain;
-  const belief = {
-    text: hasEpoch ? `${short}, config epoch ${state.config_epoch}` : short,
-    short,
-    part: "primary",
-  };
+  const pieces = hasEpoch ? [short, `config epoch ${state.config_epoch}`] : [short];
+  const belief = { text: pieces.join(", "), short, pieces, part: "primary" };
   const doing = activity(run, name, state, time).filter(Boolean);
   const urgent = doing.filter((each) => each.alert || each.marks);
   const leads = ({ ballot, status }) => status === "up" && ballot?.voters.length >= ballot?.needed;

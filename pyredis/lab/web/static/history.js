@@ -9,6 +9,7 @@ import { sentence } from "./run.js";
 const FONT = 14;
 const GAP = 7; // between two events
 const PITCH = 30;
+const NARROW = 400; // with less room, a fault is named by its verb alone
 const ROWS_Y = 46;
 const CLIENT_ROWS_MAX = 8;
 const NEIGHBORS = [Infinity, 4, 2, 1, 0]; // how many stay on each side of a marked operation
@@ -49,8 +50,11 @@ export class Operations {
 
     // Fold away more and more of the other operations, until the marked ones are in view, and
     // the last fault before them.
-    const faults = events.filter((event) => event.type === "fault");
-    const room = this.element.clientWidth / zoom() - 140;
+    const room = this.element.clientWidth / zoom() - 80;
+    const brief = (fault) => ({ ...fault, text: fault.text.match(/^(\S+: )?\S+/)[0] });
+    const faults = events
+      .filter((event) => event.type === "fault")
+      .map((fault) => (room < NARROW ? brief(fault) : fault));
     let shown, names, marked, start;
     for (const neighbors of this.showsAll ? [Infinity] : NEIGHBORS) {
       ({ shown, names, points: this.points } = arrange(history.bars, neighbors, faults));

@@ -79,13 +79,16 @@ export function cardShapes(name, card, { width, height }, stream) {
   const cornerWidth = corner ? textWidth(corner, TEXT) + 6 : 0;
   const hasCorner = corner && nameWidth + cornerWidth + 24 < width;
   const hasRole = card.role && nameWidth + roleWidth + (hasCorner ? cornerWidth : 0) + 24 < width;
-  const lines = [
-    ...card.lines,
-    !hasCorner && card.corner && { text: card.corner, part: "epoch" },
-  ].filter(Boolean);
+  const isMarked = (line) => card.marked.some((name) => line.part?.split(" ").includes(name));
+  const mustBreak = (line) =>
+    line.pieces && isMarked(line) && textWidth(line.text, TEXT) > width - 2 * PAD;
+  const lines = [...card.lines, !hasCorner && card.corner && { text: card.corner, part: "epoch" }]
+    .filter(Boolean)
+    .flatMap((line) =>
+      mustBreak(line) ? line.pieces.map((text) => ({ text, part: line.part })) : line,
+    );
   const setLines = (ordered) =>
     flow(ordered, isBeside ? [beside, ...rows] : rows, width - PAD, isBeside);
-  const isMarked = (line) => card.marked.some((name) => line.part?.split(" ").includes(name));
   let lineShapes = setLines(lines);
   // If there is no room for all lines, those that a caption speaks of go first.
   if (lines.some((line, at) => isMarked(line) && !lineShapes[at])) {

@@ -405,7 +405,7 @@ export class Stage {
       const path = message && arrow(`link ${isChosen ? "message" : "faint"}`, points);
       // A message that has just been sent, or is held, is shown where it is easy to read.
       const share = progress > 0 && !isBlocked(from, to) ? progress : STILL;
-      if (message && isOnArc) this.#placePacket(message, points, share);
+      if (message && isOnArc) this.#placePacket(message, points, share, chosen);
       const point = !(message && isOnArc) && points[Math.floor(share * points.length)];
       return [
         path,
@@ -416,7 +416,7 @@ export class Stage {
   }
 
   /** Add a message to `packets`, as near to a share of its route as the others allow. */
-  #placePacket(message, points, share) {
+  #placePacket(message, points, share, subject) {
     const { layout } = this;
     const { look, width, shapes } = packet(this.run, message, layout.width < ROOMY_PACKETS);
     const card = layout.boxes.get(message.node);
@@ -437,6 +437,7 @@ export class Stage {
       tip,
       shapes,
     );
+    drawing.classList.toggle("subject", message === subject);
     this.packets.push({ ...place, width, height: 24, drawing });
   }
 

@@ -39,19 +39,25 @@ export function markSubjects(drawing, subjects) {
   const names = subjects.flatMap(({ node, part, item }) => (part === "link" ? [node, item] : node));
   const cards = [...drawing.querySelectorAll("[data-card]")];
   const lit = cards.filter((card) => marked.has(card) || names.includes(card.dataset.card));
-  // A caption about a wall or a panel alone concerns all nodes.
-  if (!lit.length) return;
+  // A caption about a wall or the slots alone concerns all nodes.
+  if (!subjects.length || (marked.size && !lit.length)) return;
   const isLit = (name) => lit.some((card) => card.dataset.card === name);
   for (const card of cards) card.classList.toggle("receded", !lit.includes(card));
   for (const link of drawing.querySelectorAll("[data-ends]")) {
-    link.classList.toggle("receded", !link.dataset.ends.split(" ").every(isLit));
+    const ends = link.dataset.ends.split(" ");
+    const isOfEvent = link.matches(".message, .subject, :has(> .subject)");
+    if (isOfEvent ? ends.some(isLit) : ends.every(isLit)) continue;
+    if (link.matches(".faint, .packet"))
+      link.remove(); // Other traffic would only distract.
+    else link.classList.add("receded");
   }
 }
 
 /** Put a box behind a part of a card. */
 function highlight(element) {
   const { x, y, width, height } = element.getBBox();
-  const marginY = element.matches(".line") || element.querySelector(".frame") ? 1.5 : MARGIN;
+  const marginY =
+    element.matches(".line, .timer") || element.querySelector(".frame") ? 1.5 : MARGIN;
   const box = svg("rect.highlight", {
     x: x - MARGIN,
     y: y - marginY,
