@@ -211,7 +211,7 @@ def _client_facts(story: Story, name: str, time_us: int) -> dict[str, Any]:
 
 
 def _is_during(outage: Outage, time_us: int) -> bool:
-    return outage["from"] <= time_us and (time_us < outage["until"] or not outage["ended"])
+    return outage["from"] < time_us and (time_us < outage["until"] or not outage["ended"])
 
 
 def _operations(story: Story, time_us: int) -> list[Bar]:

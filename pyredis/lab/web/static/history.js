@@ -33,16 +33,21 @@ export class Operations {
     this.onTime = onTime;
     this.onEvent = onEvent;
     this.showsAll = false;
+    this.growth = 1; // by which the bars are enlarged
     this.points = [];
     this.cursor = svg("path.now");
     this.scroller = html("div.bars", { tabindex: 0, role: "group", "aria-label": "Operations" });
     this.element = html("div.operations");
   }
 
+  get #scale() {
+    return zoom() * this.growth;
+  }
+
   /** Draw everything but the cursor. */
   resize() {
     const { history, events = [] } = this.run.story;
-    const drawn = [history, this.showsAll, zoom(), this.element.clientWidth];
+    const drawn = [history, this.showsAll, this.#scale, this.element.clientWidth];
     if (!history || this.drawn?.every((each, at) => each === drawn[at])) return;
     const isUpdate = this.drawn && drawn.every((each, at) => !at || each === this.drawn[at]);
     const scrolled = this.scroller.scrollLeft;
@@ -50,7 +55,7 @@ export class Operations {
 
     // Fold away more and more of the other operations, until the marked ones are in view, and
     // the last fault before them.
-    const room = this.element.clientWidth / zoom() - 80;
+    const room = this.element.clientWidth / this.#scale - 80;
     const brief = (fault) => ({ ...fault, text: fault.text.match(/^(\S+: )?\S+/)[0] });
     const faults = events
       .filter((event) => event.type === "fault")
@@ -67,8 +72,8 @@ export class Operations {
     this.bottom = ROWS_Y + names.length * PITCH;
     const box = (wide) => ({
       viewBox: `0 0 ${wide} ${this.bottom}`,
-      width: wide * zoom(),
-      height: this.bottom * zoom(),
+      width: wide * this.#scale,
+      height: this.bottom * this.#scale,
     });
     const left = Math.max(0, ...names.map((name) => textWidth(name, FONT, 600))) + 16;
     const rows = names.map((name, row) => svg("text", { x: 8, y: rowY(row) + 17 }, name));
@@ -94,7 +99,7 @@ export class Operations {
     if (!this.points.length) return;
     const x = (this.points.findLast((point) => point.time <= time)?.x ?? 0) + GAP / 2;
     this.cursor.setAttribute("d", `M${x} ${ROWS_Y - 4}V${this.bottom}`);
-    const offset = x * zoom() - this.scroller.scrollLeft;
+    const offset = x * this.#scale - this.scroller.scrollLeft;
     const isVisible = offset >= 0 && offset <= this.scroller.clientWidth;
     // At first the marked operations are in view, wherever the cursor is.
     if (time !== (this.time ?? time) && !isVisible) this.scroller.scrollLeft = this.#centered(x);
@@ -102,7 +107,7 @@ export class Operations {
   }
 
   #centered(x) {
-    return x * zoom() - this.scroller.clientWidth / 2;
+    return x * this.#scale - this.scroller.clientWidth / 2;
   }
 
   #heading({ verdicts, holds, bars, total }, canFold) {

@@ -110,7 +110,9 @@ export class Stage {
     this.packets = []; // the boxes and drawings of the messages of a Raft group
     const [walls, links] = this.#network(cards, network);
     const above = [
-      moves.map(({ from, to, label }) => this.#labelled(from, to, "move", "move", label)),
+      moves.map(({ from, to, label }) =>
+        this.#labelled(from, to, "move", "move", label, SHIFTS.fault, true),
+      ),
       [...cards].map(([name, card]) => card.redirect && this.#redirect(name, card.redirect)),
       !observer && this.#traffic(time, event, node, network),
     ];
@@ -250,7 +252,9 @@ export class Stage {
         const isTwin = ([a, b, other]) => a === to && b === from && a < b && other === delay;
         if (layout.members && drawn.some(isTwin)) return arrow("link slow", layout.route(from, to));
         const [look, labelLook] = delay ? ["slow", "lag"] : ["broken", "held"];
-        return this.#labelled(from, to, look, labelLook, fault(delay));
+        const link = this.#labelled(from, to, look, labelLook, fault(delay));
+        if (link && !delay) link.dataset.part = "partition"; // One direction has no wall.
+        return link;
       }),
     ];
     return [this.#walls(sides, borders), links];
@@ -515,7 +519,8 @@ function cutLink(look, points) {
 }
 
 /** Name a message briefly. Sentinels use one command both to ask for an opinion and for a vote. */
-function messageLabel(run, { name, fields, reply_to: request }) {
+function messageLabel(run, { name, text, fields, reply_to: request }) {
+  if (text.includes("SLAVEOF NO ONE")) return "become primary";
   if (fields.message) return fit(fields.message, 220, TEXT, 600);
   if (fields.candidate) return fields.candidate === "*" ? `${fields.primary} down?` : "vote for me";
   if (fields.vote) return fields.vote !== "*" ? `vote: ${fields.vote}` : fields.down ? "yes" : "no";

@@ -20,8 +20,9 @@ export function elementsOf(drawing, subject) {
   const { node, part, item } = subject;
   const has = (name, word) => `[data-${name}~="${CSS.escape(word)}"]`;
   if (part === "link") return [...drawing.querySelectorAll(has("ends", node) + has("ends", item))];
-  const selectors = [node ? has("card", node) : ":scope >", part && has("part", partName(subject))];
-  return [...drawing.querySelectorAll(selectors.join(" "))];
+  if (!node) return [...drawing.querySelectorAll(`${has("part", part)}:not([data-card] *)`)];
+  const inner = part && has("part", partName(subject));
+  return [...drawing.querySelectorAll(`${has("card", node)} ${inner}`)];
 }
 
 /** Mark the subjects in a drawing that is on the page. @param {Subject[]} subjects */
@@ -46,6 +47,8 @@ export function markSubjects(drawing, subjects) {
   for (const link of drawing.querySelectorAll("[data-ends]")) {
     const ends = link.dataset.ends.split(" ");
     const isOfEvent = link.matches(".message, .subject, :has(> .subject)");
+    if (marked.has(link)) continue;
+    if (link.matches("circle")) link.remove(); // A heartbeat is not worth a glance unless marked.
     if (isOfEvent ? ends.some(isLit) : ends.every(isLit)) continue;
     if (link.matches(".faint, .packet"))
       link.remove(); // Other traffic would only distract.

@@ -3,7 +3,7 @@
 
 import { Axis } from "../axis.js";
 import { Diagram } from "../diagram.js";
-import { clock, fill, html } from "../dom.js";
+import { clamp, clock, fill, html, zoom } from "../dom.js";
 import { historyUntil, Operations } from "../history.js";
 import { Inspector } from "../inspector.js";
 import { Run } from "../run.js";
@@ -24,6 +24,7 @@ import { prose } from "./parts.js";
 
 const TRAVEL_MS = 900; // that the clock takes from one scene to the next
 const INSTANT_US = 2000; // nothing moves in a shorter time
+const HISTORY = { width: 900, growth: 1.4 }; // it is enlarged as far as it remains this wide
 const SCALES = [1.5, 1.4, 1.3, 1.22, 1.15, 1.08, 1, 0.93, 0.86, 0.79];
 // The word of a scenario's `view` that makes the stage draw a part, where it is not the same word.
 const VIEWS = {
@@ -149,6 +150,7 @@ export class Figure {
     };
     const operations = new Operations({ story }, ignore, ignore);
     this.#addPanel("history", operations);
+    operations.growth = clamp(this.element.clientWidth / zoom() / HISTORY.width, 1, HISTORY.growth);
     operations.resize();
     if (!story.history.bars.some((bar) => bar.marked)) {
       operations.scroller.scrollLeft = operations.scroller.scrollWidth;
