@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from pyredis.commands.args import INT64_MAX, integer_in
@@ -31,14 +31,14 @@ class Column(NamedTuple):
 
 @dataclass
 class SearchRequest:
-    """Which hits to return, and what about them. ``columns`` is None for whole documents."""
+    """Which hits to return, and what about them. ``columns`` is empty for whole documents."""
 
     options: QueryOptions
     offset: int = 0
     count: int = 10
     sort_by: bytes | None = None
     is_descending: bool = False
-    columns: list[Column] | None = None
+    columns: list[Column] = field(default_factory=list)
     omits_content: bool = False
     with_scores: bool = False
     with_payloads: bool = False
@@ -70,15 +70,14 @@ class SearchRequest:
             case b"RETURN":
                 columns = _columns(Arguments(arguments.counted("RETURN")))
                 self.omits_content |= not columns
-                self.columns = self.columns or []
                 self.columns += columns
             case b"FILTER":
-                field = tree.FieldName(arguments.take("FILTER"))
-                self.options.filters.append(tree.Range(field, _bound(arguments), _bound(arguments)))
+                name = tree.FieldName(arguments.take("FILTER"))
+                self.options.filters.append(tree.Range(name, _bound(arguments), _bound(arguments)))
             case b"GEOFILTER":
-                field = tree.FieldName(arguments.take("GEOFILTER"))
+                name = tree.FieldName(arguments.take("GEOFILTER"))
                 operands = [decode(arguments.take("GEOFILTER")) for _ in range(4)]
-                self.options.filters.append(tree.Circle(field, *operands))
+                self.options.filters.append(tree.Circle(name, *operands))
             case b"WITHCOUNT" | b"WITHOUTCOUNT":
                 pass  # The latter permits an inexact total, but it is always exact here.
             case keyword if keyword in _FLAGS:

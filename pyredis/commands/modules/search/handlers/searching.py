@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from itertools import chain
 from math import isnan
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias
 
 from pyredis.commands.modules.family import FamilyCommands, info_reply
 from pyredis.commands.modules.search import documents
@@ -38,13 +38,15 @@ _COMPLEXITY: Final = (
 _LOOKUP_STEPS: Final = 6
 _VALUE_STEPS: Final = 4
 
+_Fields: TypeAlias = dict[bytes, bytes | None]
+
 
 class _Row(NamedTuple):
     """One hit in a reply. ``details`` has what the WITH options ask for, by its name in RESP3."""
 
     key: bytes
     details: dict[bytes, Reply]
-    content: dict[bytes, bytes | None] | None
+    content: _Fields | None
 
 
 class _Page(NamedTuple):
@@ -124,20 +126,31 @@ class _Pager:
 
     def _row(self, hit: Hit) -> _Row:
         request = self._request
+        content = None
+        if not request.omits_content:
+            columns = request.columns
+            content = dict(self._columns(hit, columns)) if columns else self._whole_document(hit)
         details: dict[bytes, Reply] = {}
         if request.with_scores:
             details[b"score"] = self._result.score(hit)
         if request.with_payloads:
             details[b"payload"] = self._result.index.entries[hit.document].payload
         if request.with_sort_keys:
-            details[b"sortkey"] = _sort_key(self._sort_values.get(hit.document))
-        if request.omits_content:
-            return _Row(hit.key, details, None)
-        if request.columns is None:
-            return _Row(hit.key, details, self._whole_document(hit))
-        return _Row(hit.key, details, dict(self._columns(hit, request.columns)))
+            details[b"sortkey"] = self._sort_key(hit, content)
+        return _Row(hit.key, details, content)
 
-    def _whole_document(self, hit: Hit) -> dict[bytes, bytes | None]:
+    def _sort_key(self, hit: Hit, content: _Fields | None) -> bytes | None:
+        """Return the value by which a hit was sorted: a number after "#", or a string after "$"."""
+        value = self._sort_values.get(hit.document)
+        field = self._definition.field(self._request.sort_by or b"")
+        if field and not field.is_sortable and content and not self._request.columns:
+            # Redis has no copy of such a field. It reports the string that it loads with the hash.
+            value = content.get(field.path, value)
+        if value is None:
+            return None
+        return b"$" + value if isinstance(value, bytes) else b"#%.17g" % value
+
+    def _whole_document(self, hit: Hit) -> _Fields:
         """Return the distances, the value by which the hit was sorted, and then its content."""
         computed: dict[bytes, SortValue] = {**hit.distances}
         if self._request.sort_by is not None and hit.document in self._sort_values:
@@ -173,12 +186,6 @@ class _Pager:
         content = content_of(self._db, hit.key, self._definition.source)
         assert content is not None, "the index has a document that does not exist"
         return content
-
-
-def _sort_key(value: SortValue | None) -> bytes | None:
-    if value is None:
-        return None
-    return b"$" + value if isinstance(value, bytes) else b"#%.17g" % value
 
 
 def _resp2_reply(page: _Page) -> Reply:

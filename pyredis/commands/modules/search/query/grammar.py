@@ -40,7 +40,7 @@ PARAMETER.2: "$" TERM
 FIELDS.2: "@" TERM (/ *\| */ TERM)*
 _OPEN_ATTRIBUTES.2: /=>\s*\{/
 
-SEPARATOR.-1: /[\x00- #&,\/?^`\x7f]+|[!'+.<=>\\]/
+SEPARATOR.-1: /[\x00- #&,\/?^`\x7f]+|[!+.<=>\\]/ | APOSTROPHE
 %ignore SEPARATOR
 """
 
@@ -66,7 +66,8 @@ _alternative: tag | affix
 bound: operand | "(" bound -> exclusive
 operand: WORD | NUMERAL
 
-AFFIX.4: "*" TERM "*"? | TERM "*"
+AFFIX.4: "*" (TERM | NUMBER) "*"? | (TERM | NUMBER) "*"
+APOSTROPHE: "'"
 """
 
 _DIALECT_2: Final = r"""
@@ -104,6 +105,8 @@ QUOTED.2: /"([^"\\]|\\.)*+"/s
 AFFIX_TEXT: TERM | NUMBER | PARAMETER | QUOTED
 AFFIX.4: "*" AFFIX_TEXT "*"? | AFFIX_TEXT "*"
 WILDCARD.5: /w'([^'\\]|\\.)*+'/s
+// A pair of single quotes is reserved for wildcards, so only an unpaired one separates words.
+APOSTROPHE: /'(?!([^'\\]|\\.)*+')/s
 COMPARATOR.2: /[=!<>]=|[<>]/
 _OPEN_KNN.2: /=>\s*\[\s*KNN\b/i
 _OPEN_ISMISSING.5: /ismissing\s*\(/i
