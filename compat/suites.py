@@ -64,7 +64,7 @@ BOTH: Final = "pass on both"
 FLAKY: Final = "pass on both, on pyredis at the second attempt"
 BROKEN: Final = "**pass only on Redis**"
 ONLY_HERE: Final = "pass only on pyredis, mostly for modules that this build of Redis lacks"
-NO_SEARCH: Final = "fail on both: they need search (`FT.*`), which pyredis lacks, too"
+NO_SEARCH: Final = "fail on both: they need a part of search that pyredis lacks, too"
 NO_SERVICE: Final = "fail on both: they need the internet, Redis Enterprise or further clusters"
 SAME_FAILURE: Final = "fail on both with the same message, for other reasons"
 UNEXPLAINED: Final = "**fail in different ways**"
@@ -75,7 +75,7 @@ REASONS: Final = (
     *(BOTH, FLAKY, BROKEN, ONLY_HERE, NO_SEARCH, NO_SERVICE, SAME_FAILURE, UNEXPLAINED),
     *(TOO_NEW, TOO_OLD, SKIPPED),
 )
-_OF_SEARCH: Final = re.compile(r"FT\.CREATE|named search|['@]search")
+_OF_SEARCH: Final = re.compile(r"is not supported by pyredis")
 _OF_A_SERVICE: Final = re.compile(
     r"URLError|gaierror|Endpoints config|Cluster cannot be connected|InitialHealthCheckFailed"
 )

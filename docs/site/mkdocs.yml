@@ -94,6 +94,7 @@ nav:
       - reference/commands.md
       - reference/command-matrix.md
       - modules.md
+      - search.md
       - reference/directives.md
       - reference/command-line.md
       - api.md

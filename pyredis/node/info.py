@@ -614,6 +614,10 @@ def percentile_us(entry: Entry, wanted: float) -> float:
     return float(2.0**highest) / 1000
 
 
+def _search(node: DataNode) -> Text:
+    return lines_of(node.search.statistics().items())
+
+
 def _modules(node: DataNode) -> Text:
     return _modules_of(node.engine.release)
 
@@ -686,6 +690,7 @@ DATA_SECTIONS: Final = COMMON_SECTIONS | {
     "cluster": Section("Cluster", _cluster),
     "keyspace": Section("Keyspace", _keyspace),
     "keysizes": Section("Keysizes", key_sizes),
+    "search": Section("Search", _search),
     "debug": Section("Debug", _debug),
 }
 """The INFO sections of a data node, by name."""
@@ -711,7 +716,7 @@ def info(node: Node, sections: Sequence[str] = ()) -> str:
 @lru_cache(maxsize=16)
 def _select(available: tuple[str, ...], names: frozenset[str]) -> list[str]:
     """Return the selected sections: those of Redis in their order, then those of components."""
-    every = frozenset(available) - {"keysizes", "debug"}
+    every = frozenset(available) - {"keysizes", "search", "debug"}
     groups = {
         "default": every - _NON_DEFAULT,
         "all": every,

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from pyredis.base.starting import load
+from pyredis.persistence.indexes import Indexes, SavedIndexes
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.memory.meter import MemoryMeter
-    from pyredis.persistence.indexes import Indexes, SavedIndexes
 
 _CATALOG_MODULE: Final = "pyredis.commands.modules.search.catalog"
+
+
+class Catalog(Indexes, Protocol):
+    """What a node needs of the catalog, whose package it must not import."""
+
+    def names(self) -> list[bytes]:
+        """Return the names of all indexes."""
 
 
 class Search:
@@ -20,13 +27,21 @@ class Search:
     def __init__(self, engine: Engine, memory: MemoryMeter) -> None:
         self._engine = engine
         self._memory = memory
-        self._catalog: Indexes | None = None
+        self._catalog: Catalog | None = None
 
-    def catalog(self) -> Indexes:
+    def catalog(self) -> Catalog:
         """Return the catalog, which the first call creates."""
         if self._catalog is None:
             self._catalog = load(_CATALOG_MODULE).Catalog(self._engine, self._memory)
         return self._catalog
+
+    def statistics(self) -> dict[str, int]:
+        """Return the fields of INFO's section ``search``."""
+        names = [] if self._catalog is None else self._catalog.names()
+        return {
+            "search_number_of_indexes": len(names),
+            "search_used_memory_indexes": self._memory.index_bytes,
+        }
 
     def saved(self) -> SavedIndexes | None:
         """Return the current definitions, or None if there is no index."""

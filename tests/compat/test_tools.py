@@ -26,7 +26,7 @@ from pyredis.protocol.specs.releases import VALKEY_ONLY
         ("failed", "passed", suites.ONLY_HERE),
         ("failed: port 1", "failed: port 22", suites.SAME_FAILURE),
         ("failed: one thing", "failed: another", suites.UNEXPLAINED),
-        ("failed", "failed: unknown command 'FT.CREATE'", suites.NO_SEARCH),
+        ("failed", "failed: FT.HYBRID is not supported by pyredis", suites.NO_SEARCH),
         ("failed", "failed: URLError", suites.NO_SERVICE),
         ("skipped", "failed", suites.UNEXPLAINED),
         (None, "failed", suites.UNEXPLAINED),
