@@ -371,7 +371,7 @@ class Settings:
     search_min_prefix: int = number(2, 1)
     search_on_timeout: str = choice("return", "return fail")
     search_timeout: int = number(
-        500, note="Limits counted work, not time. No query may do more than 500 allows."
+        500, note="Limits counted work, not time. The TIMEOUT of a query cannot exceed it."
     )
 
     # -- snapshots

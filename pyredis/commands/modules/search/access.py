@@ -1,8 +1,7 @@
 """Which indexes and documents a client can reach.
 
 A search names no keys, so the ACL check before the command cannot judge it. Instead, the documents
-that the user may not read are removed from what it finds. Redis refuses the whole query unless the
-user may read every prefix of the index.
+that the user may not read are removed from what it finds.
 """
 
 from __future__ import annotations
@@ -43,6 +42,8 @@ def readable_documents(
 
 def check_deletable(ctx: DataContext, keys: list[bytes]) -> None:
     """Raise Error unless the current request may delete all of these keys."""
+    if not ctx.session.restricted:
+        return
     if not ctx.node.enforcer.may_write_keys(ctx.session, _entry(ctx), ctx.argv, keys):
         raise Error("NOPERM No permissions to delete one or more documents of the index")
 

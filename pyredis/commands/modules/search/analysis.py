@@ -38,6 +38,7 @@ _STEMMED_LENGTH_MAX: Final = 64  # no language has longer words, and they would 
 
 _PUNCTUATION: Final = re.escape(string.punctuation.replace("_", ""))
 _WORD: Final = re.compile(rf"(?:[^ \t{_PUNCTUATION}]++|\\.)++", re.DOTALL)
+_ESCAPE: Final = re.compile(r"\\([\W_])")
 _ESCAPE_OR_CONTROL: Final = re.compile(r"\\([^\x00-\x08\x0a-\x1f\x7f]?)|[\x00-\x1f\x7f]")
 
 
@@ -65,6 +66,11 @@ def words_of(text: str) -> list[str]:
         return words
     cleaned = (_ESCAPE_OR_CONTROL.sub(r"\1", word) for word in words)
     return [word for word in cleaned if word]
+
+
+def unescaped(text: str) -> str:
+    """Remove the backslashes before the punctuation and the spaces in a part of a query."""
+    return _ESCAPE.sub(r"\1", str(text))
 
 
 def stem_of(word: str, language: str) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pyredis.commands.args import INT64_MAX, double, integer
+from pyredis.commands.args import INT64_MAX, double, integer, integer_in
 from pyredis.protocol.resp import Error
 
 
@@ -68,6 +68,15 @@ class Arguments:
     def number(self, what: str) -> float:
         """Consume a floating-point number, which may be infinite but not NaN."""
         return double(self.take(what), _not_convertible(what))
+
+    def limit(self) -> tuple[int, int]:
+        """Consume the offset and the count that follow LIMIT."""
+        error = "LIMIT needs two numeric arguments"
+        offset = integer_in(self.take("LIMIT"), 0, INT64_MAX, error)
+        count = integer_in(self.take("LIMIT"), 0, INT64_MAX, error)
+        if offset and not count:
+            raise Error("The offset of LIMIT must be 0 when its count is 0")
+        return offset, count
 
     def counted(self, what: str) -> list[bytes]:
         """Consume a count and that many arguments, and return these."""

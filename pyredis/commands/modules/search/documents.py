@@ -25,6 +25,7 @@ Value: TypeAlias = bytes | Json
 """The value of a hash field, or a part of a JSON document."""
 
 _QUOTED_BYTES_MAX: Final = 100  # of a value in an error message
+_FIELD_STEPS: Final = 3
 _PATH_STEPS: Final = 4
 _STEPS_PER_PATH_STEP: Final = 2
 _SERIALIZED_BYTES_PER_STEP: Final = 30
@@ -151,5 +152,6 @@ def load_all(content: Content, budget: Budget) -> dict[bytes, bytes]:
         budget.spend(_PATH_STEPS + len(text) / _SERIALIZED_BYTES_PER_STEP)
         return {b"$": text}
     fields = dict(content.items())
-    budget.spend(2 * len(fields) + sum(map(len, fields.values())) / _SENT_BYTES_PER_STEP)
+    size_bytes = sum(map(len, fields)) + sum(map(len, fields.values()))
+    budget.spend(_FIELD_STEPS * len(fields) + size_bytes / _SENT_BYTES_PER_STEP)
     return fields

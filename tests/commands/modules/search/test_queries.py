@@ -32,6 +32,7 @@ HITS = {
     "cold ~sea": "c",
     '"cold river"': "c",
     '"river cold"': "",
+    "'cold river'": "c",
     '"rivers north"': "a",
     '@note:""': "c",
     "@title:$word": "ac",
@@ -60,6 +61,7 @@ HITS = {
     "ismissing(@year)": "d",
     "@shop:[13 52 100 km]": "a",
     "@shop:[13 52 1000 mi]": "ab",
+    "@shop:[-170 -80 inf m]": "ab",
     "*=>[KNN 2 @vector $vector]": "cd",
     "@title:riv*=>[KNN 2 @vector $vector EF_RUNTIME 5]": "bc",
     "(the)=>[KNN 1 @vector $vector]": "c",
@@ -239,9 +241,14 @@ def test_the_size_of_a_query_is_limited(library: EngineClient) -> None:
     assert is_error(search(library, "x" * (QUERY_BYTES_MAX + 1)), "bytes")
 
 
-def test_no_timeout_lifts_the_limit_on_work(library: EngineClient) -> None:
-    pattern = "?" * 100_000
-    assert is_error(search(library, f"w'{pattern}'", "TIMEOUT 0"), "too much work")
+def test_only_the_server_can_raise_the_limit_on_work() -> None:
+    library = new_library()
+    query = "cold " * 100
+    library("CONFIG", "SET", "search-timeout", 1)
+    for options in ("", "TIMEOUT 0", "TIMEOUT 100"):
+        assert is_error(search(library, query, options), "too much work")
+    library("CONFIG", "SET", "search-timeout", 0)
+    assert found(library, query) == "c"
 
 
 def test_a_timeout_follows_the_policy() -> None:

@@ -78,7 +78,7 @@ def ft_tagvals(ctx: DataContext, name: bytes, field_name: bytes) -> Reply | Bloc
     index = _existing(ctx, name)
     if field_name not in index.tags:
         raise Error("Not a tag field" if index.definition.field(field_name) else "No such field")
-    inverted, budget = index.tags[field_name], Budget()
+    inverted, budget = index.tags[field_name], Budget(ctx.config.search_timeout)
     readable = readable_documents(ctx, index, index.entries.keys(), budget)
     tags = SetReply()
     for tag in inverted.terms():
@@ -101,7 +101,7 @@ def ft_get(ctx: DataContext, name: bytes, key: bytes) -> Reply | Block:
 
 
 def _documents(ctx: DataContext, name: bytes, keys: list[bytes]) -> list[Reply]:
-    index, budget = _existing(ctx, name), Budget()
+    index, budget = _existing(ctx, name), Budget(ctx.config.search_timeout)
     found: dict[bytes, Reply] = {}
     for key in readable_keys(ctx, [key for key in keys if key in index]):
         content = content_of(ctx.db, key, index.definition.source)

@@ -6,14 +6,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from pyredis.commands.args import INT64_MAX, integer_in
 from pyredis.commands.modules.search.arguments import Arguments, decode
 from pyredis.commands.modules.search.query import tree
 from pyredis.commands.modules.search.query.options import QueryOptions
 from pyredis.config.config import Config
 from pyredis.protocol.resp import Error
 
-_BAD_LIMIT: Final = "LIMIT needs two numeric arguments"
 _FLAGS: Final = {
     b"NOCONTENT": "omits_content",
     b"WITHSCORES": "with_scores",
@@ -63,8 +61,7 @@ class SearchRequest:
         word = arguments.take("FT.SEARCH")
         match word.upper():
             case b"LIMIT":
-                self.offset = integer_in(arguments.take("LIMIT"), 0, INT64_MAX, _BAD_LIMIT)
-                self.count = integer_in(arguments.take("LIMIT"), 0, INT64_MAX, _BAD_LIMIT)
+                self.offset, self.count = arguments.limit()
             case b"SORTBY":
                 self._read_order(arguments)
             case b"RETURN":

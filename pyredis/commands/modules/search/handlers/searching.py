@@ -35,7 +35,8 @@ _COMPLEXITY: Final = (
     "O(M log M) for the M matches of the most selective condition. O(N * D) to compare N vectors "
     "of D dimensions"
 )
-_LOOKUP_STEPS: Final = 6
+_ROW_STEPS: Final = 4
+_LOOKUP_STEPS: Final = 10
 _VALUE_STEPS: Final = 4
 
 _Fields: TypeAlias = dict[bytes, bytes | None]
@@ -91,6 +92,7 @@ class _Pager:
         request, result = self._request, self._result
         ranking = self._ranking() if request.count else []
         chosen = ranking[request.offset : request.offset + request.count]
+        self._budget.spend(_ROW_STEPS * len(chosen))
         rows = [self._row(result.hit(document)) for document in chosen]
         return _Page(len(result.documents), rows, result.warnings)
 

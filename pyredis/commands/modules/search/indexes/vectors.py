@@ -35,7 +35,7 @@ _FORMATS: Final = {
     ComponentType.INT8: "i1",
     ComponentType.UINT8: "u1",
 }
-_ROW_BYTES: Final = 190  # without the components
+_ROW_BYTES: Final = 330  # without the components
 _ESTIMATED_COMPONENTS_PER_STEP: Final = 1000
 _COPIED_COMPONENTS_PER_STEP: Final = 100
 
@@ -58,7 +58,7 @@ class VectorIndex:
         self._matrix: Array = np.empty((0, field.dimensions), self._float)
         self._squared_lengths: Array = np.empty(0, self._float)
         self._documents: list[int] = []  # of each row that is in use
-        self._rows_by_document: dict[int, list[int]] = {}
+        self._rows_by_document: dict[int, set[int]] = {}
 
     def __len__(self) -> int:
         return len(self._documents)
@@ -106,7 +106,7 @@ class VectorIndex:
             self._matrix[row] = vector
             self._squared_lengths[row] = vector @ vector
             self._documents.append(document)
-            self._rows_by_document.setdefault(document, []).append(row)
+            self._rows_by_document.setdefault(document, set()).add(row)
 
     def discard(self, document: int) -> None:
         """Remove a document if it is present. The last rows move into the gaps."""
@@ -117,8 +117,8 @@ class VectorIndex:
                 self._matrix[row] = self._matrix[last]
                 self._squared_lengths[row] = self._squared_lengths[last]
                 self._documents[row] = moved
-                rows = self._rows_by_document[moved]
-                rows[rows.index(last)] = row
+                self._rows_by_document[moved].remove(last)
+                self._rows_by_document[moved].add(row)
         if len(self) < len(self._matrix) // 4:
             self._reallocate()
 
@@ -182,7 +182,7 @@ class VectorIndex:
         return _Estimates(rows, low, high)
 
     def _products(self, query: Array, rows: Array, budget: Budget) -> Array:
-        """Return the inner products with some rows. To pick rows copies them, so few must do."""
+        """Return the inner products with some rows. Picking rows copies them, which is slow."""
         steps_for_all = len(self) * (len(query) / _ESTIMATED_COMPONENTS_PER_STEP + 0.1)
         steps_for_picked = len(rows) * (len(query) / _COPIED_COMPONENTS_PER_STEP + 0.1)
         budget.spend(min(steps_for_all, steps_for_picked))

@@ -20,7 +20,8 @@ from pyredis.commands.modules.search.query.scoring import SCORERS, Scores
 from pyredis.commands.modules.search.schema import Field
 from pyredis.node.context import DataContext
 
-_HIT_STEPS: Final = 2
+_HIT_STEPS: Final = 3
+_PARSE_STEPS_PER_BYTE: Final = 2
 
 
 class Hit(NamedTuple):
@@ -97,7 +98,9 @@ def run_query(ctx: DataContext, index: Index, query: bytes, options: QueryOption
         raise left_out(f"DIALECT {options.dialect}")
     scope = Scope(index, options)
     planner = Planner(scope)
-    root = planner.plan(require(PARSER).parse(query, options.dialect))
+    syntax_tree = require(PARSER).parse(query, options.dialect)
+    scope.budget.spend(_PARSE_STEPS_PER_BYTE * len(query))
+    root = planner.plan(syntax_tree)
     index.query_count += 1
 
     candidates: Documents = index.entries.keys()

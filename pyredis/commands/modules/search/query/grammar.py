@@ -40,7 +40,7 @@ PARAMETER.2: "$" TERM
 FIELDS.2: "@" TERM (/ *\| */ TERM)*
 _OPEN_ATTRIBUTES.2: /=>\s*\{/
 
-SEPARATOR.-1: /[\x00- #&,\/?^`\x7f]+|[!+.<=>\\]/ | APOSTROPHE
+SEPARATOR.-1: /([\x00- #&+,\/?^`\x7f]|\.(?![0-9]))++|[!.<=>\\]/ | APOSTROPHE
 %ignore SEPARATOR
 """
 
@@ -101,11 +101,11 @@ signed: operand | "-" parameter -> negated
 operand: WORD | NUMERAL | parameter
 parameter: PARAMETER
 
-QUOTED.2: /"([^"\\]|\\.)*+"/s
+QUOTED.2: /"([^"\\]|\\.)*+"/s | /(?<!\w)'([^'\\]|\\.)*+'/s
 AFFIX_TEXT: TERM | NUMBER | PARAMETER | QUOTED
 AFFIX.4: "*" AFFIX_TEXT "*"? | AFFIX_TEXT "*"
 WILDCARD.5: /w'([^'\\]|\\.)*+'/s
-// A pair of single quotes is reserved for wildcards, so only an unpaired one separates words.
+// Only an unpaired single quote separates words. A pair that opens inside a word is an error.
 APOSTROPHE: /'(?!([^'\\]|\\.)*+')/s
 COMPARATOR.2: /[=!<>]=|[<>]/
 _OPEN_KNN.2: /=>\s*\[\s*KNN\b/i

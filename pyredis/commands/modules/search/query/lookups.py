@@ -18,7 +18,7 @@ from pyredis.data.structures import geohash
 if TYPE_CHECKING:
     from pyredis.commands.modules.search.indexes.vectors import Array
 
-_FORMULA_STEPS: Final = 1.5
+_FORMULA_STEPS: Final = 2
 _DISTANCE_STEPS: Final = 6
 
 
@@ -144,6 +144,7 @@ class _IntervalScan(Operator):
         return any(map(self._test, numbers))
 
     def _scores(self, matches: Documents, scorer: Scorer) -> Scores:
+        self.budget.spend(len(matches))
         return {document: scorer.of_filter(document) for document in matches}
 
 

@@ -62,8 +62,10 @@ class Operator(ABC):
         matches = common(hits, self.selected, self.budget)
         if not matches:
             return {}
-        self.budget.spend(len(matches))
         scores = self._scores(matches, scorer)
+        self.budget.spend(2 * SET_STEPS * len(scores))
+        if self.weight == 1:
+            return scores
         return {document: self.weight * score for document, score in scores.items()}
 
     def positions(self, document: int) -> Sequence[int]:
@@ -157,6 +159,25 @@ class Union(_Compound):
             for document, score in child.scores(matches, scorer).items():
                 combined[document] = scorer.of_alternatives(combined[document], score)
         return combined
+
+
+def any_of(budget: Budget, operators: Sequence[Operator]) -> Operator:
+    """Return the union of some operators, or the only one of them that can match anything."""
+    possible = [operator for operator in operators if operator.estimate]
+    return possible[0] if len(possible) == 1 else Union(budget, possible)
+
+
+class Expansion(Union):
+    """The terms that a pattern stands for. As in Redis, only a document's first one scores."""
+
+    def spread(self, document: int) -> int:
+        return 1
+
+    def _scores(self, matches: Documents, scorer: Scorer) -> Scores:
+        first_scores: Scores = {}
+        for child in reversed(self._children):
+            first_scores |= child.scores(matches, scorer)
+        return first_scores
 
 
 class Boost(_Compound):

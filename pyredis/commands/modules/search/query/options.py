@@ -25,7 +25,9 @@ class QueryOptions:
     """The options of one request. None means that an option was not given."""
 
     dialect: int
-    timeout_ms: int
+    limit_ms: int
+    """The server's limit on work, which ``timeout_ms`` can only lower."""
+    timeout_ms: int = 0
     scorer: str
     affix_length_min: int
     expansions_max: int
@@ -49,7 +51,7 @@ class QueryOptions:
         """Return the options of a request that has none."""
         return cls(
             dialect=config.search_default_dialect,
-            timeout_ms=config.search_timeout,
+            limit_ms=config.search_timeout,
             scorer=config.search_default_scorer,
             affix_length_min=config.search_min_prefix,
             expansions_max=config.search_max_prefix_expansions,

@@ -9,6 +9,7 @@ from typing import Final
 from lark import Lark, Token, Transformer, UnexpectedInput, v_args
 
 from pyredis.base.starting import importing
+from pyredis.commands.modules.search.analysis import unescaped
 from pyredis.commands.modules.search.arguments import decode, encode
 from pyredis.commands.modules.search.query import tree
 from pyredis.commands.modules.search.query.grammar import GRAMMARS
@@ -28,9 +29,9 @@ TOKENS_MAX: Final = 12_000
 _EDIT_DISTANCE_MAX: Final = 3
 _CACHED_BYTES_MAX: Final = 512
 
-_ESCAPE: Final = re.compile(r"\\([\W_])")
+_QUOTES: Final = ('"', "'")
 _NAME: Final = re.compile(r"(?:[^@| \\]|\\.)+", re.DOTALL)
-_AFFIX: Final = re.compile(r'(\*?)(".*"|(?:[^*\\]|\\.)+)(\*?)', re.DOTALL)
+_AFFIX: Final = re.compile(r"""(\*?)(".*"|'.*'|(?:[^*\\]|\\.)+)(\*?)""", re.DOTALL)
 _PLAIN_WORD: Final = re.compile(r"\w+")
 
 
@@ -77,12 +78,8 @@ def _syntax_error(text: str, offset: int) -> Error:
     return Error(f"Syntax error at offset {offset} near {near}")
 
 
-def _unescaped(text: str) -> str:
-    return _ESCAPE.sub(r"\1", str(text))
-
-
 def _field_names(token: Token) -> tuple[FieldName, ...]:
-    names = map(_unescaped, _NAME.findall(token))
+    names = map(unescaped, _NAME.findall(token))
     return tuple(FieldName(encode(name), token.start_pos or 0) for name in names)
 
 
@@ -129,7 +126,7 @@ class _TreeBuilder(Transformer[Token, tree.Query]):
         return Attribute(name.removeprefix("$").lower(), value)
 
     def operand(self, operand: Token | Parameter) -> Operand:
-        return operand if isinstance(operand, Parameter) else _unescaped(operand)
+        return operand if isinstance(operand, Parameter) else unescaped(operand)
 
     def parameter(self, token: str) -> Parameter:
         return Parameter(token.removeprefix("$"))
@@ -156,7 +153,7 @@ class _TreeBuilder(Transformer[Token, tree.Query]):
             kind = PatternKind.PREFIX
         if text.startswith("$"):
             return tree.Pattern(kind, self.parameter(text))
-        return tree.Pattern(kind, _unescaped(text[1:-1] if text.startswith('"') else text))
+        return tree.Pattern(kind, unescaped(text[1:-1] if text.startswith(_QUOTES) else text))
 
     def wildcard(self, token: Token) -> Node:
         text = token.removeprefix("w'").removesuffix("'")
@@ -177,7 +174,7 @@ class _TreeBuilder(Transformer[Token, tree.Query]):
         return tree.Tag(words)
 
     def quoted_tag(self, quoted: Token) -> tree.Tag:
-        return tree.Tag((_unescaped(quoted[1:-1]),))
+        return tree.Tag((unescaped(quoted[1:-1]),))
 
     def missing(self, field: Token) -> Node:
         return tree.Missing(_field_name(field))

@@ -24,7 +24,7 @@ class Scope:
     def __init__(self, index: Index, options: QueryOptions) -> None:
         self.index = index
         self.options = options
-        self.budget = Budget(options.timeout_ms)
+        self.budget = Budget(options.limit_ms, options.timeout_ms)
         self.warnings: set[bytes] = set()
 
     def field(self, reference: FieldName, kind: type[Kind]) -> Kind:

@@ -14,13 +14,18 @@ from collections.abc import Callable, Sequence
 from itertools import groupby
 from typing import Final, NamedTuple, assert_never
 
-from pyredis.commands.modules.search.analysis import normalized_tag, stem_of, words_of
+from pyredis.commands.modules.search.analysis import normalized_tag, stem_of, unescaped, words_of
 from pyredis.commands.modules.search.indexes.inverted import InvertedIndex
 from pyredis.commands.modules.search.indexes.text import STEM_MARK
 from pyredis.commands.modules.search.libraries import EDIT_DISTANCE, require
 from pyredis.commands.modules.search.query import tree
 from pyredis.commands.modules.search.query.lookups import Tagged, Term
-from pyredis.commands.modules.search.query.operators import Intersection, Operator, Union
+from pyredis.commands.modules.search.query.operators import (
+    Expansion,
+    Intersection,
+    Operator,
+    any_of,
+)
 from pyredis.commands.modules.search.query.proximity import Proximity
 from pyredis.commands.modules.search.query.scope import Scope
 from pyredis.commands.modules.search.query.tree import PatternKind
@@ -56,23 +61,27 @@ def plan_text(scope: Scope, node: tree.Text, fields: Sequence[TextField]) -> Ope
         case tree.Fuzzy():
             sieve = _fuzzy_sieve(text, node.distance)
     vocabularies = [scope.index.text.by_field[field.name] for field in fields]
-    terms = _expand(scope, sieve, vocabularies)
-    return Union(scope.budget, [Term(scope.budget, scope.index, term, fields) for term in terms])
+    words = _expand(scope, sieve, vocabularies)
+    terms = [Term(scope.budget, scope.index, word, fields) for word in words]
+    return Expansion(scope.budget, terms)
 
 
 def plan_tags(scope: Scope, node: tree.Tags, field: TagField) -> Operator:
     """Return the operator that searches a tag field. Raises Error."""
+    return any_of(scope.budget, [_tag(scope, each, field) for each in node.alternatives])
+
+
+def _tag(scope: Scope, node: tree.Tag | tree.Pattern, field: TagField) -> Operator:
     inverted = scope.index.tags[field.name]
-    tags: list[str] = []
-    for alternative in node.alternatives:
-        if isinstance(alternative, tree.Pattern):
-            text = normalized_tag(scope.text(alternative.text), field)
-            tags += _expand(scope, _pattern_sieve(scope, alternative.kind, text), [inverted])
-        else:
-            tag = " ".join(map(scope.text, alternative.words))
-            _check_empty(tag, [field])
-            tags.append(normalized_tag(tag, field))
-    return Union(scope.budget, [Tagged(scope.budget, inverted, tag) for tag in tags])
+    if isinstance(node, tree.Pattern):
+        text = normalized_tag(scope.text(node.text), field)
+        tags = _expand(scope, _pattern_sieve(scope, node.kind, text), [inverted])
+        return Expansion(scope.budget, [Tagged(scope.budget, inverted, tag) for tag in tags])
+    # A parameter needs no escapes, but Redis removes any that it has.
+    words = (word if isinstance(word, str) else unescaped(scope.text(word)) for word in node.words)
+    tag = " ".join(words)
+    _check_empty(tag, [field])
+    return Tagged(scope.budget, inverted, normalized_tag(tag, field))
 
 
 def _word(scope: Scope, word: str, fields: Sequence[TextField]) -> Operator | None:
@@ -91,7 +100,7 @@ def _word(scope: Scope, word: str, fields: Sequence[TextField]) -> Operator | No
         if stem != word:
             # A word that is its own stem is indexed only once, without the mark.
             terms.append(Term(budget, index, stem, stemmed))
-    return Union(budget, terms)
+    return any_of(budget, terms)
 
 
 def _phrase(scope: Scope, text: str, fields: Sequence[TextField]) -> Operator:
