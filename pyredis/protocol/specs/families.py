@@ -26,8 +26,6 @@ class Family(NamedTuple):
     writes: str
     fast: str = ""
     """The commands among ``reads`` and ``writes`` that are in the ACL category ``fast``."""
-    admin: str = ""
-    """The commands that neither read nor write data, but manage the server."""
 
     @property
     def path(self) -> str:
@@ -36,23 +34,18 @@ class Family(NamedTuple):
 
     def commands(self) -> list[str]:
         """Return the full names of all commands, in upper case."""
-        return [self.prefix + word for word in f"{self.reads} {self.writes} {self.admin}".split()]
+        return [self.prefix + word for word in f"{self.reads} {self.writes}".split()]
 
     def categories(self) -> dict[str, list[str]]:
         """Return the full names of the commands in each ACL category that has some."""
-        read, write, fast, admin = (
-            [self.prefix + word for word in words.split()]
-            for words in (self.reads, self.writes, self.fast, self.admin)
-        )
-        return {
-            self.name: self.commands(),
-            "read": read,
-            "write": write,
-            "fast": fast,
-            "slow": [name for name in self.commands() if name not in fast],
-            "admin": admin,
-            "dangerous": admin,
-        }
+        members: dict[str, list[str]] = {}
+        for name in self.commands():
+            word = name.removeprefix(self.prefix)
+            access = "write" if word in self.writes.split() else "read"
+            speed = "fast" if word in self.fast.split() else "slow"
+            for category in IRREGULAR_CATEGORIES.get(name, (self.name, access, speed)):
+                members.setdefault(category, []).append(name)
+        return members
 
 
 ARRAYS: Final = Family(
@@ -86,12 +79,25 @@ SEARCH: Final = Family(
     module="search",
     stored_name="",
     prefix="FT.",
-    reads=f"SEARCH AGGREGATE CURSOR INFO _LIST TAGVALS GET MGET {UNSUPPORTED_SEARCH}",
+    reads=f"SEARCH AGGREGATE CURSOR INFO _LIST TAGVALS GET MGET CONFIG {UNSUPPORTED_SEARCH}",
     writes="CREATE ALTER DROPINDEX DROP ALIASADD ALIASUPDATE ALIASDEL _CREATEIFNX _ALTERIFNX "
     "_DROPINDEXIFX _DROPIFX _ALIASADDIFNX _ALIASDELIFX",
-    admin="CONFIG",
 )
 """The one family without a data type: its commands index the values of others."""
+
+IRREGULAR_CATEGORIES: Final[dict[str, tuple[str, ...]]] = {
+    **dict.fromkeys(("FT.INFO", "FT.CREATE", "FT._CREATEIFNX"), ("search",)),
+    **dict.fromkeys(
+        ("FT.DROPINDEX", "FT.DROP", "FT._DROPINDEXIFX", "FT._DROPIFX"),
+        ("write", "slow", "dangerous", "search"),
+    ),
+    "FT._LIST": ("admin", "slow", "search"),
+    "FT.CONFIG": ("admin", "slow", "dangerous", "search"),
+}
+"""The commands whose ACL categories do not follow from whether they read or write.
+
+Source: the manual and the tests of redisvl, which describe those of Redis 8.
+"""
 
 FAMILIES: Final = (
     ARRAYS,

@@ -24,7 +24,7 @@ from types import ModuleType
 from typing import Any, Final, NamedTuple, TypeVar
 
 from pyredis.base.starting import load
-from pyredis.protocol.specs.families import Family, wire_name
+from pyredis.protocol.specs.families import IRREGULAR_CATEGORIES, Family, wire_name
 from pyredis.protocol.specs.keys import (
     AfterKeyword,
     AtIndex,
@@ -180,12 +180,13 @@ class CommandGroup:
 
         def attach(handler: H) -> H:
             flag_set = frozenset(flags.split())
+            categories = _categories(flag_set, self.acl if acl is None else acl)
             spec = Spec(
                 name=name,
                 arity=arity,
                 flags=flag_set,
                 keys=keys,
-                categories=_categories(flag_set, self.acl if acl is None else acl),
+                categories=frozenset(IRREGULAR_CATEGORIES.get(name, categories)),
                 tips=tuple(tips.split()),
                 group=self.name if group is None else group,
                 since=since,

@@ -69,11 +69,11 @@ class Arguments:
         """Consume a floating-point number, which may be infinite but not NaN."""
         return double(self.take(what), _not_convertible(what))
 
-    def limit(self) -> tuple[int, int]:
-        """Consume the offset and the count that follow LIMIT."""
+    def limit(self, high: int = INT64_MAX) -> tuple[int, int]:
+        """Consume the offset and the count that follow LIMIT, each at most ``high``."""
         error = "LIMIT needs two numeric arguments"
-        offset = integer_in(self.take("LIMIT"), 0, INT64_MAX, error)
-        count = integer_in(self.take("LIMIT"), 0, INT64_MAX, error)
+        offset = integer_in(self.take("LIMIT"), 0, high, error)
+        count = integer_in(self.take("LIMIT"), 0, high, error)
         if offset and not count:
             raise Error("The offset of LIMIT must be 0 when its count is 0")
         return offset, count

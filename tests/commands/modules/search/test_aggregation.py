@@ -180,9 +180,8 @@ def test_the_number_of_cursors_is_limited(client: EngineClient) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", [b"FT.SEARCH", b"FT.AGGREGATE"])
-def test_hostile_requests(command: bytes, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(budget, "STEPS_MAX", 50_000)
-    client = new_client()
+def test_hostile_requests(command: bytes) -> None:
+    client = new_client(search_timeout=25)
     for request in hostile_search.populate():
         client(*request)
     rng = Random(1)

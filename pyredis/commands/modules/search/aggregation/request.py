@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
-from pyredis.commands.args import integer_in
 from pyredis.commands.modules.search.aggregation.reducers import Reducer, parse_reducer
 from pyredis.commands.modules.search.arguments import Arguments, decode, left_out
 from pyredis.commands.modules.search.query.options import QueryOptions
@@ -129,9 +128,7 @@ def _read_step(arguments: Arguments, steps: list[Step], rng: Rng) -> None:
             _read_sorting(arguments, _arrange_step(steps))
         case b"LIMIT":
             step = _arrange_step(steps)
-            error = "LIMIT needs two numeric arguments"
-            step.offset = integer_in(arguments.take("LIMIT"), 0, COUNT_MAX, error)
-            step.count = integer_in(arguments.take("LIMIT"), 0, COUNT_MAX, error)
+            step.offset, step.count = arguments.limit(COUNT_MAX)
         case b"WITHSCHEMA" | b"WITHCOUNT" | b"WITHOUTCOUNT" as keyword:
             raise left_out(f"{decode(keyword)} in FT.AGGREGATE")
         case _:
