@@ -103,7 +103,7 @@ def is_connection_error(error: object) -> bool:
     quorum. A failed assertion never is, nor is an error reply, an exhausted pool or a refused
     login.
     """
-    if not isinstance(error, Exception) or isinstance(error, AssertionError):
+    if not isinstance(error, Exception) or _stems_from_assertion(error):
         return False
     if isinstance(error, ExceptionGroup):
         return all(map(is_connection_error, error.exceptions))
@@ -130,6 +130,13 @@ def may_come_from_closing(error: BaseException) -> bool:
     frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
     packages = {_package_of(frame.f_globals.get("__name__", "")) for frame in frames}
     return is_connection_error(error) or not packages.isdisjoint(_LIBRARIES)
+
+
+def _stems_from_assertion(error: BaseException | None) -> bool:
+    """Return whether this is a failed assertion, or has replaced one in a clean-up."""
+    while error is not None and not isinstance(error, AssertionError):
+        error = error.__context__
+    return error is not None
 
 
 def _package_of(module: str) -> str:
