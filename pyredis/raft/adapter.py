@@ -8,7 +8,7 @@ from abc import ABC, abstractmethod
 from random import Random
 from typing import Any, Final, cast
 
-from pyredis.raft.actions import Save
+from pyredis.raft.actions import Action, Save, Send
 from pyredis.raft.contract import Call, Contract, Effects, Variables
 from pyredis.raft.log import Log
 from pyredis.raft.messages import AppendEntries, AppendEntriesReply, RequestVote, RequestVoteReply
@@ -56,11 +56,31 @@ class Adapter(Raft, ABC):
         self._reported = effects.variables
         vars(self).update(effects.variables._asdict())
         self.match_index = dict(self.match_index)  # The driver's changes must show as differences.
-        self.actions += effects.actions
+        self.actions += self._merged(effects.actions)
         for action in effects.actions:
             if isinstance(action, Save):
                 self._saved_term = action.current_term
         return effects.reply
+
+    def _merged(self, actions: list[Action]) -> list[Action]:
+        """Return the actions of a call, with the AppendEntries to each peer merged into one.
+
+        A server's link keeps only the latest request that waits. If the rules spread entries over
+        several, or follow them with a heartbeat, the same entries would be lost at each attempt.
+        """
+        others: list[Action] = []
+        requests: dict[str, AppendEntries] = {}  # by peer
+        for action in actions:
+            match action:
+                case Send(peer, AppendEntries() as request) if peer in requests:
+                    first = min(request, requests[peer], key=lambda each: each.prev_log_index)
+                    entries = self.log.entries_from(first.prev_log_index + 1)
+                    requests[peer] = first._replace(entries=entries)
+                case Send(peer, AppendEntries() as request):
+                    requests[peer] = request
+                case _:
+                    others.append(action)
+        return others + [Send(peer, request) for peer, request in requests.items()]
 
     def _take_assignments(self) -> dict[str, Any]:
         assignments: dict[str, Any] = {"now_ms": self.now_ms}

@@ -202,9 +202,15 @@ class Service(StateMachineComponent):
         if is_same_term and self._leading_term:
             self._own_commit_index = self.raft.commit_index
             if not self.group_id and self.raft.commit_index:
-                self.group_id = self.raft.log[1].command.decode()
+                self.group_id = self._first_committed_command().decode()
         elif not is_same_term or self.raft.leader_id != self._leader_id:
             self._change_leadership()
+
+    def _first_committed_command(self) -> bytes:
+        """Return the command of entry 1, unless a student's rules have put empty entries first."""
+        log = self.raft.log
+        indexes = range(log.base_index + 1, self.raft.commit_index + 1)
+        return next((log[index].command for index in indexes if log[index].command), b"")
 
     def _send(self, action: actions.Send) -> None:
         self.links[action.peer].send(action.request)
