@@ -78,10 +78,25 @@ class _Rejected(BaseException):
 
 
 class _Output(io.StringIO):
+    """What one call prints."""
+
     def write(self, text: str) -> int:
+        if sys.stdout is not self and isinstance(sys.stdout, _Output):
+            return sys.stdout.write(text)  # A log handler has kept the stream of an earlier call.
         if self.tell() + len(text) > OUTPUT_MAX:
             raise _Rejected(f"printed more than {OUTPUT_MAX:,} characters")
         return super().write(text)
+
+
+def _remove_log_handlers() -> None:
+    """Remove the handlers that a student's file has added, since it will add them again."""
+    logging = sys.modules.get("logging")
+    if logging is None:
+        return
+    for logger in (logging.root, *logging.root.manager.loggerDict.values()):
+        for handler in list(getattr(logger, "handlers", ())):  # A placeholder has none.
+            if isinstance(getattr(handler, "stream", None), _Output):
+                logger.removeHandler(handler)
 
 
 # Plain values
@@ -226,6 +241,7 @@ class LocalModule:
         self._namespace = self._execute()
 
     def _execute(self) -> dict[str, Any]:
+        _remove_log_handlers()
         namespace = self._new_module(_MODULE_NAME, {_COUNTER_NAME: self._count_step})
         exec(self._code, namespace)
         return namespace
