@@ -35,17 +35,20 @@ from pyredis.raft.rules import Role
 
 _RECENT: Final = 12  # A late message is one of so many latest ones.
 _WINDOW: Final = 8  # While a follower catches up, requests beyond so many at once are lost.
-_SPARE_ROUNDS: Final = 40  # for catching up, beside those for each entry
-_ROUNDS_PER_ENTRY: Final = 4
+_STALLED_ROUNDS: Final = 40  # without a new exchange, after which a follower will never catch up
+_FAR_BEHIND_ENTRIES: Final = 250
 _LARGE_COMMAND_BYTES: Final = 4100
 _LONG_WAIT_TIMEOUTS: Final = 4000
-_ROUNDS_MAX: Final = 200
+_ROUNDS_MAX: Final = 150  # A leader that is still making progress then is slow, but not wrong.
+_MINORITY_ROUNDS: Final = 8
+_STEADY_ROUNDS: Final = 5 * HEARTBEATS_PER_TIMEOUT  # Every second one is a heartbeat.
 _GRANT_CHANCE: Final = 0.7
 
 
 class Ranges(NamedTuple):
     """The values from which a run draws its circumstances."""
 
+    id_format: str = "n{}"
     timeouts_ms: tuple[int, ...] = (1000, 1000, 300)
     clock_origins_ms: tuple[int, ...] = (0,)
     first_terms: tuple[int, ...] = (0,)
@@ -53,6 +56,7 @@ class Ranges(NamedTuple):
     log_lengths: tuple[int, ...] = (0,)
     growth: tuple[int, ...] = (0, 1, 2, 2, 3, 4)  # of the log, in a term
     entries_per_message: tuple[int, ...] = (1, 2, 2, 100)
+    added_entries: int = 0  # that the driver adds to a full request
 
 
 _RANGES: Final = {
@@ -62,6 +66,7 @@ _RANGES: Final = {
     Topic.LATE_MESSAGES: Ranges(),
     # Small numbers make a report easy to read, but a server that has run for long has large ones.
     Topic.SERVER: Ranges(
+        id_format="127.0.0.{}:6379",
         timeouts_ms=(100, 1000, 60_000),
         clock_origins_ms=(0, 1 << 41),
         first_terms=(5, 95, 1000, 1 << 33),
@@ -69,6 +74,7 @@ _RANGES: Final = {
         log_lengths=(0, 0, 8, 60, 260, 1100),
         growth=(0, 1, 2, 3, 12, 40),
         entries_per_message=(30, 100),
+        added_entries=50,
     ),
 }
 
@@ -91,7 +97,7 @@ class DirectedRun:
         self._ranges = ranges = _RANGES[referee.topic]
         self._referee = referee
         self._setup = Setup(module, referee, rng.choice(ranges.entries_per_message))
-        self._names = [f"n{number + 1}" for number in range(size)]
+        self._names = [ranges.id_format.format(number + 1) for number in range(size)]
         self._timeout_ms = rng.choice(ranges.timeouts_ms)
         self._origin_ms = rng.choice(ranges.clock_origins_ms)
         self._elapsed_ms = 0
@@ -100,6 +106,7 @@ class DirectedRun:
         self._responses: list[Response] = []  # all that peers have sent, delivered or not
         self._requests: list[RequestVote | AppendEntries] = []  # that the subject has got
         self._followers: dict[str, Member] = {}  # since the subject's last election
+        self._snapshot: tuple[Entry, ...] = ()  # the entries that the subject has dropped
         me = rng.choice(self._names)
         log = FrozenLog((Entry(1, b""),) * rng.choice(ranges.log_lengths))
         self._past = Past(log, ranges.growth)
@@ -113,6 +120,7 @@ class DirectedRun:
 
     def _start(self, name: str, disk: Disk, rng: Random) -> Member:
         member = Member.from_disk(self._setup, name, self._names, self._timeout_ms, rng, disk)
+        member.commit_index = disk.log.base_index
         self._timed(member).reset_election_timer()
         return member
 
@@ -130,12 +138,17 @@ class DirectedRun:
         if self._leads:
             if subject.current_term not in self._past.leaders:
                 self._followers.clear()
-            self._past.leaders[subject.current_term] = Leader(subject.me, subject.frozen_log)
-            self._past.commit(subject.frozen_log, subject.commit_index)
+            self._past.leaders[subject.current_term] = Leader(subject.me, self._whole_log)
+            self._past.commit(self._whole_log, subject.commit_index)
 
     @property
     def _leads(self) -> bool:
         return self._subject.role is Role.LEADER
+
+    @property
+    def _whole_log(self) -> FrozenLog:
+        """The subject's log, with the entries that its snapshot has replaced."""
+        return FrozenLog(self._snapshot + self._subject.frozen_log.entries)
 
     def _later_term(self, rng: Random) -> int:
         return self._subject.current_term + rng.choice(self._ranges.term_gaps)
@@ -198,6 +211,51 @@ class DirectedRun:
         self._responses.clear()
         self._subject = self._start(me, self._subject.disk, rng)
 
+    # Snapshots, which a server handles around the rules
+
+    def compact(self, rng: Random) -> None:
+        """Replace the subject's committed entries by a snapshot."""
+        if self._subject.commit_index > len(self._snapshot):
+            self._adopt_snapshot(self._whole_log, self._subject.commit_index)
+
+    def install_snapshot(self, rng: Random) -> None:
+        """Let a new leader replace the subject's whole log by a snapshot."""
+        term = self._later_term(rng)
+        if leader := self._other_leader(term, rng):
+            self._past.extend(term, count=1)
+            self._request(AppendEntries(term, leader.name, 0, 0, entries=(), leader_commit=0))
+            log = self._past.leaders[term].log
+            self._past.commit(log, log.last_index)
+            self._adopt_snapshot(log, log.last_index)
+
+    def _adopt_snapshot(self, log: FrozenLog, index: int) -> None:
+        me, term = self._subject.me, log.term_at(index)
+        text = f"snapshot on {me}: it replaces the log up to entry {index}:{term}"
+        self._referee.note(Intervention(text, (me,)))
+        self._snapshot = log.entries[:index]
+        self._subject.adopt_snapshot(index, term)
+
+    def _after_snapshot(self, request: AppendEntries) -> AppendEntries:
+        """Return a request without the entries that the subject's snapshot has replaced."""
+        dropped = len(self._snapshot) - request.prev_log_index
+        if dropped <= 0:
+            return request
+        return request._replace(
+            prev_log_index=len(self._snapshot),
+            prev_log_term=self._snapshot[-1].term,
+            entries=request.entries[dropped:],
+        )
+
+    def _send_snapshot(self, peer: str, request: AppendEntries, rng: Random) -> Response:
+        """Give a peer the subject's snapshot in place of a request, and return its success."""
+        log = FrozenLog(self._snapshot)
+        if not self._follower(peer, rng).frozen_log.has(log.last_index, log.last_term):
+            self._followers[peer] = self._start(peer, Disk(request.term, None, log), rng)
+        if self._leads:
+            self._subject.next_index[peer] = log.last_index + 1
+        arrived = self._after_snapshot(request._replace(entries=()))
+        return Response(peer, arrived, AppendEntriesReply(request.term, success=True))
+
     # Requests to the subject
 
     def _request(self, request: RequestVote | AppendEntries) -> None:
@@ -207,7 +265,7 @@ class DirectedRun:
             return
         if request.term >= self._subject.current_term:
             self._past.commit(self._past.leaders[request.term].log, request.leader_commit)
-        self._call(Member.on_append_entries, request)
+        self._call(Member.on_append_entries, self._after_snapshot(request))
 
     def _ask_for_vote(self, term: int, rng: Random) -> None:
         """Send the request of a candidate whose log ends near the end of the subject's."""
@@ -234,13 +292,13 @@ class DirectedRun:
         """Return the leader of a term, which is invented if need be; None if it is the subject."""
         subject = self._subject
         if term not in self._past.leaders:
-            self._past.elect(rng.choice(subject.peers), term, subject.frozen_log, rng)
+            self._past.elect(rng.choice(subject.peers), term, self._whole_log, rng)
         leader = self._past.leaders[term]
         return None if leader.name == subject.me else leader
 
     def _append(self, term: int, rng: Random) -> None:
         if leader := self._other_leader(term, rng):
-            own = self._subject.frozen_log
+            own = self._whole_log
             shared = common_length(own.entries, leader.log.entries)
             self._elapsed_ms += rng.randrange(self._timeout_ms // 2)
             self._request(
@@ -274,7 +332,7 @@ class DirectedRun:
     def _may_win(self, term: int) -> bool:
         if leader := self._past.leaders.get(term):
             return leader.name == self._subject.me
-        return self._past.is_electable(self._subject.frozen_log)
+        return self._past.is_electable(self._whole_log)
 
     def _follower(self, name: str, rng: Random) -> Member:
         """Return a peer as it is in the last term that the subject has led."""
@@ -282,22 +340,31 @@ class DirectedRun:
             leaders = self._past.leaders
             led = [term for term in leaders if leaders[term].name == self._subject.me]
             term = max(led, default=self._subject.current_term)
-            log = self._past.follower_log(self._subject.frozen_log, term, rng)
+            log = self._past.follower_log(self._whole_log, term, rng)
             self._followers[name] = self._start(name, Disk(term, None, log), rng)
         return self._timed(self._followers[name])
 
     def _answer(self, send: Send, rng: Random) -> Response:
         """Let a peer answer a request. The reply is not delivered yet."""
         request = _request_of(send)
-        if isinstance(request, AppendEntries):
-            return self._respond(send, self._follower(send.peer, rng).on_append_entries(request))
-        is_granted = self._may_win(request.term) and rng.random() < _GRANT_CHANCE
-        return self._respond(send, RequestVoteReply(request.term, is_granted))
+        if isinstance(request, RequestVote):
+            is_granted = self._may_win(request.term) and rng.random() < _GRANT_CHANCE
+            return self._respond(send, RequestVoteReply(request.term, is_granted))
+        if request.prev_log_index < len(self._snapshot):
+            return self._note_response(send, self._send_snapshot(send.peer, request, rng))
+        if self._ranges.added_entries and len(request.entries) == self._setup.entries_per_message:
+            count = len(request.entries) + self._ranges.added_entries
+            request = request._replace(entries=self._whole_log.after(request.prev_log_index, count))
+        reply = self._follower(send.peer, rng).on_append_entries(request)
+        return self._note_response(send, Response(send.peer, request, reply))
 
     def _respond(self, send: Send, reply: RequestVoteReply | AppendEntriesReply) -> Response:
+        return self._note_response(send, Response(send.peer, _request_of(send), reply))
+
+    def _note_response(self, send: Send, response: Response) -> Response:
         self._unanswered = [each for each in self._unanswered if each is not send]
-        self._responses.append(Response(send.peer, _request_of(send), reply))
-        return self._responses[-1]
+        self._responses.append(response)
+        return response
 
     def _deliver(self, response: Response) -> None:
         if isinstance(response.request, RequestVote):
@@ -353,13 +420,47 @@ class DirectedRun:
         subject = self._subject
         if self._leads:
             return
-        if not self._past.is_electable(subject.frozen_log):
-            term = self._later_term(rng)
-            if leader := self._other_leader(term, rng):
-                shared = common_length(subject.frozen_log.entries, leader.log.entries)
-                self._request(self._past.request_after(term, shared, leader.log.last_index, rng))
+        if not self._past.is_electable(self._whole_log):
+            self._copy_new_leader(self._whole_log, rng, more_entries=0)
         self.time_out(rng)
         self._grant(rng.sample(subject.peers, subject.majority - 1))
+
+    def win_far_ahead(self, rng: Random) -> None:
+        """Make the subject the leader of peers that lack hundreds of its entries."""
+        self._copy_new_leader(self._whole_log, rng, more_entries=_FAR_BEHIND_ENTRIES)
+        log = FrozenLog(self._whole_log.entries[:-_FAR_BEHIND_ENTRIES])
+        self.win(rng)
+        disk = Disk(self._subject.current_term, None, log)
+        self._followers = {peer: self._start(peer, disk, rng) for peer in self._subject.peers}
+
+    def overwrite(self, rng: Random) -> None:
+        """Let a new leader replace the entries that the subject has not committed."""
+        committed = FrozenLog(self._whole_log.entries[: self._subject.commit_index])
+        self._copy_new_leader(committed, rng, more_entries=1)
+
+    def revive_branch(self, rng: Random) -> None:
+        """Give the subject an entry, and then a leader with an older one there (Figure 8d)."""
+        self._copy_new_leader(self._whole_log, rng, more_entries=1)
+        trunk, term = self._whole_log, self._subject.current_term
+        index = trunk.last_index
+        one, other = rng.sample(self._subject.peers, 2)
+        older, newer = Entry(term + 1, b"x"), Entry(term + 2, b"x")
+        self._past.leaders[term + 1] = Leader(one, FrozenLog((*trunk.entries, older)))
+        self._past.leaders[term + 2] = Leader(other, FrozenLog((*trunk.entries, newer)))
+        self._past.leaders[term + 3] = self._past.leaders[term + 1]
+        self._request(AppendEntries(term + 2, other, index, term, (newer,), leader_commit=0))
+        self._request(AppendEntries(term + 3, one, index + 1, older.term, (), leader_commit=0))
+        self._request(AppendEntries(term + 3, one, index, term, (older,), leader_commit=0))
+
+    def _copy_new_leader(self, origin: FrozenLog, rng: Random, more_entries: int) -> None:
+        """Send the subject the whole log of a new leader, which may branch off ``origin``."""
+        term = self._later_term(rng)
+        log = self._past.elect(rng.choice(self._subject.peers), term, origin, rng).log
+        self._past.extend(term, more_entries)
+        shared = common_length(self._whole_log.entries, log.entries)
+        request = self._past.request_after(term, shared, log.last_index + more_entries, rng)
+        # A majority may lack the added entries, so they are not committed.
+        self._request(request._replace(leader_commit=min(request.leader_commit, log.last_index)))
 
     def almost_win(self, rng: Random) -> None:
         """Start an election, and grant it one vote less than it needs."""
@@ -376,30 +477,50 @@ class DirectedRun:
             ):
                 self._deliver(self._respond(send, RequestVoteReply(term, vote_granted=True)))
 
+    def almost_replicate(self, rng: Random) -> None:
+        """Let one peer less than a leader needs answer it for a while."""
+        if peers := rng.sample(self._subject.peers, self._subject.majority - 2):
+            self._exchange(peers, _MINORITY_ROUNDS, rng)
+
+    def keep_leading(self, rng: Random) -> None:
+        """Let the same bare majority answer a leader for more than two election timeouts."""
+        peers = rng.sample(self._subject.peers, self._subject.majority - 1)
+        self._exchange(peers, _STEADY_ROUNDS, rng)
+
+    def _exchange(self, peers: list[str], rounds: int, rng: Random) -> None:
+        """In each round, let peers answer their requests, or else fire the heartbeat timer."""
+        self._take_requests(peers)
+        for _ in range(rounds):
+            sends = self._take_requests(peers)
+            for send in sends:
+                self._deliver(self._answer(send, rng))
+            if not sends:
+                self.heartbeat(rng)
+
     def replicate(self, rng: Random) -> None:
         """Let a bare majority answer a leader until it has the leader's log and commit index."""
         peers = rng.sample(self._subject.peers, self._subject.majority - 1)
-        rounds = _SPARE_ROUNDS + _ROUNDS_PER_ENTRY * self._subject.log.last_index
         self._take_requests(peers)  # What was sent so far is lost, which the leader must repair.
-        for _ in range(min(rounds, _ROUNDS_MAX)):
+        first_rounds: dict[Response, int] = {}  # in which each exchange has first occurred
+        for number in range(_ROUNDS_MAX):
             if not self._leads or CATCH_UP.name in self._referee.broken:
                 return
             sends = self._take_requests(peers)
             for send in sends:
-                self._deliver(self._answer(send, rng))
-            behind = [peer for peer in peers if not self._has_caught_up(self._follower(peer, rng))]
-            if not sends or not behind:
+                response = self._answer(send, rng)
+                first_rounds.setdefault(response, number)
+                self._deliver(response)
+            flaws = [flaw for peer in peers if (flaw := self._why_behind(peer, rng))]
+            if not sends or not flaws:
                 self.heartbeat(rng)
-            if not behind:
+            flaws = flaws or self._needless_requests(peers)
+            if not flaws:
                 if self._subject.commit_index:
                     self._referee.held.add(CATCH_UP.name)
                 return
-        if rounds > _ROUNDS_MAX:
-            return  # With so long a log, the leader may be slow rather than wrong.
-        reason = f"{behind[0]} still lacks entries or the commit index of its leader"
-        self._referee.fail(
-            CATCH_UP, f"{reason} {self._subject.me}, after {rounds} rounds of messages"
-        )
+            if number - max(first_rounds.values(), default=0) >= _STALLED_ROUNDS:
+                stall = f"{_STALLED_ROUNDS} rounds of messages have changed nothing"
+                self._referee.fail(CATCH_UP, f"{flaws[0]}, and {stall}")
 
     def _take_requests(self, peers: list[str]) -> list[Send]:
         """Remove the open AppendEntries to these peers, and return the first few to each."""
@@ -411,13 +532,24 @@ class DirectedRun:
         self._unanswered = others[-3 * _RECENT :]
         return taken
 
-    def _has_caught_up(self, follower: Member) -> bool:
-        leader = self._subject
-        if not follower.frozen_log.has(leader.log.last_index, leader.log.last_term):
-            return False
+    def _why_behind(self, peer: str, rng: Random) -> str:
+        """Return what a peer still lacks, or ""."""
+        leader, follower = self._subject, self._follower(peer, rng)
+        last_index = leader.log.last_index
+        if not follower.frozen_log.has(last_index, leader.log.last_term):
+            return f"{peer} still lacks entry {last_index} of its leader {leader.me}"
         # Until it has an entry of its own term, a leader need not learn what its followers have.
-        has_own_entry = leader.log.last_term == leader.current_term
-        return not has_own_entry or follower.commit_index == leader.log.last_index
+        if leader.log.last_term == leader.current_term and follower.commit_index != last_index:
+            return f"{peer} has not committed entry {last_index} of its leader {leader.me}"
+        return ""
+
+    def _needless_requests(self, peers: list[str]) -> list[str]:
+        """Describe the open requests with entries, given that these peers have the whole log."""
+        return [
+            f"{self._subject.me} still sends entries to {peer}, which has its whole log"
+            for peer, request in self._open_requests()
+            if peer in peers and isinstance(request, AppendEntries) and request.entries
+        ]
 
 
 def _request_of(send: Send) -> RequestVote | AppendEntries:

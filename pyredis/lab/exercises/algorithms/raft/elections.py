@@ -22,6 +22,7 @@ from pyredis.raft.rules import Role
 
 ELECTIONS_COMPARED: Final = 16  # to see whether their timeouts are random
 _SPREAD_MIN: Final = 0.05  # of these timeouts, as a share of the election timeout
+_DIFFERENT_MIN: Final = 4  # values among these timeouts
 
 
 def _may_ignore_candidate(step: Step, evidence: Evidence) -> bool:
@@ -34,7 +35,9 @@ def _may_resign(step: Step, evidence: Evidence) -> bool:
     """Return whether a leader may step down because no majority answers (dissertation, 6.2)."""
     since_ms = step.now_ms - step.timeout_ms // 2
     answers = sum(time_ms > since_ms for time_ms in evidence.term.answered_ms.values())
-    return step.call.method == "on_heartbeat_timeout" and 1 + answers < step.majority
+    # In on_command it is too late, since the server has already executed the command.
+    is_occasion = step.call.method in ("on_heartbeat_timeout", "on_append_entries_reply")
+    return step.before.role is Role.LEADER and is_occasion and 1 + answers < step.majority
 
 
 def _is_up_to_date(request: RequestVote, step: Step) -> bool:
@@ -347,7 +350,8 @@ def reset_timer(step: Step, evidence: Evidence) -> Verdict:
         return UNTESTED
     if shortest_ms <= wait_ms <= longest_ms:
         return holds_if(step.request)
-    if not is_moved:
+    # A leader's deadline is not read, so only one in the past shows that it is the old one.
+    if not is_moved or (step.before.role is Role.LEADER and wait_ms < 0):
         return f"{reason}, but does not reset its election timer"
     allowed = f"{step.timeout_ms} to {longest_ms} ms"
     return (
@@ -373,14 +377,16 @@ def keep_timer(step: Step, evidence: Evidence) -> Verdict:
 
 @rule(Topic.ELECTIONS, "5.2")
 def random_timeout(step: Step, evidence: Evidence) -> Verdict:
-    """The timeout is drawn anew for each election, from a range wide enough to end split votes."""
-    if step.call.method != "on_election_timeout":
-        return UNTESTED
-    waits_ms = evidence.election_waits_ms[-ELECTIONS_COMPARED:]
+    """Timeouts are random, also on a follower. They are drawn anew at least for each election of
+    the member's own, from enough values to end split votes.
+    """
+    waits_ms = list(evidence.waits_ms[step.call.method].values())[-ELECTIONS_COMPARED:]
     if len(waits_ms) < ELECTIONS_COMPARED:
         return UNTESTED
-    if max(waits_ms) - min(waits_ms) < _SPREAD_MIN * step.timeout_ms:
-        return f"has waited {min(waits_ms)} to {max(waits_ms)} ms in {len(waits_ms)} elections"
+    values = sorted(set(waits_ms))
+    if len(values) < _DIFFERENT_MIN or values[-1] - values[0] < _SPREAD_MIN * step.timeout_ms:
+        listed = ", ".join(map(str, values))
+        return f"has chosen no timeout but {listed} ms in the course of {len(waits_ms)} elections"
     return holds_if(not step.keeps_term)
 
 

@@ -137,10 +137,12 @@ class OwnRaft(Algorithm):
         topic, module = _topic(level), modules[_MODULE]
         *directed, last = _trials(level, seed)
         referees = []
+        # After a failure, the last level has no other rules that could earn credit.
+        referee_class = StrictReferee if topic is Topic.SERVER else Referee
         for trial in directed:
-            referees.append(trial.judged(module, Referee(topic)))
+            referees.append(trial.judged(module, referee_class(topic)))
             if topic is Topic.SERVER and referees[-1].problem:
-                break  # This level has no other rules that could earn credit.
+                break
         if not any(referee.problem for referee in referees):
             referees.append(last.judged(module, StrictReferee(topic)))
         held = frozenset({CONTRACT.name}).union(*(referee.held for referee in referees))

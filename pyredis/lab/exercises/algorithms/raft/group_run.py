@@ -32,7 +32,7 @@ _CLIENTS: Final = ("x", "y")
 _ENTRIES_PER_MESSAGE: Final = 2
 _UNCOMMITTED_MAX: Final = 8  # entries of a leader's term
 _CALM_HEARTBEATS: Final = 21  # longer than any election timer runs
-_SEARCH_STEPS: Final = 1_000_000  # for an order of the history; if undecided, it fails nobody
+_SEARCH_STEPS: Final = 1_000_000  # for an order of the history
 _IDLE_HEARTBEATS: Final = 5
 _CALLS_PER_HEARTBEAT_MAX: Final = 10  # for each member of an idle group; two suffice
 
@@ -77,7 +77,9 @@ class _GroupRun:
         verdict = linearizable(group.register.telling_operations(), steps=_SEARCH_STEPS)
         if verdict.holds is False:
             self._referee.stop(SAFETY, f"the clients' history is not linearizable. {verdict.text}")
-        self._referee.held |= {SAFETY.name, PROGRESS.name}
+        self._referee.held.add(PROGRESS.name)
+        if verdict.holds:  # An undecided search shows no mistake, but earns nothing either.
+            self._referee.held.add(SAFETY.name)
 
     def _advance(self, heartbeats: int = 1) -> None:
         self._world.run(self._world.now_us + heartbeats * HEARTBEAT_US)
@@ -147,7 +149,7 @@ class _GroupRun:
         for each in (leader, *members):  # If the leader is stuck, that is the better explanation.
             if each.leader_id != leader.me or each.current_term != leader.current_term:
                 return f"{each.me} does not follow their leader {leader.me}"
-            if each.commit_index < leader.log.last_index:
+            if self._has_clients and each.commit_index < leader.log.last_index:
                 return f"{each.me} has not committed entry {leader.log.last_index}"
         return ""
 

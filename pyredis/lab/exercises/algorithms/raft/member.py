@@ -42,6 +42,8 @@ class Member(Adapter):
         self._setup = setup
         self._evidence = Evidence()
         self._last_step: Step | None = None
+        self._sends: list[Send] = []
+        self._remote_base_index = self.log.base_index  # of the log that the student's object has
 
     @classmethod
     def from_disk(
@@ -53,10 +55,17 @@ class Member(Adapter):
         return cls(setup, me, peers, timeout_ms, rng, disk.current_term, disk.voted_for, log)
 
     def take_sends(self) -> list[Send]:
-        """Clear the actions, and return the requests among them. ``disk`` has the saves."""
-        sends = [action for action in self.actions if isinstance(action, Send)]
+        """Clear the actions, and return the requests just as the student's code has sent them."""
+        sends, self._sends = self._sends, []
         self.actions.clear()
         return sends
+
+    def adopt_snapshot(self, index: int, term: int) -> None:
+        """Replace the log up to a committed entry by a snapshot, as a server does."""
+        self.log.compact(index, term)
+        self.log.trim(index)
+        self.commit_index = max(self.commit_index, index)
+        self._save_whole_log()
 
     def perform(self, call: Call) -> Effects:
         """Let the student's object handle a call, and have it judged. Raises RunStopped."""
@@ -64,7 +73,7 @@ class Member(Adapter):
         try:
             if self._last_step is None:
                 self._boot()
-            if self.log.base_index != self.frozen_log.base_index:
+            if self.log.base_index != self._remote_base_index:
                 self._compact()
             report = self._checked(call, self._ask("step", encode(call)))
         except (SubmissionError, ContractError) as error:
@@ -78,6 +87,7 @@ class Member(Adapter):
             self.frozen_log = FrozenLog.of(self.log)
         step = self._step(call, report.effects, log_before, report.next_index)
         self._last_step = step
+        self._sends += step.sends
         self._evidence.add(step)
         referee.judge(step, self._evidence)
         return report.effects
@@ -105,8 +115,12 @@ class Member(Adapter):
 
     def _compact(self) -> None:
         """Follow a server that has dropped entries, and has written the rest of its log anew."""
-        self.frozen_log = FrozenLog.of(self.log)
+        self._save_whole_log()
         self._ask("compact", self.frozen_log.base_index, self.frozen_log.base_term)
+        self._remote_base_index = self.log.base_index
+
+    def _save_whole_log(self) -> None:
+        self.frozen_log = FrozenLog.of(self.log)
         self.disk = self.disk._replace(log=self.frozen_log)
 
     def _checked(self, call: Call, text: str) -> Report:

@@ -63,6 +63,11 @@ class Past:
         self._logs.append(FrozenLog(entries))
         return self.leaders[term]
 
+    def extend(self, term: int, count: int) -> None:
+        """Give the leader of a term more entries."""
+        name, log = self.leaders[term]
+        self.leaders[term] = Leader(name, FrozenLog(log.entries + (Entry(term, b""),) * count))
+
     def request(self, term: int, near_index: int, rng: Random) -> AppendEntries:
         """Return any request of a term's leader whose entries begin near an index."""
         log = self.leaders[term].log

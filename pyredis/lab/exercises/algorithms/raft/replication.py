@@ -68,7 +68,8 @@ def store_entries(step: Step, evidence: Evidence) -> Verdict:
 @rule(Topic.REPLICATION, "Figure 2, AppendEntries, step 3; Figure 3")
 def keep_entries(step: Step, evidence: Evidence) -> Verdict:
     """Only new entries of the leader, or ``on_command``, change a log. A request whose entries the
-    follower already has deletes nothing, since it may be older than the entries after them.
+    follower already has deletes nothing, since it may be older than the entries after them. A
+    leader may also begin its term with ``Entry(term, b"")`` (section 8).
     """
     accepted = step.accepted
     old, new = step.log_before, step.log
@@ -83,8 +84,11 @@ def keep_entries(step: Step, evidence: Evidence) -> Verdict:
     index = old.base_index + common_length(old.entries, new.entries) + 1
     if index <= old.last_index:
         return f"deletes its entry {index}, which conflicts with no entry that it has accepted"
-    if step.takes_office:
-        return "appends an entry as it is elected; here the server does that, through on_command"
+    term = step.after.current_term
+    if step.after.role is Role.LEADER and old.last_term != term:
+        if new.entries == (*old.entries, Entry(term, b"")):
+            return UNTESTED
+        return f'begins its term with something other than one Entry({term}, b"")'
     return f"appends an entry at index {index}, where neither a leader nor a client has put one"
 
 
@@ -151,8 +155,9 @@ def new_leader(step: Step, evidence: Evidence) -> Verdict:
         if index:
             return f"begins to lead with a match_index of {index} for {peer}"
     last_index = step.log_before.last_index
+    allowed = (last_index, step.log.last_index)  # They differ if it has added an empty entry.
     for peer, request in step.sends:
-        if isinstance(request, AppendEntries) and request.prev_log_index != last_index:
+        if isinstance(request, AppendEntries) and request.prev_log_index not in allowed:
             return (
                 f"begins with prev_log_index={request.prev_log_index} for {peer}, not {last_index}"
             )

@@ -83,7 +83,7 @@ CATCH_UP: Final = Rule(
     Topic.REPLICATION,
     "Figure 2, Leaders; 5.3",
     "A leader goes back after a refusal and forward after a success, until the follower has its "
-    "whole log and its commit index.",
+    "whole log and its commit index. From then on, it does not send those entries again.",
 )
 SAFETY: Final = Rule(
     "safety",

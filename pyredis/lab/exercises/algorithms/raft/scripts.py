@@ -23,6 +23,8 @@ _FIRST_TOPIC: Final[dict[Action, Topic]] = {
     Run.late_replies: Topic.LATE_MESSAGES,
     Run.repeat_reply: Topic.LATE_MESSAGES,
     Run.late_votes: Topic.LATE_MESSAGES,
+    Run.compact: Topic.SERVER,
+    Run.install_snapshot: Topic.SERVER,
 }
 """The moves that the earlier levels leave out."""
 
@@ -84,9 +86,16 @@ def _election_openings() -> Iterator[list[Action]]:
         for end_role in _ENDS_OF_A_ROLE:
             actions += [enter_role, Run.wait, end_role, Run.reply, Run.rival]
         yield actions
+    # The same without a wait, during which a leader may step down by itself.
+    yield [action for end_role in _ENDS_OF_A_ROLE for action in (Run.win, end_role)]
+    # A leader needs only a bare majority, and a follower sticks only to a leader that it hears.
+    stale = [Run.new_leader, Run.new_leader, Run.wait, Run.old_leader, Run.new_candidate]
+    yield [Run.win, Run.keep_leading, *stale]
     # Elections fail, with some votes or with none.
     yield [Run.almost_win, Run.reply, Run.reply, Run.reply, Run.reply_with_later_term] * 4
     yield [Run.time_out] * ELECTIONS_COMPARED
+    # Each method that sets the timer does so in many elections.
+    yield [Run.time_out, Run.new_candidate, Run.append, Run.wait] * ELECTIONS_COMPARED
 
 
 def _replication_openings() -> Iterator[list[Action]]:
@@ -94,7 +103,8 @@ def _replication_openings() -> Iterator[list[Action]]:
     candidates = [Run.new_candidate] * 12
     yield [*_FOLLOW, Run.wait, *candidates] * 4
     # Leaders overwrite each other's entries (Figure 7), and those of the subject.
-    yield _FOLLOW * 20
+    many_leaders = _FOLLOW * 20
+    yield [Run.revive_branch, *many_leaders]
     yield [Run.win, Run.command, *_FOLLOW] * 4
     # The log grows while requests are under way, and the subject leads a second time.
     overlap = [Run.command, Run.reply, Run.reply] * 3
@@ -114,6 +124,10 @@ def _late_message_openings() -> Iterator[list[Action]]:
     yield [*_SECOND_OFFICE, Run.replicate, *_COMMIT]
     replies = [Run.reply] * 12
     yield [*_SECOND_OFFICE, Run.command, *replies, Run.replicate]
+    # A minority confirms entries, and in a later term another one confirms their replacements.
+    commands = [Run.command] * 6
+    first_office = [Run.win, *commands, Run.almost_replicate]
+    yield [*first_office, Run.overwrite, Run.win, Run.command, Run.almost_replicate] * 2
     # Votes arrive twice, in the next election, or after the candidate has given up.
     late_votes = [Run.time_out, Run.late_votes, Run.depose, Run.late_votes]
     yield [Run.almost_win, Run.repeat_reply, Run.reply, *late_votes] * 3
@@ -125,6 +139,10 @@ def _late_message_openings() -> Iterator[list[Action]]:
 
 def _server_openings() -> Iterator[list[Action]]:
     yield [Run.win, Run.large_command, Run.replicate]
+    yield [Run.win_far_ahead, *_COMMIT]
+    # A snapshot leaves no entry in the log of a voter, a follower, a candidate and a leader.
+    yield [Run.install_snapshot, *_BALLOT, *_BALLOT, *_FOLLOW, Run.compact, *_FOLLOW] * 3
+    yield [Run.install_snapshot, Run.win, *_COMMIT, Run.compact, *_COMMIT, Run.restart] * 2
     # A leader is cut off for long, while its clients go on.
     silence = [Run.command, Run.wait, Run.heartbeat, Run.heartbeat] * 12
     yield [Run.win, *_COMMIT, *silence, Run.wait_long, Run.replicate]

@@ -101,7 +101,8 @@ class _ServerRun:
         verdict = linearizable(self._simulation.history.operations)
         if verdict.holds is False:
             self._referee.stop(REAL_SERVER, f"the history is not linearizable. {verdict.text}")
-        self._referee.held.add(REAL_SERVER.name)
+        if verdict.holds:  # An undecided search shows no mistake, but earns nothing either.
+            self._referee.held.add(REAL_SERVER.name)
 
     def _roles(self) -> dict[str, str]:
         services = self._services()

@@ -5,7 +5,7 @@ Votes and acknowledgments are counted from the messages, so no rule relies on a 
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -204,7 +204,9 @@ class Evidence:
         self.term = TermEvidence()
         self.leader_heard_ms = 0  # when it last heard a leader, led, or started
         self.heartbeat_ms = 0  # when it was last elected, or had a heartbeat timeout
-        self.election_waits_ms: list[int] = []  # the timeout that it drew for each election
+        self._elections = 0  # that it has started
+        # By method, and then by election: the first timeout that the method has set after it.
+        self.waits_ms: dict[str, dict[int, int]] = defaultdict(dict)
         self.is_awaited_reply = False  # The call answers the last request to a peer, in order.
 
     def add(self, step: Step) -> None:
@@ -214,8 +216,7 @@ class Evidence:
         term = self.term
         if step.is_first or step.from_leader or step.before.role is Role.LEADER:
             self.leader_heard_ms = step.now_ms
-        if step.call.method == "on_election_timeout":
-            self.election_waits_ms.append(step.after.election_deadline_ms - step.now_ms)
+        self._add_timeout(step)
         if request := step.from_leader:
             term.leader_commit = max(term.leader_commit, request.leader_commit)
         if request := step.accepted:
@@ -230,6 +231,13 @@ class Evidence:
             if isinstance(send.request, AppendEntries):
                 term.sent_ms[send.peer] = step.now_ms
                 term.awaited[send.peer] = send.request
+
+    def _add_timeout(self, step: Step) -> None:
+        if step.call.method == "on_election_timeout":
+            self._elections += 1
+        deadline_ms = step.after.election_deadline_ms
+        if step.after.role is not Role.LEADER and deadline_ms != step.before.election_deadline_ms:
+            self.waits_ms[step.call.method].setdefault(self._elections, deadline_ms - step.now_ms)
 
     def _add_response(self, response: Response, step: Step) -> None:
         term, peer = self.term, response.peer

@@ -78,6 +78,7 @@ class _Teller(StoryBuilder):
         super().__init__(EventLog(lambda: self._now_us), "raft")
         self._now_us = 0
         self._under_way: dict[_Envelope, list[Event]] = {}
+        self._senders: set[str] = set()  # the members whose own code has sent a request
 
     def tell(self, referee: Referee, title: str, seed: int) -> Story:
         for time_us, event in referee.record:
@@ -86,7 +87,7 @@ class _Teller(StoryBuilder):
                 case Step():
                     self._add_step(event)
                 case Intervention(text, members):
-                    self._add_fault(text, list(members), line=0)
+                    self._add_fault(text, list(map(_NAMES.named, members)), line=0)
                 case Printed(member, line):
                     self.add_print(_NAMES.named(member), line)
                 case Drawn(member, state):
@@ -117,9 +118,13 @@ class _Teller(StoryBuilder):
         cause = None
         if request := step.request:
             asker = request.candidate_id if isinstance(request, RequestVote) else request.leader_id
-            cause = self._receive(_Envelope(asker, step.me, request))
+            question = _Envelope(asker, step.me, request)
+            cause = self._receive(question)
             if step.reply:
-                self._send(_Envelope(step.me, asker, step.reply), cause)
+                answer = _Envelope(step.me, asker, step.reply)
+                self._send(answer, cause)
+                if asker not in self._senders:
+                    self._receive(answer)  # The grader has asked, so no step shows the arrival.
         elif step.response:
             question = _Envelope(step.me, step.response.peer, step.response.request)
             answer = _Envelope(step.response.peer, step.me, step.response.reply)
@@ -131,6 +136,7 @@ class _Teller(StoryBuilder):
             del record["origin"]  # It would point to this module, not to the student's code.
             self._add_decision(name, record, [] if cause is None else [cause])
         for peer, sent in step.sends:
+            self._senders.add(step.me)
             self._send(_Envelope(step.me, peer, sent), cause)
         state = rules_state(_as_raft(step), _MemberClock(step.now_ms, self._now_us), _NAMES)
         self._update_state(name, {"status": "up", **state})

@@ -1,4 +1,4 @@
-"""Wrong Rafts: each is the model with some of its text replaced.
+"""Wrong Rafts: each is a right one with some of its text replaced.
 
 The mistakes are those that the paper warns of, that teaching assistants of courses on Raft
 list in their guides, and that have been reported against libraries.
@@ -8,7 +8,13 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from tests.lab.exercises.algorithms.raft.solutions import changed
+from tests.lab.exercises.algorithms.raft.solutions import (
+    MODEL,
+    SOLUTIONS,
+    VARIANTS,
+    changed,
+    overriding,
+)
 
 
 class Mistake(NamedTuple):
@@ -18,14 +24,38 @@ class Mistake(NamedTuple):
     old: str
     new: str
     level: int | None = None  # that notices it, if that is not the level of the rule
+    solution: str = MODEL
 
     @property
     def source(self) -> str:
-        return changed({self.old: self.new})
+        return changed({self.old: self.new}, self.solution)
 
 
 _UP_TO_DATE = "(last_log_term, last_log_index) >= (self.log.last_term, self.log.last_index)"
 _LEARN = "max(self.commit_index, min(leader_commit, last_new_index))"
+_GO_BACK = "min(reply.retry_index, self.next_index[peer])"
+_OWN_TERM = "self.log.term_at(index) == self.current_term"
+_IS_NEW = "if not self.has_entry(index, entry.term):"
+_EMPTY_ENTRY = VARIANTS["an empty entry after the first requests"]
+
+_CACHED_END = """
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.end = self.log.last_term, self.log.last_index
+
+    def persist(self):
+        super().persist()
+        if self.actions[-1].entries:
+            self.end = self.log.last_term, self.log.last_index
+"""
+
+_REMEMBERED_REQUESTS = """
+    sent = set()
+
+    def send(self, peer, request):
+        self.sent.add(request)
+        super().send(peer, request)
+"""
 
 MISTAKES = {
     # Elections
@@ -266,9 +296,154 @@ MISTAKES = {
         level=5,
     ),
     "a leader with a snapshot ignores replies": Mistake(
-        "record-match",
+        "catch-up",
         "        if reply.success:",
         "        if self.log.snapshot_index:\n            return\n        if reply.success:",
         level=5,
+    ),
+    # Mistakes that need a rare situation, or hide behind an unusual design
+    "the timeout is one of two values": Mistake(
+        "random-timeout",
+        "self.rng.randrange(self.election_timeout_ms, 2 * self.election_timeout_ms)",
+        "self.rng.randint(1, 2) * self.election_timeout_ms",
+    ),
+    "a follower's timeout is not random": Mistake(
+        "random-timeout",
+        "leader_id))\n        self.reset_election_timer()",
+        "leader_id))\n        self.election_deadline_ms = self.now_ms + self.election_timeout_ms",
+    ),
+    "all members draw the same timeouts": Mistake(
+        "progress", "self.rng = rng", "self.rng = Random(42)"
+    ),
+    "next_index never goes forward": Mistake(
+        "catch-up",
+        "self.next_index[peer] = self.match_index[peer] + 1\n"
+        "            self.advance_commit_index()",
+        "return self.advance_commit_index()",
+        solution=VARIANTS["all missing entries at once"],
+    ),
+    "next_index goes back by at most 200 entries": Mistake(
+        "catch-up", _GO_BACK, f"max({_GO_BACK}, self.log.last_index - 200)", level=5
+    ),
+    "next_index stays above the commit index": Mistake(
+        "catch-up", _GO_BACK, f"max({_GO_BACK}, self.commit_index + 1)"
+    ),
+    "each repeated refusal lowers next_index": Mistake(
+        "contract", _GO_BACK, "self.next_index[peer] - 1", level=4
+    ),
+    "an ID is taken for a letter and a digit": Mistake(
+        "win-election", "self.votes.add(voter)", "self.votes.add(voter[1])", level=5
+    ),
+    "a voter reads its last entry, which the snapshot has replaced": Mistake(
+        "contract",
+        ">= (self.log.last_term,",
+        ">= (self.log.last_index and self.log.entries_from(self.log.last_index)[0].term,",
+        level=5,
+    ),
+    "a copy of the log's end misses a snapshot": Mistake(
+        "election-restriction",
+        "(self.log.last_term, self.log.last_index)",
+        "self.end",
+        level=5,
+        solution=overriding(_CACHED_END),
+    ),
+    "the reply to a request with added entries is ignored": Mistake(
+        "catch-up",
+        "        if reply.success:",
+        "        if request.entries and request not in self.sent: return\n"
+        "        if reply.success:",
+        level=5,
+        solution=overriding(_REMEMBERED_REQUESTS),
+    ),
+    "half of an even group is a majority": Mistake(
+        "win-election", "majority(len(peers) + 1)", "len(peers) // 2 + 1"
+    ),
+    "the upper median is committed": Mistake(
+        "leader-commit", "stored[self.majority - 1]", "sorted(stored)[len(stored) // 2]"
+    ),
+    "any entry of the leader's term allows counting": Mistake(
+        "own-term", _OWN_TERM, "self.log.last_term == self.current_term"
+    ),
+    "an empty entry replaces the rule of Figure 8": Mistake(
+        "own-term", _OWN_TERM, "True", solution=_EMPTY_ENTRY
+    ),
+    "sending all entries replaces the rule of Figure 8": Mistake(
+        "own-term", _OWN_TERM, "True", solution=VARIANTS["all missing entries at once"]
+    ),
+    "the empty entry is not saved": Mistake(
+        "save-log",
+        'b""))\n        self.persist()',
+        'b""))',
+        solution=VARIANTS["an empty entry before the first requests"],
+    ),
+    "a new leader invents a command": Mistake(
+        "keep-entries", 'on_command(b"")', 'on_command(b"no-op")', solution=_EMPTY_ENTRY
+    ),
+    "only an entry of a later term conflicts": Mistake(
+        "store-entries", _IS_NEW, "if self.log.term_at(index) < entry.term:"
+    ),
+    "entries are compared by their commands": Mistake(
+        "store-entries",
+        _IS_NEW,
+        "if index > self.log.last_index or self.log[index].command != entry.command:",
+    ),
+    "a log that keeps its length is not saved": Mistake(
+        "save-log",
+        "            self.log.delete_from(index)\n",
+        "            if index + len(entries) - 1 == self.log.last_index:\n"
+        "                self.log.delete_from(index)\n"
+        "                return [self.log.append(entry) for entry in entries]\n"
+        "            self.log.delete_from(index)\n",
+    ),
+    "the holders of an earlier term are kept": Mistake(
+        "leader-commit",
+        "self.holders = {}",
+        "self.holders = getattr(self, 'holders', {})",
+        level=4,
+        solution=VARIANTS["the holders of each entry"],
+    ),
+    "a follower remembers its match with an earlier leader": Mistake(
+        "follower-commit",
+        "(self.current_term, last_new_index)",
+        "(0, last_new_index)",
+        solution=VARIANTS["a follower that remembers its match"],
+    ),
+    "a leader that checks its quorum ignores the term of a reply": Mistake(
+        "later-term",
+        "self.observe_term(reply.term)\n        if not",
+        "if self.role is not Role.LEADER: self.observe_term(reply.term)\n        if not",
+        solution=VARIANTS["a leader that checks its quorum"],
+    ),
+    "a restarted candidate gives its vote away": Mistake(
+        "one-vote",
+        "(None, request.candidate_id):",
+        "(None, request.candidate_id, None if self.votes else self.me):",
+        level=3,
+    ),
+    "a late refusal clears match_index": Mistake(
+        "match-grows", _GO_BACK, f"{_GO_BACK}; self.match_index[peer] = 0"
+    ),
+    "a late vote elects the leader again": Mistake(
+        "match-grows",
+        "self.is_current(request.term, Role.CANDIDATE)",
+        "request.term == self.current_term and self.role is not Role.FOLLOWER",
+    ),
+    "a leader resigns unless all but one answer": Mistake(
+        "step-down",
+        ".values()) < self.majority",
+        ".values()) < len(self.peers)",
+        solution=VARIANTS["a leader that checks its quorum"],
+    ),
+    "a follower sticks to a former leader": Mistake(
+        "later-term",
+        "if request.term < self.current_term:",
+        "self.leader_heard_ms = self.now_ms\n        if request.term < self.current_term:",
+        solution=SOLUTIONS["pipelined"],
+    ),
+    "a later term at prev_log_index is a match": Mistake(
+        "consistency-check",
+        "!= request.prev_log_term",
+        "< request.prev_log_term",
+        solution=SOLUTIONS["pipelined"],
     ),
 }

@@ -9,17 +9,17 @@ from functools import partial
 
 import pytest
 
-from pyredis.lab.exercises.algorithms.raft import exercise, referee
+from pyredis.lab.exercises.algorithms.raft import exercise, group_run, referee, server_run
 from pyredis.lab.exercises.algorithms.raft.exercise import RULES, OwnRaft
 from pyredis.lab.exercises.grading import grade
 from pyredis.lab.exercises.isolation import Limits, isolated
 from pyredis.lab.exercises.marks import load_locally
+from pyredis.lab.history.verdicts import linearizable
 from pyredis.lab.story import format as story_format
 from tests.lab.exercises.algorithms.raft.grading import EXERCISE, first_failure
 from tests.lab.exercises.algorithms.raft.mistakes import MISTAKES
 from tests.lab.exercises.algorithms.raft.solutions import MODEL, SOLUTIONS, VARIANTS, changed
 
-RIGHT = SOLUTIONS | VARIANTS
 TOPICS = {rule.name: rule.topic for rule in RULES}
 
 
@@ -35,15 +35,24 @@ def test_the_model_earns_every_rule(level: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", RIGHT)
+@pytest.mark.parametrize("name", SOLUTIONS)
 def test_each_design_runs_real_servers(name: str) -> None:
-    result = grade(one_level(5), RIGHT[name])
+    result = grade(one_level(5), SOLUTIONS[name])
+    assert result["passed"], result["message"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("level", [4, 5])
+@pytest.mark.parametrize("name", VARIANTS)
+def test_all_that_the_paper_allows_passes(name: str, level: int) -> None:
+    result = grade(one_level(level), VARIANTS[name])
     assert result["passed"], result["message"]
 
 
 @pytest.mark.slow
-def test_the_model_passes_in_a_confined_process() -> None:
-    result = grade(one_level(3), MODEL, load=partial(isolated, limits=Limits()))
+@pytest.mark.parametrize("name", ["the module logging", "an empty entry before the first requests"])
+def test_a_solution_passes_in_a_confined_process(name: str) -> None:
+    result = grade(one_level(3), VARIANTS[name], load=partial(isolated, limits=Limits()))
     assert result["passed"], result["message"]
 
 
@@ -90,6 +99,19 @@ def test_a_rule_that_was_never_exercised_earns_nothing(monkeypatch: pytest.Monke
     assert 0 < result["points"] < 1
     assert "never reached the situation" in result["message"]
     assert "catch-up" in result["message"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("level", "rule"), [(2, "safety"), (5, "real-server")])
+def test_an_undecided_history_earns_nothing(
+    level: int, rule: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(exercise, "draw_scripts", lambda topic, rng: [])
+    for module in (group_run, server_run):
+        monkeypatch.setattr(
+            module, "linearizable", lambda history, **_: linearizable(history, steps=0)
+        )
+    assert rule in grade(one_level(level), MODEL)["message"]
 
 
 def test_the_template_earns_nothing_and_fails_at_its_own_line() -> None:
