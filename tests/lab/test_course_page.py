@@ -37,7 +37,7 @@ end 8s
 ```predict
 at 3300ms
   Will all reads be up to date?
-  mark: history timeline
+  mark: history timeline messages inspector
   check: n2.role == replica
 * Yes | linearizable
   They have been so far.
@@ -174,6 +174,7 @@ def test_the_panels_of_a_question_show_nothing_after_its_moment(
     page = course("#lesson/own")
     outcomes = ("linearizable: no", "kill n2", "partition")
     advance_to(page, "question")
+    assert page.locator(".extras > *").count() == 4
     assert "write 1" in page.text_content(".extras")
     assert [each for each in outcomes if each in page.text_content(".deck")] == []
     advance_to(page, "caption")

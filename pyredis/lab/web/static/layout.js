@@ -51,7 +51,7 @@ function bands(run, width) {
   const consoles = run.consoles();
   const above = [
     ...wrapped(
-      clients.map((name) => column([name], 180, [1, run.story.history ? 2 : 1], 0, 3 * GAP)),
+      clients.map((name) => column([name], 250, [1, run.story.history ? 2 : 1], 0, 3 * GAP)),
       width,
     ),
     ...consoles.map((name) => [column([name], 440, [2, 3], 0, 4 * GAP)]),

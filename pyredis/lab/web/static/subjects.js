@@ -40,19 +40,17 @@ export function markSubjects(drawing, subjects) {
   const names = subjects.flatMap(({ node, part, item }) => (part === "link" ? [node, item] : node));
   const cards = [...drawing.querySelectorAll("[data-card]")];
   const lit = cards.filter((card) => marked.has(card) || names.includes(card.dataset.card));
-  // A caption about a wall or the slots alone concerns all nodes.
-  if (!subjects.length || (marked.size && !lit.length)) return;
+  // A caption about a wall, the slots or the timeline alone concerns all nodes.
+  if (!lit.length && !subjects.some(({ part }) => part === "history")) return;
   const isLit = (name) => lit.some((card) => card.dataset.card === name);
   for (const card of cards) card.classList.toggle("receded", !lit.includes(card));
-  for (const link of drawing.querySelectorAll("[data-ends]")) {
+  for (const link of drawing.querySelectorAll("[data-ends]:not(.marked)")) {
     const ends = link.dataset.ends.split(" ");
     const isOfEvent = link.matches(".message, .subject, :has(> .subject)");
-    if (marked.has(link)) continue;
-    if (link.matches("circle")) link.remove(); // A heartbeat is not worth a glance unless marked.
-    if (isOfEvent ? ends.some(isLit) : ends.every(isLit)) continue;
-    if (link.matches(".faint, .packet"))
-      link.remove(); // Other traffic would only distract.
-    else link.classList.add("receded");
+    const isWanted = isOfEvent ? ends.some(isLit) : ends.every(isLit);
+    // Heartbeats, and the messages of other nodes, would only distract.
+    if (link.matches(isWanted ? "circle" : ".faint, .packet")) link.remove();
+    else link.classList.toggle("receded", !isWanted);
   }
 }
 

@@ -86,7 +86,11 @@ export function taskForm({ hint, solution }, scenario, draft, { jobs, onDraft, o
   input.value = draft;
   return [
     html("p.eyebrow", {}, "Your turn"),
-    scenarioListing(scenario),
+    html(
+      "div.given",
+      { tabindex: 0, role: "group", "aria-label": "Scenario" },
+      scenarioListing(scenario),
+    ),
     input,
     html("p.note", {}, "Enter runs the scenario. Shift+Enter begins another line."),
     html(

@@ -175,7 +175,9 @@ export class DocumentPage {
     });
     const headlines = runs.map(({ figure }) => figure.headline.textContent);
     fill(this.announcement, [...headlines, this.notes.innerText].join(" "));
-    if (step.type === "question") this.notes.focus({ preventScroll: true });
+    // With the focus there, Tab leads to the choices, and the arrow keys scroll the closing text.
+    if (step.type === "question" || step === this.steps.at(-1))
+      this.notes.focus({ preventScroll: true });
   }
 
   /** Return the words that tell a run from others with which it could be confused. */
@@ -214,8 +216,7 @@ export class DocumentPage {
     const problem = this.index === 0 && html("p.summary", {}, prose(this.item.summary));
     // A heading alone is not worth a column, since the header names the section.
     const text = notes.some(([tag]) => tag !== "h2") && html("div", {}, prose(notes));
-    const isConclusion = ["review", "compare"].includes(type);
-    fill(this.notes, problem, isConclusion ? [activity, text] : [text, activity]);
+    fill(this.notes, problem, type === "review" ? [activity, text] : [text, activity]);
     this.slide.dataset.step = type;
     this.slide.scrollTop = this.notes.scrollTop = 0;
   }

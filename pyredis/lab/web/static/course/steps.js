@@ -62,7 +62,10 @@ export function stepsOf({ blocks }) {
     const { type, experiment } = block;
     if (type === "text") notes.push(...block.markdown);
     if (["text", "scenario", "reading"].includes(type)) return;
-    concludePicture();
+    // Text between two comparisons introduces the second one, unless a heading divides it.
+    const isIntroduction =
+      type === "compare" && steps.at(-1)?.type === type && !notes.some(isHeading);
+    if (!isIntroduction) concludePicture();
     // A table needs the whole width, and a question needs the reader's whole attention.
     if (notes.some(isTable) || (type === "predict" && !notes.every(isHeading))) add("text");
     if (type === "watch") {
