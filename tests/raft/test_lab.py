@@ -123,6 +123,24 @@ def test_only_an_operator_can_lose_writes(lines: str, causes: list[str]) -> None
     assert [each.cause for each in outcome.lost] == causes
 
 
+@pytest.mark.parametrize(
+    ("lines", "without", "check"),
+    [
+        ("at 5s partition {primary,w}; at 7s heal", "held-output", "lost-write"),
+        ("at 5s partition {primary,w}; at 7s heal", "rebuild", "equal-data"),
+        ("at 5s power-off {n1,n2,n3}; at 5s start {n1,n2,n3}", "sync", "state-machine-safety"),
+    ],
+)
+@pytest.mark.sample(3)
+def test_a_fork_excuses_no_later_fault(lines: str, without: str, check: str) -> None:
+    start = "raft 3; set election-timeout 300ms; load w to primary rate 10 until 6s"
+    scenario = f"{start}; {FORK}; at 3s erase n1; at 3s start n1; {lines}; end 8s"
+    outcome = run(scenario)
+    assert outcome.violations == []
+    assert {each.cause for each in outcome.lost} == {"not-persisted"}
+    assert run(scenario, without).violations[0].kind == check
+
+
 @pytest.mark.parametrize("command", ["GET ledger:w", "DEL other"])
 def test_a_command_that_deletes_no_ledger_justifies_no_loss(
     command: str, monkeypatch: pytest.MonkeyPatch

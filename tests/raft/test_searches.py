@@ -48,7 +48,7 @@ IN_THE_SERVER = {
     "ready-successor": ("unready-successor", 23),
     "last-address": ("liveness", 5),
     "rollback": ("false-match", 27),
-    "fork-stop": ("same-data", 57),
+    "fork-stop": ("commit-kept", 57),
     "snapshot-repair": ("convergence", 75),
 }
 # The random runs do not judge which branch of a fork survives. A scenario does, in test_lab.py.

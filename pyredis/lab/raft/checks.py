@@ -3,7 +3,8 @@
 equal-data   Members that have applied the same committed entries have the same data.
 wait         WAIT never counts more followers than have the client's last write in their logs.
 lost-write   A leader has every acknowledged write. Only an operator can justify a loss: by deleting
-             the data, by erasing every disk that had the write, or by restoring an earlier copy.
+             the data, by erasing every disk that had the write, or by restoring an earlier copy,
+             which justifies only the loss of the entries that ``damage.py`` has traced to it.
 liveness     At the end there is a leader, if nothing has hindered a majority for some time.
 """
 
@@ -31,6 +32,7 @@ from pyredis.lab.world.world import US_PER_MS
 if TYPE_CHECKING:
     from pyredis.lab.checks.checked_run import CheckedRun
     from pyredis.lab.checks.outcome import Violation
+    from pyredis.lab.raft.log_tree import Vertex
     from pyredis.lab.world.network import Endpoint
 
 _SHARED_CHECKS: Final = ("equal-data", "wait", "lost-write", "down", "client")
@@ -43,11 +45,6 @@ _FORGOTTEN: Final = Verdict(Cause.NOT_PERSISTED, "a disk went back to an earlier
 class _Leader(NamedTuple):
     term: int
     name: str
-
-
-class _EntryId(NamedTuple):
-    log_index: int
-    term: int
 
 
 class _Digest(NamedTuple):
@@ -93,7 +90,7 @@ class RaftCheckers(CommonCheckers):
         self.checks_made = dict.fromkeys((*_SHARED_CHECKS, *RAFT_CHECKS), 0)
         self._disks: dict[str, object] = {}  # the disk of each member's last process
         self._deletions = _OrderedDeletions()
-        self._entries: dict[WriteId, _EntryId] = {}  # the log entry that contains each write
+        self._entries: dict[WriteId, Vertex] = {}  # the log entry that contains each write
         self._justifications: dict[WriteId, Verdict] = {}
         self._begin_group()
         for node in self.members:
@@ -102,7 +99,8 @@ class RaftCheckers(CommonCheckers):
 
     def _begin_group(self) -> None:
         self._properties = Properties(self.members, self.fail)
-        self._digests: dict[int, _Digest] = {}  # the first that was seen at each applied index
+        self._damage = self._properties.damage
+        self._digests: dict[Vertex, _Digest] = {}  # the first that was seen after each entry
         self._leader = _Leader(0, "")  # the latest one that has served clients
         self._held: dict[str, int] = {}  # by client: the set of writes in that leader's data
 
@@ -120,11 +118,15 @@ class RaftCheckers(CommonCheckers):
         for name in RAFT_CHECKS:
             if name != "liveness":
                 self.checks_made[name] += 1
-        # After a fork, the terms may have gone back too.
-        is_latest = node.service.raft.current_term >= self._leader.term
-        if node.service.is_serving and (is_latest or self._properties.is_forked):
+        if node.service.is_serving and self._is_latest_leader(node):
             self._observe_leader(node)
         self._deletions.end_batch()
+
+    def _is_latest_leader(self, node: SimRaftNode) -> bool:
+        if self._damage.lost:
+            # After a fork, the terms may have gone back too.
+            return self._damage.head.is_on(self._damage.logs[node.name].path)
+        return node.service.raft.current_term >= self._leader.term
 
     def _observe_leader(self, node: SimRaftNode) -> None:
         raft = node.service.raft
@@ -137,9 +139,7 @@ class RaftCheckers(CommonCheckers):
             held = self._held.get(name, 0)
             earlier = before.get(name, 0)
             for number in numbers(held & ~earlier):
-                self._entries[WriteId(name, number)] = _EntryId(
-                    raft.log.last_index, raft.log.last_term
-                )
+                self._entries[WriteId(name, number)] = self._damage.logs[node.name].path[-1]
             if is_new:
                 self._check_inherited_writes(client)
             elif verdict := self._deletions.justification(client.ledger.key):
@@ -160,21 +160,14 @@ class RaftCheckers(CommonCheckers):
         if entry is None:
             return  # No leader has executed it.
         for node in filter(self._has_files, self.members):
-            log = node.service.raft.log
-            if entry.log_index < log.snapshot_index or log.term_at(entry.log_index) == entry.term:
+            if entry.is_on(self._damage.logs[node.name].path):
                 yield node.name
 
     def findings_of(self, client: SimClient) -> Findings:
         """Return the client's acknowledged writes that are lost, or that no leader serves."""
         name = client.name
-        term, leader = self._leader
-        lack = Verdict.violation(f"{leader}, the leader of term {term}, lacks it")
-        if self._properties.is_forked:
-            lack = _FORGOTTEN
         missing = client.ledger.acknowledged_set & ~self._held.get(name, 0)
-        verdicts = {
-            each: self._justifications.get(WriteId(name, each), lack) for each in numbers(missing)
-        }
+        verdicts = {each: self._why_missing(WriteId(name, each)) for each in numbers(missing)}
         unavailable: Counter[str] = Counter()
         if not self.has_primary(client):
             for number in numbers(client.ledger.acknowledged_set & ~missing):
@@ -182,8 +175,22 @@ class RaftCheckers(CommonCheckers):
                 if holders:
                     unavailable[", ".join(holders)] += 1
                 else:
-                    verdicts[number] = _ERASED
+                    verdicts[number] = self._why_on_no_disk(WriteId(name, number))
         return Findings(list(grouped(client, verdicts)), unavailable, split=0)
+
+    def _why_missing(self, write: WriteId) -> Verdict:
+        """Return why the latest leader lacks an acknowledged write."""
+        if write in self._justifications:
+            return self._justifications[write]
+        if self._entries.get(write) in self._damage.lost:
+            return _FORGOTTEN
+        term, leader = self._leader
+        return Verdict.violation(f"{leader}, the leader of term {term}, lacks it")
+
+    def _why_on_no_disk(self, write: WriteId) -> Verdict:
+        entry = self._entries.get(write)
+        is_forgotten = any(entry in log.forgotten_entries for log in self._damage.logs.values())
+        return _FORGOTTEN if is_forgotten else _ERASED
 
     def has_primary(self, client: SimClient) -> bool:
         """Return whether a running leader serves clients."""
@@ -203,30 +210,31 @@ class RaftCheckers(CommonCheckers):
         """Check a WAIT reply. A leader cannot know that a follower has just lost files."""
         if count > 0:
             self.checks_made["wait"] += 1
-        erased = sum(each.may_have_forgotten or not self._has_files(each) for each in self.members)
-        holders = set(self._holders(client.name, number)) - {node}
-        if count > len(holders) + erased:
+        entry = self._entries.get(WriteId(client.name, number))
+        have_stored = {
+            name
+            for name, log in self._damage.logs.items()
+            if entry and (entry.is_on(log.path) or entry in log.forgotten_entries)
+        }
+        if count > len(have_stored - {node}):
             self.fail(
                 "wait", f"{node} counts {count} followers with write {number} of {client.name}"
             )
 
     def compare(self) -> int:
         """Compare each member's data with any seen after the same entry. Return the key count."""
-        if self._properties.is_forked:
-            return 0  # One index may stand for different entries.
         keys = 0
         for node in _running(self.members):
-            service = node.service
-            dbs = node.engine.ks.dbs
-            index = service.dataset.applied_index
-            if index > service.raft.commit_index or node.engine.loading or service.storage.error:
+            entry = self._damage.last_applied(node)
+            if entry is None:
                 continue
+            dbs = node.engine.ks.dbs
             own = fingerprint(dbs)
-            first, name = self._digests.setdefault(index, _Digest(own, node.name))
+            first, name = self._digests.setdefault(entry, _Digest(own, node.name))
             if name != node.name:
                 self.checks_made["equal-data"] += 1
             if first != own:
-                self.fail("equal-data", f"{name} and {node.name} differ after entry {index}")
+                self.fail("equal-data", f"{name} and {node.name} differ after entry {entry.index}")
             keys += sum(len(db.data) for db in dbs)
         return keys
 

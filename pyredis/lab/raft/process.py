@@ -29,7 +29,7 @@ class SimRaftNode(SimDataNode):
     server: RaftProgram
     is_inspected = False  # a condition of the scenario is being evaluated
     is_damaged = False  # its files may be unreadable, so that it has a reason to stop
-    may_have_forgotten = False  # what it had synced, at any time of the run
+    rollbacks = 0  # how often its files were changed so that they may lack what it had synced
     _disk_copy: dict[str, bytes] | None = None
 
     def make_clock(self) -> SimClock:
@@ -78,18 +78,19 @@ class SimRaftNode(SimDataNode):
         """Put the last copy in place of the files, if there is one. The process must be down."""
         if self._disk_copy is not None:
             self.disk.restore(self._disk_copy)
-            self.may_have_forgotten = True
+            self.rollbacks += 1
 
     def cut_log(self, size_bytes: int) -> None:
         """Remove the end of the log file. The process must be down."""
         if data := self.disk.files().get(_LOG):
             self.disk.overwrite(_LOG, data[:-size_bytes])
-            self.is_damaged = self.may_have_forgotten = True
+            self.is_damaged = True
+            self.rollbacks += 1
 
     def damage_log(self) -> None:
         """Flip a random bit of the log file. In the last record, that is the same as a cut."""
         self._flip_bit(_LOG)
-        self.may_have_forgotten = True
+        self.rollbacks += 1
 
     def damage_snapshot(self) -> None:
         """Flip a random bit of the snapshot, if there is one."""

@@ -10,8 +10,8 @@ implementation of the rules, and finds a violation at the step that causes it.
     lonely-leader       A leader that hears no majority steps down (check-quorum).
     unbounded-queue     A leader stops adding entries while too much is uncommitted (backpressure).
 
-Once a member's files have gone back, a violation of Figure 3 is no fault of the algorithm. It is
-recorded as a fork of the log, and the checks of ``damage.py`` take over.
+Figure 3 assumes that no member forgets what it has synced. Once one has, the weaker properties of
+``damage.py`` take its place.
 """
 
 from __future__ import annotations
@@ -220,7 +220,6 @@ class Properties:
     def __init__(self, nodes: Sequence[SimRaftNode], violate: Callable[[str, str], None]) -> None:
         self._nodes = nodes
         self._violate = violate
-        self.is_forked = False
         self._figure_3 = Figure3()
         self.damage = DamageChecks(nodes)
         self._seen: dict[str, _Process] = {}
@@ -234,11 +233,9 @@ class Properties:
         if seen is None or seen.raft is not raft:
             seen = self._seen[node.name] = _Process(raft)
         seen.contact.update(node, seen.term)
-        violations = [] if self.is_forked else list(self._figure_3.check(raft))
-        if violations and any(each.may_have_forgotten for each in self._nodes):
-            self.is_forked = True
-            violations.clear()
-        violations += self.damage.check(node)
+        violations = list(self.damage.check(node))
+        if not self.damage.forgetful:
+            violations = [*self._figure_3.check(raft), *violations]
         violations += self._needless_election(node, seen)
         if raft.role is Role.LEADER and raft.peers:
             seen.silence.update(node)

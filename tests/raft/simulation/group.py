@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from typing import NamedTuple
 
 from pyredis.data.keyspace.digest import data_digest
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.nodes.server import PORT
+from pyredis.lab.raft.log_tree import Vertex
 from pyredis.lab.raft.process import SimRaftNode
 from pyredis.lab.raft.properties import Properties
 from pyredis.lab.world.network import SimNetwork
@@ -20,6 +22,13 @@ TIMEOUT_US = 200_000
 
 def member_names(size: int) -> list[str]:
     return [f"n{number}" for number in range(1, size + 1)]
+
+
+class Step(NamedTuple):
+    """What a member knew to be committed after one of its batches."""
+
+    time_us: int
+    committed: Vertex
 
 
 class Group:
@@ -41,7 +50,11 @@ class Group:
         ]
         self.violations: list[str] = []
         self.properties = Properties(self.nodes, self.violate)
-        self._digests: dict[int, tuple[bytes, str]] = {}  # by applied index
+        self.damage = self.properties.damage
+        self.steps: dict[str, list[Step]] = {name: [] for name in self.names}
+        self._leader_ends: set[Vertex] = set()  # the last entries of all logs that leaders have had
+        self._voting_disks: dict[str, object] = {}  # with which each member last had its vote
+        self._digests: dict[Vertex, tuple[bytes, str]] = {}  # by the last applied entry
         self._digested: dict[str, object] = {}
         for node in self.nodes:
             node.on_batch = self._observe
@@ -58,9 +71,17 @@ class Group:
 
     def _observe(self, node: SimRaftNode) -> None:
         self.properties.observe(node)
-        if node.engine.exit_status and not (node.is_damaged or self.properties.is_forked):
-            self.violate("exit", f"{node.name}: {node.lines[-1][2]}")
         service = node.service
+        log = self.damage.logs[node.name]
+        self.steps[node.name].append(Step(self.world.now_us, log.committed))
+        if service.machine.leading_term:
+            self._leader_ends.add(log.path[-1])
+        if node.engine.exit_status and not self._has_reason_to_stop(node):
+            self.violate("exit", f"{node.name}: {node.lines[-1][2]}")
+        if service.storage.notes.is_recovered:
+            self._voting_disks[node.name] = node.disk
+        elif self._voting_disks.get(node.name) is node.disk and not node.rollbacks:
+            self.violate("lost-vote", f"{node.name} gives up its vote, though its files are intact")
         is_invited = service.machine.transfer.invited_term == service.raft.current_term
         if is_invited and service.raft.role is Role.CANDIDATE and service.dataset.is_loading:
             self.violate("unready-successor", f"{node.name} takes over while it is loading")
@@ -69,19 +90,29 @@ class Group:
             self._digested[node.name] = service, index
             self.compare_data(node)
 
+    def _has_reason_to_stop(self, node: SimRaftNode) -> bool:
+        """Return whether the reason that a member gives for its exit is true."""
+        failure = node.service.dataset.failure
+        log = self.damage.logs[node.name]
+        if "its snapshot" in failure:
+            return node.is_damaged
+        if "which is committed" in failure:
+            term = node.service.raft.current_term
+            leaders = (each.path() for each in self._leader_ends if each.entry.term >= term)
+            return any(_contradicts(path, log.committed) for path in leaders)
+        if "another leader" in failure:
+            terms = {each.entry.term for each in log.path}
+            return any(terms & each.forgotten_terms for each in self.damage.logs.values())
+        return False
+
     def compare_data(self, node: SimRaftNode) -> None:
         """Check that a member has the data that any other had after the same committed entry."""
-        if self.properties.is_forked:
-            return  # Two members may have committed different entries. The end of the run decides.
-        service = node.service
-        index = service.dataset.applied_index
-        if index <= service.raft.commit_index and not (
-            node.engine.loading or service.storage.error
-        ):
+        if entry := self.damage.last_applied(node):
             digest = data_digest(node.engine.ks.dbs, node.engine.release)
-            first, name = self._digests.setdefault(index, (digest, node.name))
+            first, name = self._digests.setdefault(entry, (digest, node.name))
             if first != digest:
-                self.violate("same-data", f"{name} and {node.name} differ after entry {index}")
+                text = f"{name} and {node.name} differ after entry {entry.index}"
+                self.violate("same-data", text)
 
     def run(self, duration_us: int) -> None:
         if not self.violations:
@@ -92,6 +123,11 @@ class Group:
         up = [each for each in self.nodes if each.state is not ProcessState.DOWN]
         leading = [each for each in up if each.service.machine.leading_term]
         return sorted(leading, key=lambda each: each.service.machine.leading_term)
+
+
+def _contradicts(path: list[Vertex], entry: Vertex) -> bool:
+    """Return whether a log is on another branch than an entry, and does not just end before it."""
+    return not entry.is_on(path) and not path[-1].is_on(entry.path())
 
 
 def has_its_files(node: SimRaftNode) -> bool:

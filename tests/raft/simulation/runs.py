@@ -11,14 +11,16 @@ The seed selects one of three themes; see ``Theme``. Beside those of ``group.py`
     same-data           They have the leader's data then.
     linearizable        The clients' history is that of one server.
 
-Damage can make a group forget committed entries. If ``Properties`` has seen that happen, the
-history is not judged, and members may stop. They are erased, as an operator would do, and the other
-checks still apply. A group may stay down only if no majority has files of one branch of the log.
+Damage can make a group lose committed entries, and ``lab/raft/damage.py`` checks that it explains
+each of them. The history is then judged without the replies from the lost branch. Members that stop
+are erased, as an operator would do. A group may stay down only if no majority has files of one
+branch. While nobody leads, each member must have the data of its own committed entries.
 """
 
 from __future__ import annotations
 
 import contextlib
+from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
@@ -26,7 +28,9 @@ from random import Random
 
 from compat.histories import Workload
 from pyredis.data.keyspace.digest import data_digest
+from pyredis.lab.history.operations import Operation
 from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.raft.log_tree import Vertex
 from pyredis.lab.raft.process import SimRaftNode
 from pyredis.lab.raft.safeguards import SAFEGUARDS
 from pyredis.lab.run.safeguards import without
@@ -65,7 +69,7 @@ class Result:
     story: list[str] = field(default_factory=list)
     acknowledged: int = 0  # operations
     service_timeouts: float = 0  # from the last repair to the next acknowledged write
-    is_forked: bool = False  # damage has made the group forget a commit or an election
+    is_forked: bool = False  # damage has made the group lose committed entries
     has_lost_majority: bool = False  # damage has left no majority with files of one branch
 
 
@@ -86,6 +90,8 @@ class Run:
         group.network.settings.delay_max_us = rng.choice([1000, 1000, 10_000])
         if conditions.data_bytes:
             group.compared_every = 40  # A comparison reads all of the data.
+        if theme is Theme.DAMAGE:
+            group.compared_every = 1  # The members may end at different entries.
         conditions.fill(group)
         conditions.impose(group)
 
@@ -117,13 +123,30 @@ class Run:
             self._keep_calm()
             self._fail_over()
         self._converge()
-        result.is_forked = group.properties.is_forked
-        result.problems = group.violations[:1]
-        if not (result.problems or result.is_forked):
-            result.problems = list(self._workload.problems())
+        result.is_forked = bool(group.damage.lost)
         result.acknowledged = sum(each.status == "ok" for each in self._workload.history.operations)
+        if result.is_forked:
+            self._discard_lost_replies()
+        result.problems = group.violations[:1] or list(self._workload.problems())
         result.story = [str(self._conditions), *self._faults.story]
         return result
+
+    def _discard_lost_replies(self) -> None:
+        """Leave in the history what clients have seen of the branch that has survived."""
+        survivor = self.group.damage.head.path()
+        operations = self._workload.history.operations
+        for operation in [each for each in operations if each.status == "ok"]:
+            have_survived = [each.is_on(survivor) for each in self._commits_during(operation)]
+            if not any(have_survived):
+                operation.status = "refused"
+            elif not all(have_survived):
+                operation.status = "info"  # It has run just before the fork, or just after it.
+
+    def _commits_during(self, operation: Operation) -> list[Vertex]:
+        """Return the last commits that the member which has replied had during an operation."""
+        steps = self.group.steps[operation.node]
+        first = bisect_left(steps, operation.call_us, key=lambda step: step.time_us) - 1
+        return [each.committed for each in steps[first:] if each.time_us <= operation.end_us]
 
     def _inflict_faults(self) -> None:
         group = self.group
@@ -179,10 +202,14 @@ class Run:
         return True
 
     def _has_damage_left_no_majority(self) -> bool:
+        """Return whether each member's log contradicts the commits of too many voters."""
         group = self.group
-        intact = [each.name for each in group.nodes if has_its_files(each)]
-        in_agreement = group.properties.damage.most_on_one_branch(intact)
-        return self._theme is Theme.DAMAGE and 2 * in_agreement < len(group.nodes)
+        voters = [group.damage.logs[each.name] for each in group.nodes if has_its_files(each)]
+        for candidate in voters:
+            votes = sum(each.committed.is_on(candidate.path) for each in voters)
+            if 2 * votes > len(group.nodes):
+                return False
+        return self._theme is Theme.DAMAGE
 
     def _restart_members(self) -> None:
         """Start those whose shutdown has just ended, and with an empty folder those that stop."""
@@ -279,13 +306,13 @@ class Run:
             is_level = all(_has_applied(each, last_index) for each in group.nodes)
             return is_level and not reader.final_keys
 
-        limit_us = 0 if self._result.has_lost_majority else 20 * TIMEOUT_US + self._recovery_us()
-        if not self._await(has_converged, limit_us):
+        if not self._await(has_converged, 20 * TIMEOUT_US + self._recovery_us()):
             group.violate("convergence", "the members do not catch up")
-        if not self._result.has_lost_majority:
-            digests = {data_digest(each.engine.ks.dbs) for each in group.nodes}
-            if len(digests) > 1:
-                group.violate("same-data", "the members serve different data in the end")
+        if self._result.has_lost_majority and not group.leaders():
+            for node in group.nodes:
+                group.compare_data(node)
+        elif len({data_digest(each.engine.ks.dbs) for each in group.nodes}) > 1:
+            group.violate("same-data", "the members serve different data in the end")
 
 
 def _has_applied(node: SimRaftNode, index: int) -> bool:
