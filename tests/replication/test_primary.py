@@ -301,6 +301,28 @@ def test_replica_that_stalls_a_diskless_sync_is_disconnected() -> None:
     group.wait_for_links()
 
 
+def test_only_a_shrinking_send_queue_is_progress_of_a_diskless_sync() -> None:
+    group = Group()
+    primary = group.add("primary", repl_timeout=5)
+    replica = group.add("replica")
+    fill(primary)
+    primary.children.room = 100
+    replica.follow(primary)
+    group.wait(10_000)
+    group.refusing.add("primary")
+    wire = group.wire(replica, primary)
+    primary.children.room = 100
+    for _ in range(10):  # This one chunk takes twice the timeout.
+        wire.room = 5
+        group.wait(1000)
+    assert downstream_phases(primary) == [Phase.WAIT_END]
+    wire.held = True
+    for _ in range(7):
+        wire.session.unsent_bytes += 1
+        group.wait(1000)
+    assert primary.logged("Disconnecting timedout replica (full sync)")
+
+
 def test_replica_over_the_output_limit_is_disconnected() -> None:
     group = Group()
     primary, replica = group.pair(repl_backlog_size="16kb", **LIMIT)
