@@ -32,6 +32,7 @@ class AofFiles:
         self._engine = engine
         self.disk: Disk | None = None
         self.manifest = Manifest()
+        self._durable: Manifest | None = None  # the last one that ``store`` has completed
 
     @property
     def filename(self) -> str:
@@ -85,7 +86,7 @@ class AofFiles:
         except ManifestSyncError:
             self.manifest = changed
             raise
-        self.manifest = changed
+        self.manifest = self._durable = changed
 
     def with_base(self, before: Manifest) -> Manifest:
         """Return ``before`` with a new base file, whose suffix depends on aof-use-rdb-preamble."""
@@ -129,7 +130,9 @@ class AofFiles:
         if folder is None or not history or self._engine.config.aof_disable_auto_gc:
             return
         try:
-            folder.sync_directory()  # or a power failure could restore a manifest that needs them
+            if self.manifest is not self._durable:
+                # Otherwise a power failure could restore a manifest that needs these files.
+                folder.sync_directory()
         except OSError as error:
             log(
                 "warning",
@@ -143,8 +146,11 @@ class AofFiles:
             names = ", ".join(part.name for part in left)
             log("warning", f"Can't remove {names}; this is retried at the next rewrite or startup")
         if left != history:
+            changed = self.manifest.with_history(left)
             try:
-                self.store(self.manifest.with_history(left))
+                # The previous manifest would do as well, so clients need not wait for more syncs.
+                changed.replace_file(folder, self.filename)
+                self.manifest = changed
             except ManifestError as error:
                 log("warning", str(error))
 

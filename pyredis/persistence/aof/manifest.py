@@ -143,12 +143,23 @@ class Manifest:
         only the final directory fsync failed: this manifest is then in place, but a power failure
         could leave either one.
         """
-        name = filename + SUFFIX
-        temporary = "temp-" + name
         try:
             disk.sync_directory()
         except OSError as error:
             raise ManifestError(_unsynced(disk, error)) from error
+        self.replace_file(disk, filename)
+        try:
+            disk.sync_directory()
+        except OSError as error:
+            raise ManifestSyncError(_unsynced(disk, error)) from error
+
+    def replace_file(self, disk: Disk, filename: str) -> None:
+        """Like ``store``, but a power failure may restore the previous manifest.
+
+        All files that this one lists must be durable already. Raises ManifestError.
+        """
+        name = filename + SUFFIX
+        temporary = "temp-" + name
         try:
             file = disk.create(temporary)
         except OSError as error:
@@ -175,10 +186,6 @@ class Manifest:
             raise ManifestError(
                 f"Cannot rename the new AOF manifest {temporary} to {name}: {error.strerror}"
             ) from error
-        try:
-            disk.sync_directory()
-        except OSError as error:
-            raise ManifestSyncError(_unsynced(disk, error)) from error
 
 
 def _unsynced(disk: Disk, error: OSError) -> str:

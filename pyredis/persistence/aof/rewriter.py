@@ -142,9 +142,10 @@ class AofRewriter:
         except OSError as error:
             raise AofError(f"Fail to write the AOF file: {error.strerror}") from error
         try:
+            is_stale = folder.exists(name)
             file = folder.create(name)
-            # A stale file of this name must be durably truncated before the manifest lists it.
-            file.sync()
+            if is_stale:
+                file.sync()  # It must be durably truncated before the manifest lists it.
         except OSError as error:
             raise AofError(f"Can't open the append-only file {name}: {error.strerror}") from error
         try:
