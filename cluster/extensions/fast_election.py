@@ -38,6 +38,7 @@ if TYPE_CHECKING:
 BASE_MAX_MS: Final = 500
 NO_DATA_MS: Final = 500
 TIMEOUT_MIN_MS: Final = 200  # shortest election timeout; voters must sync their votes to disk
+WRITES_PER_ELECTION: Final = 4  # ours, a voter's, and two with which that voter may be busy
 
 
 class _LastVote(NamedTuple):
@@ -117,7 +118,9 @@ class FastElection(Extension):
             return NEVER
         unit_ms = int(max(TIMEOUT_MIN_MS, 2 * self._base_ms()) * (1 + self._jitter))
         retries = len(self._attempts) - 1
-        timeout_ms = min(unit_ms << retries, election.timeout_ms(self.cluster))
+        # On slow disks, an early retry would only give every node one more file to write first.
+        writing_ms = WRITES_PER_ELECTION * self.cluster.sync_duration_ms
+        timeout_ms = min(max(unit_ms << retries, writing_ms), election.timeout_ms(self.cluster))
         return self._attempts[-1].start_ms + timeout_ms
 
     def _base_ms(self) -> int:

@@ -155,6 +155,7 @@ class Cluster:
         self.save_at_ms = NEVER
         self.sync_at_ms = NEVER  # when to fsync an unsynced write
         self.must_sync = False  # whether the next write needs an fsync
+        self.sync_duration_ms = 0  # of the last synced write; the driver sets it
         self.after_save: dict[int, Send] = {}  # link -> vote to send once it is on disk
         self._header: Header | None = None
         self._header_version = 0  # the ``version`` that ``_header`` describes

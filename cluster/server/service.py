@@ -210,7 +210,10 @@ class Service(StateMachineComponent):
 
     def write_state(self, action: Persist[str]) -> None:
         """Write ``nodes.conf``. Raises OSError."""
+        start_ns = self.engine.clock_ns()
         self.shell.save(action.content, action.is_synced)
+        if action.is_synced:
+            self.cluster.sync_duration_ms = (self.engine.clock_ns() - start_ns) // 1_000_000
 
     def on_save_error(self, action: Persist[str]) -> None:
         """Handle a failed write of ``nodes.conf``: exit, as Redis does, or go on without voting.

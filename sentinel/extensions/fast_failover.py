@@ -10,7 +10,7 @@ from being slow must then be arranged:
 
 - All Sentinels notice a crash at the same instant, and each would vote for itself. So they take
   turns: the first in ``toolkit.rank`` starts at once, the second 50 ms later unless it has voted
-  by then, and so on.
+  by then, and so on. On a slow disk, the turns are longer.
 - The leader could select a replica before the offsets have arrived, so it waits for them.
 
 **The price:** a primary that would have returned a second later is replaced, and ``+switch-master``
@@ -26,15 +26,16 @@ from pyredis.sentinel import toolkit
 from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import ElectionScheduled
 from pyredis.sentinel.model.failover import State, Transition
+from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import detection, election, monitoring
 
 HELLO_DELAY_MS: Final = 200  # before Redis' Sentinels are told of a dead primary's successor
 
 
-def turn_ms(rank: int) -> int:
+def turn_ms(group: Group, rank: int) -> int:
     """Return how long the Sentinel of this rank waits before it becomes a candidate."""
-    return rank * toolkit.TURN_MS
+    return rank * toolkit.turn_length_ms(group)
 
 
 class FastFailover(Extension):
@@ -95,15 +96,15 @@ class FastFailover(Extension):
             self.start_ms = None
         elif self.start_ms is None:
             rank = toolkit.rank(group, now_ms)
-            self.start_ms = now_ms + turn_ms(rank)
+            self.start_ms = now_ms + turn_ms(group, rank)
             self._turn_epoch = group.shared.current_epoch
-            group.emit(ElectionScheduled(group.name, turn_ms(rank), rank))
+            group.emit(ElectionScheduled(group.name, turn_ms(group, rank), rank))
         elif now_ms >= self.start_ms and (epoch := self._turn_epoch) is not None:
             # Groups often fail together. If a peer has just begun with another, its request for
             # this one may be on its way, and a new epoch of ours would disturb both elections.
             votes = (each.vote for each in group.shared.groups if each is not group)
             if any(vote.epoch > epoch and vote.leader != group.my_id for vote in votes):
-                self.start_ms = now_ms + turn_ms(toolkit.rank(group, now_ms))
+                self.start_ms = now_ms + turn_ms(group, toolkit.rank(group, now_ms))
                 self._turn_epoch = None
 
     def _is_delayed_by_another(self, now_ms: int) -> bool:

@@ -113,6 +113,7 @@ class QuickRetry(Extension):
         if ending is Transition.NOT_ELECTED and not self.leader:
             self.splits += 1
             range_ms = toolkit.TURN_MS * 2 ** min(self.splits, SPLITS_MAX)
+            range_ms = max(range_ms, toolkit.turn_length_ms(group))
             self.retry_ms = now_ms + group.shared.rng.randrange(range_ms)
         # An operator's failed attempt must not delay the response to a real failure.
         elif has_failed_promotion and group.failover.mode is Mode.AUTOMATIC:

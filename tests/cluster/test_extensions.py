@@ -163,6 +163,18 @@ def test_a_silent_shard_with_a_smaller_id_and_a_live_replica_goes_first() -> Non
     assert delay_ms(rig) == 0
 
 
+def test_an_election_on_slow_disks_is_not_repeated_while_the_votes_are_written() -> None:
+    rig = candidate("fast-election")
+    rig.extension(FastElection).advance()
+    rig.cluster.sync_duration_ms = 250
+    rig.wait(999)
+    rig.extension(FastElection).advance()
+    assert rig.cluster.current_epoch == NEXT_EPOCH
+    rig.wait(1)
+    rig.extension(FastElection).advance()
+    assert rig.cluster.current_epoch == NEXT_EPOCH + 1
+
+
 def test_a_lost_election_is_repeated_soon_and_late_votes_still_win_it() -> None:
     rig = candidate("fast-election")
     rig.extension(FastElection).advance()

@@ -8,8 +8,10 @@ import pytest
 
 from pyredis.protocol.resp import Error
 from pyredis.sentinel import toolkit
+from pyredis.sentinel.extensions import fast_failover
 from pyredis.sentinel.model.failover import TRANSITIONS, State
 from pyredis.sentinel.server.admin import failover, remove, reset
+from tests.sentinel.rig import Rig
 from tests.sentinel.world import NAME, StubNode, leader, names, ready
 from tests.support import ROOT
 
@@ -218,6 +220,13 @@ def test_a_leader_that_crashes_is_replaced(when: str) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize(("save_ms", "turn_ms"), [(25, 50), (26, 52), (999, 1998), (1001, 2000)])
+def test_a_turn_leaves_time_to_save_a_vote(save_ms: int, turn_ms: int) -> None:
+    group = Rig().group
+    group.shared.save_duration_ms = save_ms
+    assert fast_failover.turn_ms(group, rank=1) == turn_ms
+
+
 def test_a_split_vote_is_followed_by_another_election_soon(monkeypatch: pytest.MonkeyPatch) -> None:
     """If the two remaining Sentinels both stand for election at once, a new election
     follows soon.
