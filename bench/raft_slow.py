@@ -23,6 +23,7 @@ from pyredis.protocol.client.blocking import ClientError, ResponseError, Transpo
 
 MB = 1_000_000
 PATIENCE_S = 35
+REPLY_S = 120  # On a busy host, three members need a minute to store a huge value.
 LINK_BYTES_PER_S = 125_000  # 1 Mbit/s
 PACKET_BYTES = 1500
 BUSY_SCRIPT = """
@@ -53,7 +54,7 @@ def seconds_until(condition: Callable[[], object]) -> float:
 def is_acknowledged(member: local.Member, *command: object) -> bool:
     """Return whether a member replies to a command without an error."""
     try:
-        with member.connect(PATIENCE_S) as client:
+        with member.connect(REPLY_S) as client:
             client.call(*command)
     except ClientError:
         return False
@@ -171,28 +172,34 @@ def endless_script() -> Iterator[Figure]:
         leader.kill()
 
 
-def _long_command(*command: object) -> Iterator[Figure]:
+def _long_commands(*commands: Sequence[object]) -> Iterator[Figure]:
     with local.LocalRaftGroup() as group:
         leader = group.primary()
         term = number(leader, "term")
-        yield Figure("missing replies", 0 if is_acknowledged(leader, *command) else 1, limit=0)
+        missing = sum(not is_acknowledged(leader, *command) for command in commands)
+        yield Figure("missing replies", missing, limit=0)
         group.wait_until_stable()
         yield Figure("elections", number(leader, "term") - term, limit=0)
 
 
 def long_script() -> Iterator[Figure]:
     """A script polls TIME until that has advanced by 2.5 s."""
-    return _long_command("EVAL", BUSY_SCRIPT, 0, 2.5)
+    return _long_commands(["EVAL", BUSY_SCRIPT, 0, 2.5])
 
 
 def large_value() -> Iterator[Figure]:
     """A client writes a value of 100 MB."""
-    return _long_command("SET", "key", bytes(100 * MB))
+    return _long_commands(["SET", "key", bytes(100 * MB)])
 
 
 def huge_value() -> Iterator[Figure]:
-    """A client writes a value of 300 MB."""
-    return _long_command("SET", "key", bytes(300 * MB))
+    """A client writes a value of 300 MB, changes and reads it, and pads another to 500 MB."""
+    return _long_commands(
+        ["SET", "key", bytes(300 * MB)],
+        ["APPEND", "key", "more"],
+        ["GET", "key"],
+        ["SETRANGE", "other", 500 * MB, "end"],
+    )
 
 
 def _erased_under_load(

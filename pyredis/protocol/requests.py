@@ -17,6 +17,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from pyredis.base.copying import STEP_BYTES, to_bytes
 from pyredis.base.sizes import size_of
 from pyredis.protocol.fast_replies import SMALL
 from pyredis.protocol.quoting import split_args
@@ -255,7 +256,8 @@ class RequestReader:
             if len(buffer) < end + 2:
                 return False
             with memoryview(buffer) as view:
-                self._argv.append(bytes(view[start:end]))
+                copy = bytes if self._bulk <= STEP_BYTES else to_bytes  # This saves a call.
+                self._argv.append(copy(view[start:end]))
             # Redis skips the two bytes after a value without looking at them.
             self._argv_bytes += self._bulk
             self._pos = end + 2

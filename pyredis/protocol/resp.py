@@ -37,6 +37,7 @@ from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import Any, Final, TypeAlias
 
+from pyredis.base.copying import to_bytes
 from pyredis.protocol import fast_replies
 from pyredis.protocol.doubles import format_double
 
@@ -227,8 +228,8 @@ def encode_into(out: list[bytes], value: Any, resp3: bool) -> None:  # noqa: C90
         if len(value) < _LARGE_BYTES:
             out.append(b"$%d\r\n%b\r\n" % (len(value), value))
         else:
-            # ``bytes`` copies only a bytearray, which may change before the reply is sent.
-            out += (b"$%d\r\n" % len(value), bytes(value), CRLF)
+            # This copies only a bytearray, which may change before the reply is sent.
+            out += (b"$%d\r\n" % len(value), to_bytes(value), CRLF)
     elif kind is int:
         out.append(b":%d\r\n" % value)
     elif value is None:

@@ -28,6 +28,7 @@ from itertools import repeat
 from operator import and_, or_, xor
 from typing import Final, Literal
 
+from pyredis.base.copying import overwrite
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
 from pyredis.commands.data.strings import editable
 from pyredis.engine.context import Context
@@ -77,7 +78,7 @@ def _editable_to(ctx: Context, key: bytes, bit_last: int) -> tuple[bytearray, bo
     missing = (bit_last >> 3) + 1 - len(buffer)
     if missing <= 0:
         return buffer, False
-    buffer += bytes(missing)
+    overwrite(buffer, len(buffer), bytes(missing))
     return buffer, True
 
 

@@ -19,6 +19,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from pyredis.base.copying import STEP_BYTES, overwrite, to_bytes
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
 from pyredis.data.keyspace.database import WRONGTYPE, Database, Value
 from pyredis.data.structures.lcs import lcs_length, lcs_runs
@@ -48,7 +49,7 @@ def as_reply(value: Value | None) -> bytes | None:
     if kind is bytes or value is None:
         return value
     if kind is bytearray or kind is RawInteger:
-        return bytes(value)
+        return to_bytes(value)
     if kind is int:
         return b"%d" % value
     raise Error(WRONGTYPE)
@@ -67,7 +68,8 @@ def editable(db: Database, key: bytes, value: bytes | bytearray | None) -> bytea
     """
     if type(value) is bytearray:
         return value
-    buffer = bytearray(value or b"")
+    buffer = bytearray()
+    overwrite(buffer, 0, value or b"")
     db.put(key, buffer)
     return buffer
 
@@ -527,7 +529,10 @@ def append(ctx: Context, key: bytes, value: bytes) -> Reply:
         size = len(old) + len(value)
         check_length(ctx, size)
         buffer = editable(db, key, old)
-        buffer += value
+        if len(value) <= STEP_BYTES:
+            buffer += value  # This saves a call.
+        else:
+            overwrite(buffer, len(buffer), value)
     db.changed(key, "append")
     return size
 
@@ -571,8 +576,8 @@ def setrange(ctx: Context, key: bytes, offset: bytes, value: bytes) -> Reply:
     check_length(ctx, end)
     buffer = editable(db, key, old)
     if start > size:
-        buffer += bytes(start - size)
-    buffer[start:end] = value
+        overwrite(buffer, size, bytes(start - size))
+    overwrite(buffer, start, value)
     db.changed(key, "setrange")
     return len(buffer)
 
@@ -601,6 +606,8 @@ def getrange(ctx: Context, key: bytes, start: bytes, end: bytes) -> Reply:
         high = max(high + len(value), 0)
     if low < 0:
         low = max(low + len(value), 0)
+    if len(value) > STEP_BYTES:
+        return to_bytes(memoryview(value)[low : high + 1])
     part = value[low : high + 1]
     return part if type(part) is bytes else bytes(part)
 
