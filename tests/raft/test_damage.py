@@ -144,6 +144,19 @@ def test_a_damaged_snapshot_is_never_loaded() -> None:
     assert "checksum" in warnings_of(member)
 
 
+def test_a_snapshot_without_a_checksum_is_loaded_and_gets_one() -> None:
+    rig = Rig(1)
+    member = rig.leader
+    rig.connect()("SET balance $100")
+    name = take_snapshot(rig, member)
+    member.kill()
+    member.disk.overwrite(name, member.disk.files()[name][:-8] + bytes(8))
+    member.boot()
+    rig.run(3 * TIMEOUT_US)
+    assert rig.connect()("GET balance") == b"$100"
+    assert "it has no checksum. It has been written anew" in warnings_of(member)
+
+
 def test_a_member_that_was_shut_down_knows_all_that_it_had_applied(rig: Rig) -> None:
     follower = rig.followers[0]
     rig.connect().send("SET a 1", wait_us=TIMEOUT_US)

@@ -20,10 +20,15 @@ if TYPE_CHECKING:
 PAUSE_MS: Final = 10_000
 """The time between two passes over the snapshot."""
 _STEP_BYTES: Final = 256 << 10
+_END_WITHOUT_CHECKSUM: Final = b"\xff" + bytes(8)
 
 
 class VerifiedInput:
-    """An RDB file whose last bytes can be read only if its checksum is right."""
+    """An RDB file whose last bytes can be read only if its checksum is right.
+
+    A file that was written without a checksum can be read, since it may be the only copy of the
+    data. It is reported like a damaged one, so that the member writes it anew.
+    """
 
     def __init__(self, file: Input, on_damage: Callable[[OSError], None]) -> None:
         """``on_damage`` gets each error of ``read``, before that raises it."""
@@ -32,6 +37,7 @@ class VerifiedInput:
         self._on_damage = on_damage
         self._read_bytes = 0
         self._crc = 0
+        self._last_bytes = b""
 
     def read(self, size: int) -> bytes:
         """Read up to ``size`` bytes; return b"" at the end of the file. Raises OSError."""
@@ -50,7 +56,11 @@ class VerifiedInput:
         self._read_bytes += len(data)
         self._crc = crc64(data, self._crc)
         is_at_end = self._read_bytes >= self.size or not data
-        if is_at_end and self._crc:
+        kept = len(_END_WITHOUT_CHECKSUM)
+        self._last_bytes = (self._last_bytes + data[-kept:])[-kept:]
+        if is_at_end and self._last_bytes == _END_WITHOUT_CHECKSUM:
+            self._on_damage(OSError(errno.EIO, "it has no checksum"))
+        elif is_at_end and self._crc:
             raise OSError(errno.EIO, "its checksum is wrong")
 
     def close(self) -> None:
