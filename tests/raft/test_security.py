@@ -3,6 +3,7 @@
 import pytest
 
 from tests.raft.rig import Connection, Rig
+from tests.raft.simulation import TIMEOUT_US
 
 ORDINARY = "~* &* +@all -@admin -@dangerous"
 PEER = "n2:6379"
@@ -61,3 +62,25 @@ def test_no_client_can_announce_a_leader(rig: Rig) -> None:
     client.send("MULTI", "PUBLISH +switch-master forged", "PUBLISH +4930 real", "EXEC")
     client("SET a 1")  # This tells the follower of the commit.
     assert subscriber.send() == [[b"pmessage", b"*", b"+4930", b"real"]]
+
+
+def test_the_password_goes_to_no_address_that_dns_has_not_confirmed() -> None:
+    rig = Rig(3, "requirepass secret", "masterauth secret")
+    leader, follower = rig.leader, rig.followers[0]
+    leader.host.resolver.fails = True
+    rig.network.cut(leader.name, follower.name)
+    rig.run(4 * TIMEOUT_US)
+    link = leader.service.links[follower.service.raft.me]
+    assert link.error
+    assert link.last_host == follower.name
+
+
+def test_members_with_a_password_stay_connected_in_case_dns_fails() -> None:
+    rig = Rig(3, "requirepass secret", "masterauth secret")
+    rig.network.cut(*(each.name for each in rig.followers))
+    rig.run(2 * TIMEOUT_US)
+    for node in rig.nodes:
+        node.host.resolver.fails = True
+    rig.leader.kill()
+    rig.run(4 * TIMEOUT_US)
+    assert rig.leader.service.is_serving

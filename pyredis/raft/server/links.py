@@ -18,7 +18,8 @@ any time, as long as the peer shows that it is at work (``keepalive.py``).
 
 Followers exchange nothing until the leader fails, and DNS may fail with it. So each member connects
 to its peers at its start, and tries a peer's last address when its name fails. If another member
-has that address by then, it refuses the HELLO.
+has that address by then, it refuses the HELLO. A stranger would learn the password, so with a
+password and without TLS a member uses only the name, and keeps all its connections open instead.
 """
 
 from __future__ import annotations
@@ -178,8 +179,15 @@ class Link:
 
     @property
     def last_host(self) -> str:
-        """The IP address at which the peer was last reached, or else its name."""
-        return self._known_address or self._name
+        """The IP address at which the peer was last reached, if it is safe; or else its name."""
+        return self._address or self._fallback_address or self._name
+
+    @property
+    def _fallback_address(self) -> str:
+        """The address to try if the name fails; "" if there is none, or it is not safe to use."""
+        config = self._engine.config
+        would_reveal_password = config.masterauth and not config.tls_replication
+        return "" if would_reveal_password else self._known_address
 
     def send(self, request: Request) -> None:
         """Send a request at the next ``flush`` at which the connection is free."""
@@ -198,7 +206,7 @@ class Link:
         timeout_ms = self._engine.config.raft_election_timeout
         if self._waiting is not None:
             return self._closed_ms + timeout_ms // _RETRIES_PER_TIMEOUT
-        return NEVER if self._known_address else self._closed_ms + timeout_ms
+        return NEVER if self._fallback_address else self._closed_ms + timeout_ms
 
     def on_sign_of_life(self) -> None:
         """Go on waiting for a reply, since the peer is at work."""
@@ -235,6 +243,8 @@ class Link:
         self._reader = ReplyReader()
         self._login_replies = 1
         self._timeout_ms = self._after_timeout()
+        if not self._fallback_address:
+            self._host = self._name
         is_tls = self._engine.config.tls_replication
         self._actions.append(net.Connect(number, self._host, self.port, is_tls))
 
