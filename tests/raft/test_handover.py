@@ -65,13 +65,13 @@ def test_a_deposed_leader_closes_only_those_who_may_depend_on_its_writes(rig: Ri
     assert not blocked.is_closed
 
 
-def test_a_client_that_keeps_ignoring_the_refusal_is_closed_after_one(rig: Rig) -> None:
+def test_a_client_that_keeps_ignoring_the_refusal_is_closed_after_its_errors(rig: Rig) -> None:
     client = rig.connect()
     client.send("FAILOVER", wait_us=5 * TIMEOUT_US)
     for _ in range(3):
         assert not client.is_closed
-        [reply] = client.send("SET a 1", wait_us=3 * TIMEOUT_US // 2)
-        assert reply.startswith("READONLY")
+        replies = client.send("SET a 1", "SET b 1", wait_us=3 * TIMEOUT_US // 2)
+        assert [reply.split()[0] for reply in replies] == ["READONLY", "READONLY"]
     assert client.is_closed
 
 

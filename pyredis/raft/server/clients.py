@@ -7,7 +7,7 @@
 
 Some libraries, such as ioredis, ignore READONLY. They look for the new primary only when they lose
 the connection, because Sentinel closes the clients of a former primary. So a client that goes on
-sending refused commands is closed in the end, after one of the errors.
+sending refused commands is closed in the end, once all that it has sent has been answered.
 """
 
 from __future__ import annotations
@@ -37,10 +37,13 @@ class FormerClients:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._first_refusal_ms: dict[Session, int | None] = {}
+        self._to_close: dict[Session, None] = {}  # an ordered set
         engine.on_disconnect.append(self._forget)
+        engine.cron_jobs.append(self._close_answered)
 
     def _forget(self, session: Session) -> None:
         self._first_refusal_ms.pop(session, None)
+        self._to_close.pop(session, None)
 
     def on_step_down(self) -> None:
         """End the blocked commands, which a follower cannot serve."""
@@ -69,7 +72,15 @@ class FormerClients:
         if first_ms is None:
             self._first_refusal_ms[session] = engine.monotonic_ms
         elif engine.monotonic_ms - first_ms > limit_ms:
-            engine.close(session)
+            # Closing it now would leave the rest of a pipeline without replies.
+            self._to_close[session] = None
+
+    def _close_answered(self) -> None:
+        sessions, self._to_close = self._to_close, {}
+        for session in sessions:
+            # Otherwise its next refusal brings it here again.
+            if not (session.has_input or session.held_bytes or session.blocked):
+                self._engine.close(session)
 
     def on_exit(self) -> None:
         """Tell the clients that wait that their commands have had no effect."""
