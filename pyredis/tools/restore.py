@@ -57,6 +57,8 @@ def _read(path: Path, config: Config) -> Origin:
     if (path / config.appenddirname).exists() or (path / config.appendfilename).exists():
         raise FolderError("its data is in an append-only file; start a server, and back that up")
     if not (path / config.dbfilename).exists():
+        if logs := sorted(path.glob(f"*/{RAFT_FOLDER}/{LOG}")):
+            raise FolderError(f"give the dir of one member, such as {logs[0].parent.parent}")
         raise FolderError(f"it has neither {config.dbfilename} nor a folder {RAFT_FOLDER}")
     return _read_file(path / config.dbfilename, config)
 
@@ -68,7 +70,12 @@ def _read_file(path: Path, config: Config) -> Origin:
     if source.written_s is not None:
         with contextlib.suppress(ValueError, OverflowError, OSError):  # A file can name any time.
             when = f", on {datetime.fromtimestamp(source.written_s, UTC):%Y-%m-%d at %H:%M:%S} UTC"
-    return Origin(source, [f"Missing: all writes since this snapshot was taken{when}."])
+    caveats = [f"Missing: all writes since this snapshot was taken{when}."]
+    folder = path.absolute().parent
+    member_dir = folder.parent if folder.name == RAFT_FOLDER else folder
+    if (member_dir / RAFT_FOLDER / LOG).exists():
+        caveats.append(f"The member's log has these writes. To keep them, restore {member_dir}.")
+    return Origin(source, caveats)
 
 
 def _read_member(folder: Path, config: Config) -> Origin:

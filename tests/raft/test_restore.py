@@ -77,6 +77,21 @@ def test_a_command_that_fails_is_skipped_only_on_request(capsys: Capture) -> Non
     assert "skipped 'incr'" in capsys.readouterr().out
 
 
+def test_writes_are_never_restored_into_another_database() -> None:
+    run("dump.rdb", "old")
+    append_uncommitted("old/node-1", b"SELECT 20")
+    with pytest.raises(ToolError, match="only 16 databases"):
+        run("old/node-1", "new", "--raft-ignore-errors-until", "3")
+
+
+def test_a_path_above_or_below_a_member_leads_to_its_dir(capsys: Capture) -> None:
+    run("dump.rdb", "old")
+    with pytest.raises(ToolError, match=r"one member, such as old.node-1"):
+        run("old", "new")
+    run("old/node-1/raft/snapshot-2.rdb", "new")
+    assert f"To keep them, restore {Path('old/node-1').absolute()}." in capsys.readouterr().out
+
+
 @pytest.mark.parametrize(
     ("content", "message"),
     [

@@ -139,6 +139,21 @@ def test_a_script_gives_signs_of_life_until_its_threshold(threshold_ms: int, lim
     assert not node.long_batches.sign_of_life(start_ms + limit_ms + 5001)
 
 
+def test_a_follower_does_not_blame_the_leader_for_its_own_long_sync(rig: Rig) -> None:
+    follower = rig.followers[0]
+    raft = follower.service.raft
+    deadline_ms = raft.election_deadline_ms
+    follower.service.machine.timeouts.discount_stall(60_000)
+    assert raft.election_deadline_ms == deadline_ms + 60_000
+
+
+def test_a_large_entry_causes_no_snapshot_before_its_commit() -> None:
+    rig = Rig(3, "raft-log-max-size 1kb")
+    follower = rig.followers[0]
+    rig.connect().send(["SET", "key", "x" * 5000], wait_us=5 * TIMEOUT_US)
+    assert sum("a snapshot replaces" in text for _, _, text in follower.lines) == 1
+
+
 def test_only_a_peer_gives_signs_of_life(rig: Rig) -> None:
     assert "has sent RAFT HELLO" in rig.connect()("RAFT ALIVE group 1 leader")
 

@@ -66,7 +66,8 @@ class Timeouts:
         self._quorum.discount_stall(stall_ms)
         self._transfer.discount_stall(stall_ms)
         # Without a limit, a follower that runs one long read after another would never stand.
+        # The first stall counts in full: after a huge entry, the leader is waiting for our reply.
         if raft.election_deadline_ms != self._delayed_deadline_ms:
-            self._latest_deadline_ms = raft.election_deadline_ms + STALL_MAX_MS
+            self._latest_deadline_ms = raft.election_deadline_ms + stall_ms + STALL_MAX_MS
         deadline_ms = min(raft.election_deadline_ms + stall_ms, self._latest_deadline_ms)
         raft.election_deadline_ms = self._delayed_deadline_ms = deadline_ms

@@ -198,6 +198,12 @@ class Dataset:
     def _on_error(self, session: Session, command: str, reply: Error) -> None:
         error = reply.text.decode("utf-8", "backslashreplace")
         index = self.applied_index
+        if command == "select":
+            # Skipping it would put the writes that follow into another database.
+            count = self._engine.config.databases
+            reason = f"has only {count} databases, but entry {index} needs more: raise 'databases'"
+            self.stop(reason, advice="All members need the same number.")
+            return
         if index <= self._engine.config.raft_ignore_errors_until:
             self._engine.log("warning", f"Raft: skipped '{command}' of entry {index}: {error}")
             return
@@ -234,6 +240,10 @@ class Dataset:
             return False
         # A member that is catching up would take one snapshot after another.
         is_worthwhile = self.applied_index >= commit_index > log.snapshot_index
+        if is_worthwhile and not self.is_snapshot_wanted:
+            # The entries that stay are written again, so wait for the commit of a huge one.
+            kept_bytes = log.bytes_after(self.applied_index)
+            is_worthwhile = 2 * kept_bytes <= log.bytes_after(log.snapshot_index)
         return (is_worthwhile or is_damaged) and engine.monotonic_ms >= self._snapshot_retry_ms
 
     def _needs_repair(self) -> bool:
