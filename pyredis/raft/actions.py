@@ -49,6 +49,7 @@ class StepDown(Enum):
     NEWER_TERM = "it has learned of a later term"
     NO_MAJORITY = "no majority has answered it for an election timeout"
     DISK_FAILED = "it cannot write to its disk"
+    ENDLESS_SCRIPT = "a script has kept it silent for two election timeouts"
 
 
 @dataclass(frozen=True, slots=True)

@@ -114,6 +114,8 @@ class Scripting:
         self._last_tick_ns = 0  # when `tick` was last called
         # For a clock that stands still during a command: whether `tick` must end the script.
         self.is_endless: Callable[[], bool] | None = None
+        # Called again and again once a script is past its threshold. It may set ``kill_error``.
+        self.on_slow_script: Callable[[ScriptRun], None] = lambda run: None
         self.session = ScriptSession(
             0, engine.ks.dbs[0], Address("?:0", "?:0"), engine.monotonic_ms
         )
@@ -408,6 +410,8 @@ class Scripting:
                 engine.poll_clients()
             if engine.exit_status is not None:
                 self.kill_error = _STOPPED
+        with PreservedContext(engine):
+            self.on_slow_script(run)
         engine.ks.unit.time_us = 0  # let TIME advance: the script may be polling it
         self.deadline_ns = engine.clock_ns() + _POLL_INTERVAL_NS
         return bool(self.kill_error)

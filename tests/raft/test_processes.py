@@ -12,7 +12,7 @@ import trustme
 from pyredis import local
 from pyredis.config.config import Config
 from pyredis.persistence.rdb.dataset import load
-from pyredis.protocol.client.blocking import Target
+from pyredis.protocol.client.blocking import ResponseError, Target, TransportError
 
 TIMEOUT_MS = 500
 
@@ -48,6 +48,26 @@ def test_redis_py_follows_the_leader_and_loses_nothing() -> None:
             assert sock.makefile("rb").read() == b":2\r\n"
         with group.primary().connect() as backup:
             assert load(backup.dump(), Config(), 16).dbs[0].data[b"after"] == 2
+
+
+@pytest.mark.slow
+def test_an_endless_script_is_undone_and_costs_the_group_no_member() -> None:
+    endless = "while true do pcall(redis.call, ARGV[1], 'count') end"
+    directives = ["busy-reply-threshold 10"]
+    with local.LocalRaftGroup(election_timeout_ms=TIMEOUT_MS, directives=directives) as group:
+        first = group.primary()
+        first.call("SET", "count", 7)
+        with pytest.raises(ResponseError, match="without any effect"):
+            first.call("EVAL", endless, 0, "INCR")
+        with group.primary().connect() as client, pytest.raises(TransportError):
+            client.pipeline([["MULTI"], ["EVAL", endless, 0, "GET"], ["INCR", "count"], ["EXEC"]])
+        group.wait_until_stable()
+        for member in group.servers:
+            member.call("READONLY")
+            assert member.call("GET", "count") == b"7"
+        follower = next(each for each in group.servers if each is not group.primary())
+        with pytest.raises(ResponseError, match="aborted"):
+            follower.call("EVAL_RO", endless, 0, "GET")
 
 
 @pytest.mark.slow

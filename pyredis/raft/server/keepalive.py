@@ -11,6 +11,9 @@ shell watches the loop from outside, and meanwhile sends the peers, on connectio
 That ends when the work seems to hang: a script after ``busy-reply-threshold``, and anything else
 after ``STALL_MAX_MS``, plus time for a large entry. A process that is killed or stopped falls
 silent at once.
+
+A script that goes on after that is aborted. Otherwise a client that repeats it on the next leader,
+or runs it on the followers, would take one member after another out of the group.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from pyredis.protocol.resp import encode_command
+from pyredis.raft.actions import StepDown
 from pyredis.raft.extensions.timeouts import STALL_MAX_MS
 
 if TYPE_CHECKING:
@@ -27,8 +31,14 @@ if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Session
     from pyredis.raft.server.service import Service
     from pyredis.scripting.manager import Scripting
+    from pyredis.scripting.run import ScriptRun
 
 _SLOWEST_BYTES_PER_MS: Final = 10_000  # A write or a sync tells nothing of its progress.
+_SILENT_TIMEOUTS: Final = 2  # By then the election timers of all followers have run out.
+_ABORTED: Final = (
+    b"ERR Script aborted, without any effect: in a Raft group, it must end within "
+    b"busy-reply-threshold."
+)
 _RECEIVING: Final = b">1\r\n+RECEIVING\r\n"  # a push message of RESP3, since it is no reply
 
 
@@ -91,6 +101,8 @@ class LongBatches:
         self._script_seen_ms = 0  # when a script was last seen to run within its threshold
         self._is_frozen = False
         self._engine.on_batch_start.append(self._thaw)
+        if service.raft.peers:
+            scripting.on_slow_script = self._abort_if_endless
 
     def freeze(self) -> None:
         """Give no sign of life in the current batch."""
@@ -119,8 +131,27 @@ class LongBatches:
             stall_ms = now_ms - max(self._engine.monotonic_ms, self._script_seen_ms)
             writing_ms = self._service.storage.largest_bytes // _SLOWEST_BYTES_PER_MS
             return stall_ms > STALL_MAX_MS + writing_ms
-        threshold_ms = self._engine.config.busy_reply_threshold or STALL_MAX_MS
-        if now_ms - script.started_ns // 1_000_000 > threshold_ms:
+        if now_ms > self._deadline_ms(script):
             return True
         self._script_seen_ms = now_ms
         return False
+
+    def _deadline_ms(self, script: ScriptRun) -> int:
+        """Return the monotonic time at which the signs of life for a script end."""
+        threshold_ms = self._engine.config.busy_reply_threshold or STALL_MAX_MS
+        return script.started_ns // 1_000_000 + threshold_ms
+
+    def _abort_if_endless(self, script: ScriptRun) -> None:
+        """End a script that has silenced this member. A leader steps down, which undoes it."""
+        engine, service = self._engine, self._service
+        silence_ms = engine.clock_ns() // 1_000_000 - self._deadline_ms(script)
+        if silence_ms <= _SILENT_TIMEOUTS * service.raft.election_timeout_ms:
+            return
+        self._scripting.kill_error = _ABORTED
+        if service.machine.leading_term:
+            is_in_transaction = engine.ks.unit.depth > 1
+            if not (is_in_transaction or script.caller.out):
+                # The outcome is known, so the client gets the error and has no reason to repeat.
+                script.caller.sees_data = False
+            service.machine.step_down(StepDown.ENDLESS_SCRIPT)
+            service.finish_step()
