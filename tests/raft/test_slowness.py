@@ -124,7 +124,7 @@ def test_a_follower_that_is_stalled_all_the_time_stands_in_the_end(rig: Rig) -> 
     deadline_ms = machine.raft.election_deadline_ms
     for _ in range(10):
         machine.timeouts.discount_stall(1000)
-    assert machine.raft.election_deadline_ms == deadline_ms + 5000
+    assert machine.raft.election_deadline_ms == deadline_ms + 1000 + 5000
 
 
 @pytest.mark.parametrize(("threshold_ms", "limit_ms"), [(100, 100), (60_000, 60_000), (0, 5000)])
@@ -152,6 +152,15 @@ def test_a_large_entry_causes_no_snapshot_before_its_commit() -> None:
     follower = rig.followers[0]
     rig.connect().send(["SET", "key", "x" * 5000], wait_us=5 * TIMEOUT_US)
     assert sum("a snapshot replaces" in text for _, _, text in follower.lines) == 1
+
+
+def test_a_batch_that_computes_does_not_hang_for_a_minute() -> None:
+    node = Rig(1).leader.parts
+    start_ms = node.engine.monotonic_ms
+    node.long_batches.on_computing(start_ms + 60_000)
+    node.long_batches.on_computing(start_ms + 60_001)
+    assert node.long_batches.sign_of_life(start_ms + 65_000)
+    assert not node.long_batches.sign_of_life(start_ms + 65_001)
 
 
 def test_only_a_peer_gives_signs_of_life(rig: Rig) -> None:

@@ -9,8 +9,8 @@ shell watches the loop from outside, and meanwhile sends the peers, on connectio
     RAFT ALIVE <group ID> <term> <role>
 
 That ends when the work seems to hang: a script after ``busy-reply-threshold``, and anything else
-after ``STALL_MAX_MS``, plus time for a large entry. A process that is killed or stopped falls
-silent at once.
+once it has used no CPU time for ``STALL_MAX_MS``, plus time for a large entry. A process that is
+killed or stopped falls silent at once.
 
 A script that goes on after that is aborted. Otherwise a client that repeats it on the next leader,
 or runs it on the followers, would take one member after another out of the group.
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from pyredis.scripting.run import ScriptRun
 
 _SLOWEST_BYTES_PER_MS: Final = 10_000  # A write or a sync tells nothing of its progress.
+_COMPUTING_MAX_MS: Final = 60_000  # After that, a batch is taken to be in an endless loop.
 _SILENT_TIMEOUTS: Final = 2  # By then the election timers of all followers have run out.
 _ABORTED: Final = (
     b"ERR Script aborted, without any effect: in a Raft group, it must end within "
@@ -98,7 +99,7 @@ class LongBatches:
         self._service = service
         self._engine = service.engine
         self._scripting = scripting
-        self._script_seen_ms = 0  # when a script was last seen to run within its threshold
+        self._work_seen_ms = 0  # when the loop was last seen to compute, within the limits
         self._is_frozen = False
         self._engine.on_batch_start.append(self._thaw)
         if service.raft.peers:
@@ -110,6 +111,11 @@ class LongBatches:
 
     def _thaw(self) -> None:
         self._is_frozen = False
+
+    def on_computing(self, now_ms: int) -> None:
+        """Note that the stalled loop has just used CPU time, and so is not waiting for a disk."""
+        if now_ms - self._engine.monotonic_ms <= _COMPUTING_MAX_MS:
+            self._work_seen_ms = now_ms
 
     def sign_of_life(self, now_ms: int) -> bytes | None:
         """Return the command for the peers, or None if the member should be silent.
@@ -127,13 +133,13 @@ class LongBatches:
     def _hangs(self, now_ms: int) -> bool:
         script = self._scripting.run
         if script is None:
-            # After its scripts, a batch still has the full time for its sync.
-            stall_ms = now_ms - max(self._engine.monotonic_ms, self._script_seen_ms)
+            # After its scripts and copies, a batch still has the full time for its sync.
+            stall_ms = now_ms - max(self._engine.monotonic_ms, self._work_seen_ms)
             writing_ms = self._service.storage.largest_bytes // _SLOWEST_BYTES_PER_MS
             return stall_ms > STALL_MAX_MS + writing_ms
         if now_ms > self._deadline_ms(script):
             return True
-        self._script_seen_ms = now_ms
+        self._work_seen_ms = now_ms
         return False
 
     def _deadline_ms(self, script: ScriptRun) -> int:

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from pyredis.server.metrics.samples import Source
 
 _WILDCARDS: Final = frozenset(("*", "::*", "0.0.0.0", "::"))
+_COMPUTING_MIN_S: Final = 0.05  # Less CPU time than this may be an error of measurement.
 
 
 def _addresses(host: str) -> set[str]:
@@ -65,6 +66,8 @@ class KeepaliveThread(threading.Thread):
         self._link = link
         self._loop = loop
         self._connection: TcpLine | None = None
+        self.own_cpu_s = 0.0
+        self._loop_cpu_s = 0.0  # when the loop was last seen to compute
 
     def run(self) -> None:
         """Probe the event loop once in a heartbeat interval, until it is closed."""
@@ -72,14 +75,26 @@ class KeepaliveThread(threading.Thread):
         interval_s = node.service.machine.heartbeat_interval_ms / 1000
         while True:
             time.sleep(interval_s)
+            self.own_cpu_s = time.thread_time()
             has_run = threading.Event()
             try:
                 self._loop.call_soon_threadsafe(has_run.set)
             except RuntimeError:  # The loop is closed.
                 return
             while not has_run.wait(interval_s):
-                if command := node.long_batches.sign_of_life(node.engine.clock_ns() // 1_000_000):
+                self.own_cpu_s = time.thread_time()
+                now_ms = node.engine.clock_ns() // 1_000_000
+                self._notice_computing(now_ms)
+                if command := node.long_batches.sign_of_life(now_ms):
                     self._send(command)
+
+    def _notice_computing(self, now_ms: int) -> None:
+        """Report if the process has used CPU time outside these threads."""
+        threads = (each for each in threading.enumerate() if isinstance(each, KeepaliveThread))
+        loop_cpu_s = time.process_time() - sum(each.own_cpu_s for each in threads)
+        if loop_cpu_s - self._loop_cpu_s >= _COMPUTING_MIN_S:
+            self._loop_cpu_s = loop_cpu_s
+            self._node.long_batches.on_computing(now_ms)
 
     def _send(self, command: bytes) -> None:
         """Send a command, and wait for its reply. Failures are for the peer's link to report."""
