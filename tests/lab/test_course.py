@@ -135,6 +135,7 @@ def test_documents_and_results_are_json_values() -> None:
         ("on reply write", "on reply write + 2s", "is not between the previous caption and"),
         ("on reply write", "then", "expected reply.write contains READONLY, found none"),
         ("n1.role == primary", "n2.role == primary", "expected n2.role == primary, found replica"),
+        ("* An error", "* Nothing\n* An error", "the wrong choice 'Nothing' has no explanation"),
         ("mark: n2", "mark: n2->n3", "there is no node n3 to mark"),
         ("READONLY\n```", "READONLY\n  No.\n```", "is right, but is explained as a wrong one"),
         ("contains READONLY", "contains MOVED", "0 choices are right"),
@@ -182,6 +183,39 @@ def test_a_number_is_judged_with_its_tolerance() -> None:
     for answer, is_right in ((40, True), (44, True), (40.5, True), (45, False), (None, False)):
         verdict = judge(prediction, result, answer)
         assert verdict == {"is_right": is_right, "answer": "40", "mistake": None}
+
+
+def with_answers(lines: str) -> Document:
+    """Return the manual's example with other lines in place of its choices."""
+    return parse_document(re.sub(r"(?s)\* OK.*?(?=\n```)", lines, EXAMPLE), "x")
+
+
+def test_a_wrong_choice_gets_its_explanation() -> None:
+    document = parse_document(EXAMPLE, "x")
+    (prediction,) = blocks(document, "predict")
+    result = run_experiment(document, "refused")
+    mistakes = {answer: judge(prediction, result, answer)["mistake"] for answer in (0, 1, 7, None)}
+    assert mistakes == {0: 0, 1: None, 7: None, None: None}
+
+
+def test_a_wrong_number_gets_the_nearest_mistake_unless_the_truth_is_nearer() -> None:
+    document = with_answers("measure: time of reply write\nmistake: 0 | Soon.\nmistake: 20 | Late.")
+    (prediction,) = blocks(document, "predict")
+    result = run_experiment(document, "refused")
+    mistakes = {answer: judge(prediction, result, answer)["mistake"] for answer in (1, 7, 8, 99)}
+    assert mistakes == {1: 0, 7: None, 8: None, 99: 1}
+
+
+@pytest.mark.parametrize(
+    ("lines", "problem"),
+    [
+        ("tolerance: 0.1\nmistake: 7.9 | At once.", "the mistake 7.9 counts as right"),
+        ("tolerance: 0.1", "explains no mistake"),
+    ],
+)
+def test_a_question_for_a_number_must_reject_a_misconception(lines: str, problem: str) -> None:
+    document = with_answers(f"measure: time of reply write\n{lines}")
+    assert problem in "".join(check_document(document))
 
 
 @pytest.mark.sample(1)

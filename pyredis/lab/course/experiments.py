@@ -262,6 +262,8 @@ def _check_choices(prediction: Prediction, result: Result) -> Iterator[str]:
     for at, choice in enumerate(prediction["choices"]):
         if at in right and choice["why"]:
             yield f"the choice '{choice['text']}' is right, but is explained as a wrong one"
+        elif at not in right and not choice["why"]:
+            yield f"the wrong choice '{choice['text']}' has no explanation"
 
 
 def _check_measure(prediction: Prediction, result: Result) -> Iterator[str]:
@@ -269,6 +271,8 @@ def _check_measure(prediction: Prediction, result: Result) -> Iterator[str]:
     value = result["values"][measure]
     if not _NUMBER.fullmatch(value.removesuffix(" s")):
         yield f"'{measure}' is not a number: {value}"
+    if not prediction["mistakes"]:
+        yield f"the question about '{measure}' explains no mistake"
     for mistake in prediction["mistakes"]:
         if judge(prediction, result, mistake["value"])["is_right"]:
             yield f"the mistake {mistake['value']:g} counts as right, since '{measure}' is {value}"
