@@ -25,7 +25,7 @@ from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.rules import detection, election, failover, timer
 from pyredis.sentinel.rules.detection import confirms_sdown, down_at
-from pyredis.sentinel.rules.election import next_attempt_ms, votes_needed
+from pyredis.sentinel.rules.election import next_attempt_ms
 from pyredis.sentinel.rules.tilt import Tilt
 from pyredis.sentinel.server import explain
 from pyredis.sentinel.server.service import SentinelNode
@@ -297,7 +297,8 @@ def _ballots(groups: list[Group], names: Names) -> Iterator[State]:
                 for voter, vote in votes.items()
                 if vote.leader == group.my_id and vote.epoch == epoch
             ]
-            yield {"epoch": epoch, "voters": voters, "needed": votes_needed(group)}
+            # The rule is looked up at each call, since a disabled safeguard replaces it.
+            yield {"epoch": epoch, "voters": voters, "needed": election.votes_needed(group)}
 
 
 def _timers(node: SentinelNode, clock: Clock, names: Names) -> Iterator[Timer]:
