@@ -1,7 +1,7 @@
 """Check the lessons and pitfalls with many seeds.
 
     python -m tests.soak course pitfall                  harm and cure of each, with 50 seeds
-    python -m tests.soak course lesson --seeds 10        all predictions and tasks; captions with seed 1
+    python -m tests.soak course lesson --seeds 10        predictions, tasks; captions with seed 1
 
 The exit status is 1 if a claim does not hold. ``compat.scenarios.claims`` checks them on Redis.
 """

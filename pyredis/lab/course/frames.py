@@ -27,14 +27,11 @@ from pyredis.lab.story.queries import is_raft_member, states_at
 Frame: TypeAlias = dict[str, object]
 
 _NODE_FACT: Final = re.compile(r"[\w-]+\.(?P<key>\w+)(\.\S+)?")
-_KEYS: Final = frozenset(
-    (
-        *State.__annotations__,
-        *("cut_off", "slow_to"),  # of any node
-        *("key", "missing", "entry", "last_index"),  # of a server
-        *("acked", "waits", "holds_lock", "operation", "executions"),  # of a client
-    )
-)
+# The facts that are computed here, in addition to the keys of a state.
+_NETWORK_KEYS: Final = ("cut_off", "slow_to")
+_SERVER_KEYS: Final = ("key", "missing", "entry", "last_index")
+_CLIENT_KEYS: Final = ("acked", "waits", "holds_lock", "operation", "executions")
+_KEYS: Final = (*State.__annotations__, *_NETWORK_KEYS, *_SERVER_KEYS, *_CLIENT_KEYS)
 _REPLY_PREFIX: Final = "reply."
 _CULPRITS: Final = "history.culprits"
 

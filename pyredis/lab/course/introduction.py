@@ -8,20 +8,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.lab.world.world import US_PER_MS
+from pyredis.lab.course.captions import Position, advance, parse_moment
 
 if TYPE_CHECKING:
-    from pyredis.lab.story.format import Event, Story
+    from pyredis.lab.story.format import Story
 
 SCENARIO: Final = "first-failover"
 
 
 class _Scene(NamedTuple):
-    """A sentence and its moment. Without a time or an event, it stays at the last moment."""
+    """A sentence and its moment."""
 
     text: str
-    at_ms: int | None = None
-    at_event: str = ""  # words from the sentence of the next such event
+    moment: str = "then"  # as in a caption
     nodes: str = ""  # those that appear on the stage, separated by spaces
     parts: str = ""  # likewise the parts of the picture
 
@@ -29,68 +28,70 @@ class _Scene(NamedTuple):
 _SCENES: Final = (
     _Scene(
         "Here are a client, w1, and a server, n1, which keeps data in memory.",
-        at_ms=0,
+        moment="at 0ms",
         nodes="w1 n1",
     ),
     _Scene(
         "w1 sends ten writes a second, and n1 stores each and acknowledges it with a reply.",
-        at_ms=2500,
+        moment="at 2500ms",
         parts="streams",
     ),
     _Scene(
         "n1 is the primary: it sends each write on to two replicas, which keep copies.",
-        at_ms=3200,
+        moment="at 3200ms",
         nodes="n2 n3",
     ),
     _Scene(
         "Three Sentinels hold no data; they only keep asking the servers if they are alive.",
-        at_ms=4000,
+        moment="at 4000ms",
         nodes="s1 s2 s3",
     ),
-    _Scene("n1 crashes, after both replicas have received its last write.", at_event="kill n1"),
+    _Scene(
+        "n1 crashes, after both replicas have received its last write.", moment="on step kill n1"
+    ),
     _Scene(
         "w1 has to wait, and each Sentinel gives n1 one second in all; the rings run down.",
-        at_ms=5700,
+        moment="at 5700ms",
         parts="timers",
     ),
     _Scene(
         "Time is up for s2, which marks n1 SDOWN: down in its own opinion, which may be wrong.",
-        at_event="marked n1 as down",
+        moment="on decision MarkedSdown member=n1",
         parts="votes",
     ),
     _Scene(
         "So the Sentinels compare opinions, and act only if enough of them agree: that number is "
         "the quorum, here 2.",
-        at_ms=6100,
+        moment="at 6100ms",
     ),
     _Scene(
         "s3 counts two opinions, so it marks n1 ODOWN: down by agreement.",
-        at_event="reached the quorum",
+        moment="on decision MarkedOdown",
     ),
     _Scene(
         "Only one Sentinel may choose the next primary, so s3 becomes a candidate in an election,"
         " whose number is called the epoch.",
-        at_event="started an election",
+        moment="on decision ElectionStarted",
         parts="epochs",
     ),
     _Scene(
         "Each Sentinel has one vote in an epoch, so at most one candidate can get a majority.",
-        at_ms=6150,
+        moment="at 6150ms",
     ),
     _Scene(
         "s3 has a majority of the votes, which makes it the leader of epoch 1.",
-        at_event="became the leader",
+        moment="on decision Elected",
     ),
-    _Scene("The leader has told the replica n3 to become the primary.", at_ms=6500),
+    _Scene("The leader has told the replica n3 to become the primary.", moment="at 6500ms"),
     _Scene(
         "s3 announces n3 as the choice of epoch 1, and the others accept that, since n1 dates "
         "from the older epoch 0.",
-        at_ms=7400,
+        moment="at 7400ms",
     ),
     _Scene(
         "After 2.4 seconds without service, w1 has learned of n3 from a Sentinel, and writes "
         "again: the orange cells.",
-        at_ms=9000,
+        moment="at 9000ms",
     ),
     _Scene(
         "No acknowledged write was lost, because n3 had a copy of all blue cells before n1 crashed."
@@ -101,7 +102,7 @@ _SCENES: Final = (
     ),
     _Scene(
         "n1 is back, and the Sentinels have made it a replica. All this is called a failover.",
-        at_ms=27000,
+        moment="at 27000ms",
     ),
 )
 
@@ -109,27 +110,15 @@ _SCENES: Final = (
 def add_introduction(story: Story) -> None:
     """Add the scenes to the story of ``SCENARIO``."""
     story["introduction"] = []
-    time_us = 0
-    event_id = None
+    position = Position()
     for scene in _SCENES:
-        if scene.at_ms is not None:
-            time_us = scene.at_ms * US_PER_MS
-            event_id = None
-        elif scene.at_event:
-            event = _next_event(story, time_us, scene.at_event)
-            time_us = event["time"]
-            event_id = event["id"]
+        position = advance(story, position, parse_moment(scene.moment))
         story["introduction"].append(
             {
-                "time": time_us,
-                "event": event_id,
+                "time": position.time_us,
+                "event": position.event["id"] if position.event else None,
                 "nodes": scene.nodes.split(),
                 "parts": scene.parts.split(),
                 "text": scene.text,
             }
         )
-
-
-def _next_event(story: Story, from_us: int, words: str) -> Event:
-    later = (event for event in story["events"] if event["time"] >= from_us)
-    return next(event for event in later if event["type"] != "why" and words in event["text"])

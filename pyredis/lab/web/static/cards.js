@@ -164,7 +164,10 @@ function clientCard(run, name, state, time) {
   const sampled = run.samples[lastAtMost(run.samples, time)];
   const until = time - sampled < IDLE_US ? sampled : time;
   const done = times?.filter((each) => each <= until).length;
-  const server = time > times?.at(-1) + IDLE_US && !outage ? undefined : state.server;
+  const isRefused = error?.time >= outage?.from;
+  // A client that is refused has reached a server, which need not be the one that served it last.
+  const contact = isRefused && !run.redirect(error) ? error.node : state.server;
+  const server = time > times?.at(-1) + IDLE_US && !outage ? undefined : contact;
   const total = done && {
     part: "acked",
     text: `${count(done)} acknowledged`,
@@ -188,7 +191,7 @@ function clientCard(run, name, state, time) {
     role: "client",
     lines: [
       named("status primary", status),
-      error?.time >= outage?.from && line(error.name, true),
+      isRefused && line(error.name, true),
       waits,
       total,
     ].filter(Boolean),
