@@ -73,7 +73,7 @@ def draw_sandbox(page: Page, url: str) -> None:
     page.set_viewport_size({"width": 1600, "height": 900})
     page.goto(url)
     page.get_by_role("button", name="Add a client").click()
-    page.wait_for_selector('.sandbox:not([aria-busy="true"]) [data-node="w1"]')
+    page.wait_for_selector('.sandbox:not([aria-busy="true"]) [data-node="w2"]')
     page.click('[data-node="n1"] .name')
     page.get_by_role("menuitem", name="Kill", exact=True).click()
     page.wait_for_selector('.sandbox:not([aria-busy="true"]) .chip.harm')

@@ -9,6 +9,7 @@ import { sentence } from "./run.js";
 const FONT = 14;
 const GAP = 7; // between two events
 const PITCH = 30;
+const MARGINS = 30; // of the panel, on both sides together
 const NARROW = 400; // with less room, a fault is named by its verb alone
 const ROWS_Y = 46;
 const CLIENT_ROWS_MAX = 8;
@@ -55,18 +56,18 @@ export class Operations {
 
     // Fold away more and more of the other operations, until the marked ones are in view, and
     // the last fault before them.
-    const room = this.element.clientWidth / this.#scale - 80;
+    const available = this.element.clientWidth / this.#scale - MARGINS;
     const brief = (fault) => ({ ...fault, text: fault.text.match(/^(\S+: )?\S+/)[0] });
     const faults = events
       .filter((event) => event.type === "fault")
-      .map((fault) => (room < NARROW ? brief(fault) : fault));
+      .map((fault) => (available < NARROW ? brief(fault) : fault));
     let shown, names, marked, start;
     for (const neighbors of this.showsAll ? [Infinity] : NEIGHBORS) {
       ({ shown, names, points: this.points } = arrange(history.bars, neighbors, faults));
       marked = shown.filter((bar) => bar.marked);
       if (!marked.length) break;
       start = (this.points.findLast((e) => e.fault && e.x < marked[0].x) ?? marked[0]).x;
-      if (marked.at(-1).until - start <= room) break;
+      if (marked.at(-1).until - start <= available - namesWidth(names)) break;
     }
     const width = this.points.at(-1).x + 60;
     this.bottom = ROWS_Y + names.length * PITCH;
@@ -75,7 +76,8 @@ export class Operations {
       width: wide * this.#scale,
       height: this.bottom * this.#scale,
     });
-    const left = Math.max(0, ...names.map((name) => textWidth(name, FONT, 600))) + 16;
+    const left = namesWidth(names);
+    const room = available - left;
     const rows = names.map((name, row) => svg("text", { x: 8, y: rowY(row) + 17 }, name));
     const barShapes = shown.map((bar) => this.#bar(bar, width));
     fill(this.scroller, svg("svg", box(width), this.#notes(), this.cursor, barShapes));
@@ -212,6 +214,8 @@ export function historyUntil(history, time) {
   const bars = history.bars.filter((bar) => bar.call_time <= time).map(known);
   return { ...history, verdicts, bars, total: bars.length };
 }
+
+const namesWidth = (names) => Math.max(0, ...names.map((name) => textWidth(name, FONT, 600))) + 16;
 
 const rowY = (row) => ROWS_Y + row * PITCH;
 
