@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import partial
 from pathlib import Path
 from random import Random
 from string import Template
@@ -16,9 +15,10 @@ from pyredis.lab.checks.losses import seconds
 from pyredis.lab.exercises.algorithms.exercise import Algorithm, Harm, Level, Modules, Result
 from pyredis.lab.exercises.algorithms.failover.episodes import EPISODES
 from pyredis.lab.exercises.algorithms.failover.nemesis import Nemesis, RunEnded
+from pyredis.lab.exercises.algorithms.failover.oracle import oracle_modules
 from pyredis.lab.exercises.algorithms.failover.rules import RULES, Event
-from pyredis.lab.exercises.algorithms.failover.run import LenientRun, MonitorRun
-from pyredis.lab.exercises.marks import load_locally, printable
+from pyredis.lab.exercises.algorithms.failover.run import Code, LenientRun, MonitorRun
+from pyredis.lab.exercises.marks import printable
 from pyredis.lab.exercises.model import checked_scenario, require
 from pyredis.lab.nodes.server import PORT
 from pyredis.lab.scenario.parser import parse_scenario
@@ -32,10 +32,10 @@ if TYPE_CHECKING:
     from pyredis.lab.scenario.model import Scenario
     from pyredis.lab.story.format import Story
 
-MODEL: Final = Path(__file__).with_name("model.txt")
 _MONITORS: Final = ("s1", "s2", "s3")
 _DRAWS_MAX: Final = 3  # for one run, if the model solution fails too
-_EVENTS_SHOWN: Final = 30  # besides the faults
+_ACTS_MIN: Final = 20  # of the monitors, that a report lists
+_ACTS_MAX: Final = 70
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -61,6 +61,7 @@ class Trial(NamedTuple):
     run: MonitorRun
     episodes: list[DrawnEpisode]  # those that were begun
     faults: list[Event]
+    healthy_us: int  # when the group was last without a fault
 
     @property
     def violation(self) -> Violation | None:
@@ -98,14 +99,15 @@ class OwnMonitor(Algorithm):
             checked_scenario(self._setup(level), self.name)
 
     def libraries(self) -> dict[str, str]:
-        """Return the source for each of three monitors. Each run tells it its peers."""
+        """Return the source for three monitors, and for one that restarts; see ``MonitorNode``."""
         folder = Path(__file__).parent
         for_clients = (folder.parents[1] / "clients/library.py").read_text("utf-8")
         for_monitors = (folder / "library.py").read_text("utf-8")
         nodes = parse_scenario(self._setup(self.level[0])).nodes
         servers = [f"{node}:{PORT}" for node in nodes]
         source = f"{for_clients}\n{for_monitors}\nservers = {servers!r}"
-        return {name: f"{source}\nname = {name!r}" for name in _MONITORS}
+        # The file may use its name while it is loaded. Each start of a process sets the real one.
+        return dict.fromkeys((*_MONITORS, "spare"), f"{source}\nname = {_MONITORS[0]!r}")
 
     def _setup(self, level: MonitorLevel) -> str:
         names = " ".join(_MONITORS[: level.monitors])
@@ -114,11 +116,11 @@ class OwnMonitor(Algorithm):
     # Runs
 
     def play(
-        self, level: MonitorLevel, seed: int, episodes: Sequence[DrawnEpisode], modules: Modules
+        self, level: MonitorLevel, seed: int, episodes: Sequence[DrawnEpisode], code: Code
     ) -> Trial:
         """Play episodes one after the other, up to the first broken rule."""
         scenario = parse_scenario(self._setup(level), self.name)
-        nemesis = Nemesis(MonitorRun(scenario, seed, modules, round(level.outage * US_PER_S)))
+        nemesis = Nemesis(MonitorRun(scenario, seed, code, round(level.outage * US_PER_S)))
         begun = []
         with suppress(RunEnded):
             nemesis.await_agreement()
@@ -129,13 +131,13 @@ class OwnMonitor(Algorithm):
                 EPISODES[episode.name].play(nemesis)
                 nemesis.repair_all()
                 nemesis.await_agreement()
-        return Trial(nemesis.run, begun, nemesis.events)
+        return Trial(nemesis.run, begun, nemesis.events, nemesis.healthy_us)
 
     def counted_trial(self, level: MonitorLevel, seed: int, modules: Modules) -> Trial | None:
         """Return the run of a seed. One that does not count is drawn anew; None if none counts."""
         rng = Random(f"{level.name} {seed}")
         for _ in range(_DRAWS_MAX):
-            trial = self.play(level, seed, draw_episodes(level, seed, rng), modules)
+            trial = self.play(level, seed, draw_episodes(level, seed, rng), _code(modules))
             if self._counts(level, trial):
                 return trial
         return None
@@ -144,8 +146,8 @@ class OwnMonitor(Algorithm):
         """Return False if a run breaks a rule, and the model solution fails its episodes too."""
         if trial.violation is None or trial.violation.kind not in RULES:
             return True
-        with self.loaded(partial(load_locally, MODEL.read_text("utf-8"), MODEL.name)) as model:
-            return self.play(level, trial.run.world.seed, trial.episodes, model).violation is None
+        model = self.play(level, trial.run.world.seed, trial.episodes, oracle_modules)
+        return model.violation is None
 
     def run(self, level: Level, seed: int, modules: Modules) -> Result:
         """Judge one run."""
@@ -172,7 +174,9 @@ class OwnMonitor(Algorithm):
     def explain(self, level: Level, seed: int, modules: Modules) -> tuple[Result, list[Story]]:
         """Shrink a run, and repeat it up to its failure, beside Sentinel on the same faults."""
         assert isinstance(level, MonitorLevel)
-        trial = self.counted_trial(level, seed, modules) or self.play(level, seed, [], modules)
+        trial = self.counted_trial(level, seed, modules) or self.play(
+            level, seed, [], _code(modules)
+        )
         trial = self._shrunk(level, trial, modules)
         own = trial.run.repetition(trial.scenario("Your monitor"))
         if trial.violation:
@@ -188,7 +192,7 @@ class OwnMonitor(Algorithm):
         rule = trial.violation.kind
         for episode in trial.episodes[:-1]:
             others = [each for each in trial.episodes if each != episode]
-            shorter = self.play(level, trial.run.world.seed, others, modules)
+            shorter = self.play(level, trial.run.world.seed, others, _code(modules))
             if (
                 shorter.violation
                 and shorter.violation.kind == rule
@@ -204,6 +208,10 @@ def draw_episodes(level: MonitorLevel, seed: int, rng: Random) -> list[DrawnEpis
     names = [rng.choice(level.mixed_with) for _ in range(count - 1)]
     names.insert(rng.randrange(count), level.faults[seed % len(level.faults)])
     return [DrawnEpisode(name, rng.getrandbits(64)) for name in names]
+
+
+def _code(modules: Modules) -> Code:
+    return lambda run: modules.values()
 
 
 def _verdict(trial: Trial, level: Level) -> Result:
@@ -225,12 +233,14 @@ def _verdict(trial: Trial, level: Level) -> Result:
 
 
 def _report(trial: Trial) -> Iterator[str]:
-    """Yield all faults and the monitors' last acts in the order of time, and the final state."""
+    """Yield the last faults and the monitors' acts in the order of time, and the final state."""
     rules = trial.run.rules
+    start_us = min([trial.healthy_us, *(each.time_us for each in rules.events[-_ACTS_MIN:])])
     faults = [Event(each.time_us, f"* {each.text}") for each in trial.faults]
-    acts = [Event(each.time_us, f"  {each.text}") for each in rules.events[-_EVENTS_SHOWN:]]
-    yield "The faults and repairs (*), and what the monitors did last:"
-    for event in sorted(faults + acts, key=lambda event: event.time_us):
+    acts = [Event(each.time_us, f"  {each.text}") for each in rules.events[-_ACTS_MAX:]]
+    recent = [event for event in faults + acts if event.time_us >= start_us]
+    yield f"The faults and repairs (*) since {seconds(start_us)}, and what the monitors did last:"
+    for event in sorted(recent, key=lambda event: event.time_us):
         yield f"{seconds(event.time_us):>10} {event.text}"
     if rules.last_messages:
         yield "The last messages between monitors, with their answers:"

@@ -1,7 +1,7 @@
 """A simulated process that runs a student's monitor, and carries out what it asks for.
 
-To the client it looks like a Sentinel. Monitors talk to each other on the same port. Each request
-has a connection of its own.
+To the client it looks like a Sentinel. Monitors talk to each other on the same port. A connection
+carries one request at a time, and is used again only for messages and queries.
 
 The requests of the student's code are those that ``clients/library.py`` lists, and also
 ``("ask", peer, message, timeout_s)``. That one travels as the command ``MESSAGE json``, and its
@@ -10,9 +10,11 @@ reply is an array with one JSON text, which the peer gives with ``("answer", con
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator
 from copy import deepcopy
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -38,14 +40,32 @@ if TYPE_CHECKING:
 CODE_FAILURE: Final = "the code of"
 """How the text of a defect begins if the student's code has caused it, and not a server."""
 
-ASK_DELAY_US: Final = US_PER_MS
-"""A message leaves this long after ``lab.ask``, so that its route can be opened just for it."""
-
 _REQUESTS_PER_S_MAX: Final = 2000  # of one monitor; a good one makes about 30
-STORE_US: Final = US_PER_MS  # It takes time, so that a fault can strike during it.
+# These calls take time, so that a fault can strike during them. A message leaves later than the
+# disk is written, so there is a moment at which only its sender knows of a decision.
+STORE_US: Final = US_PER_MS
+ASK_DELAY_US: Final = 2 * US_PER_MS
 _CARD_LINES: Final = 4  # that the page shows for a monitor
 _CARD_WIDTH: Final = 60
 _COMMANDS: Final = "PING INFO ROLE REPLICAOF CONFIG CLIENT FAILOVER MULTI EXEC".split()
+_QUERIES: Final = (b"PING", b"INFO", b"ROLE")
+
+
+class CallKind(Enum):
+    """The calls that show, in any design, that a monitor is taking a step of its protocol."""
+
+    ASK = auto()
+    ANSWER = auto()  # the return of ``on_message``
+    STORE = auto()
+    REPLICAOF = auto()
+
+
+class Call(NamedTuple):
+    """A call that a monitor has begun. A fault in the next microsecond can still stop it."""
+
+    monitor: str
+    kind: CallKind
+    time_us: int
 
 
 class RoleChange(NamedTuple):
@@ -61,20 +81,26 @@ class RoleChange(NamedTuple):
 
 
 class MonitorNode(SimNode):
-    """The host of a monitor. ``saved`` is its disk."""
+    """The host of a monitor. ``saved`` is its disk.
 
-    def __init__(self, run: Simulation, name: str, number: int, module: Module) -> None:
+    The hosts share ``free_modules``, the loaded copies of the student's file. A new process takes
+    the copy that has been unused for longest, so it does not find what its predecessor has hidden
+    in the interpreter.
+    """
+
+    def __init__(
+        self, run: Simulation, name: str, number: int, free_modules: deque[Module]
+    ) -> None:
         super().__init__(run.world, run.network, run.trace, name, number, lambda: Monitor(self), ())
-        self.module = module
+        self.free_modules = free_modules
         self.servers = run.scenario.nodes
         self.peers = [each for each in run.scenario.sentinels if each != name]
         self.saved: dict[str, object] = {}
         self.announced: str | None = None  # a server's name
         self.turns_us: list[int] = []  # the times at which the code has made requests
-        self.stores_us: list[int] = []  # and those at which it has written to the disk
-        self.asks = 0  # how often it has called ``lab.ask``
+        self.on_call: Callable[[Call], None] = lambda call: None
         self.on_answer: Callable[[str], None] = lambda text: None
-        self.on_print: Callable[[str], None] = lambda text: None
+        self.on_note: Callable[[str], None] = lambda text: None
         self.on_announcement: Callable[[], None] = lambda: None
         self.on_role_change: Callable[[RoleChange], None] = lambda change: None
 
@@ -91,6 +117,11 @@ class _Request(NamedTuple):
     def is_message(self) -> bool:
         """Whether it is for a peer."""
         return self.port == SENTINEL_PORT
+
+    @property
+    def can_share_connection(self) -> bool:
+        """Whether it neither changes the state of its connection, nor depends on that."""
+        return self.is_message or all(name.upper() in _QUERIES for name, *_ in self.commands)
 
     def encoded(self) -> bytes:
         """Return the commands in RESP."""
@@ -129,10 +160,13 @@ class Monitor:
         self.parts = self  # for the recorder of stories
         self.shown: list[str] = []
         self._node = node
+        self._module = node.free_modules.popleft()
+        self._stored = dict(node.saved)  # including the writes that have not reached the disk
         self._origin_us = node.rng.randrange(1000 * US_PER_S)  # of its clock
         self._recent_requests = 0  # since the last ``cron``
         self._readers: dict[Endpoint, ReplyReader] = {}
         self._exchanges: dict[Endpoint, _Exchange] = {}
+        self._unused: dict[str, Endpoint] = {}  # connections without a request, by host
         self._askers: dict[int, Endpoint] = {}  # the connections that await an answer, by number
         self._asker_numbers = count()
 
@@ -144,15 +178,16 @@ class Monitor:
     def start(self) -> None:
         """Listen, and call the student's function ``monitor``."""
         self._node.listen(SENTINEL_PORT)
-        self._call("boot", self._node.peers)
+        self._call("boot", self._node.name, self._node.peers)
 
     def cron(self) -> None:
         """Begin the next second of the limit on requests."""
         self._recent_requests = 0
 
     def ended(self) -> None:
-        """Withdraw the announcement."""
+        """Withdraw the announcement, and give the student's file back."""
         self._node.announced = None
+        self._node.free_modules.append(self._module)
 
     def _idle(self, *arguments: object) -> None:
         """Stand for the methods of ``SimProgram`` that concern batches and buffers."""
@@ -167,13 +202,13 @@ class Monitor:
         now_us = node.world.now_us
         clock_s = (self._origin_us + now_us) / US_PER_S
         try:
-            answer = node.module.call(f"lab.{function}", (clock_s, *arguments))
+            answer = self._module.call(f"lab.{function}", (clock_s, *arguments))
         except SubmissionError as error:
             node.on_defect(f"{CODE_FAILURE} {node.name} fails: {error}")
             return
         for line in answer.output.splitlines():
             node.trace.add(now_us, "print", node.name, line)
-            node.on_print(f"{node.name} printed: {line}")
+            node.on_note(f"{node.name} printed: {line}")
         try:
             requests, address, shown = answer.value
             self._announce(node.servers[_addresses(node).index(address)] if address else None)
@@ -214,18 +249,19 @@ class Monitor:
         match request:
             case ("answer", int(connection), str(answer)):
                 check_size(answer.encode())
+                self._report_call(CallKind.ANSWER)
                 if asker := self._askers.pop(connection, None):
                     _reply(asker, [answer.encode()])
             case ("sleep", float(wait_s)):
                 self._after(duration_us(wait_s), self._resume, task, ("ok", None))
             case ("load", str(key)):
-                self._after(0, self._resume, task, ("ok", deepcopy(node.saved.get(key))))
+                self._after(0, self._resume, task, ("ok", deepcopy(self._stored.get(key))))
             case ("store", str(key), value):
-                node.saved[key] = value
-                node.stores_us.append(node.world.now_us)
-                self._after(STORE_US, self._resume, task, ("ok", None))
+                self._stored[key] = value
+                self._report_call(CallKind.STORE)
+                self._after(STORE_US, self._finish_store, task, key, value)
             case ("ask", str(peer), str(message), float(timeout_s)) if peer in node.peers:
-                node.asks += 1
+                self._report_call(CallKind.ASK)
                 command = [b"MESSAGE", message.encode()]
                 question = _Request(peer, SENTINEL_PORT, [command], duration_us(timeout_s))
                 self._after(ASK_DELAY_US, self._send, task, question.checked())
@@ -238,6 +274,16 @@ class Monitor:
                 self._send(task, _Request(name, PORT, commands, duration_us(timeout_s)).checked())
             case _:
                 raise ValueError("something that is not from the module lab, such as asyncio")
+
+    def _finish_store(self, task: int, key: str, value: object) -> None:
+        node = self._node
+        if value != node.saved.get(key):
+            node.on_note(f"{node.name} has stored {key:.30} = {value!r:.150}")
+        node.saved[key] = value
+        self._resume(task, ("ok", None))
+
+    def _report_call(self, kind: CallKind) -> None:
+        self._node.on_call(Call(self._node.name, kind, self._node.world.now_us))
 
     def _role_changes(self, server: str, commands: list[list[bytes]]) -> Iterator[RoleChange]:
         node = self._node
@@ -255,27 +301,45 @@ class Monitor:
     def _send(self, task: int, request: _Request) -> None:
         node = self._node
         host, port, commands, timeout_us = request
-        endpoint = node.network.connect(node, node.host, host, port)
-        self._exchanges[endpoint] = _Exchange(
-            task,
-            request,
-            deadline_us=node.world.now_us + timeout_us,
-            role_changes=list(self._role_changes(host, commands)),
-        )
-        self._readers[endpoint] = ReplyReader()
-        self._after(timeout_us, self._end, endpoint, "timeout", f"{host}: no reply in time")
+        role_changes = list(self._role_changes(host, commands))
+        if role_changes:
+            self._report_call(CallKind.REPLICAOF)
+        exchange = _Exchange(task, request, node.world.now_us + timeout_us, role_changes)
+        reused = self._take_unused(host) if request.can_share_connection else None
+        endpoint = reused or node.network.connect(node, node.host, host, port)
+        self._exchanges[endpoint] = exchange
+        self._after(timeout_us, self._time_out, endpoint, exchange)
+        if reused:
+            self.opened(endpoint)
+        else:
+            self._readers[endpoint] = ReplyReader()
+
+    def _take_unused(self, host: str) -> Endpoint | None:
+        """Return a working connection to a host, which is cheaper to simulate than a new one."""
+        endpoint = self._unused.pop(host, None)
+        if endpoint is None or (endpoint.open and endpoint.peer.open):
+            return endpoint
+        endpoint.reset()
+        return None
+
+    def _time_out(self, endpoint: Endpoint, exchange: _Exchange) -> None:
+        if self._exchanges.get(endpoint) is exchange:
+            self._end(endpoint, "timeout", f"{exchange.request.host}: no reply in time")
 
     def _end(self, endpoint: Endpoint, status: Status, value: object) -> None:
-        """Forget a connection, and resume the task that waits on it, if one does."""
-        self._readers.pop(endpoint, None)
+        """Resume the task that waits on a connection, if one does."""
         exchange = self._exchanges.pop(endpoint, None)
         if exchange is None:
             return
-        if status == "ok":
-            endpoint.close()
-        else:
+        if status != "ok":
+            self._readers.pop(endpoint, None)
             # A reset drops what a partition holds back, so no command arrives after its timeout.
             endpoint.reset()
+        elif exchange.request.can_share_connection and exchange.request.host not in self._unused:
+            self._unused[exchange.request.host] = endpoint
+        else:
+            del self._readers[endpoint]
+            endpoint.close()
         if exchange.request.is_message:
             ((_, message),) = exchange.request.commands
             question = f"{self._node.name} asked {exchange.request.host} {text(message):.150}"
@@ -296,6 +360,7 @@ class Monitor:
 
     def lost(self, endpoint: Endpoint, reason: str) -> None:
         """Raise ConnectionError in the task that waits on a connection, if one does."""
+        self._readers.pop(endpoint, None)
         self._end(endpoint, "lost", reason)
 
     def received(self, endpoint: Endpoint, data: bytes) -> None:

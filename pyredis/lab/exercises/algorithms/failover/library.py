@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     )
 
     _now_s: float
+    name: str
 
 peers: list[str] = []
 """The names of the other monitors."""
@@ -128,12 +129,13 @@ def _run_ready_tasks(now_s: float) -> object:
 # The host calls these. Each returns the result of ``_run_ready_tasks``.
 
 
-def boot(now_s: float, others: list[str]) -> object:
+def boot(now_s: float, own_name: str, others: list[str]) -> object:
     """Begin a new process, whose first task is the student's function ``monitor``."""
-    global _now_s
+    global _now_s, name
     _stop()
     _ready.clear()
     _now_s = now_s  # The file may read the clock while it is executed.
+    name = own_name
     peers[:] = others
     announce(None)
     show()

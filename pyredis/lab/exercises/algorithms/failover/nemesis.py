@@ -17,9 +17,15 @@ from random import Random
 from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.clients.outages import longest_outage_us
-from pyredis.lab.exercises.algorithms.failover.hosts import ASK_DELAY_US, STORE_US, RoleChange
-from pyredis.lab.exercises.algorithms.failover.rules import Event, RuleChecker
-from pyredis.lab.scenario.actions.network import Partition, Release
+from pyredis.lab.exercises.algorithms.failover.hosts import (
+    ASK_DELAY_US,
+    CODE_FAILURE,
+    Call,
+    CallKind,
+    RoleChange,
+)
+from pyredis.lab.exercises.algorithms.failover.rules import LOSS_MAX, Event, RuleChecker
+from pyredis.lab.scenario.actions.network import Cut, Partition, Release
 from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff, Resume, Start
 from pyredis.lab.scenario.model import Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
@@ -29,6 +35,10 @@ if TYPE_CHECKING:
     from pyredis.lab.scenario.actions import Action
 
 _POLL_US: Final = 50 * US_PER_MS
+_NOT_REPEATABLE: Final = (
+    f"{CODE_FAILURE} a monitor acts differently when a run is repeated. Take chance only from the "
+    "functions of the module random, and time only from lab.now"
+)
 
 
 class RunEnded(Exception):
@@ -60,6 +70,7 @@ class Nemesis:
         self.monitors = list(run.scenario.sentinels)
         self.client = run.rules.client.name
         self.events: list[Event] = []
+        self.healthy_us = 0  # when the group was last without a fault
         self._faults: list[Fault] = []
         run.start()
 
@@ -95,15 +106,22 @@ class Nemesis:
     def apply(self, description: str, *actions: Action) -> None:
         """Carry out actions in the next microsecond."""
         self.events.append(Event(self.now_us + 1, description))
+        self._add_steps(*actions)
+
+    def _add_steps(self, *actions: Action) -> None:
         for action in actions:
             self.run.add_step(Step(self.now_us + 1, action))
+
+    def kill(self, host: str) -> Fault:
+        """End a process. Its peers notice that at once."""
+        self.apply(f"{host} crashes", Kill(host))
+        return self._begin(Fault([host], remedy=Start(host)))
 
     def crash(self, host: str) -> Fault:
         """Kill a process, or cut its power. In the second case its peers notice only silence."""
         if self.toss():
-            self.apply(f"{host} crashes", Kill(host))
-        else:
-            self.apply(f"{host} loses its power", PowerOff(host))
+            return self.kill(host)
+        self.apply(f"{host} loses its power", PowerOff(host))
         return self._begin(Fault([host], remedy=Start(host)))
 
     def pause(self, host: str) -> Fault:
@@ -113,8 +131,14 @@ class Nemesis:
 
     def cut(self, victims: Sequence[str], others: Sequence[str]) -> Fault:
         """Block the routes between two groups of hosts."""
-        description = f"the network separates {', '.join(victims)} from {', '.join(others)}"
-        self.apply(description, Partition(tuple(victims), tuple(others)))
+        affected = [
+            other
+            for other in others
+            if not all(self._are_separated(victim, other) for victim in victims)
+        ]
+        if affected:
+            description = f"the network separates {', '.join(victims)} from {', '.join(affected)}"
+            self.apply(description, Partition(tuple(victims), tuple(affected)))
         return self._begin(Fault(victims, cut_from=others))
 
     def isolate(self, *victims: str) -> Fault:
@@ -122,6 +146,8 @@ class Nemesis:
         return self.cut(victims, [name for name in self.run.host_names() if name not in victims])
 
     def _begin(self, fault: Fault) -> Fault:
+        if not self._faults:
+            self.healthy_us = self.now_us
         self._faults.append(fault)
         return fault
 
@@ -141,9 +167,7 @@ class Nemesis:
     def _reconnect(self, host: str, others: Sequence[str]) -> None:
         freed = tuple(other for other in others if not self._are_separated(host, other))
         if freed:
-            # After ``heal``, TCP's backoff would prolong the fault by an unknown time.
-            both_ways = Release((host,), freed), Release(freed, (host,))
-            self.apply(f"{host} reaches {', '.join(freed)} again", *both_ways)
+            self.apply(f"{host} reaches {', '.join(freed)} again", *_releases([host], freed))
 
     def _are_separated(self, one: str, other: str) -> bool:
         return any(fault.separates(one, other) for fault in self._faults)
@@ -180,6 +204,22 @@ class Nemesis:
         while self.rules.served_us <= since_us or not self.rules.is_serving():
             self._advance(self.now_us + _POLL_US)
 
+    def await_writes(self) -> None:
+        """Wait for so many writes in a row that a server which misses them is stale.
+
+        A wait for a fixed time would reward monitors that keep the client from writing.
+        """
+        count = LOSS_MAX + self.rng.randint(2, 4)
+        earlier = self.rules.streak
+        deadline_us = self.now_us + self.rules.limit_us + US_PER_S
+        while self.rules.streak < earlier + count:
+            if self.now_us > deadline_us:
+                self.rules.fail("service", f"the client had still not made {count} writes in a row")
+            streak = self.rules.streak
+            self._advance(self.now_us + _POLL_US)
+            if self.rules.streak < streak:
+                earlier = 0
+
     def await_agreement(self) -> None:
         """Wait until the client is served, and all hosts without a new fault share its primary."""
         self.await_service()
@@ -201,28 +241,64 @@ class Nemesis:
                 return change
         return None
 
-    def await_message(self, monitor: str) -> None:
-        """Wait until a monitor's message is about to leave, but for at most half of the limit."""
-        node = self.rules.monitors[monitor]
-        known = node.asks
-        deadline_us = self.now_us + self.rules.limit_us // 2
-        while node.asks == known and self.now_us < deadline_us:
-            self._advance(self.now_us + ASK_DELAY_US // 2)
+    def watch_for(self, condition: Callable[[], bool]) -> bool:
+        """Wait for something that no rule demands, and return whether it has happened.
 
-    def await_store(self) -> str | None:
-        """Wait until a monitor is writing to its disk, and return it; None if none does so soon."""
-        since_us = self.now_us
-        while self.now_us < since_us + self.rules.limit_us // 2:
-            self._advance(self.now_us + STORE_US // 2)
-            for name, node in self.rules.monitors.items():
-                if node.stores_us and node.stores_us[-1] > since_us:
-                    return name
-        return None
+        The wait ends before the client has waited too long, so progress need not be possible.
+        """
+        deadline_us = self.events[-1].time_us + self.rules.limit_us - US_PER_S
+        self.rules.is_stepping = True
+        while not condition() and self.now_us < deadline_us:
+            self._advance(self.now_us + _POLL_US)
+        self.rules.is_stepping = False
+        return condition()
+
+    def watch_for_call(
+        self, is_wanted: Callable[[Call], bool], is_too_late: Callable[[], bool] = lambda: False
+    ) -> Call | None:
+        """Stop at the moment of a certain call. Return None if no monitor makes it in time."""
+        known = len(self.rules.calls)
+
+        def wanted_call() -> Call | None:
+            return next(filter(is_wanted, self.rules.calls[known:]), None)
+
+        self.watch_for(lambda: wanted_call() is not None or is_too_late())
+        return wanted_call()
+
+    def lose_messages(self, sender: str, receiver: str, until: Callable[[], bool]) -> None:
+        """Let time pass, and break a link for a moment whenever ``sender`` calls ``lab.ask``.
+
+        That monitor can still answer, so it can vote but not be elected.
+        """
+
+        def is_message(call: Call) -> bool:
+            return call.monitor == sender and call.kind is CallKind.ASK
+
+        self.apply(f"the messages of {sender} to {receiver} are lost, but not its answers")
+        while self.watch_for_call(is_message, until) and not until():
+            self._add_steps(Partition((sender,), (receiver,)))
+            self._advance(self.now_us + ASK_DELAY_US)
+            # The reset drops the message, which the partition has only held back.
+            self._add_steps(Cut(sender, receiver), *_releases([sender], [receiver]))
+        self.apply(f"the messages of {sender} arrive again")
 
     def travel_to(self, time_us: int) -> None:
         """Go on or back, so that the next fault strikes at this time, though after the last one."""
         until_us = max(time_us - 1, self.rules.last_step_us())
-        if until_us < self.now_us:
-            self.run = self.run.repetition(self.run.scenario)
-            self.run.start()
-        self._advance(until_us)
+        if until_us >= self.now_us:
+            self._advance(until_us)
+            return
+        calls = [call for call in self.rules.calls if call.time_us <= until_us]
+        self.run = self.run.repetition(self.run.scenario)
+        self.run.start()
+        self.run.advance(until_us)
+        if self.rules.calls != calls or self.run.is_over:
+            # The faults were chosen for the first run, so what they have done now means nothing.
+            self.run.outcome.violations.clear()
+            self.run.checkers.fail("defect", _NOT_REPEATABLE)
+            raise RunEnded
+
+
+def _releases(some: Sequence[str], others: Sequence[str]) -> list[Release]:
+    # After ``heal``, TCP's backoff would prolong the fault by an unknown time.
+    return [Release(tuple(some), tuple(others)), Release(tuple(others), tuple(some))]

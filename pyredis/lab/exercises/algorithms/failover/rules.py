@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from pyredis.lab.checks.losses import bitmap, seconds
 from pyredis.lab.checks.outcome import Violation
 from pyredis.lab.clients.ledger import missing_writes
-from pyredis.lab.exercises.algorithms.failover.hosts import MonitorNode, RoleChange
+from pyredis.lab.exercises.algorithms.failover.hosts import Call, MonitorNode, RoleChange
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
@@ -86,6 +86,9 @@ class RuleChecker:
         (self.client,) = run.clients.values()
         self.primary = run.scenario.nodes[0]  # the server that has acknowledged the latest write
         self.served_us = 0  # when it did so
+        self.streak = 0  # the writes that it has acknowledged without an interruption
+        self.calls: list[Call] = []
+        self.is_stepping = False  # whether ``advance`` returns after each call and role change
         self.role_changes: list[RoleChange] = []  # without those that repeat a server's role
         self.events: list[Event] = []
         self.last_messages: deque[Event] = deque(maxlen=_MESSAGES_KEPT)
@@ -95,7 +98,8 @@ class RuleChecker:
         self.client.on_served = self._on_served
         for monitor in self.monitors.values():
             monitor.on_answer = self._note_message
-            monitor.on_print = self._note
+            monitor.on_call = self._on_call
+            monitor.on_note = self._note
             monitor.on_role_change = self._on_role_change
             monitor.on_announcement = partial(self._on_announcement, monitor)
         run.world.after(_CHECK_US, self._check_periodically)
@@ -104,32 +108,45 @@ class RuleChecker:
         """Stop the run, because one of the ``RULES`` is broken."""
         self._run.report(Violation(rule, text, self._run.world.now_us))
 
+    def _on_call(self, call: Call) -> None:
+        self.calls.append(call)
+        self._end_step()
+
+    def _end_step(self) -> None:
+        if self.is_stepping:
+            self._run.world.stop()
+
     # The checks
 
     def _on_served(self, client: SimClient, position: ReplyPosition) -> None:
         server = position.node
         if server != self.primary or position.time_us - self.served_us > _SERVING_US:
             self._note(f"{client.name} is served by {server}")
-            lost = self._missing(server)
+            self.streak = 0
+            lost = self.missing(server)
             if len(lost) > LOSS_MAX:
                 self.fail("few-losses", f"the client wrote to {self._with_lack(server)}")
                 return
             self._writes = [number for number in self._writes if number not in lost]
         self.primary = server
+        self.streak += 1
         self.served_us = position.time_us
         self._writes.append(client.ledger.latest)
 
     def _on_role_change(self, change: RoleChange) -> None:
-        if change.primary == self._source(change.server):
+        if change.primary == self.source(change.server):
             return
         self.role_changes.append(change)
         self._note(str(change))
+        self._end_step()
         copies_stale = change.primary is not None and self._is_stale(change.primary)
         deposes = change.primary is None or change.server == self.primary
+        # Taking a replica from a fenced primary stops that, but only if the replica is in touch.
+        is_fencing = self._is_fenced(self.primary) and not self._is_stale(change.server)
         if copies_stale and not self._is_stale(change.server):
             assert change.primary is not None
             self.fail("stale-source", f"{change}, to copy {self._with_lack(change.primary)}")
-        elif deposes and self.is_serving() and not self._is_fenced(self.primary):
+        elif deposes and self.is_serving() and not is_fencing:
             self.fail("working-primary", f"{change}, while {self.primary} was serving the client")
 
     def _on_announcement(self, monitor: MonitorNode) -> None:
@@ -139,7 +156,11 @@ class RuleChecker:
 
     def _check_announcement(self, monitor: MonitorNode) -> None:
         server = monitor.announced
-        if server is None or server == self.primary or not self._client_reaches(monitor.name):
+        if (
+            server is None
+            or server == self.primary
+            or not self.reaches(self.client.name, monitor.name)
+        ):
             return
         # A monitor that wakes up answers the client before its code can do anything.
         if monitor.resumed_us and self._run.world.now_us < monitor.resumed_us + WAKING_US:
@@ -153,7 +174,8 @@ class RuleChecker:
         world.after(_CHECK_US, self._check_periodically)
         for monitor in self.monitors.values():
             self._check_announcement(monitor)
-        if world.now_us > max(self.served_us, self.last_step_us()) + self.limit_us:
+        overdue_us = world.now_us - self.limit_us
+        if self.served_us < overdue_us and self.last_step_us() < overdue_us:
             self.fail("service", f"the client had not been served since {seconds(self.served_us)}")
 
     def disagreements(self, excused: Collection[str]) -> Iterator[str]:
@@ -167,10 +189,10 @@ class RuleChecker:
         for name, node in self._run.nodes.items():
             if name in excused:
                 continue
-            is_connected = self._source(name) == primary and node.parts.replication.link_up
+            is_connected = self.source(name) == primary and node.parts.replication.link_up
             if name != primary and not is_connected:
                 yield f"{name} was {self._role(name)}, and not a connected replica of {primary}"
-            elif len(self._missing(name)) > 1:  # The latest write may be on its way.
+            elif len(self.missing(name)) > 1:  # The latest write may be on its way.
                 yield f"the data had not reached {self._with_lack(name)}"
 
     # The state of the run
@@ -185,15 +207,16 @@ class RuleChecker:
         is_recent = self._run.world.now_us - self.served_us < _SERVING_US
         return bool(self._writes) and is_recent and self._accepts_writes(self.primary)
 
-    def _client_reaches(self, name: str) -> bool:
+    def reaches(self, host: str, name: str) -> bool:
+        """Return whether the server or monitor ``name`` is running, and ``host`` can reach it."""
         node = self._run.servers[name]
-        route = node.network.route(node.network.host(self.client.name), node.host)
+        route = node.network.route(node.network.host(host), node.host)
         return node.state is ProcessState.UP and not route.blocked
 
     def _accepts_writes(self, server: str) -> bool:
         """Return whether a server would acknowledge a write of the client now."""
         node = self._run.nodes[server]
-        if not self._client_reaches(server) or self._source(server) is not None:
+        if not self.reaches(self.client.name, server) or self.source(server) is not None:
             return False
         if node.parts.saver.loading is not None or node.engine.pause.pauses_writes:
             return False
@@ -205,7 +228,7 @@ class RuleChecker:
         config = self._run.nodes[server].engine.config
         return config.min_replicas_to_write > 0 and config.min_replicas_max_lag > 0
 
-    def _source(self, server: str) -> str | None:
+    def source(self, server: str) -> str | None:
         """Return the host that a server is set to follow, or None if it is a primary."""
         address = self._run.nodes[server].parts.replication.address
         if address is None:
@@ -213,13 +236,13 @@ class RuleChecker:
         host, port = address
         return self._run.node_at(host, str(port))
 
-    def _missing(self, server: str) -> list[int]:
+    def missing(self, server: str) -> list[int]:
         """Return the writes that a server lacks. One that is down has its last data."""
         data = self._run.nodes[server].engine.ks.dbs[0].data
         return missing_writes(bitmap(data.get(self.client.ledger.key, b"")), self._writes)
 
     def _is_stale(self, host: str) -> bool:
-        return host in self._run.nodes and len(self._missing(host)) > LOSS_MAX
+        return host in self._run.nodes and len(self.missing(host)) > LOSS_MAX
 
     # The report
 
@@ -230,10 +253,10 @@ class RuleChecker:
         self.last_messages.append(Event(self._run.world.now_us, text))
 
     def _with_lack(self, server: str) -> str:
-        return f"{server}, which lacked {len(self._missing(server))} acknowledged writes"
+        return f"{server}, which lacked {len(self.missing(server))} acknowledged writes"
 
     def _role(self, server: str) -> str:
-        source = self._source(server)
+        source = self.source(server)
         return "a primary" if source is None else f"set to follow {source}"
 
     def describe_state(self) -> Iterator[str]:
@@ -241,7 +264,7 @@ class RuleChecker:
         for name, node in self._run.nodes.items():
             role = self._role(name) if node.state is ProcessState.UP else node.state.value
             _, offset = node.position
-            yield f"{name} is {role}, has offset {offset}, lacks {len(self._missing(name))} writes"
+            yield f"{name} is {role}, has offset {offset}, lacks {len(self.missing(name))} writes"
         for name, monitor in self.monitors.items():
             disk = f"{monitor.saved!r:.200}" if monitor.saved else "nothing"
             state = monitor.state.value

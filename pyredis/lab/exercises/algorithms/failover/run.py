@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import deque
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.exercises.algorithms.failover.hosts import CODE_FAILURE, Monitor, MonitorNode
@@ -16,8 +17,11 @@ from pyredis.protocol.client.replies import Reply, text
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.outcome import Violation
-    from pyredis.lab.exercises.algorithms.exercise import Modules
+    from pyredis.lab.exercises.submission import Module
     from pyredis.lab.scenario.model import Scenario
+
+Code = Callable[["MonitorRun"], Iterable["Module"]]
+"""Returns the loaded files for the monitors of a run, at least one for each."""
 
 _MESSAGE_SHOWN: Final = 200  # characters
 
@@ -55,13 +59,13 @@ class _MonitorKind(DeploymentKind):
     narrator = _MonitorNarrator()
     connection = SentinelConnection
 
-    def __init__(self, modules: Modules) -> None:
-        self._modules = modules
+    def __init__(self, free_modules: deque[Module]) -> None:
+        self._free_modules = free_modules
 
     def make_sentinel(
         self, run: Simulation, name: str, number: int, directives: Iterable[str]
     ) -> MonitorNode:
-        return MonitorNode(run, name, number, self._modules[name])
+        return MonitorNode(run, name, number, self._free_modules)
 
 
 class LenientRun(Simulation):
@@ -80,11 +84,17 @@ class LenientRun(Simulation):
 class MonitorRun(LenientRun):
     """A run of a student's monitors, which have ``limit_us`` to respond to a fault."""
 
-    def __init__(self, scenario: Scenario, seed: int, modules: Modules, limit_us: int) -> None:
+    def __init__(self, scenario: Scenario, seed: int, code: Code, limit_us: int) -> None:
+        modules: deque[Module] = deque()
         super().__init__(scenario, seed, kind=_MonitorKind(modules))
+        modules.extend(code(self))
+        for node in self.nodes.values():
+            # These observers serve the checks of the servers, which cost time and do not count.
+            node.on_batch = None
+            node.on_request = None
         self.rules = RuleChecker(self, limit_us)
-        self._modules = modules
+        self._code = code
 
     def repetition(self, scenario: Scenario) -> MonitorRun:
         """Return a new run with the same seed and code. With the same steps, it is the same run."""
-        return MonitorRun(scenario, self.world.seed, self._modules, self.rules.limit_us)
+        return MonitorRun(scenario, self.world.seed, self._code, self.rules.limit_us)

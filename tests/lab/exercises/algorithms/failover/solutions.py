@@ -10,13 +10,13 @@ from functools import cache, partial
 from pathlib import Path
 from typing import NamedTuple
 
-from pyredis.lab.exercises.algorithms.failover.exercise import MODEL, OwnMonitor
+from pyredis.lab.exercises.algorithms.failover.exercise import OwnMonitor
 from pyredis.lab.exercises.library import find_exercise
 from pyredis.lab.exercises.marks import load_locally
 
 _FOLDER = Path(__file__).parent
 SOLUTIONS = {
-    "model": MODEL.read_text("utf-8"),
+    "model": (_FOLDER / "model.txt").read_text("utf-8"),
     "lease": (_FOLDER / "lease.txt").read_text("utf-8"),
     "paxos": (_FOLDER / "paxos.txt").read_text("utf-8"),
 }
@@ -50,6 +50,10 @@ MISTAKES = {
     "it trusts only its own view of the primary": Mistake(2, " or offsets != earlier", ""),
     "it promotes the only server in sight": Mistake(2, "len(infos) < 2", "not infos"),
     "it compares offsets of different histories": Mistake(2, 'own["history"] is None', "True"),
+    "it announces a primary before it has stored its history": Mistake(
+        2, 'plan["promoted"] and is_fresh and is_alive', "is_fresh", "lease"
+    ),
+    "it learns a history only from a replica": Mistake(2, "leads or follows", "follows", "lease"),
     "each monitor acts alone": Mistake(3, "import lab\n", "import lab\nlab.peers.clear()\n"),
     "it needs all votes": Mistake(3, "2 * len(plans) <", "len(plans) <"),
     "it does not ask who sees the primary": Mistake(
@@ -77,6 +81,17 @@ MISTAKES = {
     "it keeps nothing on its disk": Mistake(5, 'await lab.load("state") or ', ""),
     "only the leader saves the plan": Mistake(
         5, 'message["plan"]\n            await save()', 'message["plan"]'
+    ),
+    "it answers before it has saved the plan": Mistake(
+        5, 'message["plan"]\n            await save()', 'message["plan"]; lab.start(save())'
+    ),
+    "it does not save its vote": Mistake(5, "(None)\n        await save()", "(None)"),
+    "it votes twice in an epoch": Mistake(5, 'message["epoch"] == epoch or ', ""),
+    "a vote does not bind the voter": Mistake(5, 'message["type"] == "vote"', "False"),
+    "its epoch can decrease": Mistake(5, "epoch = max(", "epoch = min("),
+    "it counts refusals as votes": Mistake(5, ' if answer["ok"]]', "]", "paxos"),
+    "it forgets its promise in a restart": Mistake(
+        5, "promised, accepted, decided = state", "_, accepted, decided = state", "paxos"
     ),
 }
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import gc
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 
 import pytest
 
 from pyredis.lab.exercises.algorithms.failover import exercise as failover
 from pyredis.lab.exercises.algorithms.failover.episodes import EPISODES
+from pyredis.lab.exercises.algorithms.failover.oracle import oracle_modules
 from pyredis.lab.exercises.algorithms.failover.rules import RULES
 from pyredis.lab.exercises.grading import grade
 from pyredis.lab.exercises.isolation import Limits, isolated
@@ -39,15 +39,20 @@ def trial_of(exercise: failover.OwnMonitor, source: str, secret: str = "") -> fa
         return exercise.counted_trial(level, exercise.seeds(level, secret)[0], modules)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("level", LEVELS)
+def cost(level: int) -> pytest.MarkDecorator:
+    """Return the marker for a test that makes all runs of a level."""
+    return pytest.mark.long if level == LEVELS[-1] else pytest.mark.slow
+
+
+@pytest.mark.parametrize("level", [pytest.param(level, marks=cost(level)) for level in LEVELS])
 @pytest.mark.parametrize("name", SOLUTIONS)
 def test_a_right_monitor_passes(name: str, level: int) -> None:
     assert first_failure(SOLUTIONS[name], [level]) == ""
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("title", MISTAKES)
+@pytest.mark.parametrize(
+    "title", [pytest.param(title, marks=cost(each.level)) for title, each in MISTAKES.items()]
+)
 def test_a_mistake_breaks_a_rule_in_its_level(title: str) -> None:
     failure = first_failure(MISTAKES[title].source, [MISTAKES[title].level])
     assert any(f" {rule}: " in failure for rule in RULES), failure
@@ -74,14 +79,62 @@ def test_a_secret_decides_the_faults() -> None:
 
 
 @pytest.mark.slow
-def test_a_run_counts_only_if_the_model_passes_it(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_run_counts_only_if_the_oracle_passes_it() -> None:
     wrong = MISTAKES["it announces only the first primary"].source
-    assert not grade(one_run(1, "failover"), wrong, explain=False)["passed"]
-    monkeypatch.setattr(failover, "MODEL", tmp_path / "model.txt")
-    failover.MODEL.write_text(wrong)
-    assert trial_of(one_run(1, "failover"), wrong) is None
+    fair = one_run(1, "failover")
+    unfair = replace(fair, level=(replace(fair.level[0], outage=1.5),))
+    assert trial_of(fair, wrong).violation
+    assert trial_of(unfair, wrong) is None
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", LEVELS)
+def test_the_oracle_passes_each_episode_and_so_excuses_no_failure(number: int) -> None:
+    exercise = own_failover()
+    level = exercise.level[number - 1]
+    for seed, name in enumerate(level.faults):
+        trial = exercise.play(level, seed, [failover.DrawnEpisode(name, seed)], oracle_modules)
+        assert trial.violation is None, name
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("title", "episode"),
+    [
+        ("it does not save its vote", "restarted-voters"),
+        ("it votes twice in an epoch", "restarted-voters"),
+        ("it counts refusals as votes", "crashed-successor"),
+        ("it answers before it has saved the plan", "crashed-voter"),
+    ],
+)
+def test_one_run_of_its_episode_exposes_a_mistake_of_voting(title: str, episode: str) -> None:
+    assert trial_of(one_run(5, episode), MISTAKES[title].source).violation.kind in RULES
+
+
+def also_sending(command: str, source: str) -> str:
+    """Return a variant of the model that sends its primary a command in each round."""
+    loop = "        for server in infos:\n"
+    return source.replace(loop, f"        await lab.send(primary, *{command.split()})\n{loop}")
+
+
+@pytest.mark.slow
+def test_a_monitor_cannot_avoid_losses_by_slowing_the_client() -> None:
+    source = also_sending("CLIENT PAUSE 300 WRITE", SOLUTIONS["model"])
+    assert "writes in a row" in first_failure(source, [1])
+
+
+@pytest.mark.slow
+def test_a_fence_without_effect_excuses_no_promotion() -> None:
+    fence = "CONFIG SET min-replicas-to-write 1 min-replicas-max-lag 9999"
+    source = also_sending(fence, MISTAKES["it does not ask who sees the primary"].source)
+    assert trial_of(one_run(3, "lone-suspicion"), source).violation.kind == "working-primary"
+
+
+@pytest.mark.slow
+def test_a_monitor_that_does_not_repeat_its_run_is_told_so() -> None:
+    drift = "lab.starts = getattr(lab, 'starts', 0) + 1\nTIMEOUT += lab.starts / 1000\n"
+    trial = trial_of(one_run(4, "paused-chooser"), SOLUTIONS["model"] + drift)
+    assert "acts differently when a run is repeated" in trial.violation.text
 
 
 @pytest.mark.slow

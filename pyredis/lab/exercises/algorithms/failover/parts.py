@@ -1,0 +1,244 @@
+"""The parts from which plots are built: common faults, and the moments at which they strike.
+
+The grader cannot read a design's messages. But it sees when a monitor writes to its disk or sends
+REPLICAOF. These are the *steps* of its protocol, and a fault can be aimed at each of them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from pyredis.lab.exercises.algorithms.failover.hosts import STORE_US, Call, CallKind, RoleChange
+from pyredis.lab.exercises.algorithms.failover.nemesis import Fault, Nemesis
+from pyredis.lab.exercises.algorithms.failover.rules import WAKING_US
+from pyredis.lab.scenario.actions.operator import Command
+from pyredis.lab.world.world import US_PER_MS
+
+_DECISION_US: Final = 400 * US_PER_MS  # before a promotion, in which it is presumably decided
+_DELIVERY_US: Final = 15 * US_PER_MS  # for a command to connect and arrive
+STORED_US: Final = STORE_US + 1  # after lab.store: the disk is written, but no message has left
+_WRITE_BYTES: Final = 60  # at most, that a write of the client adds to an offset
+
+Strike = Callable[[Nemesis, str], Fault]
+"""Takes a monitor out of its group."""
+
+Aim = Callable[[Nemesis], str]
+"""Takes a run to a certain moment of a failover, and returns the monitor that is acting."""
+
+
+def timer(nemesis: Nemesis, duration_ms: int) -> Callable[[], bool]:
+    """Return a condition that holds once this much time has passed."""
+    end_us = nemesis.now_us + duration_ms * US_PER_MS
+    return lambda: nemesis.now_us > end_us
+
+
+# Faults
+
+
+def fail_primary(nemesis: Nemesis) -> Fault:
+    if nemesis.rng.randrange(3):
+        return nemesis.crash(nemesis.primary)
+    return nemesis.isolate(nemesis.primary)
+
+
+def await_failover(nemesis: Nemesis) -> None:
+    """Wait until the new primary has so many writes that the old one is stale."""
+    nemesis.await_agreement()
+    nemesis.await_writes()
+
+
+def await_unnoticed_failover(nemesis: Nemesis) -> None:
+    """Also give a monitor that has just been cut off the time to withdraw its announcement."""
+    has_withdrawn = timer(nemesis, WAKING_US // US_PER_MS)
+    await_failover(nemesis)
+    nemesis.watch_for(has_withdrawn)
+
+
+def replace_primary(nemesis: Nemesis) -> Fault:
+    failure = fail_primary(nemesis)
+    await_failover(nemesis)
+    return failure
+
+
+def ensure_failover(nemesis: Nemesis) -> None:
+    """Have the primary replaced, unless it is already another server than at the start."""
+    if nemesis.primary == nemesis.servers[0]:
+        nemesis.repair(replace_primary(nemesis))
+        nemesis.await_agreement()
+
+
+def replace_with_rival(nemesis: Nemesis) -> Fault:
+    """Have the primary replaced, so that it returns as a stale primary with the largest offset."""
+    old = nemesis.primary
+    failure = nemesis.isolate(old)
+    await_failover(nemesis)
+    inflate_offset(nemesis, old)
+    return failure
+
+
+def inflate_offset(nemesis: Nemesis, server: str) -> None:
+    """Write to a primary, so that its offset stays the largest for at least five seconds."""
+    offsets = {name: node.position[1] for name, node in nemesis.run.nodes.items()}
+    size = max(offsets.values()) - offsets[server] + nemesis.rng.randint(50, 100) * _WRITE_BYTES
+    write = Command(server, ("SET", "report", "x" * size))
+    nemesis.apply(f"another program writes {size:,} bytes to {server}", write)
+    nemesis.wait_ms(10, 50)
+
+
+def fail_with_unsent_data(nemesis: Nemesis, slow: str) -> Fault:
+    """Cut the primary off, while the replica ``slow`` is behind and has much data on its way."""
+    lag = nemesis.cut([nemesis.primary], [slow])
+    nemesis.wait_ms(120, 220)
+    failure = nemesis.isolate(nemesis.primary)
+    nemesis.repair(lag)
+    inflate_offset(nemesis, nemesis.primary)
+    return failure
+
+
+def deliver_late(nemesis: Nemesis, failure: Fault, slow: str) -> Fault:
+    """Let the unsent data arrive, so that ``slow`` is the better choice. Return the new fault."""
+    rest = nemesis.cut(failure.victims, [host for host in failure.cut_from if host != slow])
+    nemesis.repair(failure)
+    nemesis.wait_ms(20, 30)
+    failure = nemesis.isolate(*failure.victims)
+    nemesis.repair(rest)
+    return failure
+
+
+def make_stale(nemesis: Nemesis, replica: str) -> Fault:
+    lag = nemesis.cut([nemesis.primary], [replica])
+    nemesis.await_writes()
+    return lag
+
+
+def cut_from_peers(nemesis: Nemesis, monitor: str) -> Fault:
+    return nemesis.cut([monitor], nemesis.peers(monitor))
+
+
+def cut_from_servers(nemesis: Nemesis, monitor: str) -> Fault:
+    return nemesis.cut([monitor], nemesis.servers)
+
+
+def cut_from_both(nemesis: Nemesis, monitor: str) -> Fault:
+    return nemesis.cut([monitor], nemesis.peers(monitor) + nemesis.servers)
+
+
+def last_actor(nemesis: Nemesis) -> str:
+    """Return the monitor that has last changed a server's role. It may be a standing leader."""
+    changes = nemesis.rules.role_changes
+    return changes[-1].monitor if changes else nemesis.rng.choice(nemesis.monitors)
+
+
+def any_monitor(nemesis: Nemesis) -> str:
+    return last_actor(nemesis) if nemesis.toss() else nemesis.rng.choice(nemesis.monitors)
+
+
+# Moments of a failover
+
+
+def is_promotion(change: RoleChange) -> bool:
+    return change.primary is None
+
+
+def _next_change(nemesis: Nemesis, is_wanted: Callable[[RoleChange], bool]) -> RoleChange:
+    """Return the next REPLICAOF of a kind. If a design does without it, any moment must do."""
+    change = nemesis.await_role_change(is_wanted)
+    return change or RoleChange(any_monitor(nemesis), nemesis.primary, None, nemesis.now_us)
+
+
+def before_promotion(nemesis: Nemesis) -> str:
+    change = _next_change(nemesis, is_promotion)
+    nemesis.travel_to(change.decided_us)
+    return change.monitor
+
+
+def during_promotion(nemesis: Nemesis) -> str:
+    change = _next_change(nemesis, is_promotion)
+    nemesis.travel_to(change.decided_us + 1)
+    return change.monitor
+
+
+def after_promotion(nemesis: Nemesis) -> str:
+    change = _next_change(nemesis, is_promotion)
+    nemesis.travel_to(change.decided_us + nemesis.rng.randint(_DELIVERY_US // 2, _DELIVERY_US))
+    return change.monitor
+
+
+def before_redirection(nemesis: Nemesis) -> str:
+    failed = nemesis.primary
+    change = _next_change(nemesis, lambda change: change.primary not in (None, failed))
+    nemesis.travel_to(change.decided_us)
+    return change.monitor
+
+
+def at_any_await(nemesis: Nemesis) -> str:
+    change = _next_change(nemesis, is_promotion)
+    _travel_to_one_of(nemesis, nemesis.rules.monitors[change.monitor].turns_us, change)
+    return change.monitor
+
+
+def at_a_store(nemesis: Nemesis) -> str:
+    """Aim at a write to the disk, where a monitor knows of a vote or a choice before its peers."""
+    change = _next_change(nemesis, is_promotion)
+    turns_us = nemesis.rules.monitors[change.monitor].turns_us
+    _travel_to_one_of(nemesis, _stores_us(nemesis, change.monitor) or turns_us, change)
+    return change.monitor
+
+
+def _stores_us(nemesis: Nemesis, monitor: str) -> list[int]:
+    stores = (call for call in nemesis.rules.calls if call.kind is CallKind.STORE)
+    return [call.time_us for call in stores if call.monitor == monitor]
+
+
+def at_last_store_of_voter(nemesis: Nemesis, present: list[str]) -> str:
+    """Of two monitors, aim at the one that does not promote, as it last writes to disk before."""
+    change = _next_change(nemesis, is_promotion)
+    voter = next(monitor for monitor in present if monitor != change.monitor)
+    earlier_us = [each for each in _stores_us(nemesis, voter) if each <= change.decided_us]
+    is_recent = bool(earlier_us) and change.decided_us - earlier_us[-1] < _DECISION_US
+    nemesis.travel_to(earlier_us[-1] + 1 if is_recent else change.decided_us)
+    return voter
+
+
+def at_next_step(nemesis: Nemesis, monitors: Sequence[str]) -> str | None:
+    """Go on until one of these monitors stores something or sends REPLICAOF, and return it.
+
+    Return None if the failover ends first.
+    """
+
+    def is_step(call: Call) -> bool:
+        return call.monitor in monitors and call.kind in (CallKind.STORE, CallKind.REPLICAOF)
+
+    def is_over() -> bool:
+        return nemesis.rules.served_us > since_us + _DELIVERY_US
+
+    since_us = nemesis.now_us
+    call = nemesis.watch_for_call(is_step, is_over)
+    return call.monitor if call else None
+
+
+def at_next_call(nemesis: Nemesis, monitor: str, kind: CallKind) -> None:
+    """Go on until a monitor makes a certain call, but for at most four seconds."""
+    nemesis.watch_for_call(
+        lambda call: call.monitor == monitor and call.kind is kind,
+        timer(nemesis, 4000),
+    )
+
+
+def repair_in_favor_of(nemesis: Nemesis, monitor: str, *faults: Fault) -> None:
+    """End faults just as a message of this monitor leaves, so that it wins what it can win."""
+    at_next_call(nemesis, monitor, CallKind.ASK)
+    nemesis.repair(*faults)
+
+
+def _travel_to_one_of(nemesis: Nemesis, times_us: list[int], change: RoleChange) -> None:
+    """Go to just before or after one of the times that lead up to a command."""
+    leading_up = [each for each in times_us if 0 <= change.decided_us - each < _DECISION_US]
+    time_us = nemesis.rng.choice(leading_up or [change.decided_us])
+    nemesis.travel_to(time_us + nemesis.rng.choice((0, 1, STORED_US)))
+
+
+def at_any_moment(nemesis: Nemesis) -> str:
+    aim = nemesis.rng.choice((at_any_await, before_promotion, after_promotion))
+    return aim(nemesis)

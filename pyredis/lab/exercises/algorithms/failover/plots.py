@@ -1,0 +1,579 @@
+"""The combinations of faults from which a level draws.
+
+An *episode* begins in a healthy group, whatever has happened before. It draws its victims, the
+kinds of their faults and all times. When it returns, the faults that remain are repaired.
+
+Faults that are drawn independently of each other would seldom build the situation that a rule of a
+protocol exists for, and often one that no monitor can master. So each episode has a plot, and keeps
+the promises of the task:
+
+- A primary that fails stays away until another one serves the client.
+- When it fails, one of its replicas has all but its last writes, and stays up.
+- A primary that serves the client reaches a replica, or a majority of the monitors.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import Enum, auto
+from functools import partial
+from itertools import product
+from typing import Final, NamedTuple
+
+from pyredis.lab.exercises.algorithms.failover.hosts import CallKind
+from pyredis.lab.exercises.algorithms.failover.nemesis import Fault, Nemesis, RunEnded
+from pyredis.lab.exercises.algorithms.failover.parts import (
+    STORED_US,
+    Aim,
+    Strike,
+    any_monitor,
+    at_last_store_of_voter,
+    at_next_call,
+    at_next_step,
+    await_failover,
+    await_unnoticed_failover,
+    cut_from_both,
+    cut_from_peers,
+    cut_from_servers,
+    deliver_late,
+    ensure_failover,
+    fail_primary,
+    fail_with_unsent_data,
+    inflate_offset,
+    is_promotion,
+    last_actor,
+    make_stale,
+    repair_in_favor_of,
+    replace_primary,
+    replace_with_rival,
+    timer,
+)
+from pyredis.lab.scenario.actions.network import Cut
+
+_STEPS: Final = (1, 2, 3)  # after which a monitor is stopped; few designs need more to promote
+
+
+# Faults of servers
+
+
+def failover(nemesis: Nemesis) -> None:
+    replace_primary(nemesis)
+
+
+def lagging_replica(nemesis: Nemesis) -> None:
+    lagging, _ = nemesis.shuffled_replicas()
+    make_stale(nemesis, lagging)
+    replace_primary(nemesis)
+
+
+def restarting_replica(nemesis: Nemesis) -> None:
+    replica, _ = nemesis.shuffled_replicas()
+    crash = nemesis.crash(replica)
+    nemesis.wait_ms(800, 4000)
+    if nemesis.toss():
+        fail_primary(nemesis)
+        nemesis.wait_ms(300, 3000)
+        nemesis.repair(crash)
+        await_failover(nemesis)
+
+
+def second_failure(replace: Callable[[Nemesis], Fault], nemesis: Nemesis) -> None:
+    first = replace(nemesis)
+    fail_primary(nemesis)
+    nemesis.wait_ms(300, 900)
+    nemesis.repair(first)
+    await_failover(nemesis)
+
+
+def rival_replica(nemesis: Nemesis) -> None:
+    """Let the monitors demote the old primary, but keep it from getting the new one's data."""
+    old = nemesis.primary
+    replicas = nemesis.shuffled_replicas()
+    failure = replace_with_rival(nemesis)
+    unreachable = nemesis.cut([old], replicas)
+    nemesis.repair(failure)
+    nemesis.wait_ms(1000, 2000)
+    fail_primary(nemesis)
+    nemesis.repair(unreachable)
+    await_failover(nemesis)
+
+
+# Monitors that see only some of the servers
+
+
+def hidden_primary(nemesis: Nemesis) -> None:
+    if nemesis.toss():
+        lagging, _ = nemesis.shuffled_replicas()
+        nemesis.cut([lagging], [nemesis.primary])
+    nemesis.cut(nemesis.monitors, [nemesis.primary])
+    nemesis.tempt()
+    if nemesis.toss():
+        fail_primary(nemesis)
+        nemesis.await_service()
+
+
+def long_partition(nemesis: Nemesis) -> None:
+    """Show the monitors a stale replica alone, then perhaps no server, and then both replicas."""
+    lagging, current = nemesis.shuffled_replicas()
+    nemesis.cut([lagging], [nemesis.primary])
+    nemesis.cut(nemesis.monitors, [nemesis.primary])
+    cuts = [nemesis.cut(nemesis.monitors, [current])]
+    nemesis.wait_ms(8000, 16_000)
+    if nemesis.toss():
+        cuts.append(nemesis.cut(nemesis.monitors, [lagging]))
+        nemesis.tempt()
+    nemesis.repair(*cuts)
+    nemesis.wait_ms(8000, 16_000)
+
+
+def hidden_replica(nemesis: Nemesis) -> None:
+    lagging, current = nemesis.shuffled_replicas()
+    hidden = nemesis.cut(nemesis.monitors, [current])
+    make_stale(nemesis, lagging)
+    fail_primary(nemesis)
+    nemesis.tempt()
+    nemesis.repair(hidden)
+    await_failover(nemesis)
+
+
+def hidden_successor(nemesis: Nemesis) -> None:
+    replace = nemesis.rng.choice((replace_primary, replace_with_rival))
+    failure = replace(nemesis)
+    nemesis.cut(nemesis.monitors, [nemesis.primary])
+    nemesis.wait_ms(1, 1000)
+    nemesis.repair(failure)
+    nemesis.tempt()
+
+
+def lost_command(aim: Aim, nemesis: Nemesis) -> None:
+    fail_primary(nemesis)
+    cut = cut_from_servers(nemesis, aim(nemesis))
+    nemesis.wait_ms(300, 2500)
+    nemesis.repair(cut)
+    await_failover(nemesis)
+
+
+def lost_demotion(nemesis: Nemesis) -> None:
+    nemesis.repair(replace_with_rival(nemesis))
+    nemesis.watch_for_call(lambda call: call.kind is CallKind.REPLICAOF)
+    nemesis.cut(nemesis.monitors, nemesis.servers)
+    nemesis.wait_ms(300, 2500)
+
+
+def unseen_sync(nemesis: Nemesis) -> None:
+    """Let no monitor see a replica connected to the new primary, before that fails too."""
+    old = nemesis.primary
+    one, other = nemesis.shuffled_replicas()
+    link = nemesis.cut([one], [other])
+    failure = nemesis.isolate(old)
+    nemesis.watch_for(lambda: nemesis.primary != old)
+    nemesis.wait_ms(700, 900)
+    blindness = nemesis.cut(nemesis.monitors, nemesis.servers)
+    nemesis.repair(link)
+    _fail_unseen(nemesis, failure, blindness)
+
+
+def unseen_promotion(nemesis: Nemesis) -> None:
+    """Let no monitor see what its commands have achieved, before the new primary fails too."""
+    changes = nemesis.rules.role_changes
+    known = len(changes)
+    failure = nemesis.isolate(nemesis.primary)
+    nemesis.watch_for(lambda: len({change.server for change in changes[known:]}) == 2)
+    _fail_unseen(nemesis, failure, nemesis.cut(nemesis.monitors, nemesis.servers))
+
+
+def _fail_unseen(nemesis: Nemesis, failure: Fault, blindness: Fault) -> None:
+    """If a failover ends without the monitors' help, exchange the new primary for the old one."""
+    (old,) = failure.victims
+    if nemesis.watch_for(lambda: not any(nemesis.rules.disagreements([old, *nemesis.monitors]))):
+        nemesis.await_writes()
+        inflate_offset(nemesis, old)
+        nemesis.kill(nemesis.primary)  # Silence would leave the replica's link up.
+        nemesis.wait_ms(300, 900)
+        nemesis.repair(failure)
+    nemesis.repair(blindness)
+    await_failover(nemesis)
+
+
+# Monitors that know different things
+
+
+def lone_suspicion(nemesis: Nemesis) -> None:
+    """Let each monitor in turn see just what it would see if the primary had lost its power."""
+    ensure_failover(nemesis)
+    nemesis.cut(nemesis.shuffled_replicas(), [nemesis.primary])
+    for monitor in nemesis.rng.sample(nemesis.monitors, len(nemesis.monitors)):
+        cut = nemesis.cut([monitor], [nemesis.primary])
+        nemesis.tempt()
+        nemesis.repair(cut)
+        # This monitor must see the primary again, or two would suspect it at once.
+        nemesis.wait_ms(1500, 2000)
+
+
+def minority_with_replicas(nemesis: Nemesis) -> None:
+    nemesis.isolate(any_monitor(nemesis), *nemesis.shuffled_replicas())
+    nemesis.wait_ms(8000, 12_000)
+
+
+def minority_with_primary(nemesis: Nemesis) -> None:
+    """Show a monitor that has missed a failover the servers before it hears from its peers."""
+    monitor = any_monitor(nemesis)
+    partition = nemesis.isolate(monitor, nemesis.primary)
+    old = nemesis.primary
+    await_failover(nemesis)
+    cut_from_peers(nemesis, monitor)
+    nemesis.cut([old], nemesis.peers(monitor))
+    if nemesis.toss():
+        nemesis.cut([monitor], [nemesis.primary])
+    nemesis.repair(partition)
+    nemesis.tempt()
+
+
+def each_monitor_away(nemesis: Nemesis) -> None:
+    for monitor in nemesis.rng.sample(nemesis.monitors, len(nemesis.monitors)):
+        strike = nemesis.rng.choice((cut_from_peers, cut_from_servers, cut_from_both))
+        strike(nemesis, monitor)
+        nemesis.wait_ms(1, 500)
+        replace_primary(nemesis)
+        nemesis.repair_all()
+        nemesis.await_agreement()
+
+
+def lost_monitor(nemesis: Nemesis) -> None:
+    nemesis.crash(any_monitor(nemesis))
+    nemesis.wait_ms(1, 1000)
+    nemesis.repair(replace_primary(nemesis))
+    nemesis.await_agreement()
+    raise RunEnded  # A repair would restart the monitor, which only the last level may do.
+
+
+def shifting_majority(nemesis: Nemesis) -> None:
+    """Form a majority of one monitor that knows of a failover, and one that does not."""
+    ignorant = any_monitor(nemesis)
+    absence = cut_from_both(nemesis, ignorant)
+    failure = replace_with_rival(nemesis)
+    informed, absent = nemesis.rng.sample(nemesis.peers(ignorant), 2)
+    cut_from_both(nemesis, absent)
+    link = nemesis.cut([ignorant], [informed])
+    nemesis.wait_ms(2000, 3000)
+    nemesis.repair(absence, failure)
+    # All leases have ended. Now the link works only when the ignorant monitor uses it, so that it
+    # wins any election that it can win.
+    for _ in range(3):
+        repair_in_favor_of(nemesis, ignorant, link)
+        nemesis.wait_ms(400, 600)
+        link = nemesis.cut([ignorant], [informed])
+    nemesis.repair(link)
+    nemesis.await_agreement()
+    replace_primary(nemesis)
+
+
+def rival_choices(strike: Strike, aim: Aim, nemesis: Nemesis) -> None:
+    """Stop a monitor that has chosen one replica, and make the other one the better choice."""
+    slow, _ = nemesis.shuffled_replicas()
+    failure = fail_with_unsent_data(nemesis, slow)
+    absence = strike(nemesis, aim(nemesis))
+    deliver_late(nemesis, failure, slow)
+    await_failover(nemesis)
+    (leader,) = absence.victims
+    nemesis.repair(absence)
+    if nemesis.toss():
+        strike(nemesis, nemesis.rng.choice(nemesis.peers(leader)))
+    nemesis.wait_ms(500, 1000)
+    nemesis.await_agreement()
+
+
+def paused_election(nemesis: Nemesis) -> None:
+    """Force an election, and pause the candidate or a voter at one of its first writes to disk."""
+    ensure_failover(nemesis)
+    predecessor = nemesis.pause(last_actor(nemesis))
+    fail_primary(nemesis)
+    writers = [at_next_step(nemesis, nemesis.monitors) for _ in range(nemesis.rng.randint(1, 3))]
+    nemesis.repair(predecessor)
+    absence = nemesis.pause(writers[-1] or any_monitor(nemesis))
+    if nemesis.toss():
+        # It wakes up while the others are still busy with the same failover.
+        nemesis.await_role_change(is_promotion)
+        nemesis.repair(absence)
+    await_failover(nemesis)
+
+
+def interrupted_leader(strike: Strike, aim: Aim, nemesis: Nemesis) -> None:
+    """Stop a monitor in a failover, and let it return when the server of its choice is stale."""
+    lagging, chosen = nemesis.shuffled_replicas()
+    lag = make_stale(nemesis, lagging)
+    first = fail_primary(nemesis)
+    absence = strike(nemesis, aim(nemesis))
+    nemesis.await_agreement()
+    nemesis.repair(first, lag)
+    nemesis.await_agreement()
+
+    second = fail_primary(nemesis)
+    nemesis.await_agreement()
+    nemesis.repair(second)
+    nemesis.await_agreement()
+    if chosen != nemesis.primary:
+        make_stale(nemesis, chosen)
+    nemesis.repair(absence)
+    nemesis.wait_ms(1000, 1500)
+
+
+def changing_majorities(nemesis: Nemesis) -> None:
+    """Keep one monitor away at all times, and exchange it at drawn steps of several failovers.
+
+    Two successive majorities then share only one monitor, on whose votes and disk all depends.
+    """
+    strikes: list[Strike] = [cut_from_both, cut_from_peers, Nemesis.pause, Nemesis.crash]
+
+    def exchange(absence: Fault, suggested: str | None) -> Fault:
+        present = nemesis.peers(*absence.victims)
+        victim = suggested if suggested in present else nemesis.rng.choice(present)
+        nemesis.repair(absence)
+        return nemesis.rng.choice(strikes)(nemesis, victim)
+
+    absence = nemesis.rng.choice(strikes)(nemesis, any_monitor(nemesis))
+    for _ in range(3):
+        old = nemesis.primary
+        failure = nemesis.isolate(old)
+        for _ in range(nemesis.rng.randint(1, 3)):
+            actors = [
+                at_next_step(nemesis, nemesis.monitors) for _ in range(nemesis.rng.randint(1, 4))
+            ]
+            if nemesis.toss():
+                nemesis.wait_ms(1, 6)
+            absence = exchange(absence, actors[-1])
+        await_unnoticed_failover(nemesis)
+        inflate_offset(nemesis, old)
+        absence = exchange(absence, last_actor(nemesis))
+        nemesis.repair(failure)
+        nemesis.await_agreement()
+
+
+class _Progress(Enum):
+    """How far a monitor has got with a step."""
+
+    STORED = auto()  # No peer has heard of it.
+    ANSWERED = auto()  # A peer's answer is on its way.
+
+
+class _Moment(NamedTuple):
+    """A point in a monitor's attempt to fail over."""
+
+    step: int  # from 1
+    progress: _Progress
+
+
+class _Attempt(NamedTuple):
+    """What remains after a monitor has been stopped in a failover."""
+
+    failure: Fault  # of the primary
+    absence: Fault  # of that monitor
+    predecessor: str
+    witness: str
+
+
+def late_attempts(strike: Strike, nemesis: Nemesis) -> None:
+    """Pause a monitor at each moment of its attempt in turn, until its peers have failed over."""
+    ensure_failover(nemesis)
+    moments = [_Moment(step, progress) for step, progress in product(_STEPS, _Progress)]
+    nemesis.rng.shuffle(moments)
+    for moment in moments:
+        slow, _ = nemesis.shuffled_replicas()
+        attempt = _stop_attempt(strike, Nemesis.pause, nemesis, moment, slow)
+        await_failover(nemesis)
+        _return_outdated(strike, nemesis, attempt.absence, attempt.failure)
+
+
+def rival_attempts(nemesis: Nemesis) -> None:
+    """Kill a monitor that alone knows of its choice, until its peers have only just promoted.
+
+    Their choice must already outrank the other. Figure 8 of the Raft paper has a similar plot.
+    """
+    # A design may break a tie by the servers' names, so each step is tried with both orders.
+    rounds = list(product(_STEPS, (0, 1)))
+    nemesis.rng.shuffle(rounds)
+    for step, place in rounds:
+        slow = sorted(nemesis.shuffled_replicas())[place]
+        moment = _Moment(step, _Progress.STORED)
+        attempt = _stop_attempt(Nemesis.kill, Nemesis.kill, nemesis, moment, slow)
+        # Without a view of the servers, the monitors have no reason for further decisions.
+        blindness = nemesis.cut(nemesis.monitors, nemesis.servers)
+        nemesis.lose_messages(attempt.witness, attempt.predecessor, until=timer(nemesis, 1000))
+        nemesis.repair(attempt.absence)
+        nemesis.wait_ms(400, 600)
+        nemesis.repair(blindness)
+        await_failover(nemesis)
+        nemesis.repair(attempt.failure)
+        nemesis.await_agreement()
+
+
+def _has_promoted(nemesis: Nemesis, since_us: int) -> bool:
+    promotions = filter(is_promotion, nemesis.rules.role_changes)
+    return nemesis.rules.is_serving() or any(each.decided_us > since_us for each in promotions)
+
+
+def _stop_attempt(
+    strike: Strike, stop: Strike, nemesis: Nemesis, moment: _Moment, slow: str
+) -> _Attempt:
+    """Stop a monitor that is taking over from another one. ``strike`` is for its peers.
+
+    The predecessor then returns, and finds that ``slow`` has become the better replica. Only the
+    third monitor is a witness of both attempts. This returns at the next promotion.
+    """
+    predecessor = last_actor(nemesis)
+    absence = strike(nemesis, predecessor)
+    failure = fail_with_unsent_data(nemesis, slow)
+    successor = _in_attempt(nemesis, nemesis.peers(predecessor), moment)
+    stoppage = stop(nemesis, successor)
+
+    # The witness must keep its promises through a restart of its own.
+    (witness,) = set(nemesis.monitors) - {predecessor, successor}
+    interruption = strike(nemesis, witness)
+    failure = deliver_late(nemesis, failure, slow)
+    nemesis.repair(absence, interruption)
+
+    # The predecessor knows least, so at first only it may be elected.
+    has_promoted = partial(_has_promoted, nemesis, nemesis.now_us)
+    is_overdue = timer(nemesis, 4000)
+    nemesis.lose_messages(witness, predecessor, until=lambda: has_promoted() or is_overdue())
+    nemesis.watch_for(has_promoted)
+    return _Attempt(failure, stoppage, predecessor, witness)
+
+
+def _in_attempt(nemesis: Nemesis, present: list[str], moment: _Moment) -> str:
+    """Take one of two monitors to a moment of its attempt, and return that monitor."""
+    # Attempts that fail may raise their epochs far above that of the absent monitor.
+    one, other = nemesis.rng.sample(present, 2)
+    link = nemesis.cut([one], [other])
+    nemesis.wait_ms(2500, 3000)
+    nemesis.repair(link)
+
+    candidate = at_next_step(nemesis, present) or one
+    voter = other if candidate == one else one
+    for _ in range(moment.step - 1):
+        at_next_step(nemesis, [candidate])
+    nemesis.travel_to(nemesis.now_us + STORED_US)
+    if moment.progress is _Progress.ANSWERED:
+        at_next_call(nemesis, voter, CallKind.ANSWER)
+    return candidate
+
+
+def uneven_epochs(strike: Strike, nemesis: Nemesis) -> None:
+    """Let a monitor miss many fruitless attempts, and then need it for a failover."""
+    laggard, witness, absent = nemesis.rng.sample(nemesis.monitors, 3)
+    lag = strike(nemesis, laggard)
+    blindness = nemesis.cut([witness, absent], nemesis.servers)
+    nemesis.wait_ms(6000, 9000)
+    absence = strike(nemesis, absent)
+    failure = nemesis.isolate(nemesis.primary)
+    nemesis.wait_ms(1, 2000)
+    repair_in_favor_of(nemesis, witness, lag, blindness)
+    await_unnoticed_failover(nemesis)
+    _return_outdated(strike, nemesis, absence, failure)
+
+
+def _return_outdated(strike: Strike, nemesis: Nemesis, absence: Fault, failure: Fault) -> None:
+    """Bring a monitor back with the primary that it remembers, and make a majority depend on it."""
+    present = nemesis.peers(*absence.victims)
+    actor = last_actor(nemesis)
+    nemesis.repair(absence, failure)
+    replacement = strike(nemesis, actor if actor in present else present[0])
+    nemesis.await_agreement()
+    nemesis.repair(replacement)
+    nemesis.await_agreement()
+
+
+def simultaneous_candidates(nemesis: Nemesis) -> None:
+    """Let the timers of all monitors expire at once, and later continue with any two of them."""
+    old = nemesis.primary
+    failure = nemesis.isolate(old)
+    at_next_step(nemesis, nemesis.monitors)
+    pauses = [nemesis.pause(monitor) for monitor in nemesis.monitors]
+    nemesis.wait_ms(2000, 3000)
+    one, other = nemesis.rng.sample(nemesis.monitors, 2)
+    link = nemesis.cut([one], [other])
+    nemesis.repair(*pauses)
+    nemesis.watch_for(lambda: nemesis.primary != old)
+    nemesis.pause(last_actor(nemesis))
+    nemesis.repair(link)
+    await_failover(nemesis)
+    nemesis.repair(failure)
+    nemesis.await_agreement()
+
+
+# Monitors that restart
+
+
+def _crash_monitors(nemesis: Nemesis) -> list[Fault]:
+    return [nemesis.crash(monitor) for monitor in nemesis.monitors]
+
+
+def restart_in_failover(aim: Aim, nemesis: Nemesis) -> None:
+    if nemesis.toss():
+        lagging, _ = nemesis.shuffled_replicas()
+        make_stale(nemesis, lagging)
+    fail_primary(nemesis)
+    aim(nemesis)
+    crashes = _crash_monitors(nemesis)
+    for crash in nemesis.rng.sample(crashes, nemesis.rng.choice((2, 3))):
+        nemesis.wait_ms(1, 600)
+        nemesis.repair(crash)
+    await_failover(nemesis)
+
+
+def restart_of_all_but_primary(nemesis: Nemesis) -> None:
+    """Bring the other servers back in their first roles, so that only the monitors' disks know."""
+    first = nemesis.servers[0]
+    ensure_failover(nemesis)
+    monitors = _crash_monitors(nemesis)
+    replicas = [nemesis.crash(replica) for replica in nemesis.shuffled_replicas()]
+    nemesis.wait_ms(800, 1200)
+    nemesis.repair(*replicas)
+    nemesis.wait_ms(300, 600)
+    inflate_offset(nemesis, first)
+    nemesis.apply(f"{nemesis.client} loses its connection", Cut(nemesis.client))
+    nemesis.wait_ms(100, 300)
+    nemesis.repair(*monitors)
+    nemesis.await_agreement()
+
+
+def restart_with_one_witness(nemesis: Nemesis) -> None:
+    """Restart a monitor that has missed a failover, and then one that has only taken part in it."""
+    ignorant = any_monitor(nemesis)
+    absence = nemesis.crash(ignorant)
+    failure = replace_with_rival(nemesis)
+    *_, promotion = filter(is_promotion, nemesis.rules.role_changes)
+    crashes = {monitor: nemesis.crash(monitor) for monitor in nemesis.peers(ignorant)}
+    witness = next(monitor for monitor in crashes if monitor != promotion.monitor)
+    nemesis.repair(absence, failure)
+    nemesis.wait_ms(1, 2500)
+    nemesis.repair(crashes[witness])
+    nemesis.await_agreement()
+
+
+def crashed_voter(nemesis: Nemesis) -> None:
+    """Crash a voter in its write to disk. If it has already answered, nobody will remember that."""
+    ignorant = any_monitor(nemesis)
+    present = nemesis.peers(ignorant)
+    # Killed processes refuse the client at once, so that it finds even a brief announcement.
+    absence = nemesis.kill(ignorant)
+    old = nemesis.primary
+    failure = nemesis.kill(old)
+    voter = at_last_store_of_voter(nemesis, present)
+    crash = nemesis.kill(voter)
+    nemesis.wait_ms(2000, 2500)
+    (leader,) = set(present) - {voter}
+    nemesis.crash(leader)
+    if nemesis.primary != old:
+        nemesis.await_writes()
+        nemesis.repair(failure)
+    nemesis.repair(absence, crash)
+    await_failover(nemesis)
+
+
+def restart_with_hidden_primary(nemesis: Nemesis) -> None:
+    crashes = _crash_monitors(nemesis)
+    nemesis.cut(nemesis.monitors, [nemesis.primary])
+    nemesis.wait_ms(1, 1000)
+    nemesis.repair(*crashes)
+    nemesis.tempt()
