@@ -20,6 +20,7 @@ from pyredis.lab.world.world import US_PER_MS
 
 Invocation = tuple[str, tuple[Any, ...]]  # a function's name and arguments
 
+_SETTLING_US: Final = 1000 * US_PER_MS  # after the last fault, until late requests have expired
 _LEASE_US: Final = 300 * US_PER_MS
 _ROUNDING_US: Final = 2 * US_PER_MS  # servers keep expiry times in whole milliseconds
 _STALE_MAX_US: Final = 1500 * US_PER_MS
@@ -36,6 +37,7 @@ class Conditions(NamedTuple):
     servers: Sequence[str]  # the names of the nodes in ``lab.servers``
     is_calm: bool  # there are neither faults nor pauses
     has_pauses: bool
+    faults_end_us: int  # the time of the last fault or repair; NEVER_US if any moment can have one
     grace_us: Sequence[int]  # none, or the start and end of a period in which data may be lost
 
 
@@ -138,9 +140,8 @@ class Lock(Application):
         if call.function == "release":
             return
         if call.result is None:
-            # After a fault, the lock may belong to a request whose reply was lost.
-            is_calm = self.conditions.is_calm
-            if is_calm and not any(self._competes(each, call) for each in self.calls):
+            is_free = not any(self._competes(each, call) for each in self.calls)
+            if is_free and self._has_recovered(call.client):
                 text = f"{call} returned None, although no client held the lock or asked for it."
                 yield Finding("a free lock is granted", text, (call,))
         elif type(call.result) is not int:
@@ -150,6 +151,17 @@ class Lock(Application):
             for other in sorted(self._grants, key=lambda each: abs(each.result - call.result)):
                 yield from self._compare(other, call)
             self._grants.append(call)
+
+    def _has_recovered(self, client: str) -> bool:
+        """Return whether no fault excuses a refusal any more.
+
+        After a fault, the lock may belong to a request whose reply was lost, and the client may
+        have to search for the primary.
+        """
+        settled_us = self.conditions.faults_end_us + _SETTLING_US
+        return self.conditions.is_calm or any(
+            grant.client == client and grant.call_us > settled_us for grant in self._grants
+        )
 
     def _compare(self, earlier: Call, call: Call) -> Iterator[Finding]:
         """Check that the larger of two tokens was not given out while the smaller one was valid."""

@@ -53,6 +53,7 @@ class Level:
     pauses: int = 0  # how often a client's process stops where it could go on, in percent
     aims: tuple[str, ...] = ()  # kinds of fault to aim at each command, in further runs
     grace: tuple[float, ...] = ()  # the start and end of a period in which registers may lose data
+    latecomer: float = 0  # the second at which the last client begins, if not that of the setup
     outage: float  # the most seconds that a call may take
     round_trips: float = 0  # the most that the average call may need; 0 is no limit
     runs: int = 3
@@ -145,6 +146,10 @@ class Client(Exercise):
             faults.append(tuple(Step(each.time_us + shift_us, each.action) for each in steps))
         title = f"{self.title}: {level.name}"
         scenario = replace(parse_scenario(self.setup, self.name), title=title)
+        if level.latecomer:
+            *others, last = scenario.loads
+            late = last._replace(start_us=round(level.latecomer * US_PER_S))
+            scenario = replace(scenario, loads=(*others, late))
         return Trial(self, level, seed, scenario).with_faults(faults)
 
     def template(self) -> str:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pyredis.lab.checks.losses import seconds
+from pyredis.lab.clients.load import NEVER_US
 from pyredis.lab.exercises.clients.aims import Shape
 from pyredis.lab.exercises.clients.applications import APPLICATIONS, Conditions
 from pyredis.lab.exercises.clients.calls import Call, Finding, Score
@@ -60,10 +61,13 @@ class Session:
         Raises SubmissionError if the student's file cannot be executed.
         """
         level = trial.level
+        strikes_clients = level.pauses or (trial.aim and trial.aim.shapes)
+        last_step_us = max((step.time_us for step in trial.scenario.steps), default=0)
         conditions = Conditions(
             servers=trial.exercise.servers,
             is_calm=not (level.faults or level.pauses or level.aims),
             has_pauses=bool(level.pauses),
+            faults_end_us=NEVER_US if strikes_clients else last_step_us,
             grace_us=[round(time_s * US_PER_S) for time_s in level.grace],
         )
         self.trial = trial

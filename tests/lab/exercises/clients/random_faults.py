@@ -73,7 +73,7 @@ def _replicas(rng: Random) -> Level:
                 for verb in ("kill", "erase", "start"):
                     fault += f"\nat {time}ms {verb} {replica}"
             faults.append(fault)
-    return replace(_CALM, faults=tuple(faults))
+    return replace(_CALM, faults=tuple(faults), latecomer=rng.choice((0, rng.uniform(1.5, 4))))
 
 
 def _sentinel(rng: Random) -> Level:

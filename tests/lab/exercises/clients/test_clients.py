@@ -143,7 +143,9 @@ def test_a_call_that_is_stuck_without_faults_gets_no_hint_on_the_design() -> Non
 
 
 def test_a_holder_that_was_overtaken_is_shown_with_the_first_to_do_so() -> None:
-    lock = Lock(Conditions(servers=(), is_calm=False, has_pauses=True, grace_us=()))
+    lock = Lock(
+        Conditions(servers=(), is_calm=False, has_pauses=True, faults_end_us=0, grace_us=())
+    )
     for token, call_us, return_us in (2, 20, 30), (3, 40, 50), (1, 10, 60):
         call = Call("x", "acquire", (), call_us)
         call.return_us, call.result = return_us, token
