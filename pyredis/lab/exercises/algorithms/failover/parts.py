@@ -37,6 +37,7 @@ def timer(nemesis: Nemesis, duration_ms: int) -> Callable[[], bool]:
 
 
 def fail_primary(nemesis: Nemesis) -> Fault:
+    """Crash the primary, or cut it off from all other hosts."""
     if nemesis.rng.randrange(3):
         return nemesis.crash(nemesis.primary)
     return nemesis.isolate(nemesis.primary)
@@ -56,6 +57,7 @@ def await_unnoticed_failover(nemesis: Nemesis) -> None:
 
 
 def replace_primary(nemesis: Nemesis) -> Fault:
+    """Let the primary fail, and wait until it has been replaced and is stale."""
     failure = fail_primary(nemesis)
     await_failover(nemesis)
     return failure
@@ -107,20 +109,24 @@ def deliver_late(nemesis: Nemesis, failure: Fault, slow: str) -> Fault:
 
 
 def make_stale(nemesis: Nemesis, replica: str) -> Fault:
+    """Cut a replica off from the primary, and wait until it is stale."""
     lag = nemesis.cut([nemesis.primary], [replica])
     nemesis.await_writes()
     return lag
 
 
 def cut_from_peers(nemesis: Nemesis, monitor: str) -> Fault:
+    """Separate a monitor from the other monitors."""
     return nemesis.cut([monitor], nemesis.peers(monitor))
 
 
 def cut_from_servers(nemesis: Nemesis, monitor: str) -> Fault:
+    """Separate a monitor from all servers."""
     return nemesis.cut([monitor], nemesis.servers)
 
 
 def cut_from_both(nemesis: Nemesis, monitor: str) -> Fault:
+    """Separate a monitor from all hosts but the client."""
     return nemesis.cut([monitor], nemesis.peers(monitor) + nemesis.servers)
 
 
@@ -131,6 +137,7 @@ def last_actor(nemesis: Nemesis) -> str:
 
 
 def any_monitor(nemesis: Nemesis) -> str:
+    """Draw a monitor. The one that has acted last is the likeliest."""
     return last_actor(nemesis) if nemesis.toss() else nemesis.rng.choice(nemesis.monitors)
 
 
@@ -138,6 +145,7 @@ def any_monitor(nemesis: Nemesis) -> str:
 
 
 def is_promotion(change: RoleChange) -> bool:
+    """Return whether a command is REPLICAOF NO ONE."""
     return change.primary is None
 
 
@@ -148,24 +156,28 @@ def _next_change(nemesis: Nemesis, is_wanted: Callable[[RoleChange], bool]) -> R
 
 
 def before_promotion(nemesis: Nemesis) -> str:
+    """Aim at the last await before REPLICAOF NO ONE."""
     change = _next_change(nemesis, is_promotion)
     nemesis.travel_to(change.decided_us)
     return change.monitor
 
 
 def during_promotion(nemesis: Nemesis) -> str:
+    """Aim at the call of ``lab.send`` with REPLICAOF NO ONE, before the command has left."""
     change = _next_change(nemesis, is_promotion)
     nemesis.travel_to(change.decided_us + 1)
     return change.monitor
 
 
 def after_promotion(nemesis: Nemesis) -> str:
+    """Aim at the time at which REPLICAOF NO ONE arrives."""
     change = _next_change(nemesis, is_promotion)
     nemesis.travel_to(change.decided_us + nemesis.rng.randint(_DELIVERY_US // 2, _DELIVERY_US))
     return change.monitor
 
 
 def before_redirection(nemesis: Nemesis) -> str:
+    """Aim at the last await before a server is told to follow the new primary."""
     failed = nemesis.primary
     change = _next_change(nemesis, lambda change: change.primary not in (None, failed))
     nemesis.travel_to(change.decided_us)
@@ -173,6 +185,7 @@ def before_redirection(nemesis: Nemesis) -> str:
 
 
 def at_any_await(nemesis: Nemesis) -> str:
+    """Aim at one of the awaits that lead up to a promotion."""
     change = _next_change(nemesis, is_promotion)
     _travel_to_one_of(nemesis, nemesis.rules.monitors[change.monitor].turns_us, change)
     return change.monitor
@@ -218,6 +231,13 @@ def at_next_step(nemesis: Nemesis, monitors: Sequence[str]) -> str | None:
     return call.monitor if call else None
 
 
+def at_later_step(nemesis: Nemesis, steps_max: int) -> str | None:
+    """Go on for a drawn number of steps of any monitors. Return as ``at_next_step`` does."""
+    for _ in range(nemesis.rng.randint(1, steps_max) - 1):
+        at_next_step(nemesis, nemesis.monitors)
+    return at_next_step(nemesis, nemesis.monitors)
+
+
 def at_next_call(nemesis: Nemesis, monitor: str, kind: CallKind) -> None:
     """Go on until a monitor makes a certain call, but for at most four seconds."""
     nemesis.watch_for_call(
@@ -240,5 +260,6 @@ def _travel_to_one_of(nemesis: Nemesis, times_us: list[int], change: RoleChange)
 
 
 def at_any_moment(nemesis: Nemesis) -> str:
+    """Aim at a drawn moment before or after a promotion."""
     aim = nemesis.rng.choice((at_any_await, before_promotion, after_promotion))
     return aim(nemesis)

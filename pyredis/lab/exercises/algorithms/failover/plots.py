@@ -28,6 +28,7 @@ from pyredis.lab.exercises.algorithms.failover.parts import (
     Strike,
     any_monitor,
     at_last_store_of_voter,
+    at_later_step,
     at_next_call,
     at_next_step,
     await_failover,
@@ -57,16 +58,19 @@ _STEPS: Final = (1, 2, 3)  # after which a monitor is stopped; few designs need 
 
 
 def failover(nemesis: Nemesis) -> None:
+    """Let the primary fail."""
     replace_primary(nemesis)
 
 
 def lagging_replica(nemesis: Nemesis) -> None:
+    """Let the primary fail while one replica is stale."""
     lagging, _ = nemesis.shuffled_replicas()
     make_stale(nemesis, lagging)
     replace_primary(nemesis)
 
 
 def restarting_replica(nemesis: Nemesis) -> None:
+    """Crash a replica, and perhaps let the primary fail before it restarts."""
     replica, _ = nemesis.shuffled_replicas()
     crash = nemesis.crash(replica)
     nemesis.wait_ms(800, 4000)
@@ -78,6 +82,7 @@ def restarting_replica(nemesis: Nemesis) -> None:
 
 
 def second_failure(replace: Callable[[Nemesis], Fault], nemesis: Nemesis) -> None:
+    """Let the new primary fail too, and offer the old one as a candidate."""
     first = replace(nemesis)
     fail_primary(nemesis)
     nemesis.wait_ms(300, 900)
@@ -102,6 +107,7 @@ def rival_replica(nemesis: Nemesis) -> None:
 
 
 def hidden_primary(nemesis: Nemesis) -> None:
+    """Hide a working primary from the monitors, and perhaps let it fail then."""
     if nemesis.toss():
         lagging, _ = nemesis.shuffled_replicas()
         nemesis.cut([lagging], [nemesis.primary])
@@ -127,6 +133,7 @@ def long_partition(nemesis: Nemesis) -> None:
 
 
 def hidden_replica(nemesis: Nemesis) -> None:
+    """Let the primary fail while the monitors see only a stale replica."""
     lagging, current = nemesis.shuffled_replicas()
     hidden = nemesis.cut(nemesis.monitors, [current])
     make_stale(nemesis, lagging)
@@ -137,6 +144,7 @@ def hidden_replica(nemesis: Nemesis) -> None:
 
 
 def hidden_successor(nemesis: Nemesis) -> None:
+    """Show the monitors the old primary, and hide the new one."""
     replace = nemesis.rng.choice((replace_primary, replace_with_rival))
     failure = replace(nemesis)
     nemesis.cut(nemesis.monitors, [nemesis.primary])
@@ -146,6 +154,7 @@ def hidden_successor(nemesis: Nemesis) -> None:
 
 
 def lost_command(aim: Aim, nemesis: Nemesis) -> None:
+    """Cut the acting monitor off from the servers at a moment of a failover."""
     fail_primary(nemesis)
     cut = cut_from_servers(nemesis, aim(nemesis))
     nemesis.wait_ms(300, 2500)
@@ -154,6 +163,7 @@ def lost_command(aim: Aim, nemesis: Nemesis) -> None:
 
 
 def lost_demotion(nemesis: Nemesis) -> None:
+    """Lose the first command to an old primary that has returned."""
     nemesis.repair(replace_with_rival(nemesis))
     nemesis.watch_for_call(lambda call: call.kind is CallKind.REPLICAOF)
     nemesis.cut(nemesis.monitors, nemesis.servers)
@@ -211,6 +221,7 @@ def lone_suspicion(nemesis: Nemesis) -> None:
 
 
 def minority_with_replicas(nemesis: Nemesis) -> None:
+    """Leave one monitor alone with both replicas, while the primary keeps serving."""
     nemesis.isolate(any_monitor(nemesis), *nemesis.shuffled_replicas())
     nemesis.wait_ms(8000, 12_000)
 
@@ -230,6 +241,7 @@ def minority_with_primary(nemesis: Nemesis) -> None:
 
 
 def each_monitor_away(nemesis: Nemesis) -> None:
+    """Demand a failover of each pair of monitors."""
     for monitor in nemesis.rng.sample(nemesis.monitors, len(nemesis.monitors)):
         strike = nemesis.rng.choice((cut_from_peers, cut_from_servers, cut_from_both))
         strike(nemesis, monitor)
@@ -240,6 +252,7 @@ def each_monitor_away(nemesis: Nemesis) -> None:
 
 
 def lost_monitor(nemesis: Nemesis) -> None:
+    """Demand a failover after a monitor has crashed. This ends the run."""
     nemesis.crash(any_monitor(nemesis))
     nemesis.wait_ms(1, 1000)
     nemesis.repair(replace_primary(nemesis))
@@ -288,9 +301,9 @@ def paused_election(nemesis: Nemesis) -> None:
     ensure_failover(nemesis)
     predecessor = nemesis.pause(last_actor(nemesis))
     fail_primary(nemesis)
-    writers = [at_next_step(nemesis, nemesis.monitors) for _ in range(nemesis.rng.randint(1, 3))]
+    writer = at_later_step(nemesis, steps_max=3)
     nemesis.repair(predecessor)
-    absence = nemesis.pause(writers[-1] or any_monitor(nemesis))
+    absence = nemesis.pause(writer or any_monitor(nemesis))
     if nemesis.toss():
         # It wakes up while the others are still busy with the same failover.
         nemesis.await_role_change(is_promotion)
@@ -336,12 +349,10 @@ def changing_majorities(nemesis: Nemesis) -> None:
         old = nemesis.primary
         failure = nemesis.isolate(old)
         for _ in range(nemesis.rng.randint(1, 3)):
-            actors = [
-                at_next_step(nemesis, nemesis.monitors) for _ in range(nemesis.rng.randint(1, 4))
-            ]
+            actor = at_later_step(nemesis, steps_max=4)
             if nemesis.toss():
                 nemesis.wait_ms(1, 6)
-            absence = exchange(absence, actors[-1])
+            absence = exchange(absence, actor)
         await_unnoticed_failover(nemesis)
         inflate_offset(nemesis, old)
         absence = exchange(absence, last_actor(nemesis))
@@ -509,6 +520,7 @@ def _crash_monitors(nemesis: Nemesis) -> list[Fault]:
 
 
 def restart_in_failover(aim: Aim, nemesis: Nemesis) -> None:
+    """Crash all monitors at a moment of a failover, and restart at least two."""
     if nemesis.toss():
         lagging, _ = nemesis.shuffled_replicas()
         make_stale(nemesis, lagging)
@@ -572,6 +584,7 @@ def crashed_voter(nemesis: Nemesis) -> None:
 
 
 def restart_with_hidden_primary(nemesis: Nemesis) -> None:
+    """Restart all monitors, and hide a working primary from them."""
     crashes = _crash_monitors(nemesis)
     nemesis.cut(nemesis.monitors, [nemesis.primary])
     nemesis.wait_ms(1, 1000)
