@@ -487,7 +487,8 @@ def _return_outdated(strike: Strike, nemesis: Nemesis, absence: Fault, failure: 
     """Bring a monitor back with the primary that it remembers, and make a majority depend on it."""
     present = nemesis.peers(*absence.victims)
     actor = last_actor(nemesis)
-    nemesis.repair(absence, failure)
+    # In this order, even the monitor's first request reaches the old primary.
+    nemesis.repair(failure, absence)
     replacement = strike(nemesis, actor if actor in present else present[0])
     nemesis.await_agreement()
     nemesis.repair(replacement)

@@ -77,6 +77,9 @@ MISTAKES = {
     "it checks only its variables after a pause": Mistake(
         4, "lab.now() > deadline or decided", "decided", "paxos"
     ),
+    "it takes another leader's heartbeat for its own lease": Mistake(
+        4, "started_at + LEASE", "heard_at + LEASE"
+    ),
     "its commands outlive the lease": Mistake(4, "*target, timeout=TIMEOUT", "*target, timeout=60"),
     "it keeps nothing on its disk": Mistake(5, 'await lab.load("state") or ', ""),
     "only the leader saves the plan": Mistake(
