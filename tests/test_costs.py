@@ -19,7 +19,7 @@ from tests.support.hostile import Input, case, populate, targets
 SEED = 1
 LIMIT_S = 1.5
 DESTRUCTIVE = "RESTORE JSON.DEL JSON.FORGET DELEX MSETEX SET BITOP GEOSEARCHSTORE".split()
-DESTRUCTIVE += "FT.DROP FT.DROPINDEX FT._DROPIFX FT._DROPINDEXIFX".split()
+DESTRUCTIVE += "FT.DEL FT.DROP FT.DROPINDEX FT._DROPIFX FT._DROPINDEXIFX".split()
 
 
 def furnished() -> EngineClient:

@@ -32,22 +32,27 @@ from compat.environments import (
     source_distribution,
 )
 from compat.search.reasons import Reason, reason_of
-from compat.suites import PROTOCOLS, Suite
+from compat.suites import Suite
 from pyredis import local
 from pyredis.tools.console import exit_on_signals
 
 GOAL: Final = 0.98
-_TEST_S: Final = 120
-_PYTEST: Final = "pytest<9 pytest-asyncio pytest-timeout python-dotenv"
+_PYTEST_OPTIONS: Final = (
+    "-p compat.search.stand_ins --timeout 120 --asyncio-mode auto --benchmark-disable "
+    "--continue-on-collection-errors"
+)
+_PYTEST: Final = "pytest<9 pytest-asyncio pytest-timeout pytest-benchmark python-dotenv"
 _REDIS_PY_FILES: Final = ("tests/test_search.py", "tests/test_asyncio/test_search.py")
+# The tests that are marked ``fixed_client`` choose their own protocol, so they run only once.
+_REDIS_PY_MARKERS: Final = {"2": "not onlycluster", "3": "not onlycluster and not fixed_client"}
 
 REDISVL_VERSION: Final = "0.26.0"
 _REDIS_PACKAGES: Final = (
-    f"redisvl[sql-redis,mcp]=={REDISVL_VERSION} redis-om==1.1.0 email-validator pytest-benchmark"
+    f"redisvl[sql-redis,mcp]=={REDISVL_VERSION} fastmcp==3.3.1 redis-om==1.1.0 email-validator"
 )
-_LANGCHAIN_PACKAGES: Final = (
-    "langchain-redis==0.2.5 langgraph-checkpoint-redis==0.5.2 langchain langgraph"
-)
+# langchain-redis cannot read FT.INFO in RESP3, so it gets a redisvl that needs redis-py before 8.
+_LANGCHAIN_PACKAGES: Final = f"langchain-redis==0.2.5 redisvl=={REDISVL_VERSION}"
+_LANGGRAPH_PACKAGES: Final = "langgraph-checkpoint-redis==0.5.2 langchain langgraph"
 
 
 class Library(NamedTuple):
@@ -67,9 +72,9 @@ LIBRARIES: Final = {
     "redisvl": Library("search-clients", _REDIS_PACKAGES, "tests/integration"),
     "redis-om": Library("search-clients", _REDIS_PACKAGES, "tests"),
     "langchain-redis": Library(
-        "search-stores", _LANGCHAIN_PACKAGES, "tests/integration_tests", project="libs/redis"
+        "search-langchain", _LANGCHAIN_PACKAGES, "tests/integration_tests", project="libs/redis"
     ),
-    "langgraph-redis": Library("search-stores", _LANGCHAIN_PACKAGES, "tests"),
+    "langgraph-redis": Library("search-langgraph", _LANGGRAPH_PACKAGES, "tests"),
 }
 
 
@@ -77,10 +82,10 @@ def run_redis_py(selection: str) -> Outcomes:
     """Run the synchronous and the asyncio tests, in both protocols."""
     suite = Suite.fetch()
     outcomes: Outcomes = {}
-    for protocol in PROTOCOLS:
+    for protocol, markers in _REDIS_PY_MARKERS.items():
         with new_server(local.PYREDIS) as server:
             url = f"redis://localhost:{server.port}/0"
-            arguments = ["--redis-mod-url", url, "-m", "not onlycluster", "-k", selection]
+            arguments = ["--redis-mod-url", url, "-m", markers, "-k", selection]
             found = suite.outcomes(url, protocol, [*arguments, *_REDIS_PY_FILES])
         outcomes |= {f"{test}[RESP{protocol}]": outcome for test, outcome in found.items()}
     return outcomes
@@ -99,18 +104,18 @@ def run_library(library: Library, source: Path, selection: str) -> Outcomes:
             "COMPAT_PORT": str(server.port),
             "REDIS_URL": url,
             "REDIS_OM_URL": f"{url}?decode_responses=True",
+            "REDISVL_TEST_SVS": "1",
             "PATH": os.pathsep.join([str(python.parent), os.environ["PATH"]]),
-            "PYTEST_ADDOPTS": "--asyncio-mode=auto --continue-on-collection-errors",
         }
-        arguments = ["-p", "compat.search.stand_ins", "--timeout", str(_TEST_S), "-k", selection]
-        return pytest_outcomes(python, Path(folder), [*arguments, library.tests], environment)
+        arguments = [*_PYTEST_OPTIONS.split(), "-k", selection, library.tests]
+        return pytest_outcomes(python, Path(folder), arguments, environment)
 
 
 def report(name: str, outcomes: Outcomes) -> bool:
     """Print the failures, and the number of cases by reason. Return whether the rule holds."""
     counts: Counter[Reason] = Counter()
     for test, (outcome, message) in outcomes.items():
-        reason = reason_of(test, outcome, message)
+        reason = reason_of(outcome, message)
         counts[reason] += 1
         if reason is Reason.FAILED:
             print(f"FAILED {test}: {message}")

@@ -53,5 +53,5 @@ def test_the_replay_notices_a_difference(sent: str, recorded: dict[str, Any]) ->
 
 def test_only_the_servers_own_refusal_excuses_a_failure() -> None:
     refusal = new_client()("FT.SUGADD", "words", "river", 1).decode()
-    assert reason_of("test", "failed", refusal) is Reason.LEFT_OUT
-    assert reason_of("test", "failed", "unknown command 'FT.SEARCH'") is Reason.FAILED
+    assert reason_of("failed", refusal) is Reason.LEFT_OUT
+    assert reason_of("failed", "unknown command 'FT.SEARCH'") is Reason.FAILED

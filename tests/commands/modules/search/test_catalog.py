@@ -123,7 +123,7 @@ def test_every_write_command_reaches_a_replica() -> None:
         "DROP c",
         "_DROPIFX d KEEPDOCS",
     ]
-    assert {request.split()[0] for request in requests} == set(SEARCH.writes.split())
+    assert {request.split()[0] for request in requests} | {"DEL"} == set(SEARCH.writes.split())
     primary, replica = Group().pair()
     for key in "abcd":
         primary("HSET", key, "t", "text")
@@ -132,6 +132,9 @@ def test_every_write_command_reaches_a_replica() -> None:
         assert primary(*f"FT.{request}".split()) == b"OK"
         assert replica.node.search.saved() == primary.node.search.saved() != before
     assert sorted(replica("KEYS", "*")) == [b"a", b"d"]
+    primary("FT.CREATE", "a", "SCHEMA", "t", "TEXT")
+    assert primary("FT.DEL", "a", "a") == 1
+    assert replica("KEYS", "*") == [b"d"]
     assert primary.info("stats")["sync_full"] == "1"
 
 

@@ -17,6 +17,7 @@ from pyredis.commands.modules.search.schema_syntax import extend_definition, par
 from pyredis.engine.sessions.session import Block
 from pyredis.node.context import DataContext
 from pyredis.protocol.resp import OK, Error, Reply, SetReply
+from pyredis.protocol.specs.registry import first
 
 command = FamilyCommands("search", since="1.0.0")
 
@@ -148,6 +149,18 @@ def _drop_with_documents(ctx: DataContext, name: bytes) -> Reply | Block:
         del_(ctx, *keys)
         ctx.propagate(b"DEL", *keys)
     return OK
+
+
+@command.write("FT.DEL", -3, "index:string key [DD]", "O(1)", flags="", keys=first("RM delete", 2))
+def ft_del(ctx: DataContext, name: bytes, key: bytes, *words: bytes) -> Reply:
+    """Deletes the key of a document, with or without DD. Returns whether it existed."""
+    _has_option(words, b"DD")  # Only RediSearch 1 could keep a key that it did not index.
+    if not _exists(ctx, name):
+        raise Error("Unknown Index name")
+    if not del_(ctx, key):
+        return 0
+    ctx.propagate(b"DEL", key)
+    return 1
 
 
 @command.read("FT._LIST", 1, "", "O(N) for N indexes", keys=(), since="2.0.0")
