@@ -50,9 +50,11 @@ REDISVL_VERSION: Final = "0.26.0"
 _REDIS_PACKAGES: Final = (
     f"redisvl[sql-redis,mcp]=={REDISVL_VERSION} fastmcp==3.3.1 redis-om==1.1.0 email-validator"
 )
-# langchain-redis cannot read FT.INFO in RESP3, so it gets a redisvl that needs redis-py before 8.
-_LANGCHAIN_PACKAGES: Final = f"langchain-redis==0.2.5 redisvl=={REDISVL_VERSION}"
-_LANGGRAPH_PACKAGES: Final = "langgraph-checkpoint-redis==0.5.2 langchain langgraph"
+# Both stores fail with later releases of redisvl and redis-py, whatever the server.
+_STORE_PACKAGES: Final = (
+    f"redisvl=={REDISVL_VERSION} langchain-redis==0.2.5 langgraph-checkpoint-redis==0.5.2 "
+    "langchain langgraph"
+)
 
 
 class Library(NamedTuple):
@@ -62,6 +64,8 @@ class Library(NamedTuple):
     packages: str
     tests: str
     project: str = "."
+    url_variables: tuple[str, ...] = ("REDIS_URL",)
+    """The environment variables in which the tests expect the server's address."""
 
     def python(self) -> Path:
         """Return an interpreter that has the library, installing it if necessary."""
@@ -72,9 +76,9 @@ LIBRARIES: Final = {
     "redisvl": Library("search-clients", _REDIS_PACKAGES, "tests/integration"),
     "redis-om": Library("search-clients", _REDIS_PACKAGES, "tests"),
     "langchain-redis": Library(
-        "search-langchain", _LANGCHAIN_PACKAGES, "tests/integration_tests", project="libs/redis"
+        "search-stores", _STORE_PACKAGES, "tests/integration_tests", project="libs/redis"
     ),
-    "langgraph-redis": Library("search-langgraph", _LANGGRAPH_PACKAGES, "tests"),
+    "langgraph-redis": Library("search-stores", _STORE_PACKAGES, "tests", url_variables=()),
 }
 
 
@@ -102,7 +106,7 @@ def run_library(library: Library, source: Path, selection: str) -> Outcomes:
         url = f"redis://127.0.0.1:{server.port}"
         environment = {
             "COMPAT_PORT": str(server.port),
-            "REDIS_URL": url,
+            **dict.fromkeys(library.url_variables, url),
             "REDIS_OM_URL": f"{url}?decode_responses=True",
             "REDISVL_TEST_SVS": "1",
             "PATH": os.pathsep.join([str(python.parent), os.environ["PATH"]]),

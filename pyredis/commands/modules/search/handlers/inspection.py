@@ -57,9 +57,10 @@ _REPORTED_TUNING: Final[dict[Algorithm, dict[bytes, Reply]]] = {
         b"graph_max_degree": 32,
         b"construction_window_size": 200,
         b"compression": b"NO_COMPRESSION",
+        b"reduce": None,
     },
 }
-"""The parameters that FT.INFO shows for each algorithm, with Redis' defaults."""
+"""The parameters that FT.INFO shows for each algorithm, with Redis' defaults, if any."""
 
 
 def _existing(ctx: DataContext, name: bytes) -> Index:
@@ -180,12 +181,13 @@ def _parameters(field: Field) -> dict[bytes, Reply]:
         case VectorField():
             given = dict(field.tuning)
             defaults = _REPORTED_TUNING[field.algorithm]
+            tuning = {name: given.get(name.upper(), value) for name, value in defaults.items()}
             return {
                 b"algorithm": Simple(field.algorithm.value),
                 b"data_type": Simple(field.component_type.value),
                 b"dim": field.dimensions,
                 b"distance_metric": Simple(field.metric.value),
-                **{name: given.get(name.upper(), value) for name, value in defaults.items()},
+                **{name: value for name, value in tuning.items() if value is not None},
             }
     return {}
 
