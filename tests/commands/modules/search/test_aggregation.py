@@ -14,7 +14,7 @@ from pyredis.commands.modules.search.aggregation.expressions import (
     Scope,
     parse_expression,
 )
-from pyredis.commands.modules.search.aggregation.request import STEPS_MAX
+from pyredis.commands.modules.search.aggregation.request import PIPELINE_LENGTH_MAX
 from pyredis.commands.modules.search.aggregation.values import as_reply
 from pyredis.protocol.resp import Error
 from tests.support import EngineClient, ReplyError, hostile_search, new_client
@@ -115,9 +115,9 @@ def test_the_deepest_expression_in_the_longest_pipeline(client: EngineClient) ->
         deep = "(1&&" * (depth - 1) + "1" + ")" * (depth - 1)
         return client("FT.AGGREGATE", "items", "*", "FILTER", deep, *["FILTER", 1] * (steps - 1))
 
-    assert run(DEPTH_MAX, STEPS_MAX)[0] == 5
-    assert b"levels" in run(DEPTH_MAX + 1, STEPS_MAX)
-    assert b"steps" in run(DEPTH_MAX, STEPS_MAX + 1)
+    assert run(DEPTH_MAX, PIPELINE_LENGTH_MAX)[0] == 5
+    assert b"levels" in run(DEPTH_MAX + 1, PIPELINE_LENGTH_MAX)
+    assert b"steps" in run(DEPTH_MAX, PIPELINE_LENGTH_MAX + 1)
 
 
 def open_cursor(client: EngineClient) -> Any:

@@ -52,7 +52,6 @@ class Cursors:
 
     def open(self, cursor: Cursor) -> int:
         """Keep a cursor, and return its ID. Raises Error if its index has too many."""
-        self.close_idle()
         if self.count(cursor.index_name) >= CURSORS_PER_INDEX_MAX:
             raise Error(f"INDEX_CURSOR_LIMIT of {CURSORS_PER_INDEX_MAX} has been reached")
         cursor_id = 0

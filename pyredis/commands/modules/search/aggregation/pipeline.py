@@ -4,7 +4,7 @@ A step may name a field of the schema that no LOAD has asked for. A step that fe
 inserted, and the field appears in the reply. As in Redis, SORTBY and GROUPBY can do that with any
 field, and expressions only with a sortable one. After GROUPBY, the documents are out of reach.
 
-Differs from RediSearch 2.10: after ``LOAD *``, that sorts the numbers of a hash as strings.
+Differs from RediSearch 2.10: the numbers of a hash are sorted as numbers after ``LOAD *`` too.
 """
 
 from __future__ import annotations

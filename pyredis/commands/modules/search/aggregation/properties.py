@@ -16,7 +16,7 @@ KEY: Final = b"__key"
 
 _PROPERTY_STEPS: Final = 3
 _SERIALIZING_FACTOR: Final = 10
-_CONDITION_TIMEOUT_MS: Final = 25
+_CONDITION_LIMIT_MS: Final = 25  # no setting, since all servers of a group must agree
 
 
 def read_properties(
@@ -63,7 +63,7 @@ class Condition:
         if self._expression is None:
             return True
         sources = {name: name for name in self._expression.names()}
-        budget = Budget(_CONDITION_TIMEOUT_MS)
+        budget = Budget(_CONDITION_LIMIT_MS)
         try:
             budget.spend(self._expression.size)
             properties = read_properties(self._definition, key, content, sources, budget)

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Rng
     from pyredis.engine.context import Context
 
-STEPS_MAX: Final = 200
+PIPELINE_LENGTH_MAX: Final = 200
 COUNT_MAX: Final = 1 << 31
 _PAGE_ROWS: Final = 1000
 _IDLE_MS_MAX: Final = 300_000
@@ -104,8 +104,8 @@ def parse_request(ctx: Context, query: bytes, words: Sequence[bytes]) -> Request
             request.paging = _paging(arguments)
         elif not request.options.read(arguments):
             _read_step(arguments, request.steps, ctx.rng)
-        if len(request.steps) > STEPS_MAX:
-            raise Error(f"ERR a pipeline cannot have more than {STEPS_MAX} steps")
+        if len(request.steps) > PIPELINE_LENGTH_MAX:
+            raise Error(f"ERR a pipeline cannot have more than {PIPELINE_LENGTH_MAX} steps")
     return request
 
 

@@ -1,4 +1,4 @@
-"""The steps of a pipeline. Each is a generator of rows, and pays for them from the query's budget.
+"""The steps of a pipeline. Each is a generator of rows, and charges them to the query's budget.
 
 GROUPBY and SORTBY need all their rows before they yield one. The other steps pass each row on at
 once, so a cursor reads a document only when its page is asked for.
