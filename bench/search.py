@@ -12,6 +12,7 @@ import random
 import statistics
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import accumulate
 from typing import Any, Final
@@ -128,23 +129,18 @@ def _longest_wait_ms(primary: local.Member) -> float:
         requests = list(writes(MANY))
         for start in range(0, MANY, FEW):
             client.pipeline(requests[start : start + FEW])
-        waits_ms: list[float] = []
 
-        def timed(*words: object) -> Any:
+        def wait_ms(*words: object) -> float:
             start_s = time.monotonic()
-            reply = client.call(*words)
-            waits_ms.append(1000 * (time.monotonic() - start_s))
-            return reply
+            client.call(*words)
+            return 1000 * (time.monotonic() - start_s)
 
-        def is_query_waiting() -> bool:
-            return b"blocked_clients:1" in timed("INFO", "clients")
-
-        timed(*CREATE.split())
-        with primary.connect(timeout_s=60) as searcher:
-            searcher.send("FT.SEARCH", "items", "common", "LIMIT", 0, 0)
-            local.wait_until(is_query_waiting)
-            local.wait_until(lambda: not is_query_waiting(), timeout_s=600, poll_s=0.002)
-            assert searcher.read() == [MANY]
+        waits_ms = [wait_ms(*CREATE.split())]
+        with primary.connect(timeout_s=600) as searcher, ThreadPoolExecutor() as pool:
+            query = pool.submit(searcher.call, "FT.SEARCH", "items", "common", "LIMIT", 0, 0)
+            while not query.done():  # It is answered when the index is complete.
+                waits_ms.append(wait_ms("PING"))
+            assert query.result() == [MANY]
     return max(waits_ms)
 
 
@@ -152,8 +148,9 @@ def sentinel() -> Iterator[str]:
     """A Sentinel group with a timeout of 1 s indexes 100,000 keys (wall clock)."""
     with local.LocalSentinelGroup([local.PYREDIS] * 2, down_after_ms=1000) as group:
         wait_ms = _longest_wait_ms(group.primary())
-        alarms = sum(each.read_log().count("+sdown") for each in group.live_sentinels())
-        yield f"a request waits up to {wait_ms:.0f} ms; {alarms} times +sdown"
+        logs = "".join(each.read_log() for each in group.live_sentinels())
+        alarms = logs.count("+sdown master") + logs.count("+sdown slave")
+        yield f"a request waits up to {wait_ms:.0f} ms; {alarms} times +sdown of a server"
 
 
 def raft() -> Iterator[str]:
