@@ -270,6 +270,7 @@ def test_every_module_is_imported() -> None:
     for path in [*FILES, *(ROOT / "tests").rglob("*.py"), *(ROOT / "bench").rglob("*.py")]:
         used.update(imports(ast.parse(text := path.read_text())))
         used.update(re.findall(r'\bload\("(pyredis[\w.]+)"\)', text))
+        used.update(re.findall(r': Final = "(pyredis\.[\w.]+)"', text))  # loaded by that name
     used.update(command.module for command in COMMANDS.values())
     used.add("pyredis.testing.session.child")  # it is run with "python -c"
     used.update(f"pyredis.testing.{module}" for module in testing._NAMES_BY_MODULE)
