@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import Any
 
 import pytest
@@ -22,17 +23,18 @@ ADDRESSES = [
     *(f"lesson/{number}" for number, _ in enumerate(installed("lesson"), 1)),
     *(f"pitfall/{number}" for number, _ in enumerate(installed("pitfall"), 1)),
 ]
-SAMPLE = "pitfall/4"
 
 
+@pytest.mark.gate
+def test_the_first_run_of_figure_8_can_be_read_on_a_phone(browser: Any) -> None:
+    with course_page(browser, "phone") as page:
+        for screen in islice(screens(page, "lesson/18"), 5):
+            assert screen.problems + accessibility_problems(page) == [], screen.name
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("size", SIZES)
-@pytest.mark.parametrize(
-    "address",
-    [
-        pytest.param(each, marks=pytest.mark.gate if each == SAMPLE else pytest.mark.long)
-        for each in ADDRESSES
-    ],
-)
+@pytest.mark.parametrize("address", ADDRESSES)
 def test_each_screen_shows_its_subject_and_can_be_read(
     browser: Any, address: str, size: str
 ) -> None:

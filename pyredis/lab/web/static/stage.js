@@ -514,7 +514,12 @@ function cutLink(look, points) {
   return [
     arrow(`link broken ${look}`, points),
     middle &&
-      svg("path.cut", { "data-ends": points.ends, d: SYMBOLS.down, transform: translate(middle) }),
+      svg("path.cut", {
+        "data-part": "partition",
+        "data-ends": points.ends,
+        d: SYMBOLS.down,
+        transform: translate(middle),
+      }),
   ];
 }
 
