@@ -8,6 +8,7 @@ restarts empty. Nothing merges the queries for one key: that is the cause of a c
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -65,6 +66,12 @@ class CacheUser:
     def queries(self) -> int:
         """The number of queries that the database has received."""
         return self.misses + self.bypasses
+
+    def queue_length(self, now_us: int) -> int:
+        """Return the number of queries that the database has not answered yet."""
+        if self._free_us <= now_us:
+            return 0
+        return math.ceil((self._free_us - now_us) / self._settings.query_us)
 
     def lookup(self, now_us: int) -> Operation:
         """Return the next requests: a SET for each result that has arrived, then one GET."""

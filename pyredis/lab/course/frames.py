@@ -28,7 +28,7 @@ Frame: TypeAlias = dict[str, object]
 
 _NODE_FACT: Final = re.compile(r"[\w-]+\.(?P<key>\w+)(\.\S+)?")
 # The facts that are computed here, in addition to the keys of a state.
-_NETWORK_KEYS: Final = ("cut_off", "slow_to")
+_NETWORK_KEYS: Final = ("machine", "cut_off", "slow_to")
 _SERVER_KEYS: Final = ("key", "missing", "entry", "last_index")
 _CLIENT_KEYS: Final = ("acked", "waits", "holds_lock", "operation", "executions")
 _KEYS: Final = (*State.__annotations__, *_NETWORK_KEYS, *_SERVER_KEYS, *_CLIENT_KEYS)
@@ -133,6 +133,7 @@ def frame_at(story: Story, time_us: int) -> Frame:
             facts = {**states[name], **_client_facts(story, name, time_us)}
         else:
             facts = _server_facts(states[name], acknowledged)
+        facts["machine"] = node.get("machine")
         facts["cut_off"] = [target for source, target in blocked if source == name]
         facts["slow_to"] = [target for source, target, _ in slow if source == name]
         frame.update(_flattened(name, facts))

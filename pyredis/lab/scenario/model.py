@@ -6,7 +6,7 @@ reads it. Campaigns build scenarios directly. ``render.py`` converts a scenario 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pyredis.lab.clients.load import Load
 from pyredis.lab.scenario.actions import Action
@@ -72,6 +72,9 @@ class Scenario:
     shards: tuple[tuple[str, ...], ...] = ()  # the cluster's initial shards
     view: tuple[str, ...] = ()  # what its page draws; it has no effect on the run
     is_raft: bool = False  # the servers are the members of a Raft group
+    # The machine of each node that a ``host`` statement names. Only the page needs it, since the
+    # parser has already replaced each machine by its nodes.
+    machines: dict[str, str] = field(default_factory=dict, compare=False)
 
     @property
     def kind(self) -> str:

@@ -132,6 +132,7 @@ class _Parser(Scope):
             faults=tuple(self.faults),
             expectations=tuple(self.expectations),
             end_us=self.end_us or self._last_activity_us() + _DEFAULT_TAIL_US,
+            machines={node: name for name, nodes in self.colocated.items() for node in nodes},
             is_cluster=self.is_cluster,
             shards=tuple(self.shards),
             view=tuple(self.view),

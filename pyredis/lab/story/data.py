@@ -113,6 +113,14 @@ def set_bits(bits: bytes) -> list[list[int]]:
     return [[first, end - 1] for first, end in zip(places[::2], places[1::2], strict=True)]
 
 
+def client_state(client: SimClient, now_us: int) -> State:
+    """Return the load that a client has put on its servers, and on its database if it has one."""
+    state: State = {"connections": client.connection.established}
+    if client.cache is not None:
+        state["queue"] = client.cache.queue_length(now_us)
+    return state
+
+
 def acknowledgements(clients: Iterable[SimClient]) -> Iterator[Acks]:
     """Yield the clients' acknowledged writes, in series with one server and replication ID."""
     for client in clients:

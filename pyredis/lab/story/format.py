@@ -39,6 +39,7 @@ class StoryNode(TypedDict):
 
     name: str
     type: str  # "data", "sentinel" or "client"
+    machine: NotRequired[str]  # if a ``host`` statement places it on one
 
 
 class Because(TypedDict):
@@ -190,6 +191,8 @@ class State(TypedDict, total=False):
     held: int  # the clients whose replies wait
     # Clients
     server: str  # the server that acknowledged the last write
+    connections: int  # how many it has opened so far
+    queue: int  # with a cache: the queries that its database has yet to answer
     # The network
     blocked: list[list[str]]  # routes: source and target
     slow: list[list[Any]]  # routes: source, target and added delay

@@ -29,7 +29,7 @@ from pyredis.lab.scenario.actions.targets import names_of
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.builder import STATUS, StoryBuilder
-from pyredis.lab.story.data import DataSampler, acknowledgements
+from pyredis.lab.story.data import DataSampler, acknowledgements, client_state
 from pyredis.lab.story.decisions import to_record
 from pyredis.lab.story.journal import Journal
 from pyredis.lab.story.messages import MessageRecorder
@@ -294,6 +294,8 @@ class _Recorder(StoryBuilder):
         booted = (node for name, node in self._run.nodes.items() if name in self._states)
         for name, state in self._data.samples(booted):
             self._update_state(name, state)
+        for name, client in self._run.clients.items():
+            self._update_state(name, client_state(client, self._journal.now_us))
 
     def _node_state(self, node: SimNode) -> State:
         return self._narrator.state(parts_of(node), node.clock, self._journal)
@@ -337,6 +339,9 @@ def finished_story(
     story["nodes"] = [{"name": name, "type": "data"} for name in scenario.nodes]
     story["nodes"] += [{"name": name, "type": "sentinel"} for name in scenario.sentinels]
     story["nodes"] += [{"name": client.name, "type": "client"} for client in clients]
+    for node in story["nodes"]:
+        if machine := scenario.machines.get(node["name"]):
+            node["machine"] = machine
     story["outages"] = find_outages(clients, story)
     story["losses"] = [loss for client in clients for loss in _losses(outcome, client, ever_on)]
     story["totals"] = _totals(outcome, clients, story["end"])

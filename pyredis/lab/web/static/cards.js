@@ -66,7 +66,7 @@ function activity(run, name, state, time) {
         shortest: ballot.voters.length > ballot.needed ? "won" : `needs ${ballot.needed}`,
         marks: { names: ballot.voters, needed: ballot.needed },
       },
-    phase === "tilt" && line("TILT mode", true),
+    phase === "tilt" && named("status", line("TILT mode", true)),
     ...suspicions(run, state).map((each) => named("suspicion", each)),
     run.shows("votes") &&
       vote &&
@@ -128,9 +128,11 @@ function actorCard(run, name, state, time) {
   const isOpen = last && (last.end_time === null || time < last.end_time);
   const call = last?.label.split(/:| ->/)[0];
   const result = last?.label === call ? `${call} ✓` : last?.label.replace("->", "→");
-  const outcome = { ok: result, info: `${call}: no reply` }[last?.status];
   const grant = events.findLast((e) => e.type === "lock" && e.node === name && e.time <= time);
   const lease = remaining(grant && { from: grant.time, until: grant.until }, time);
+  // The holder of a lock goes on asking for it. Those refusals would read as if it had lost the lock.
+  const refusal = lease && "has the lock";
+  const outcome = { ok: result, fail: refusal, info: `${call}: no reply` }[last?.status];
   const isUnknown = !isOpen && last?.status === "info";
   const status = isOpen ? `${call} …` : (outcome ?? last?.label ?? "idle");
   return {
@@ -150,6 +152,13 @@ function actorCard(run, name, state, time) {
     target: last && (isOpen ? (last.instants[0]?.node ?? state.server) : last.node || state.server),
     broken: !!run.outage(name, time),
   };
+}
+
+/** Return a line on the database of a client that uses its server as a cache. */
+function databaseLine({ queue }) {
+  if (queue === undefined) return undefined;
+  const short = `queue: ${count(queue)}`;
+  return { text: `DB ${short}`, short, part: "queue", alert: queue > 1 };
 }
 
 function clientCard(run, name, state, time) {
@@ -180,7 +189,15 @@ function clientCard(run, name, state, time) {
     short: `WAIT ${replicas}`,
     look: "strong",
   };
-  const verb = run.story.unmeasured ? "uses" : "writes to"; // a student's client also reads
+  const database = databaseLine(state);
+  const connections = run.shows("connections") &&
+    state.connections > 0 && {
+      text: counted(state.connections, "connection"),
+      short: `${count(state.connections)} conn.`,
+      part: "connections",
+    };
+  // A student's client also reads, and so does one with a cache.
+  const verb = run.story.unmeasured || database ? "uses" : "writes to";
   const waited = outage && duration(Math.min(time, outage.until) - outage.from);
   const tense = time > outage?.until ? "waited" : "waits"; // its work can end during an outage
   const status = outage
@@ -193,7 +210,9 @@ function clientCard(run, name, state, time) {
       named("status primary", status),
       isRefused && line(error.name, true),
       waits,
+      database,
       total,
+      connections,
     ].filter(Boolean),
     target: redirect ? undefined : server,
     broken: !!outage,
@@ -308,7 +327,7 @@ function dataCard(run, name, state, time) {
       openSlots("migrating", state.migrating),
       openSlots("importing", state.importing),
       ...activity(run, name, state, time),
-      state.refuses && { text: "refuses clients", short: "refuses", alert: true },
+      state.refuses && { text: "refuses clients", short: "refuses", part: "status", alert: true },
       backlogLine(run, state, time),
       run.shows("priorities") &&
         primary &&
@@ -430,6 +449,14 @@ function memberCard(run, name, state, time) {
 
 /** Return the card of a node as it really is. */
 export function actualCard(run, node, time) {
+  const card = processCard(run, node, time);
+  if (!node.machine || !run.shows("machine")) return card;
+  const machine = { text: `host: ${node.machine}`, part: "machine", look: "strong" };
+  return { ...card, lines: [machine, ...card.lines] };
+}
+
+/** Return the card of a node, apart from where it runs. */
+function processCard(run, node, time) {
   const state = run.state(node.name, time);
   const look = appearance(node, state);
   const isShown = (each) => each && !run.omitted.includes(each.part);

@@ -58,7 +58,8 @@ export class Run {
     this.groups = this.#groups();
     this.commands = this.#commands();
     this.samples = story.states.filter(({ set }) => set.writes).map(({ time }) => time);
-    this.hasKeys = story.states.some(({ set }) => set.keys?.length);
+    // The keys of a cache are not named, but their number is of interest.
+    this.hasKeys = story.states.some(({ set }) => set.keys?.length || "queue" in set);
     this.chosenParts = story.scenario.match(/^view (.*)/m)?.[1].split(" ");
     this.parts = this.chosenParts ?? this.#usualParts();
     this.showsAll = false;

@@ -65,7 +65,7 @@ export function pill(look, label, place) {
 
 /** Draw the contents of a card (see cards.js). `stream`, if given, is a drawing for its bottom. */
 export function cardShapes(name, card, { width, height }, stream) {
-  const label = fit(name, width - 56, 16, 700);
+  const label = fit(name, width - 48, 16, 700);
   const nameWidth = textWidth(label, 16, 700) + 36;
   const roleWidth = textWidth(card.role, TEXT, 600);
   const bottom = height - 4 - (stream ? STREAM : 0) - (card.keys ? CHIPS : 0);
