@@ -42,7 +42,8 @@ def make_case(name: str, source: str) -> Case:
     """Prepare the text of a scenario file for both sides. Raises ScenarioError.
 
     The expectations are dropped: a failed one would end the run, and a late one would stop the
-    clock of real processes. The run lasts as long as any of them could have made it last.
+    clock of real processes. The run lasts as long as any of them could have made it last. The title
+    and the view are dropped too, so that a change to the picture does not outdate a recording.
     """
     scenario = parse_scenario(source, name)
     deadlines = (
@@ -52,7 +53,7 @@ def make_case(name: str, source: str) -> Case:
     )
     config = tuple(each for each in scenario.config if not each.text.startswith(_WITHOUT_EFFECT))
     end_us = max([scenario.end_us, *deadlines])
-    scenario = replace(scenario, title="", config=config, expectations=(), end_us=end_us)
+    scenario = replace(scenario, title="", view=(), config=config, expectations=(), end_us=end_us)
     return Case(name, render(scenario), _obstacle(scenario))
 
 
