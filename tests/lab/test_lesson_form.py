@@ -1,4 +1,4 @@
-"""The built-in lessons open with a picture, and their answers cannot be guessed."""
+"""The built-in lessons and pitfalls open with a picture, and their answers cannot be guessed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from pyredis.lab.course.experiments import captions_of
 from pyredis.lab.course.library import installed
 
 LESSONS = installed("lesson")
-DOCUMENTS = LESSONS + installed("pitfall")
+PITFALLS = installed("pitfall")
+DOCUMENTS = LESSONS + PITFALLS
 FIRST_SCREEN_WORDS_MAX = 80
 CAPTION_WORDS_MAX = 45
 DEVIATIONS_MAX = 2  # standard deviations from the score of a student who guesses at random
@@ -35,6 +36,7 @@ STRATEGIES: dict[str, Strategy] = {
 PARTS = {
     "lessons 1 to 12": LESSONS[:12],
     "lessons 13 to 19": LESSONS[12:],
+    "pitfalls": PITFALLS,
     "all": DOCUMENTS,
 }
 
@@ -47,7 +49,7 @@ def word_count(text: str) -> int:
     return len(text.split())
 
 
-@pytest.mark.parametrize("document", LESSONS, ids=name_of)
+@pytest.mark.parametrize("document", DOCUMENTS, ids=name_of)
 def test_the_first_screen_has_a_picture_and_few_words(document: Document) -> None:
     first = next(block for block in document["blocks"] if block["type"] != "scenario")
     assert first["type"] == "watch"
@@ -63,11 +65,17 @@ def test_each_caption_is_short_enough_for_a_headline() -> None:
                 assert word_count(caption["text"]) <= CAPTION_WORDS_MAX, caption["text"]
 
 
-@pytest.mark.parametrize("lesson", LESSONS, ids=name_of)
-def test_a_lesson_has_a_recap_of_three_lines(lesson: Document) -> None:
-    texts = (block["markdown"] for block in lesson["blocks"] if block["type"] == "text")
+@pytest.mark.parametrize("document", DOCUMENTS, ids=name_of)
+def test_the_recap_has_three_lines(document: Document) -> None:
+    texts = (block["markdown"] for block in document["blocks"] if block["type"] == "text")
     (recap,) = (text for text in texts if text.startswith("## Recap"))
     assert len(re.findall(r"(?m)^[*-] ", recap)) == 3
+
+
+@pytest.mark.parametrize("pitfall", PITFALLS, ids=name_of)
+def test_the_harm_is_predicted_and_both_runs_are_watched(pitfall: Document) -> None:
+    uses = {(block["type"], block.get("experiment")) for block in pitfall["blocks"]}
+    assert uses >= {("predict", "harm"), ("watch", "harm"), ("watch", "cure")}
 
 
 def questions_of(documents: list[Document]) -> list[Question]:

@@ -1,8 +1,9 @@
 """Check the lessons and pitfalls with many seeds.
 
-    python -m tests.soak course pitfall                  harm and cure of each, with 50 seeds
-    python -m tests.soak course lesson --seeds 10        predictions, tasks; captions with seed 1
+    python -m tests.soak course pitfall                  each pitfall, with 50 seeds
+    python -m tests.soak course lesson --seeds 10        each lesson, with 10
 
+Expectations, predictions and tasks are checked with every seed, and captions with the seed 1.
 The exit status is 1 if a claim does not hold. ``compat.scenarios.claims`` checks them on Redis.
 """
 
@@ -10,20 +11,10 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Iterator
 
-from pyredis.lab.course.document import Document
-from pyredis.lab.course.experiments import check_document, scenario_text
+from pyredis.lab.course.experiments import check_document
 from pyredis.lab.course.library import installed
-from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.simulator import Runner, reduced_gc
-
-
-def check_expectations(document: Document, seed: int) -> Iterator[str]:
-    """Yield the violations in the scenarios of a document. This records no story, so it is fast."""
-    for name in document["experiments"]:
-        outcome = Runner().run(parse_scenario(scenario_text(document, name)), seed)
-        yield from (f"{name}: {each}" for each in outcome.violations)
+from pyredis.lab.simulator import reduced_gc
 
 
 def main() -> int:
@@ -36,12 +27,11 @@ def main() -> int:
     documents = installed(options.kind)
     if unknown := set(options.only or ()) - {each["name"] for each in documents}:
         parser.error(f"there is no {options.kind} {unknown.pop()}")
-    check = check_document if options.kind == "lesson" else check_expectations
     status = 0
     for document in documents:
         if options.only and document["name"] not in options.only:
             continue
-        found = {seed: [*check(document, seed)] for seed in range(1, options.seeds + 1)}
+        found = {seed: [*check_document(document, seed)] for seed in range(1, options.seeds + 1)}
         verdict = f"{sum(not each for each in found.values())} of {options.seeds} seeds"
         failures = [f"seed {seed}: {text}" for seed in found for text in found[seed]]
         print(f"{document['name']:20}{verdict}", *failures, sep="\n    ", flush=True)
