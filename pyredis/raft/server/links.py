@@ -139,6 +139,14 @@ class Call(NamedTuple):
     round: int  # see ``extensions/quorum.py``
 
 
+class _KnownReply(NamedTuple):
+    """Bytes that were exactly one reply, and so need not be parsed if they come again."""
+
+    data: bytes
+    request_type: type[Request]
+    message: Reply
+
+
 class Link:
     """The connection to one peer."""
 
@@ -164,6 +172,7 @@ class Link:
         self.number = 0  # of the link; 0 while there is none
         self.error = ""  # the last failure, until a request succeeds
         self._reader = ReplyReader()
+        self._known_reply: _KnownReply | None = None  # the last input, if it was a whole reply
         self._login_replies = 0  # how many must arrive before requests may be sent
         self._in_flight: Call | None = None
         self._waiting: Request | None = None
@@ -295,13 +304,17 @@ class Link:
 
     def on_received(self, data: bytes) -> tuple[Call, Reply] | None:
         """Parse bytes from the peer. Return the request in flight and its reply, once complete."""
+        call, known = self._in_flight, self._known_reply
+        if call and known and data == known.data and type(call.request) is known.request_type:
+            # Within a term, a follower acknowledges every request with the same bytes.
+            return self._complete(call, known.message)
+        self._known_reply = None
         self._reader.receive(data)
         try:
             for reply in self._reader.replies():
                 if isinstance(reply, Push):
                     self.on_sign_of_life()
                     continue
-                call = self._in_flight
                 if isinstance(reply, Failure) or not (self._login_replies or call):
                     needs_login = str(reply).startswith(("NOAUTH", "WRONGPASS"))
                     advice = " Check masterauth here." if needs_login else ""
@@ -313,13 +326,20 @@ class Link:
                     self._known_address = self._address
                 if call is not None:
                     message = message_of(REPLY_TYPES[type(call.request)], reply)
-                    self._in_flight = None
-                    self._waiting = _remainder(self._waiting, call.request, message)
-                    self.error = ""
-                    return call, message
+                    if data == encode_command(words_of(message)):
+                        self._known_reply = _KnownReply(data, type(call.request), message)
+                    return self._complete(call, message)
         except ValueError as error:
             self.close(f"its reply is not valid: {error}")
         return None
+
+    def _complete(self, call: Call, reply: Reply) -> tuple[Call, Reply]:
+        """Free the connection for the next request."""
+        self._in_flight = None
+        self._timeout_ms = NEVER
+        self._waiting = _remainder(self._waiting, call.request, reply)
+        self.error = ""
+        return call, reply
 
     def close(self, reason: str) -> None:
         """Close the connection. A request without a reply is sent again on the next one."""
