@@ -103,6 +103,12 @@ def _bracket(pattern: bytes, at: int, nocase: bool) -> tuple[ByteSet, int]:
     return (_ANY ^ accepted if negated else accepted), at
 
 
+def ends_with_star(pattern: bytes) -> bool:
+    """Return whether the last element is a star, and not an escaped or bracketed ``*``."""
+    elements = list(_elements(pattern, nocase=False))
+    return bool(elements) and elements[-1] is None
+
+
 def _elements(pattern: bytes, *, nocase: bool) -> Iterator[ByteSet | None]:
     """Yield the set of bytes that each position of a pattern matches; None for a run of ``*``."""
     plain = _FOLDED if nocase else _EXACT

@@ -210,6 +210,14 @@ class AclEnforcer:
             return keys
         return self._user(session.user).permitted_keys(entry, argv, session.db.index, keys, READ)
 
+    def may_read_prefixes(
+        self, session: Session, entry: Entry, argv: list[bytes], prefixes: tuple[bytes, ...]
+    ) -> bool:
+        """Return whether a request may read all keys of database 0 with these prefixes (FT.*)."""
+        if not session.restricted or session.user is None:
+            return True
+        return self._user(session.user).may_read_prefixes(entry, argv, 0, prefixes)
+
     def may_write_keys(
         self, session: Session, entry: Entry, argv: list[bytes], keys: list[bytes]
     ) -> bool:

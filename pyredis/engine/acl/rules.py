@@ -30,7 +30,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import cache, cached_property
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
-from pyredis.protocol.glob import compile_glob, compile_union
+from pyredis.protocol.glob import compile_glob, compile_union, ends_with_star
 from pyredis.protocol.quoting import quote
 from pyredis.protocol.specs.families import FAMILIES
 from pyredis.protocol.specs.keys import FINDERS, find_keys, has_keys, named_databases
@@ -462,6 +462,14 @@ class Selector:
         if is_pattern:
             return channel in self.channels
         return any(matches(channel) for matches in self.channels.values())
+
+    def may_read_prefix(self, prefix: bytes) -> bool:
+        """Return whether a single pattern grants reading every possible key with a prefix."""
+        # If a pattern matches the prefix, its final star also matches whatever follows.
+        return self.allows_all_keys(READ) or any(
+            granted & READ and compile_glob(pattern)(prefix) and ends_with_star(pattern)
+            for pattern, granted in self.keys.items()
+        )
 
     def allows_all_keys(self, permission: int) -> bool:
         """Return whether ``permission`` is granted for every possible key."""

@@ -270,8 +270,18 @@ class User:
         self, entry: Entry, argv: Sequence[bytes], db: int, keys: list[bytes], permission: int
     ) -> list[bytes]:
         """Return the keys on which a selector that allows this request grants ``permission``."""
-        allowing = [each for each in self.selectors if each.denies(entry, argv, (), db) is None]
+        allowing = self._selectors_allowing(entry, argv, db)
         return [key for key in keys if any(each.allows_key(key, permission) for each in allowing)]
+
+    def may_read_prefixes(
+        self, entry: Entry, argv: Sequence[bytes], db: int, prefixes: Sequence[bytes]
+    ) -> bool:
+        """Return whether the selectors that allow this request grant reading all such keys."""
+        allowing = self._selectors_allowing(entry, argv, db)
+        return all(any(each.may_read_prefix(prefix) for each in allowing) for prefix in prefixes)
+
+    def _selectors_allowing(self, entry: Entry, argv: Sequence[bytes], db: int) -> list[Selector]:
+        return [each for each in self.selectors if each.denies(entry, argv, (), db) is None]
 
     def may_read(self, key: bytes) -> bool:
         """Return whether any selector grants read access to a key."""

@@ -1,21 +1,21 @@
-"""Which indexes and documents a client can reach.
+"""Which indexes a client can reach.
 
-A search names no keys, so the ACL check before the command cannot judge it. Instead, the documents
-that the user may not read are removed from what it finds.
+A search names no keys, so the ACL check before the command cannot judge it. Instead, a user can
+create, query or change an index only if they may read every possible key with its prefixes.
+
+Removing the forbidden documents from the hits would not be enough. Scores, the expansions of a
+pattern and the counts of FT.INFO depend on all documents, and so reveal what those contain.
+
+Source: redis.io, "ACL", on the category ``search``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Set
-from typing import Final
-
-from pyredis.commands.modules.search.budget import Budget
-from pyredis.commands.modules.search.index import Index
+from pyredis.commands.modules.search.catalog import catalog_of
+from pyredis.commands.modules.search.schema import Definition
 from pyredis.node.context import DataContext
 from pyredis.protocol.resp import Error
 from pyredis.protocol.specs.registry import Entry
-
-_CHECK_STEPS: Final = 3
 
 
 def check_database(ctx: DataContext) -> None:
@@ -24,20 +24,20 @@ def check_database(ctx: DataContext) -> None:
         raise Error("ERR search indexes exist only in database 0")
 
 
-def readable_keys(ctx: DataContext, keys: list[bytes]) -> list[bytes]:
-    """Return the keys that the current request may read."""
-    return ctx.node.enforcer.readable_keys(ctx.session, _entry(ctx), ctx.argv, keys)
+def check_access(ctx: DataContext, name: bytes) -> None:
+    """Raise Error if a name or alias stands for an index that the current request may not use."""
+    if (definition := catalog_of(ctx).definition(name)) is not None:
+        check_prefixes(ctx, definition)
 
 
-def readable_documents(
-    ctx: DataContext, index: Index, documents: Set[int], budget: Budget
-) -> Set[int]:
-    """Return the documents that the current request may read. Raises Error beyond the budget."""
-    if ctx.node.enforcer.may_read_all_keys(ctx.session, _entry(ctx), ctx.argv):
-        return documents
-    budget.spend(_CHECK_STEPS * len(documents))
-    keys = [index.entries[document].key for document in documents]
-    return {index.ids[key] for key in readable_keys(ctx, keys)}
+def check_prefixes(ctx: DataContext, definition: Definition) -> None:
+    """Raise Error unless the current request may read all keys that a definition can cover."""
+    if not ctx.session.restricted:
+        return
+    if not ctx.node.enforcer.may_read_prefixes(
+        ctx.session, _entry(ctx), ctx.argv, definition.prefixes
+    ):
+        raise Error("NOPERM User does not have the required permissions to query the index")
 
 
 def check_deletable(ctx: DataContext, keys: list[bytes]) -> None:

@@ -1,4 +1,4 @@
-"""Creating, describing and dropping indexes; settings; and what a restricted user can reach."""
+"""Creating, describing and dropping indexes, and the settings of search."""
 
 from __future__ import annotations
 
@@ -156,31 +156,3 @@ def test_the_family_lists_the_categories_of_its_commands(library: EngineClient) 
     for name in SEARCH.commands():
         spec = library.engine.table.entries[name].spec
         assert set(spec.categories) == {each for each in listed if name in listed[each]}
-
-
-def restricted(library: EngineClient, rules: str) -> EngineClient:
-    assert send(library, f"ACL SETUSER guest on nopass {rules}") == b"OK"
-    guest = library.another()
-    guest("AUTH", "guest", "any")
-    return guest
-
-
-def test_a_user_finds_only_readable_keys(library: EngineClient) -> None:
-    library("HSET", "secret", "year", "unknown")
-    guest = restricted(library, "+@search +eval ~a %W~b '(+get ~c)'")
-    assert send(guest, "FT.SEARCH books * NOCONTENT") == [1, b"a"]
-    assert found(guest, "*=>[KNN 1 @vector $vector]") == "a"
-    assert send(guest, "FT.AGGREGATE books * LOAD 1 __key")[1:] == [[b"__key", b"a"]]
-    assert send(guest, "FT.TAGVALS books genre") == [b"old world", b"travel"]
-    assert send(guest, "FT.MGET books a b") == [library("HGETALL", "a"), None]
-    assert "secret" not in repr(guest("FT.INFO", "books"))
-    script = "return redis.call('FT.SEARCH', 'books', '*', 'NOCONTENT')"
-    assert guest("EVAL", script, 0) == [1, b"a"]
-
-
-def test_a_user_deletes_only_writable_keys(library: EngineClient) -> None:
-    guest = restricted(library, "+@search ~[abc] %R~d")
-    assert is_error(send(guest, "FT.DROPINDEX books DD"), "NOPERM")
-    assert found(guest, "*") == "abcd"
-    library("DEL", "d")
-    assert send(guest, "FT.DROPINDEX books DD") == b"OK"

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.commands.args import integer
 from pyredis.commands.modules.family import FamilyCommands, info_reply
+from pyredis.commands.modules.search.access import check_access
 from pyredis.commands.modules.search.aggregation.cursors import Cursor, Cursors
 from pyredis.commands.modules.search.aggregation.pipeline import Page, Pipeline
 from pyredis.commands.modules.search.aggregation.request import COUNT_MAX, Request, parse_request
@@ -45,6 +46,7 @@ _BYTES_PER_STEP: Final = 64  # a rough estimate: a pipeline has paid steps for a
 )
 def ft_aggregate(ctx: DataContext, name: bytes, query: bytes, *words: bytes) -> Reply | Block:
     """Runs a query, and transforms, groups, sorts and filters what it finds."""
+    check_access(ctx, name)
     catalog = catalog_of(ctx)
     if block := catalog.wait_for(ctx, name):
         return block

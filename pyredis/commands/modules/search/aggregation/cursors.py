@@ -25,7 +25,7 @@ _ID_BITS: Final = 31
 
 @dataclass
 class Cursor:
-    """A suspended pipeline. It has the documents that ``user`` may read, so it is theirs alone."""
+    """A suspended pipeline. Only the permissions of ``user`` were checked, so it is theirs."""
 
     index_name: bytes
     pipeline: Pipeline

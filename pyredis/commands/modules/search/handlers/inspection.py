@@ -11,11 +11,7 @@ from math import nan
 from typing import Final
 
 from pyredis.commands.modules.family import FamilyCommands, info_reply
-from pyredis.commands.modules.search.access import (
-    check_database,
-    readable_documents,
-    readable_keys,
-)
+from pyredis.commands.modules.search.access import check_access, check_database
 from pyredis.commands.modules.search.analysis import stop_words_of
 from pyredis.commands.modules.search.arguments import encode
 from pyredis.commands.modules.search.budget import Budget
@@ -64,6 +60,7 @@ _REPORTED_TUNING: Final[dict[Algorithm, dict[bytes, Reply]]] = {
 
 
 def _existing(ctx: DataContext, name: bytes) -> Index:
+    check_access(ctx, name)
     index = catalog_of(ctx).find(name)
     if index is None:
         raise Error("Unknown index name")
@@ -79,13 +76,11 @@ def ft_tagvals(ctx: DataContext, name: bytes, field_name: bytes) -> Reply | Bloc
     index = _existing(ctx, name)
     if field_name not in index.tags:
         raise Error("Not a tag field" if index.definition.field(field_name) else "No such field")
-    inverted, budget = index.tags[field_name], Budget(ctx.config.search_timeout)
-    readable = readable_documents(ctx, index, index.entries.keys(), budget)
+    budget = Budget(ctx.config.search_timeout)
     tags = SetReply()
-    for tag in inverted.terms():
+    for tag in index.tags[field_name].terms():
         budget.spend(_TAG_STEPS)
-        if not readable.isdisjoint(inverted.postings(tag)):
-            tags.append(encode(tag))
+        tags.append(encode(tag))
     return tags
 
 
@@ -104,7 +99,7 @@ def ft_get(ctx: DataContext, name: bytes, key: bytes) -> Reply | Block:
 def _documents(ctx: DataContext, name: bytes, keys: list[bytes]) -> list[Reply]:
     index, budget = _existing(ctx, name), Budget(ctx.config.search_timeout)
     found: dict[bytes, Reply] = {}
-    for key in readable_keys(ctx, [key for key in keys if key in index]):
+    for key in filter(index.__contains__, keys):
         content = content_of(ctx.db, key, index.definition.source)
         assert content is not None, "the index has a document that does not exist"
         found[key] = list(chain.from_iterable(load_all(content, budget).items()))
@@ -135,9 +130,9 @@ def ft_info(ctx: DataContext, name: bytes) -> Reply:
     }
     if definition.stop_words is not None:
         info[b"stopwords_list"] = sorted(map(encode, stop_words_of(definition)))
-    info |= _describe_failures(ctx, index.failures)
+    info |= _describe_failures(index.failures)
     info[b"field statistics"] = [
-        info_reply(_names(field) | _describe_failures(ctx, index.failures_by_field[field.name]))
+        info_reply(_names(field) | _describe_failures(index.failures_by_field[field.name]))
         for field in definition.fields
     ]
     return info_reply(info)
@@ -223,12 +218,11 @@ def _ratio(total: int, count: int) -> float:
     return total / count if count else nan
 
 
-def _describe_failures(ctx: DataContext, failures: Failures) -> dict[bytes, Reply]:
-    # The message may quote a value, so it is as secret as the key.
-    is_shown = failures.last_key is not None and readable_keys(ctx, [failures.last_key])
+def _describe_failures(failures: Failures) -> dict[bytes, Reply]:
+    has_failed = failures.count > 0
     described: dict[bytes, Reply] = {
         b"indexing failures": failures.count,
-        b"last indexing error": encode(failures.last_message) if is_shown else b"N/A",
-        b"last indexing error key": failures.last_key if is_shown else b"N/A",
+        b"last indexing error": encode(failures.last_message) if has_failed else b"N/A",
+        b"last indexing error key": failures.last_key if has_failed else b"N/A",
     }
     return {b"Index Errors": info_reply(described)}

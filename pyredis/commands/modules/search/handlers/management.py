@@ -10,7 +10,12 @@ from typing import Final
 
 from pyredis.commands.data.keys import del_
 from pyredis.commands.modules.family import FamilyCommands
-from pyredis.commands.modules.search.access import check_database, check_deletable
+from pyredis.commands.modules.search.access import (
+    check_access,
+    check_database,
+    check_deletable,
+    check_prefixes,
+)
 from pyredis.commands.modules.search.arguments import Arguments, left_out
 from pyredis.commands.modules.search.catalog import catalog_of
 from pyredis.commands.modules.search.schema_syntax import extend_definition, parse_definition
@@ -51,7 +56,10 @@ def ft_create(ctx: DataContext, name: bytes, *words: bytes) -> Reply:
     catalog = catalog_of(ctx)
     if name in catalog.names():
         raise Error("Index already exists")
-    catalog.create(parse_definition(name, words))
+    definition = parse_definition(name, words)
+    check_prefixes(ctx, definition)
+    check_access(ctx, name)  # The new index would hide an alias of that name.
+    catalog.create(definition)
     return OK
 
 
@@ -68,6 +76,7 @@ def ft_alter(ctx: DataContext, name: bytes, *words: bytes) -> Reply:
     definition = catalog.definition(name)
     if definition is None:
         raise Error("Unknown index name")
+    check_prefixes(ctx, definition)
     catalog.alter(extend_definition(definition, _added_fields(words)))
     return OK
 
@@ -131,11 +140,13 @@ def _has_option(words: tuple[bytes, ...], option: bytes) -> bool:
 def _drop(ctx: DataContext, name: bytes) -> Reply:
     if not _exists(ctx, name):
         raise Error("Unknown Index name")
+    check_access(ctx, name)
     catalog_of(ctx).drop(name)
     return OK
 
 
 def _drop_with_documents(ctx: DataContext, name: bytes) -> Reply | Block:
+    check_access(ctx, name)
     check_database(ctx)
     catalog = catalog_of(ctx)
     if block := catalog.wait_for(ctx, name):
@@ -157,6 +168,7 @@ def ft_del(ctx: DataContext, name: bytes, key: bytes, *words: bytes) -> Reply:
     _has_option(words, b"DD")  # Only RediSearch 1 could keep a key that it did not index.
     if not _exists(ctx, name):
         raise Error("Unknown Index name")
+    check_database(ctx)
     if not del_(ctx, key):
         return 0
     ctx.propagate(b"DEL", key)
@@ -189,6 +201,8 @@ def ft_aliasupdate(ctx: DataContext, alias: bytes, name: bytes) -> Reply:
     catalog = catalog_of(ctx)
     if name not in catalog.names():
         raise Error("Unknown index name (or name is an alias itself)")
+    check_access(ctx, name)
+    check_access(ctx, alias)
     catalog.set_alias(alias, name)
     return OK
 
@@ -199,6 +213,7 @@ def ft_aliasdel(ctx: DataContext, alias: bytes) -> Reply:
     catalog = catalog_of(ctx)
     if alias not in catalog.aliases:
         raise Error("Alias does not exist")
+    check_access(ctx, catalog.aliases[alias])
     catalog.remove_alias(alias)
     return OK
 

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from pyredis.commands.modules.family import FamilyCommands, info_reply
 from pyredis.commands.modules.search import documents
+from pyredis.commands.modules.search.access import check_access
 from pyredis.commands.modules.search.budget import Timeout
 from pyredis.commands.modules.search.catalog import catalog_of
 from pyredis.commands.modules.search.documents import Content
@@ -61,6 +62,7 @@ class _Page(NamedTuple):
 @command.read("FT.SEARCH", -3, _USAGE, _COMPLEXITY, keys=())
 def ft_search(ctx: DataContext, name: bytes, query: bytes, *words: bytes) -> Reply | Block:
     """Returns the number of documents that match a query, and the first of them."""
+    check_access(ctx, name)
     catalog = catalog_of(ctx)
     if block := catalog.wait_for(ctx, name):
         return block

@@ -1,4 +1,4 @@
-"""Running a query: parse it, plan it, and select among the documents that the user may read."""
+"""Running a query: parse it, plan it, and select the documents that match."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from pyredis.commands.modules.search.access import check_database, readable_documents
+from pyredis.commands.modules.search.access import check_database
 from pyredis.commands.modules.search.arguments import encode, left_out
 from pyredis.commands.modules.search.index import Index, SortValue
 from pyredis.commands.modules.search.libraries import PARSER, require
@@ -106,9 +106,4 @@ def run_query(ctx: DataContext, index: Index, query: bytes, options: QueryOption
     candidates: Documents = index.entries.keys()
     if options.keys is not None:
         candidates = {index.ids[key] for key in options.keys if key in index}
-    if isinstance(root, NearestNeighbors):
-        # A forbidden document must not take the place of a neighbor that the user may read.
-        documents = root.select(readable_documents(ctx, index, candidates, scope.budget))
-    else:
-        documents = readable_documents(ctx, index, root.select(candidates), scope.budget)
-    return Result(scope, root, planner.distances, documents)
+    return Result(scope, root, planner.distances, root.select(candidates))
