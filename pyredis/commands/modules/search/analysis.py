@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import re
 import string
+from collections.abc import Iterator
 from functools import lru_cache
 from typing import Final
 
@@ -34,6 +35,8 @@ _DEFAULT_STOP_WORDS: Final = frozenset(
     "a an and are as at be but by for if in into is it no not of on or such that the their then "
     "there these they this to was will with".split()
 )
+STEM_STEPS: Final = 100
+"""The cost of finding a stem that is not in the cache."""
 _STEMMED_LENGTH_MAX: Final = 64  # no language has longer words, and they would fill the cache
 
 _PUNCTUATION: Final = re.escape(string.punctuation.replace("_", ""))
@@ -59,13 +62,12 @@ def stop_words_of(definition: Definition) -> frozenset[str]:
     return frozenset(decode(word).lower() for word in definition.stop_words)
 
 
-def words_of(text: str) -> list[str]:
-    """Return the words of a text in lower case, including stop words."""
-    words: list[str] = _WORD.findall(text.lower())
+def words_of(text: str) -> Iterator[str]:
+    """Iterate over the words of a text in lower case, including stop words."""
+    words = (match[0] for match in _WORD.finditer(text.lower()))
     if _ESCAPE_OR_CONTROL.search(text) is None:
         return words
-    cleaned = (_ESCAPE_OR_CONTROL.sub(r"\1", word) for word in words)
-    return [word for word in cleaned if word]
+    return filter(None, (_ESCAPE_OR_CONTROL.sub(r"\1", word) for word in words))
 
 
 def unescaped(text: str) -> str:
@@ -87,12 +89,13 @@ def _snowball_stem(word: str, language: str) -> str:
     return stem
 
 
-def tags_of(text: str, field: TagField) -> list[str]:
-    """Return the tags in a value of a field."""
-    tags = [text]
-    if field.separator:
-        tags = [tag.strip(string.whitespace) for tag in text.split(decode(field.separator))]
-    return [normalized_tag(tag, field) for tag in tags if tag or field.indexes_empty]
+def tags_of(text: str, field: TagField) -> Iterator[str]:
+    """Yield the tags in a value of a field, including empty ones."""
+    if not field.separator:
+        yield normalized_tag(text, field)
+        return
+    for tag in text.split(decode(field.separator)):
+        yield normalized_tag(tag.strip(string.whitespace), field)
 
 
 def normalized_tag(tag: str, field: TagField) -> str:

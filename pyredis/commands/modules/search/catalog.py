@@ -6,8 +6,8 @@ from its own keys, so no failover or restart can leave the two in disagreement.
 
 While there is an index, the catalog is the *indexer* of database 0
 (``data/keyspace/observers.py``). It indexes the keys of a write right after the command. Existing
-keys, and those of a flood of writes, are indexed in time slices between batches, so that the server
-keeps answering its peers.
+keys, large documents and floods of writes are indexed in time slices between batches, so that the
+server keeps answering its peers.
 
 A server without the extra ``search`` keeps the definitions that it gets from a file or from its
 primary, and passes them on. It only builds no index for them.
@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from pyredis.commands.modules.search.aggregation.cursors import Cursors
@@ -33,6 +33,7 @@ from pyredis.protocol.resp import Error
 if TYPE_CHECKING:
     from pyredis.commands.modules.search.index import Index
     from pyredis.commands.modules.search.schema import Definition
+    from pyredis.commands.modules.search.work import Work
     from pyredis.engine.context import Context
     from pyredis.engine.engine import Engine
     from pyredis.engine.memory.meter import MemoryMeter
@@ -44,8 +45,8 @@ _BATCH_NS_MAX: Final = 100_000_000
 """How long all commands of a batch may spend on indexing. The rest is left to the slices."""
 _TRANSACTION_NS_MAX: Final = 400_000_000
 """The same if a query in a transaction or script needs the index, and cannot wait for it."""
-_FREED_AT_ONCE_MAX: Final = 10_000
-"""An index with more documents is emptied in slices after it is dropped."""
+_FREED_AT_ONCE_BYTES_MAX: Final = 30 << 20
+"""A larger index is emptied in slices after it is dropped."""
 _RETRY_MS: Final = 50
 _INCOMPLETE: Final = "TRYAGAIN The index is still being built, and this query cannot wait for it"
 
@@ -69,7 +70,7 @@ class Catalog:
         self._live: dict[bytes, LiveIndex] = {}
         self._errors: dict[bytes, bytes] = {}
         self._changed: dict[bytes, None] = {}  # the keys of the running execution unit, in order
-        self._disposals: list[Iterator[None]] = []  # each item frees a dropped index's document
+        self._disposals: list[Work] = []  # the freeing of dropped indexes
         self._batch_ms = 0  # the monotonic time of the last batch that has indexed
         self._spent_ns = 0  # on indexing, in that batch
         self.aliases: dict[bytes, bytes] = {}
@@ -191,8 +192,9 @@ class Catalog:
         self.cursors.close_all(name)
         if (live := self._live.pop(name, None)) is not None:
             self._count_growth(-live.memory_bytes)
-            if len(live.index) > _FREED_AT_ONCE_MAX:
-                self._disposals.append(map(live.index.discard, list(live.index)))
+            disposal = live.close()
+            if live.memory_bytes > _FREED_AT_ONCE_BYTES_MAX:
+                self._disposals.append(disposal)
                 self._schedule()
 
     def _update_hooks(self) -> None:
@@ -230,17 +232,27 @@ class Catalog:
         """Index the keys that were noted, or as many as there is time for."""
         changed, self._changed = self._changed, {}
         for live in self._live.values():
-            keys = deque(filter(live.index.definition.covers, changed))
-            while keys and self._spent_in_batch_ns() < _BATCH_NS_MAX:
-                self._refresh(live, keys.popleft())
-            if keys:
+            if keys := deque(filter(live.index.definition.covers, changed)):
+                self._index_writes(live, keys)
+
+    def _index_writes(self, live: LiveIndex, keys: deque[bytes]) -> None:
+        while keys or live.is_busy:
+            if self._spent_in_batch_ns() >= _BATCH_NS_MAX:
                 live.postpone(keys)
                 self._schedule()
+                return
+            # A document that is half indexed holds extra memory, so it is finished first.
+            if live.is_busy:
+                self._run_timed(live.advance)
+            else:
+                self._run_timed(live.refresh, keys.popleft())
 
     def key_removed(self, key: bytes) -> None:
-        """Remove a key from all indexes."""
+        """Remove a key from all indexes: at once, unless it has thousands of terms."""
         for live in self._live.values():
-            live.discard(key)
+            live.refresh(key)
+            if live.is_busy:
+                self._schedule()
 
     def database_cleared(self) -> None:
         """Drop all indexes."""
@@ -273,12 +285,12 @@ class Catalog:
 
     def _work(self, live: LiveIndex, limit_ns: float) -> None:
         while self._spent_in_batch_ns() < limit_ns and not live.is_current():
-            self._refresh(live, live.next_key())
+            self._run_timed(live.advance)
 
-    def _refresh(self, live: LiveIndex, key: bytes) -> None:
+    def _run_timed(self, job: Callable[..., None], *arguments: bytes) -> None:
         start_ns = self._engine.clock_ns()
         # A defect is logged, and must not keep the other keys from being indexed.
-        self._engine.run(live.refresh, key)
+        self._engine.run(job, *arguments)
         self._spent_ns += self._engine.clock_ns() - start_ns
 
     def _spent_in_batch_ns(self) -> int:

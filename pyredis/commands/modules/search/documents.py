@@ -27,7 +27,7 @@ Value: TypeAlias = bytes | Json
 _QUOTED_BYTES_MAX: Final = 100  # of a value in an error message
 _FIELD_STEPS: Final = 3
 _PATH_STEPS: Final = 4
-_STEPS_PER_PATH_STEP: Final = 2
+STEPS_PER_PATH_STEP: Final = 2
 _SERIALIZED_BYTES_PER_STEP: Final = 30
 _SENT_BYTES_PER_STEP: Final = 250
 
@@ -36,20 +36,20 @@ class InvalidValue(Exception):
     """A value that does not fit its field. The argument is the message for FT.INFO."""
 
 
-def select(content: Content, path: bytes) -> list[Value]:
+def select(content: Content, path: bytes, budget: PathBudget) -> list[Value]:
     """Return what a document has at a path. Raises Error if that is invalid or too costly."""
     if isinstance(content, Document):
-        return [match.value for match in parse_path(path).select(content, PathBudget())]
+        return [match.value for match in parse_path(path).select(content, budget)]
     value = content.get(path)
     return [] if value is None else [value]
 
 
 def scalars(selected: list[Value]) -> list[Value]:
-    """Replace each array with its elements, and drop nulls."""
+    """Replace each array with its elements."""
     values: list[Value] = []
     for value in selected:
         values += value if isinstance(value, list) else [value]
-    return [value for value in values if value is not None]
+    return values
 
 
 def as_text(value: Value) -> str:
@@ -128,7 +128,7 @@ def load_first(content: Content, path: bytes, budget: Budget) -> list[bytes | No
 def first_at(content: Content, path: bytes, budget: Budget) -> list[Value]:
     """Like ``load_first``, but leave the value unformatted."""
     if not isinstance(content, Document):
-        return select(content, path)
+        return [content[path]] if path in content else []
     if not path.startswith(b"$"):
         return []  # It is the name of a field that the schema does not have.
     path_budget = PathBudget()
@@ -138,7 +138,7 @@ def first_at(content: Content, path: bytes, budget: Budget) -> list[Value]:
         if path_budget.is_exhausted:
             raise
         matches = []
-    budget.spend(_PATH_STEPS + len(path) / 4 + _STEPS_PER_PATH_STEP * path_budget.spent)
+    budget.spend(_PATH_STEPS + len(path) / 4 + STEPS_PER_PATH_STEP * path_budget.spent)
     return [match.value for match in matches[:1]]
 
 

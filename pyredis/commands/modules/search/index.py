@@ -7,17 +7,20 @@ keeps the whole document out of the index; the write itself succeeds.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import starmap
+from operator import length_hint
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
+from pyredis.commands.modules.json.budget import Budget as PathBudget
 from pyredis.commands.modules.json.document import Document
 from pyredis.commands.modules.search import documents
 from pyredis.commands.modules.search.analysis import LANGUAGES, tags_of
 from pyredis.commands.modules.search.arguments import decode, encode
 from pyredis.commands.modules.search.documents import Content, InvalidValue, Value
-from pyredis.commands.modules.search.indexes.inverted import InvertedIndex
+from pyredis.commands.modules.search.indexes.inverted import InvertedIndex, Positions
 from pyredis.commands.modules.search.indexes.ordered import OrderedIndex
 from pyredis.commands.modules.search.indexes.text import TextIndex
 from pyredis.commands.modules.search.libraries import PARSER, STEMMERS, VECTORS, require
@@ -31,6 +34,7 @@ from pyredis.commands.modules.search.schema import (
     TextField,
     VectorField,
 )
+from pyredis.commands.modules.search.work import CHARACTERS_PER_STEP, ITEM_STEPS, Work
 from pyredis.data.structures.geohash import hash_at
 from pyredis.protocol.resp import Error
 
@@ -149,14 +153,16 @@ class Index:
     def _structures(self) -> list[TextIndex | InvertedIndex | OrderedIndex | VectorIndex]:
         return [self.text, *self.tags.values(), *self.ordered.values(), *self.vectors.values()]
 
-    def put(self, key: bytes, content: Content) -> None:
+    def put(self, key: bytes, content: Content) -> Work:
         """Add or replace a document. One with an invalid value is removed, and counted."""
-        self.discard(key)
+        yield from self.discard(key)
         values: dict[bytes, list[Any]] = {}
         for field in self.definition.fields:
             try:
-                if selected := documents.select(content, field.path):
-                    values[field.name] = self._convert(field, selected)
+                budget = PathBudget()
+                if selected := documents.select(content, field.path, budget):
+                    values[field.name] = yield from self._convert(field, selected)
+                yield ITEM_STEPS + documents.STEPS_PER_PATH_STEP * budget.spent
             except (InvalidValue, Error) as error:
                 message = decode(error.text) if isinstance(error, Error) else str(error)
                 self.failures.record(key, message)
@@ -168,35 +174,50 @@ class Index:
         payload = _optional(content, self.definition.payload_field)
         entry = self.entries[document] = Entry(key, self._score_of(content), payload)
         self.entries_bytes += entry.memory_bytes
-        self.text.add(document, values, self._language_of(content))
+        yield from self.text.add(document, values, self._language_of(content))
         for field in self.definition.fields:
             if values.get(field.name):
-                self._add_values(document, field, values[field.name])
+                yield from self._add_values(document, field, values[field.name])
             elif field.indexes_missing and field.name not in values:
                 self.missing[field.name].add(document)
 
-    def discard(self, key: bytes) -> None:
+    def discard(self, key: bytes) -> Work:
         """Remove a document if it is present."""
         document = self.ids.pop(key, None)
         if document is None:
             return
         self.entries_bytes -= self.entries.pop(document).memory_bytes
-        for structure in self._structures():
-            structure.discard(document)
+        yield from self.text.discard(document)
+        for tags in self.tags.values():
+            yield from tags.discard(document)
+        for numbers in self.ordered.values():
+            yield from numbers.discard(document)
+        for vectors in self.vectors.values():
+            count_before = len(vectors)
+            vectors.discard(document)
+            yield ITEM_STEPS * (count_before - len(vectors))
         for lacking in self.missing.values():
             lacking.discard(document)
         for column in self.sort_values.values():
             if document in column:
                 self.sort_values_bytes -= _sort_value_bytes(column.pop(document))
 
-    def _convert(self, field: Field, selected: list[Value]) -> list[Any]:
-        """Return the values of a field in the type of its kind. Raises InvalidValue."""
+    def _convert(self, field: Field, selected: list[Value]) -> Generator[float, None, list[Any]]:
+        """``Work`` that returns a field's values in the type of its kind. Raises InvalidValue."""
+        convert: Callable[[Value], Any]
         if isinstance(field, VectorField):
-            vectors = self.vectors[field.name]
-            return [vectors.convert(value) for value in selected if value is not None]
-        return [_CONVERTERS[field.kind](value) for value in documents.scalars(selected)]
+            convert = self.vectors[field.name].convert
+        else:
+            convert = _CONVERTERS[field.kind]
+            selected = documents.scalars(selected)
+        converted = []
+        for value in selected:
+            if value is not None:
+                converted.append(convert(value))
+            yield ITEM_STEPS + length_hint(value) / CHARACTERS_PER_STEP
+        return converted
 
-    def _add_values(self, document: int, field: Field, values: list[Any]) -> None:
+    def _add_values(self, document: int, field: Field, values: list[Any]) -> Work:
         if field.name in self.sort_values:
             sort_value = self._sort_value(field, values[0])
             self.sort_values[field.name][document] = sort_value
@@ -205,14 +226,24 @@ class Index:
             return
         match field:
             case TagField():
-                tags = [tag for text in values for tag in tags_of(text, field)]
-                self.tags[field.name].add(document, dict.fromkeys(tags, ()))
+                yield from self._add_tags(document, field, values)
             case NumericField():
-                self.ordered[field.name].add(document, values)
+                yield from self.ordered[field.name].add(document, values)
             case GeoField():
-                self.ordered[field.name].add(document, [hash_at(*place) for place in values])
+                yield from self.ordered[field.name].add(document, starmap(hash_at, values))
             case VectorField():
-                self.vectors[field.name].add(document, values)
+                for vector in values:
+                    self.vectors[field.name].add(document, vector)
+                    yield ITEM_STEPS
+
+    def _add_tags(self, document: int, field: TagField, texts: list[str]) -> Work:
+        tags: dict[str, Positions] = {}
+        for text in texts:
+            for tag in tags_of(text, field):
+                if tag or field.indexes_empty:
+                    tags[tag] = ()
+                yield ITEM_STEPS + len(tag) / CHARACTERS_PER_STEP
+        yield from self.tags[field.name].add(document, tags)
 
     def _sort_value(self, field: Field, value: Any) -> SortValue:
         if isinstance(field, NumericField):
@@ -238,15 +269,16 @@ def _check_requirements(definition: Definition) -> None:
     if definition.text_fields:
         require(STEMMERS)
     if definition.source is Source.JSON:
+        budget = PathBudget()  # All paths share it, since one command compiles them all.
         for field in definition.fields:
-            documents.select(Document(None, 0), field.path)
+            documents.select(Document(None, 0), field.path, budget)
 
 
 def _optional(content: Content, path: bytes | None) -> bytes | None:
     """Return the value at the path of an option such as SCORE_FIELD, if there is one."""
     if path is not None:
         with suppress(Error):
-            for value in documents.select(content, path):
+            for value in documents.select(content, path, PathBudget()):
                 return documents.format_value(value)
     return None
 

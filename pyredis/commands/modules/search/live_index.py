@@ -9,19 +9,22 @@ all that remains is to know which keys may be out of date:
 * A key or a hash field expires without any command, and a replica keeps it until its primary sends
   a DEL. So the earliest expiry time of each document is kept in a heap.
 
-The index is *current* when the backlog is empty and no such time has passed.
+The refresh of a large document is done in pieces (``work.py``). The index is *current* when no
+refresh is unfinished, the backlog is empty and no such time has passed.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
+from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from pyredis.commands.modules.json.document import Document
 from pyredis.commands.modules.search.aggregation.properties import Condition
 from pyredis.commands.modules.search.index import Index
 from pyredis.commands.modules.search.schema import Definition, Source
+from pyredis.commands.modules.search.work import Work, do_piece
 from pyredis.data.datatypes.packed import unpacked
 from pyredis.data.keyspace.field_expiry import unexpired
 from pyredis.data.structures.deadlines import Deadlines
@@ -69,6 +72,8 @@ class LiveIndex:
         self._condition = Condition(definition)
         self._backlog: deque[bytes] = deque()
         self._backlog_peak = 0
+        self._unfinished: dict[bytes, Work] = {}
+        self._outdated: set[bytes] = set()  # the keys that their refresh has yet to read
         self._deadlines: Deadlines[bytes] = Deadlines()
         # The keys of which something was left out as expired, but has not been deleted yet.
         self._hidden: dict[bytes, None] = {}
@@ -81,28 +86,36 @@ class LiveIndex:
     @property
     def progress(self) -> float:
         """The share of the backlog that is done, from 0 to 1."""
-        return 1 - len(self._backlog) / self._backlog_peak if self._backlog else 1.0
+        remaining = len(self._backlog) + len(self._unfinished)
+        return 1 - remaining / max(1, remaining, self._backlog_peak)
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a refresh is unfinished."""
+        return bool(self._unfinished)
 
     def refresh(self, key: bytes) -> None:
-        """Make the index agree with the database about one key."""
-        definition = self.index.definition
-        if not definition.covers(key):
-            return
-        content = content_of(self._db, key, definition.source)
-        if content is not None and self._condition.holds_for(key, content):
-            self.index.put(key, content)
-        else:
-            self.index.discard(key)
-        self._watch_expiry(key)
-        self._measure()
-
-    def discard(self, key: bytes) -> None:
-        """Forget a key that has been deleted."""
+        """Make the index agree with the database about one key, or begin to if that takes long."""
         if self.index.definition.covers(key):
-            self.index.discard(key)
-            self._deadlines.discard(key)
-            self._hidden.pop(key, None)
-            self._measure()
+            self._outdated.add(key)
+            if key not in self._unfinished:
+                self._continue(key, self._refreshing(key))
+
+    def advance(self) -> None:
+        """Do the next piece of work. The index must not be current."""
+        if self._unfinished:
+            self._continue(*self._unfinished.popitem())
+        elif self._backlog:
+            self.refresh(self._backlog.popleft())
+        else:
+            [key] = self._deadlines.due(self._db.ks.now_ms - 1, count=1)
+            self.refresh(key)
+
+    def close(self) -> Work:
+        """Abandon all refreshes. Return optional work that frees the documents gradually."""
+        whole = [key for key in self.index if key not in self._unfinished]
+        self._unfinished.clear()  # This breaks a reference cycle.
+        return chain.from_iterable(map(self.index.discard, whole))
 
     def postpone(self, keys: Iterable[bytes]) -> None:
         """Add keys to the backlog."""
@@ -118,14 +131,23 @@ class LiveIndex:
         """Return whether no key needs to be refreshed, apart from those of the running command."""
         self._reconsider_hidden()
         has_expired = _hides_expired(self._db) and self._deadlines.is_due(self._db.ks.now_ms - 1)
-        return not (self._backlog or has_expired)
+        return not (self._unfinished or self._backlog or has_expired)
 
-    def next_key(self) -> bytes:
-        """Return a key that the caller must refresh. The index must not be current."""
-        if self._backlog:
-            return self._backlog.popleft()
-        [key] = self._deadlines.due(self._db.ks.now_ms - 1, count=1)
-        return key
+    def _continue(self, key: bytes, work: Work) -> None:
+        if not do_piece(work):
+            self._unfinished[key] = work
+        self._measure()
+
+    def _refreshing(self, key: bytes) -> Work:
+        # The key may change or go during a pause. It is then read once more.
+        while key in self._outdated:
+            self._outdated.remove(key)
+            content = content_of(self._db, key, self.index.definition.source)
+            self._watch_expiry(key)
+            if content is not None and self._condition.holds_for(key, content):
+                yield from self.index.put(key, content)
+            else:
+                yield from self.index.discard(key)
 
     def _measure(self) -> None:
         size_bytes = self.index.memory_bytes + len(self._deadlines) * _DEADLINE_BYTES

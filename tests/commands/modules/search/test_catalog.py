@@ -168,7 +168,7 @@ def test_nothing_is_left_of_the_last_index() -> None:
 def test_a_large_index_is_freed_in_slices(
     indexing: EngineClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pyredis.commands.modules.search.catalog._FREED_AT_ONCE_MAX", KEYS - 1)
+    monkeypatch.setattr("pyredis.commands.modules.search.catalog._FREED_AT_ONCE_BYTES_MAX", 1000)
     finish_work(indexing)
     index = weakref.ref(indexing.node.search.catalog().find(b"items"))
     indexing("FT.DROPINDEX", "items")

@@ -18,7 +18,7 @@ DIMENSIONS = 3
 
 
 def test_a_text_is_split_at_unescaped_punctuation() -> None:
-    assert words_of("Ä_b,c\td e\\-f g\nh \n") == ["ä_b", "c", "d", "e-f", "gh"]
+    assert list(words_of("Ä_b,c\td e\\-f g\nh \n")) == ["ä_b", "c", "d", "e-f", "gh"]
 
 
 def test_proximity_agrees_with_trying_all_positions() -> None:
@@ -63,7 +63,8 @@ def test_the_nearest_vectors_are_exact(metric: Metric, component_type: Component
         query, *vectors = (rng.sample(range(100), DIMENSIONS) for _ in range(rng.choice((2, 2, 3))))
         document = rng.randrange(15)
         index.discard(document)
-        index.add(document, [index.convert(vector) for vector in vectors])
+        for vector in vectors:
+            index.add(document, index.convert(vector))
         stored[document] = vectors
         expected = {
             each: min(distance(metric, query, vector) for vector in stored[each]) for each in stored
@@ -76,7 +77,7 @@ def test_the_nearest_vectors_are_exact(metric: Metric, component_type: Component
 def test_close_vectors_far_from_the_origin_are_told_apart() -> None:
     index = new_vectors(Metric.L2, ComponentType.FLOAT32)
     for document in range(200):
-        index.add(document, [index.convert([1e6 + document, 1e6, 1e6])])
+        index.add(document, index.convert([1e6 + document, 1e6, 1e6]))
     query = index.convert([1e6 + 70, 1e6, 1e6])
     assert index.nearest(query, 3, None, Budget()) == {70: 0, 69: 1, 71: 1}
     assert index.within(query, 1, [5, 69, 70], Budget()) == {70: 0, 69: 1}
@@ -85,5 +86,5 @@ def test_close_vectors_far_from_the_origin_are_told_apart() -> None:
 def test_a_vector_without_a_direction_is_the_farthest() -> None:
     index = new_vectors(Metric.COSINE, ComponentType.FLOAT32)
     for document, x in enumerate((0, -1, 1)):
-        index.add(document, [index.convert([x, 0, 0])])
+        index.add(document, index.convert([x, 0, 0]))
     assert list(index.nearest(index.convert([1, 0, 0]), 3, None, Budget())) == [2, 1, 0]

@@ -13,11 +13,13 @@ Source: Manning, Raghavan and Schütze, sections 1.2 and 2.4.2.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import takewhile
 from typing import Final, TypeAlias
 
 from sortedcontainers import SortedList
+
+from pyredis.commands.modules.search.work import ITEM_STEPS, Work
 
 Positions: TypeAlias = tuple[int, ...]
 """Where a document has a term, counted in words and in ascending order. A tag has none."""
@@ -51,29 +53,30 @@ class InvertedIndex:
             + self._character_count
         )
 
-    def add(self, document: int, terms: Mapping[str, Positions]) -> None:
+    def add(self, document: int, terms: Mapping[str, Sequence[int]]) -> Work:
         """Add a new document. O(its terms), and O(log vocabulary) for each new term."""
         self._terms_by_document[document] = tuple(terms)
-        self.posting_count += len(terms)
         for term, positions in terms.items():
             if term not in self._postings:
                 self._postings[term] = {}
                 self._vocabulary.add(term)
-            self._postings[term][document] = positions
+            self._postings[term][document] = tuple(positions)
+            self.posting_count += 1
             self.position_count += len(positions)
             self._character_count += len(term)
+            yield ITEM_STEPS
 
-    def discard(self, document: int) -> None:
+    def discard(self, document: int) -> Work:
         """Remove a document if it is present, and the terms that no other document has."""
-        terms = self._terms_by_document.pop(document, ())
-        self.posting_count -= len(terms)
-        for term in terms:
+        for term in self._terms_by_document.pop(document, ()):
             postings = self._postings[term]
+            self.posting_count -= 1
             self.position_count -= len(postings.pop(document))
             self._character_count -= len(term)
             if not postings:
                 del self._postings[term]
                 self._vocabulary.remove(term)
+            yield ITEM_STEPS
 
     def postings(self, term: str) -> Postings:
         """Return the postings of a term, which are empty if it is unknown. O(1)."""

@@ -13,6 +13,8 @@ from typing import Final, NamedTuple
 
 from sortedcontainers import SortedList
 
+from pyredis.commands.modules.search.work import ITEM_STEPS, Work
+
 _NUMBER_BYTES: Final = 110
 _DOCUMENT_BYTES: Final = 90
 
@@ -39,16 +41,20 @@ class OrderedIndex:
         """An estimate of the memory in use. O(1)."""
         return _NUMBER_BYTES * len(self) + _DOCUMENT_BYTES * len(self._numbers_by_document)
 
-    def add(self, document: int, numbers: Iterable[float]) -> None:
+    def add(self, document: int, numbers: Iterable[float]) -> Work:
         """Add a new document. O(log n) for each number."""
-        self._numbers_by_document[document] = tuple(numbers)
-        for number in self._numbers_by_document[document]:
+        added = []
+        for number in numbers:
             self._pairs.add((number, document))
+            added.append(number)
+            yield ITEM_STEPS
+        self._numbers_by_document[document] = tuple(added)
 
-    def discard(self, document: int) -> None:
+    def discard(self, document: int) -> Work:
         """Remove a document if it is present. O(log n) for each number."""
         for number in self._numbers_by_document.pop(document, ()):
             self._pairs.remove((number, document))
+            yield ITEM_STEPS
 
     def numbers_of(self, document: int) -> tuple[float, ...]:
         """Return the numbers of a document. O(1)."""

@@ -8,12 +8,13 @@ for "run" does not find "running".
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Generator, Iterable, Mapping
 from typing import Final, NamedTuple
 
-from pyredis.commands.modules.search.analysis import stem_of, stop_words_of, words_of
-from pyredis.commands.modules.search.indexes.inverted import InvertedIndex, Positions
+from pyredis.commands.modules.search.analysis import STEM_STEPS, stem_of, stop_words_of, words_of
+from pyredis.commands.modules.search.indexes.inverted import InvertedIndex
 from pyredis.commands.modules.search.schema import Definition, TextField
+from pyredis.commands.modules.search.work import CHARACTERS_PER_STEP, ITEM_STEPS, Work
 
 STEM_MARK: Final = "\0"
 """No word begins with this, since analysis drops control characters."""
@@ -65,57 +66,68 @@ class TextIndex:
         """Return the size of a document's text."""
         return self._sizes.get(document, _NO_TEXT)
 
-    def add(self, document: int, texts: Mapping[bytes, list[str]], language: str) -> None:
+    def add(self, document: int, texts: Mapping[bytes, list[str]], language: str) -> Work:
         """Add a new document, given the strings of its fields by name."""
-        frequencies: defaultdict[str, int] = defaultdict(int)
-        next_position = 0
+        reader = _Reader(self.stop_words, language)
+        frequencies: dict[str, int] = {}
+        length = 0
         for field in self._fields:
-            words = self._words_by_position(field, texts.get(field.name, ()), next_position)
-            if not words:
-                continue
-            next_position = max(words) + 1
-            terms = _terms(field, words, language)
-            self.by_field[field.name].add(document, terms)
+            terms = yield from reader.read(field, texts.get(field.name, ()))
+            if terms:
+                yield from self.by_field[field.name].add(document, terms)
             for term, positions in terms.items():
-                frequencies[term] += frequency_weight(field, term) * len(positions)
+                if term not in frequencies:
+                    frequencies[term] = 0
+                    self.document_frequencies[term] += 1
+                frequency = frequency_weight(field, term) * len(positions)
+                frequencies[term] += frequency
+                if not term.startswith(STEM_MARK):
+                    length += frequency
+                yield ITEM_STEPS
         if frequencies:
-            length = sum(n for term, n in frequencies.items() if not term.startswith(STEM_MARK))
             self._sizes[document] = Size(length, max(frequencies.values()))
             self.total_length += length
-            self.document_frequencies.update(frequencies.keys())
 
-    def discard(self, document: int) -> None:
+    def discard(self, document: int) -> Work:
         """Remove a document if it is present."""
         self.total_length -= self._sizes.pop(document, _NO_TEXT).length
         terms: set[str] = set()
         for inverted in self.by_field.values():
             terms.update(inverted.terms_of(document))
-            inverted.discard(document)
+            yield from inverted.discard(document)
         for term in terms:
             self.document_frequencies[term] -= 1
             if not self.document_frequencies[term]:
                 del self.document_frequencies[term]
+            yield 1
 
-    def _words_by_position(
-        self, field: TextField, texts: Iterable[str], start: int
-    ) -> dict[int, str]:
-        found: dict[int, str] = {}
+
+class _Reader:
+    """Finds the terms of one document, and numbers its words through all of its fields."""
+
+    def __init__(self, stop_words: frozenset[str], language: str) -> None:
+        self._stop_words = stop_words
+        self._language = language
+        self._next_position = 0
+
+    def read(
+        self, field: TextField, texts: Iterable[str]
+    ) -> Generator[float, None, Mapping[str, list[int]]]:
+        """``Work`` that returns the positions of each word, and of each stem that differs."""
+        positions: defaultdict[str, list[int]] = defaultdict(list)
+        position = self._next_position
         for text in texts:
-            words = [word for word in words_of(text) if word not in self.stop_words]
-            if not text and field.indexes_empty:
-                words = [""]
-            found.update(enumerate(words, start))
-            start += len(words) - 1 + _ELEMENT_GAP
-        return found
-
-
-def _terms(field: TextField, words: Mapping[int, str], language: str) -> dict[str, Positions]:
-    """Return the positions of each word, and of each stem that differs from its word."""
-    positions: defaultdict[str, list[int]] = defaultdict(list)
-    for position, word in words.items():
-        positions[word].append(position)
-        if not field.is_unstemmed and len(word) >= _STEMMED_LENGTH_MIN:
-            stem = stem_of(word, language)
-            if stem != word:
-                positions[STEM_MARK + stem].append(position)
-    return {term: tuple(found) for term, found in positions.items()}
+            for word in [""] if field.indexes_empty and not text else words_of(text):
+                yield ITEM_STEPS
+                if word in self._stop_words:
+                    continue
+                positions[word].append(position)
+                if not field.is_unstemmed and len(word) >= _STEMMED_LENGTH_MIN:
+                    if (stem := stem_of(word, self._language)) != word:
+                        positions[STEM_MARK + stem].append(position)
+                    yield STEM_STEPS
+                position += 1
+                self._next_position = position
+            position += _ELEMENT_GAP - 1
+            yield ITEM_STEPS + len(text) / CHARACTERS_PER_STEP
+        return positions

@@ -97,16 +97,15 @@ class VectorIndex:
         return components.astype(self._format).tobytes()
 
     @np.errstate(all="ignore")
-    def add(self, document: int, vectors: list[Array]) -> None:
-        """Add a new document. Amortized O(dimensions) for each vector."""
-        for vector in vectors:
-            row = len(self)
-            if row == len(self._matrix):
-                self._reallocate()
-            self._matrix[row] = vector
-            self._squared_lengths[row] = vector @ vector
-            self._documents.append(document)
-            self._rows_by_document.setdefault(document, set()).add(row)
+    def add(self, document: int, vector: Array) -> None:
+        """Add a vector of a document. Amortized O(dimensions)."""
+        row = len(self)
+        if row == len(self._matrix):
+            self._reallocate()
+        self._matrix[row] = vector
+        self._squared_lengths[row] = vector @ vector
+        self._documents.append(document)
+        self._rows_by_document.setdefault(document, set()).add(row)
 
     def discard(self, document: int) -> None:
         """Remove a document if it is present. The last rows move into the gaps."""

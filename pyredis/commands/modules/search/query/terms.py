@@ -14,7 +14,13 @@ from collections.abc import Callable, Sequence
 from itertools import groupby
 from typing import Final, NamedTuple, assert_never
 
-from pyredis.commands.modules.search.analysis import normalized_tag, stem_of, unescaped, words_of
+from pyredis.commands.modules.search.analysis import (
+    STEM_STEPS,
+    normalized_tag,
+    stem_of,
+    unescaped,
+    words_of,
+)
 from pyredis.commands.modules.search.indexes.inverted import InvertedIndex
 from pyredis.commands.modules.search.indexes.text import STEM_MARK
 from pyredis.commands.modules.search.libraries import EDIT_DISTANCE, require
@@ -34,7 +40,6 @@ from pyredis.protocol.resp import Error
 
 _ADJACENT: Final = Proximity(slop=0, is_in_order=True)
 _WILDCARD_PART: Final = re.compile(r"\\.|.", re.DOTALL)
-_STEM_STEPS: Final = 100
 _COMPILE_STEPS_PER_CHARACTER: Final = 40
 _TEST_STEPS: Final = 2
 _COMPARISONS_PER_STEP: Final = 200
@@ -94,7 +99,7 @@ def _word(scope: Scope, word: str, fields: Sequence[TextField]) -> Operator | No
     terms = [Term(budget, index, word, fields)]
     stemmed = [field for field in fields if not field.is_unstemmed]
     if stemmed and not options.is_verbatim:
-        budget.spend(_STEM_STEPS)
+        budget.spend(STEM_STEPS)
         stem = stem_of(word, options.language or index.definition.language)
         terms.append(Term(budget, index, STEM_MARK + stem, stemmed))
         if stem != word:
@@ -105,7 +110,7 @@ def _word(scope: Scope, word: str, fields: Sequence[TextField]) -> Operator | No
 
 def _phrase(scope: Scope, text: str, fields: Sequence[TextField]) -> Operator:
     _check_empty(text, fields)
-    words = words_of(text) or [text]
+    words = list(words_of(text)) or [text]
     terms = [Term(scope.budget, scope.index, word, fields) for word in words]
     return Intersection(scope.budget, terms, _ADJACENT)
 
