@@ -13,6 +13,7 @@ from typing import Final
 
 from pyredis.protocol.resp import Error
 
+SENT_BYTES_PER_STEP: Final = 250
 _STEPS_PER_MS: Final = 2000
 
 

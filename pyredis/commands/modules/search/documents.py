@@ -14,7 +14,7 @@ from pyredis.commands.modules.json.document import Document
 from pyredis.commands.modules.json.paths import parse_path
 from pyredis.commands.modules.json.text import Json, serialize
 from pyredis.commands.modules.search.arguments import decode
-from pyredis.commands.modules.search.budget import Budget
+from pyredis.commands.modules.search.budget import SENT_BYTES_PER_STEP, Budget
 from pyredis.data.structures.geohash import Position, on_map
 from pyredis.protocol.doubles import parse_double
 from pyredis.protocol.resp import Error
@@ -29,7 +29,6 @@ _FIELD_STEPS: Final = 3
 _PATH_STEPS: Final = 4
 STEPS_PER_PATH_STEP: Final = 2
 _SERIALIZED_BYTES_PER_STEP: Final = 30
-_SENT_BYTES_PER_STEP: Final = 250
 
 
 class InvalidValue(Exception):
@@ -120,7 +119,7 @@ def load_first(content: Content, path: bytes, budget: Budget) -> list[bytes | No
         return []
     value = format_value(selected[0])
     is_serialized = isinstance(selected[0], list | dict)
-    bytes_per_step = _SERIALIZED_BYTES_PER_STEP if is_serialized else _SENT_BYTES_PER_STEP
+    bytes_per_step = _SERIALIZED_BYTES_PER_STEP if is_serialized else SENT_BYTES_PER_STEP
     budget.spend(len(value or b"") / bytes_per_step)
     return [value]
 
@@ -153,5 +152,5 @@ def load_all(content: Content, budget: Budget) -> dict[bytes, bytes]:
         return {b"$": text}
     fields = dict(content.items())
     size_bytes = sum(map(len, fields)) + sum(map(len, fields.values()))
-    budget.spend(_FIELD_STEPS * len(fields) + size_bytes / _SENT_BYTES_PER_STEP)
+    budget.spend(_FIELD_STEPS * len(fields) + size_bytes / SENT_BYTES_PER_STEP)
     return fields

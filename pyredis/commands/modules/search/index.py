@@ -34,6 +34,7 @@ from pyredis.commands.modules.search.schema import (
     TextField,
     VectorField,
 )
+from pyredis.commands.modules.search.schema_syntax import definition_arguments
 from pyredis.commands.modules.search.work import CHARACTERS_PER_STEP, ITEM_STEPS, Work
 from pyredis.data.structures.geohash import hash_at
 from pyredis.protocol.resp import Error
@@ -92,6 +93,9 @@ class Index:
     def __init__(self, definition: Definition) -> None:
         _check_requirements(definition)
         self.definition = definition
+        self._definition_bytes = _FIELD_BYTES * len(definition.fields) + sum(
+            _SLOT_BYTES + len(word) for word in definition_arguments(definition)
+        )
         self.entries: dict[int, Entry] = {}
         self.ids: dict[bytes, int] = {}
         self.last_id = 0
@@ -137,7 +141,7 @@ class Index:
     def memory_bytes(self) -> int:
         """An estimate of the memory in use. O(fields)."""
         return (
-            _FIELD_BYTES * len(self.definition.fields)
+            self._definition_bytes
             + self.entries_bytes
             + self.ids_bytes
             + self.sort_values_bytes

@@ -156,3 +156,16 @@ def test_the_family_lists_the_categories_of_its_commands(library: EngineClient) 
     for name in SEARCH.commands():
         spec = library.engine.table.entries[name].spec
         assert set(spec.categories) == {each for each in listed if name in listed[each]}
+
+
+@pytest.mark.parametrize(
+    "request_text",
+    [
+        "FT.CREATE new PREFIX 1 {} SCHEMA a TAG",
+        "FT.CREATE new STOPWORDS 1 {} SCHEMA a TAG",
+        "FT.AGGREGATE books * WITHCURSOR COUNT 1 PARAMS 2 unused {}",
+    ],
+)
+def test_arguments_that_are_kept_count_as_memory(library: EngineClient, request_text: str) -> None:
+    library(*request_text.format("x" * 1_000_000).split())
+    assert library.node.memory.index_bytes > 1_000_000

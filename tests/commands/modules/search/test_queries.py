@@ -258,3 +258,19 @@ def test_a_timeout_follows_the_policy() -> None:
     assert search(library, query, "TIMEOUT 1") == [0]
     library("CONFIG", "SET", "search-on-timeout", "fail")
     assert is_error(search(library, query, "TIMEOUT 1"), "Timeout limit was reached")
+
+
+@pytest.mark.parametrize(
+    "request_text",
+    [
+        "FT.SEARCH books * RETURN 3 title AS",
+        "FT.AGGREGATE books * LOAD 3 title AS",
+        "FT.AGGREGATE books * APPLY 1 AS",
+        "FT.AGGREGATE books * GROUPBY 1 @title REDUCE COUNT 0 AS",
+    ],
+)
+def test_a_name_that_each_row_repeats_counts_as_work(request_text: str) -> None:
+    client = new_library()
+    client("CONFIG", "SET", "search-timeout", 1)
+    assert client(*request_text.split(), "short")[0] == 4
+    assert is_error(client(*request_text.split(), "long" * 50_000), "too much work")

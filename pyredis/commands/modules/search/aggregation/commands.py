@@ -71,12 +71,14 @@ def _first_page(ctx: DataContext, index: Index, request: Request) -> Reply:
     page = pipeline.read(request.paging.count)
     if len(page.rows) < request.paging.count:
         return [_reply(ctx, page), 0]
+    request_bytes = sum(map(len, ctx.argv))
+    rows_bytes = int(pipeline.execution.budget.spent) * _BYTES_PER_STEP
     cursor = Cursor(
         index_name=index.definition.name,
         pipeline=pipeline,
         paging=request.paging,
         user=_user_of(ctx),
-        memory_bytes=_CURSOR_BYTES + int(pipeline.execution.budget.spent) * _BYTES_PER_STEP,
+        memory_bytes=_CURSOR_BYTES + request_bytes + rows_bytes,
         used_ms=ctx.monotonic_ms,
     )
     return [_reply(ctx, page), catalog_of(ctx).cursors.open(cursor)]

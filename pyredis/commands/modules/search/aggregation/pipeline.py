@@ -18,6 +18,7 @@ from pyredis.commands.modules.search.aggregation import request as syntax
 from pyredis.commands.modules.search.aggregation.expressions import Expression, parse_expression
 from pyredis.commands.modules.search.aggregation.steps import SCORE, Execution, Row
 from pyredis.commands.modules.search.aggregation.values import as_reply, cost_of
+from pyredis.commands.modules.search.budget import SENT_BYTES_PER_STEP
 from pyredis.commands.modules.search.schema import Field, NumericField, Source
 from pyredis.protocol.resp import Error
 
@@ -70,7 +71,8 @@ class Pipeline:
     def _shown(self, row: Row) -> dict[bytes, Reply]:
         properties = row.properties
         steps = _ROW_STEPS + len(self._origins) + 4 * sum(map(cost_of, properties.values()))
-        self.execution.budget.spend(steps)
+        names_bytes = sum(map(len, properties))
+        self.execution.budget.spend(steps + names_bytes / SENT_BYTES_PER_STEP)
         ordered = {name: properties[name] for name in self._origins if name in properties}
         return {name: as_reply(value) for name, value in (ordered | properties).items()}
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, TypeAlias
 from pyredis.commands.modules.family import FamilyCommands, info_reply
 from pyredis.commands.modules.search import documents
 from pyredis.commands.modules.search.access import check_access
-from pyredis.commands.modules.search.budget import Timeout
+from pyredis.commands.modules.search.budget import SENT_BYTES_PER_STEP, Timeout
 from pyredis.commands.modules.search.catalog import catalog_of
 from pyredis.commands.modules.search.documents import Content
 from pyredis.commands.modules.search.handlers.search_request import Column, SearchRequest
@@ -134,6 +134,8 @@ class _Pager:
         if not request.omits_content:
             columns = request.columns
             content = dict(self._columns(hit, columns)) if columns else self._whole_document(hit)
+            # The client chooses these names, and each row repeats them.
+            self._budget.spend(sum(map(len, content)) / SENT_BYTES_PER_STEP)
         details: dict[bytes, Reply] = {}
         if request.with_scores:
             details[b"score"] = self._result.score(hit)
@@ -176,6 +178,7 @@ class _Pager:
             if source in hit.distances:
                 yield title, documents.format_number(hit.distances[source])
             elif source == b"__key":
+                self._budget.spend(len(hit.key) / SENT_BYTES_PER_STEP)
                 yield title, hit.key
             elif isinstance(field, NumericField) and self._definition.source is Source.HASH:
                 if (number := hit.sort_value(field)) is not None:

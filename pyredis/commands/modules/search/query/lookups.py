@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 _FORMULA_STEPS: Final = 2
 _DISTANCE_STEPS: Final = 6
+_CELLS_STEPS: Final = 100
 
 
 class AllDocuments(Operator):
@@ -167,6 +168,7 @@ class InCircle(_IntervalScan):
         def is_inside(place: float) -> bool:
             return geohash.distance_m(center, geohash.position_of(place)) <= radius_m
 
+        budget.spend(_CELLS_STEPS)
         cells = geohash.Circle(center, radius_m, unit_m=1).cells()
         super().__init__(budget, places, [Interval(*cell) for cell in cells], is_inside)
 
