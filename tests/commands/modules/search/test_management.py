@@ -169,3 +169,15 @@ def test_the_family_lists_the_categories_of_its_commands(library: EngineClient) 
 def test_arguments_that_are_kept_count_as_memory(library: EngineClient, request_text: str) -> None:
     library(*request_text.format("x" * 1_000_000).split())
     assert library.node.memory.index_bytes > 1_000_000
+
+
+def test_options_that_name_the_default_are_accepted(library: EngineClient) -> None:
+    assert send(library, "FT.SEARCH books * FORMAT STRING") == send(library, "FT.SEARCH books *")
+    assert send(library, "FT.AGGREGATE books * WITHOUTCOUNT") == [4, [], [], [], []]
+    assert is_error(send(library, "FT.SEARCH books * FORMAT EXPAND"), LEFT_OUT)
+
+
+def test_the_limit_on_results_can_be_lifted(library: EngineClient) -> None:
+    assert is_error(send(library, "FT.SEARCH books * LIMIT 0 2000000"), "LIMIT exceeds")
+    assert send(library, "FT.CONFIG SET MAXSEARCHRESULTS -1") == b"OK"
+    assert found(library, "*", "LIMIT 0 2000000") == "abcd"

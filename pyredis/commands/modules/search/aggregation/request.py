@@ -129,7 +129,9 @@ def _read_step(arguments: Arguments, steps: list[Step], rng: Rng) -> None:
         case b"LIMIT":
             step = _arrange_step(steps)
             step.offset, step.count = arguments.limit(COUNT_MAX)
-        case b"WITHSCHEMA" | b"WITHCOUNT" | b"WITHOUTCOUNT" as keyword:
+        case b"WITHOUTCOUNT":
+            pass  # This is the default: the total need not cover rows that have not been read.
+        case b"WITHSCHEMA" | b"WITHCOUNT" as keyword:
             raise left_out(f"{decode(keyword)} in FT.AGGREGATE")
         case _:
             raise Error(

@@ -12,6 +12,7 @@ from pyredis.protocol.resp import Error, Reply
 
 command = FamilyCommands("search", since="1.0.0")
 
+_UNLIMITED: Final = b"2147483647"  # the highest value of the directive
 _DIRECTIVES: Final = {
     b"DEFAULT_DIALECT": "search-default-dialect",
     b"DEFAULT_SCORER": "search-default-scorer",
@@ -38,12 +39,18 @@ def ft_config(ctx: DataContext, action: bytes, option: bytes, *values: bytes) ->
         case b"GET", ():
             return _get(ctx, option.upper())
         case b"SET", (value,):
-            if option.upper() not in _DIRECTIVES:
-                raise Error("Invalid option")
-            return config_set(ctx, encode(_DIRECTIVES[option.upper()]), value)
+            return _set(ctx, option.upper(), value)
         case b"GET" | b"SET", _:
             raise arity_error("FT.CONFIG")
     raise Error(f"ERR unknown subcommand '{decode(action)}' of FT.CONFIG")
+
+
+def _set(ctx: DataContext, option: bytes, value: bytes) -> Reply:
+    if option not in _DIRECTIVES:
+        raise Error("Invalid option")
+    if option == b"MAXSEARCHRESULTS" and value == b"-1":
+        value = _UNLIMITED
+    return config_set(ctx, encode(_DIRECTIVES[option]), value)
 
 
 def _get(ctx: DataContext, option: bytes) -> Reply:

@@ -17,7 +17,13 @@ from pyredis.config.config import Config
 from pyredis.protocol.resp import Error
 
 _BAD_DIALECT: Final = "DIALECT requires a non negative integer >=1 and <= 4"
-_LEFT_OUT: Final = (b"SUMMARIZE", b"HIGHLIGHT", b"EXPLAINSCORE", b"EXPANDER", b"FORMAT")
+_LEFT_OUT: Final = (
+    b"SUMMARIZE",
+    b"HIGHLIGHT",
+    b"EXPLAINSCORE",
+    b"EXPANDER",
+    b"BM25STD_TANH_FACTOR",
+)
 
 
 @dataclass(kw_only=True)
@@ -86,6 +92,9 @@ class QueryOptions:
             self.text_fields = arguments.counted("INFIELDS") or None
         elif arguments.accept(b"PAYLOAD"):
             self.payload = arguments.take("PAYLOAD")
+        elif arguments.accept(b"FORMAT"):
+            if not arguments.accept(b"STRING"):
+                raise left_out(f"FORMAT {decode(arguments.take('FORMAT'))}")
         elif arguments.peek() in _LEFT_OUT:
             raise left_out(decode(arguments.peek()))
         else:

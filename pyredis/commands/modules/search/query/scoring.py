@@ -25,7 +25,7 @@ Spread: TypeAlias = Callable[[int], int]
 """Tells how far apart the parts of the query are in a document; at least 1."""
 
 _K1: Final = 1.2000000476837158  # 1.2 in single precision, as Redis has it
-_B: Final = 0.75
+_B: Final = 0.75  # since Redis 8.0; see pull request 5849 of RediSearch
 _LEGACY_B: Final = 0.5
 _TANH_STRETCH: Final = 4
 
