@@ -89,8 +89,10 @@ class Relay(Observer):
             self._account.expiry_added()
 
     def removed(self, key: bytes, old: Value) -> None:
-        if self._account is not None:
-            self._account.removed(key, old)
+        if self._account is None:
+            self._index_later(key)
+            return
+        self._account.removed(key, old)
         # This is not put off, because eviction must see at once how much memory it has freed.
         self._indexer.key_removed(key)
 

@@ -122,9 +122,9 @@ class LiveIndex:
         if not self._backlog:
             self._backlog_peak = 0
         self._backlog.extend(keys)
-        if len(self._backlog) > 2 * len(self._db.data):
+        if len(self._backlog) > 2 * (len(self._db.data) + len(self.index)):
             # Writes come faster than they are indexed, so the backlog would grow without end.
-            self._backlog = deque(filter(self._db.data.__contains__, dict.fromkeys(self._backlog)))
+            self._backlog = deque(filter(self._is_known, dict.fromkeys(self._backlog)))
         self._backlog_peak = max(self._backlog_peak, len(self._backlog))
 
     def is_current(self) -> bool:
@@ -132,6 +132,11 @@ class LiveIndex:
         self._reconsider_hidden()
         has_expired = _hides_expired(self._db) and self._deadlines.is_due(self._db.ks.now_ms - 1)
         return not (self._unfinished or self._backlog or has_expired)
+
+    def _is_known(self, key: bytes) -> bool:
+        """Return whether the database has a key, or something of it is left here."""
+        holders = (self._db.data, self.index, self._unfinished, self._hidden, self._deadlines.when)
+        return any(key in holder for holder in holders)
 
     def _continue(self, key: bytes, work: Work) -> None:
         if not do_piece(work):

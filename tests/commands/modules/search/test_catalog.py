@@ -88,6 +88,15 @@ def test_the_keys_of_a_long_script_are_indexed_in_slices() -> None:
     assert client.replies() == [[KEYS]]
 
 
+def test_many_deleted_keys_leave_the_index_in_slices(indexing: EngineClient) -> None:
+    finish_work(indexing)
+    assert indexing("DEL", *indexing("KEYS", "*")) == KEYS
+    indexing.send(*COUNT)
+    assert indexing.replies() == []
+    finish_work(indexing)
+    assert indexing.replies() == [[0]]
+
+
 def test_skipinitialscan_indexes_only_later_writes() -> None:
     client = new_client()
     client("HSET", "old", "price", 1)

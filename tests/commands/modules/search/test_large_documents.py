@@ -67,7 +67,11 @@ def test_a_query_waits_for_a_large_document(client: EngineClient, field: str) ->
     assert client.replies() == [[1, b"large"]]
 
 
-def test_a_large_document_is_removed_in_the_background(client: EngineClient) -> None:
+@pytest.mark.parametrize("maxmemory", ["0", "1gb"])
+def test_a_large_document_is_removed_in_the_background(
+    client: EngineClient, maxmemory: str
+) -> None:
+    client("CONFIG", "SET", "maxmemory", maxmemory)
     empty_bytes = client.node.memory.index_bytes
     client("JSON.SET", "large", "$", json.dumps(document(LARGE)))
     finish_work(client)
@@ -77,7 +81,11 @@ def test_a_large_document_is_removed_in_the_background(client: EngineClient) -> 
     assert client.node.memory.index_bytes == empty_bytes
 
 
-def test_writes_during_pauses_leave_the_same_index_as_without_any(client: EngineClient) -> None:
+@pytest.mark.parametrize("maxmemory", ["0", "1gb"])
+def test_writes_during_pauses_leave_the_same_index_as_without_any(
+    client: EngineClient, maxmemory: str
+) -> None:
+    client("CONFIG", "SET", "maxmemory", maxmemory)  # Under a limit, a removal begins at once.
     rng = Random(1)
     unhurried = new_client()  # Its clock stands still, so it finishes each document at once.
     send(unhurried, CREATE)

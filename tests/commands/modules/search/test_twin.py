@@ -12,11 +12,10 @@ SEARCH = "pyredis.commands.modules.search"
 NEEDED = [
     "pyredis.data.keyspace.observers.Relay.changed",
     "pyredis.node.search.Search.saved",
-    f"{SEARCH}.catalog.Catalog.key_removed",
+    "pyredis.data.keyspace.observers.Relay.removed",
     f"{SEARCH}.catalog.Catalog.database_swapped",
     f"{SEARCH}.catalog.Catalog._scan",
     f"{SEARCH}.live_index.LiveIndex._watch_expiry",
-    f"{SEARCH}.indexes.ordered.OrderedIndex.add",
 ]
 
 
@@ -30,5 +29,11 @@ def test_the_twin_notices_a_method_that_does_nothing(
     method: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(method, lambda *arguments: None)
+    with pytest.raises(Disagreement):
+        run("rdb", seed=1, steps=2500)
+
+
+def test_the_twin_notices_numbers_that_are_not_indexed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(f"{SEARCH}.indexes.ordered.OrderedIndex.add", lambda *arguments: iter(()))
     with pytest.raises(Disagreement):
         run("rdb", seed=1, steps=2500)
