@@ -51,6 +51,7 @@ _CONVERTERS: Final = {
     GeoField.kind: documents.as_position,
 }
 _FIELD_BYTES: Final = 1000
+_ARGUMENT_BYTES: Final = 50  # of a prefix, a stop word or another part of the definition
 _ENTRY_BYTES: Final = 180
 _SLOT_BYTES: Final = 70  # of a document in ``ids``, ``sort_values`` or ``missing``
 
@@ -94,7 +95,7 @@ class Index:
         _check_requirements(definition)
         self.definition = definition
         self._definition_bytes = _FIELD_BYTES * len(definition.fields) + sum(
-            _SLOT_BYTES + len(word) for word in definition_arguments(definition)
+            _ARGUMENT_BYTES + len(word) for word in definition_arguments(definition)
         )
         self.entries: dict[int, Entry] = {}
         self.ids: dict[bytes, int] = {}

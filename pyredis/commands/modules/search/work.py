@@ -8,7 +8,6 @@ pause, other documents may be added and removed, but no query runs.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import accumulate
 from typing import Final, TypeAlias
 
 Work: TypeAlias = Iterator[float]
@@ -21,4 +20,9 @@ _PIECE_STEPS: Final = 20_000
 
 def do_piece(work: Work) -> bool:
     """Continue some work for about 10 ms at most. Return whether it is finished."""
-    return all(steps < _PIECE_STEPS for steps in accumulate(work))
+    spent = 0.0
+    for steps in work:
+        spent += steps
+        if spent >= _PIECE_STEPS:
+            return False
+    return True

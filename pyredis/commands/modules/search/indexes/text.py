@@ -69,16 +69,13 @@ class TextIndex:
     def add(self, document: int, texts: Mapping[bytes, list[str]], language: str) -> Work:
         """Add a new document, given the strings of its fields by name."""
         reader = _Reader(self.stop_words, language)
-        frequencies: dict[str, int] = {}
+        frequencies: defaultdict[str, int] = defaultdict(int)
         length = 0
         for field in self._fields:
             terms = yield from reader.read(field, texts.get(field.name, ()))
             if terms:
                 yield from self.by_field[field.name].add(document, terms)
             for term, positions in terms.items():
-                if term not in frequencies:
-                    frequencies[term] = 0
-                    self.document_frequencies[term] += 1
                 frequency = frequency_weight(field, term) * len(positions)
                 frequencies[term] += frequency
                 if not term.startswith(STEM_MARK):
@@ -87,6 +84,7 @@ class TextIndex:
         if frequencies:
             self._sizes[document] = Size(length, max(frequencies.values()))
             self.total_length += length
+            self.document_frequencies.update(frequencies.keys())
 
     def discard(self, document: int) -> Work:
         """Remove a document if it is present."""
@@ -115,17 +113,19 @@ class _Reader:
     ) -> Generator[float, None, Mapping[str, list[int]]]:
         """``Work`` that returns the positions of each word, and of each stem that differs."""
         positions: defaultdict[str, list[int]] = defaultdict(list)
+        word_steps = ITEM_STEPS if field.is_unstemmed else STEM_STEPS
         position = self._next_position
         for text in texts:
-            for word in [""] if field.indexes_empty and not text else words_of(text):
-                yield ITEM_STEPS
+            words = [""] if field.indexes_empty and not text else words_of(text)
+            for word in words:
+                yield word_steps
                 if word in self._stop_words:
                     continue
                 positions[word].append(position)
                 if not field.is_unstemmed and len(word) >= _STEMMED_LENGTH_MIN:
-                    if (stem := stem_of(word, self._language)) != word:
+                    stem = stem_of(word, self._language)
+                    if stem != word:
                         positions[STEM_MARK + stem].append(position)
-                    yield STEM_STEPS
                 position += 1
                 self._next_position = position
             position += _ELEMENT_GAP - 1
