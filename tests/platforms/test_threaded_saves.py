@@ -41,7 +41,7 @@ def test_later_commands_do_not_change_a_copy(
     for command in BEFORE.split(";"):
         client(*command.split())
     assert client("DBSIZE") == 9
-    live = Snapshot(client.engine.ks, [], {})
+    live = Snapshot(client.engine.ks, [], None, {})
     expected, copy = saved(live), live._replace(keyspace=live.keyspace.copy())
     for command in AFTER.split(";"):
         client(*command.split())
