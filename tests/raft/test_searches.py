@@ -38,7 +38,7 @@ IN_THE_SERVER = {
     "pre-vote": ("needless-election", 4),
     "check-quorum": ("lonely-leader", 4),
     "backpressure": ("unbounded-queue", 67),
-    "long-request": ("convergence", 20),
+    "long-request": ("liveness", 20),
     "long-batch": ("liveness", 5),
     "hang-limit": ("liveness", 17),
     "own-stall": ("liveness", 14),
