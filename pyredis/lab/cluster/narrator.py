@@ -11,9 +11,8 @@ from pyredis.cluster.model import messages as bus
 from pyredis.cluster.model import packets, slots
 from pyredis.cluster.model.events import DownReason, Ineligibility
 from pyredis.cluster.rules import election as rules
+from pyredis.cluster.rules import health
 from pyredis.cluster.rules.availability import why_down
-from pyredis.cluster.rules.election import why_ineligible
-from pyredis.cluster.rules.health import count_agreeing_voters
 from pyredis.cluster.server import explain
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.lab.run.narrator import (
@@ -108,7 +107,7 @@ _SENTENCES: Final = {
 def _eligibility(
     code: Ineligibility, met: str, waiting: str, *, is_automatic: bool = False
 ) -> Requirement:
-    return Requirement(code, met, waiting, why_ineligible, is_automatic=is_automatic)
+    return Requirement(code, met, waiting, rules.why_ineligible, is_automatic=is_automatic)
 
 
 _REQUIREMENTS: Final = (
@@ -217,7 +216,7 @@ def _state(node: ClusterNode, clock: Clock, names: Names) -> State:
     cluster = node.service.cluster
     ids = names.ids
     # A node keeps its last election even when it is no candidate any more.
-    election = None if why_ineligible(cluster) else cluster.election
+    election = None if rules.why_ineligible(cluster) else cluster.election
     return {
         "epoch": cluster.current_epoch,
         "config_epoch": cluster.myself.config_epoch,
@@ -245,7 +244,9 @@ def _counts(node: ClusterNode, names: Names, election: Election | None) -> State
     """Return the keys for the reports and the votes that a cluster node is collecting."""
     cluster = node.service.cluster
     counts: State = {"reports": None, "ballot": None}
-    suspects = [(count_agreeing_voters(cluster, each), each.id) for each in cluster.pfail_nodes]
+    suspects = [
+        (health.count_agreeing_voters(cluster, each), each.id) for each in cluster.pfail_nodes
+    ]
     if suspects:
         count, suspect = max(suspects)
         needed = majority(len(cluster.voters()))
