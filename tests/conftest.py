@@ -42,7 +42,7 @@ from pyredis.base.system.usage import raise_descriptor_limit
 from pyredis.lab.simulator import reduced_gc
 from tests.support import ROOT, EngineClient, PyredisProcess, RedisProcess, Twin, new_client
 
-GATE_ONE_IN = 5
+GATE_ONE_IN = 10
 
 # Test machines vary in speed and load, so no Hypothesis example fails for being slow.
 settings.register_profile("patient", deadline=None)

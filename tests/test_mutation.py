@@ -109,7 +109,7 @@ def test_linked_packages_count_once() -> None:
     assert population(ROOT, ["pyredis/sentinel/rules/tilt.py"]) == faults != []
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.skipif(sys.platform == "win32", reason="the tool needs resource limits")
 def test_verdicts(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch

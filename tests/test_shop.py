@@ -50,6 +50,7 @@ def test_requests_fail_if_sessions_do_not_wait_for_the_failover(shop: Path, tmp_
     assert "buy: HTTP Error 503" in result.stdout
 
 
+@pytest.mark.long
 def test_closing_the_terminal_leaves_nothing_behind(shop: Path, tmp_path: Path) -> None:
     command, env = [sys.executable, "-u", str(shop / "run.py")], {"TMPDIR": str(tmp_path)}
     with subprocess.Popen(

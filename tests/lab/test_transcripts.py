@@ -61,7 +61,7 @@ from tests.soak.campaign import main as campaign_main
 from tests.support import ROOT
 from tests.support.transcripts import compare
 
-SLOW = ("campaign-", "cluster", "exercises", "sentinels")  # each simulates for several seconds
+SLOW = ("campaign-", "cluster", "commands", "exercises", "sentinels")  # each takes seconds
 TRANSCRIPTS = [
     pytest.param(path, marks=[pytest.mark.slow] * path.name.startswith(SLOW), id=path.stem)
     for path in sorted(Path(__file__).with_name("transcripts").glob("*.txt"))

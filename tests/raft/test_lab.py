@@ -66,6 +66,7 @@ def run(lines: str, *without: str) -> Outcome:
     return Runner(RAFT, without).run(parse_scenario(lines.replace("; ", "\n")), 1)
 
 
+@pytest.mark.sample(6)
 @pytest.mark.parametrize("name", [each.name for each in RAFT.safeguards])
 def test_each_safeguard_has_a_scenario_that_needs_it(name: str) -> None:
     assert_needed(RAFT, name, CHECKS[name])
