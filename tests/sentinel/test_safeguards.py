@@ -80,7 +80,9 @@ def test_without_each_prints_the_first_failing_seed_of_each_safeguard(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     updates = next(each for each in SAFEGUARDS if each.name == "config-updates")
-    no_change = Safeguard("nothing", "None.", SimSentinelKind, "client", SimSentinelKind.client)
+    no_change = Safeguard(
+        "nothing", "None.", SimSentinelKind, "check_config", SimSentinelKind.check_config
+    )
     monkeypatch.setattr(SimSentinelKind, "safeguards", (updates, no_change))
     assert campaign.main(["--sentinels", "--without-each", "--seeds", "1..3"]) == 1
     header, found, none = capsys.readouterr().out.splitlines()
@@ -93,6 +95,6 @@ def test_a_replacement_without_a_docstring_is_named() -> None:
     def undocumented() -> None:
         pass
 
-    safeguard = Safeguard("new-rule", "A purpose.", SimSentinelKind, "client", undocumented)
+    safeguard = Safeguard("new-rule", "A purpose.", SimSentinelKind, "check_config", undocumented)
     with pytest.raises(AssertionError, match="new-rule: the replacement undocumented needs a doc"):
         assert_documented(safeguard)
