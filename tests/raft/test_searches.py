@@ -45,7 +45,7 @@ IN_THE_SERVER = {
     "log-tail": ("catch-up", 5),
     "snapshot-threshold": ("snapshot-rate", 11),
     "missed-messages": ("messages", 4),
-    "ready-successor": ("unready-successor", 23),
+    "ready-successor": ("unready-successor", 494),
     "last-address": ("liveness", 5),
     "rollback": ("false-match", 27),
     "fork-stop": ("commit-kept", 57),

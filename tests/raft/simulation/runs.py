@@ -44,6 +44,7 @@ from tests.raft.simulation.group import TIMEOUT_US, Group, has_its_files, member
 
 _SERVICE_US = 5 * TIMEOUT_US  # in a fast world, from the last repair to the next write
 _SYNCS_PER_FAILOVER = 30  # A start, an election and a write need about ten, and votes may split.
+_OPERATIONS_MIN = 10
 _CALM_US = 6 * TIMEOUT_US
 _HANG_US = 5 * US_PER_S  # For so long, a disk that hangs may pass for a slow one.
 
@@ -122,14 +123,19 @@ class Run:
             self._await_catch_up()
             self._keep_calm()
             self._fail_over()
+            # Over a slow link, the history may still be too short to prove anything.
+            self._await(lambda: self._count_acknowledged() > _OPERATIONS_MIN, self._recovery_us())
         self._converge()
         result.is_forked = bool(group.damage.lost)
-        result.acknowledged = sum(each.status == "ok" for each in self._workload.history.operations)
+        result.acknowledged = self._count_acknowledged()
         if result.is_forked:
             self._discard_lost_replies()
         result.problems = group.violations[:1] or list(self._workload.problems())
         result.story = [str(self._conditions), *self._faults.story]
         return result
+
+    def _count_acknowledged(self) -> int:
+        return sum(each.status == "ok" for each in self._workload.history.operations)
 
     def _discard_lost_replies(self) -> None:
         """Leave in the history what clients have seen of the branch that has survived."""
