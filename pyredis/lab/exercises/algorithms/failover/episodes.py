@@ -162,6 +162,11 @@ EPISODES: Final = {
         "A monitor is paused as it takes over, and its predecessor returns",
         _OVERLAP_HINT,
     ),
+    "interrupted-rival": Episode(
+        plots.interrupted_rival,
+        "A monitor wakes up after a peer has begun to take over, unknown to the third",
+        _EPOCHS_HINT,
+    ),
     "simultaneous-candidates": Episode(
         plots.simultaneous_candidates, "All monitors wake up at once in a failover", _RIVALS_HINT
     ),

@@ -418,6 +418,42 @@ def rival_attempts(nemesis: Nemesis) -> None:
         nemesis.await_agreement()
 
 
+def interrupted_rival(nemesis: Nemesis) -> None:
+    """Let a paused monitor return just as a peer has stored its bid to take over.
+
+    The third monitor has not heard of that bid. So it may go on agreeing with the one that returns,
+    while the rival refuses.
+    """
+    ensure_failover(nemesis)
+    for _ in range(2):
+        predecessor = last_actor(nemesis)
+        rival, witness = nemesis.rng.sample(nemesis.peers(predecessor), 2)
+        absence = nemesis.pause(predecessor)
+        failure = fail_primary(nemesis)
+        # The witness must not make a bid of its own, so its questions reach nobody.
+        silence = nemesis.cut([witness], [predecessor])
+        nemesis.lose_messages(witness, rival, until=_has_stored(nemesis, rival))
+        separation = nemesis.isolate(rival)
+        nemesis.repair(absence)
+        repair_in_favor_of(nemesis, predecessor, silence)
+        await_failover(nemesis)
+        nemesis.repair(separation, failure)
+        nemesis.await_agreement()
+        nemesis.wait_ms(1000, 1500)
+
+
+def _has_stored(nemesis: Nemesis, monitor: str) -> Callable[[], bool]:
+    """Return a condition that holds at the monitor's next store, or else after four seconds."""
+    known = len(nemesis.rules.calls)
+    is_too_late = timer(nemesis, 4000)
+
+    def has_stored() -> bool:
+        kinds = (call.kind for call in nemesis.rules.calls[known:] if call.monitor == monitor)
+        return CallKind.STORE in kinds or is_too_late()
+
+    return has_stored
+
+
 def _has_promoted(nemesis: Nemesis, since_us: int) -> bool:
     promotions = filter(is_promotion, nemesis.rules.role_changes)
     return nemesis.rules.is_serving() or any(each.decided_us > since_us for each in promotions)

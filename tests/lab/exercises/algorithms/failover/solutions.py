@@ -71,6 +71,7 @@ MISTAKES = {
     "it adopts a decision of any epoch": Mistake(
         3, "decision[0] > decided[0]", "decision != decided", "paxos"
     ),
+    "a leader ignores a later epoch": Mistake(4, "own_epoch != epoch", "False"),
     "it does not check its lease after a pause": Mistake(
         4, "lab.now() + TIMEOUT > deadline", "False"
     ),
