@@ -18,6 +18,7 @@ class Mistake(NamedTuple):
     code: str
     level: int
     says: str
+    has_hint: bool  # An exception explains itself, and gets none.
 
 
 CORRECT: dict[tuple[str, str], str] = {}
@@ -32,4 +33,13 @@ for path in sorted(Path(__file__).parent.glob("*.toml")):
         for old, new in zip(texts[::2], texts[1::2], strict=True):
             assert code.count(old) == 1, f"{each['name']}: {old}"
             code = code.replace(old, new)
-        MISTAKES.append(Mistake(path.stem, each["name"], code, each["level"], each["says"]))
+        MISTAKES.append(
+            Mistake(
+                path.stem,
+                each["name"],
+                code,
+                each["level"],
+                each["says"],
+                each.get("has_hint", True),
+            )
+        )

@@ -79,7 +79,7 @@ def test_a_solution_passes_each_level(name: str, design: str) -> None:
 def test_a_mistake_fails_its_level(mistake: Mistake) -> None:
     verdict = grade(only_level(mistake.exercise, mistake.level), mistake.code, explain=False)
     assert mistake.says in verdict["message"]
-    assert verdict["hint"]
+    assert bool(verdict["hint"]) == mistake.has_hint
 
 
 @pytest.mark.slow
