@@ -172,6 +172,8 @@ def start_election(step: Step, evidence: Evidence) -> Verdict:
     if step.call.method != "on_election_timeout":
         return UNTESTED
     after, term = step.after, step.before.current_term + 1
+    if after.role is Role.LEADER and after.current_term == term:
+        return f"leads term {term} at once, although no peer can have voted in that term yet"
     if after.role is not Role.CANDIDATE or after.current_term != term:
         return (
             f"is a {after.role.value} in term {after.current_term}, not a candidate in term {term}"
