@@ -13,7 +13,7 @@ import warnings
 
 from pyredis.lab.exercises.submission import SubmissionError
 from pyredis.lab.simulator import reduced_gc
-from tests.lab.exercises.algorithms.failover.judge import FAULTS_S, first_harm
+from tests.lab.exercises.algorithms.failover.judge import RUN_S, first_harm
 from tests.lab.exercises.algorithms.failover.solutions import MISTAKES, SOLUTIONS, first_failure
 from tests.lab.exercises.mutation import runner
 from tests.lab.exercises.mutation.operators import Mutant, draw_mutants
@@ -72,9 +72,7 @@ def main() -> int:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("check", choices=checks)
     parser.add_argument("--secrets", type=int, default=1, help="how many to grade with (1)")
-    parser.add_argument(
-        "--runs", type=int, default=50, help=f"of the judge, {FAULTS_S} s each (50)"
-    )
+    parser.add_argument("--runs", type=int, default=300, help=f"of the judge, {RUN_S} s each (300)")
     runner.add_options(parser, count=102)
     options = parser.parse_args()
     # A run ends in the middle of its monitors' work.

@@ -158,8 +158,13 @@ EPISODES: Final = {
         "A monitor is paused before REPLICAOF NO ONE, until the others have chosen anew",
     ),
     "paused-successor": Episode(
-        partial(plots.late_attempts, Nemesis.pause),
+        partial(plots.late_attempts, Nemesis.pause, Nemesis.pause),
         "A monitor is paused as it takes over, and its predecessor returns",
+        _OVERLAP_HINT,
+    ),
+    "suspended-successor": Episode(
+        partial(plots.late_attempts, Nemesis.suspend, Nemesis.suspend),
+        "A monitor is paused as it takes over, and no message waits for it when it wakes up",
         _OVERLAP_HINT,
     ),
     "interrupted-rival": Episode(
@@ -176,7 +181,7 @@ EPISODES: Final = {
         _OVERLAP_HINT,
     ),
     "restarted-voters": Episode(
-        partial(plots.late_attempts, Nemesis.kill),
+        partial(plots.late_attempts, Nemesis.kill, Nemesis.pause),
         "A monitor is paused as it takes over, and the other two restart",
         _OVERLAP_HINT,
     ),
@@ -194,6 +199,11 @@ EPISODES: Final = {
         plots.crashed_voter,
         "A monitor crashes as it agrees to a failover",
         "Does a monitor answer only after lab.store has returned? Does its peer wait for that?",
+    ),
+    "unshared-outcome": Episode(
+        plots.unshared_outcome,
+        "Two monitors restart at the end of a failover; then the third and the new primary crash",
+        "What must a majority have stored, before any monitor sends the client to a new primary?",
     ),
     "crashed-leader": Episode(
         partial(plots.interrupted_leader, Nemesis.crash, parts.at_any_moment),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import chain
 from pathlib import Path
 from random import Random
 from string import Template
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
 
 _MONITORS: Final = ("s1", "s2", "s3")
 _DRAWS_MAX: Final = 3  # for one run, if the model solution fails too
-_ACTS_MIN: Final = 20  # of the monitors, that a report lists
+_ACTS_MIN: Final = 24  # of the monitors, that a report lists
 _ACTS_MAX: Final = 70
 
 
@@ -237,13 +238,17 @@ def _report(trial: Trial) -> Iterator[str]:
     rules = trial.run.rules
     start_us = min([trial.healthy_us, *(each.time_us for each in rules.events[-_ACTS_MIN:])])
     faults = [Event(each.time_us, f"* {each.text}") for each in trial.faults]
-    acts = [Event(each.time_us, f"  {each.text}") for each in rules.events[-_ACTS_MAX:]]
+    stores = chain.from_iterable(rules.last_stores.values())
+    acts = [Event(each.time_us, f"  {each.text}") for each in (*stores, *rules.events[-_ACTS_MAX:])]
     recent = [event for event in faults + acts if event.time_us >= start_us]
-    yield f"The faults and repairs (*) since {seconds(start_us)}, and what the monitors did last:"
+    yield (
+        f"The faults and repairs (*) since {seconds(start_us)}, what the monitors did, "
+        "and the last values that each has stored:"
+    )
     for event in sorted(recent, key=lambda event: event.time_us):
         yield f"{seconds(event.time_us):>10} {event.text}"
     if rules.last_messages:
-        yield "The last messages between monitors, with their answers:"
+        yield "The last messages between monitors, each at the time of its answer:"
     for event in rules.last_messages:
         yield f"{seconds(event.time_us):>10}   {event.text}"
     yield "The state at the failure:"

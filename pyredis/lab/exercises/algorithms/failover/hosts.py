@@ -10,6 +10,7 @@ reply is an array with one JSON text, which the peer gives with ``("answer", con
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Callable, Iterator
 from copy import deepcopy
@@ -47,6 +48,8 @@ STORE_US: Final = US_PER_MS
 ASK_DELAY_US: Final = 2 * US_PER_MS
 _CARD_LINES: Final = 4  # that the page shows for a monitor
 _CARD_WIDTH: Final = 60
+_END_SHOWN: Final = 100  # characters at each end of a long value in a report
+_REPLICATION_ID: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{32}\b")
 _COMMANDS: Final = "PING INFO ROLE REPLICAOF CONFIG CLIENT FAILOVER MULTI EXEC".split()
 _QUERIES: Final = (b"PING", b"INFO", b"ROLE")
 
@@ -97,10 +100,12 @@ class MonitorNode(SimNode):
         self.peers = [each for each in run.scenario.sentinels if each != name]
         self.saved: dict[str, object] = {}
         self.announced: str | None = None  # a server's name
+        self.announced_us = 0  # when that last changed
         self.turns_us: list[int] = []  # the times at which the code has made requests
         self.on_call: Callable[[Call], None] = lambda call: None
         self.on_answer: Callable[[str], None] = lambda text: None
         self.on_note: Callable[[str], None] = lambda text: None
+        self.on_store: Callable[[str], None] = lambda text: None
         self.on_announcement: Callable[[], None] = lambda: None
         self.on_role_change: Callable[[RoleChange], None] = lambda change: None
 
@@ -224,6 +229,7 @@ class Monitor:
     def _announce(self, server: str | None) -> None:
         if server != self._node.announced:
             self._node.announced = server
+            self._node.announced_us = self._node.world.now_us
             self._node.on_announcement()
 
     def _resume(self, task: int, result: tuple[Status, object]) -> None:
@@ -278,7 +284,7 @@ class Monitor:
     def _finish_store(self, task: int, key: str, value: object) -> None:
         node = self._node
         if value != node.saved.get(key):
-            node.on_note(f"{node.name} has stored {key:.30} = {value!r:.150}")
+            node.on_store(abridged(f"{node.name} has stored {key} = {value!r}"))
         node.saved[key] = value
         self._resume(task, ("ok", None))
 
@@ -342,8 +348,8 @@ class Monitor:
             endpoint.close()
         if exchange.request.is_message:
             ((_, message),) = exchange.request.commands
-            question = f"{self._node.name} asked {exchange.request.host} {text(message):.150}"
-            self._node.on_answer(f"{question} -> {value!s:.150}")
+            question = f"{self._node.name} asked {exchange.request.host} {text(message)}"
+            self._node.on_answer(f"{abridged(question)} -> {abridged(str(value))}")
         self._resume(exchange.task, (status, value))
 
     def opened(self, endpoint: Endpoint) -> None:
@@ -390,6 +396,14 @@ class Monitor:
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
         """Answer any command as SENTINEL GET-MASTER-ADDR-BY-NAME, which the client sends."""
         on_reply([self.announced.encode(), b"%d" % PORT] if self.announced else None)
+
+
+def abridged(value: str) -> str:
+    """Shorten a monitor's data for a report: each replication ID, and then the middle."""
+    value = _REPLICATION_ID.sub(r"\1...", value)
+    if len(value) <= 2 * _END_SHOWN:
+        return value
+    return f"{value[:_END_SHOWN]} [...] {value[-_END_SHOWN:]}"
 
 
 def _check_allowed(command: list[bytes]) -> None:

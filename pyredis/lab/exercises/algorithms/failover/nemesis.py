@@ -125,12 +125,26 @@ class Nemesis:
         return self._begin(Fault([host], remedy=Start(host)))
 
     def pause(self, host: str) -> Fault:
-        """Suspend a process."""
+        """Stop a process, as SIGSTOP does."""
         self.apply(f"{host} is paused", Pause(host))
         return self._begin(Fault([host], remedy=Resume(host)))
 
+    def suspend(self, monitor: str) -> Fault:
+        """Pause a monitor, and cut it off from its peers.
+
+        One that is only paused finds their messages when it wakes up, and so learns the news
+        before it can act on what it remembers.
+        """
+        self._separate([monitor], self.peers(monitor))
+        self.apply(f"{monitor} is paused", Pause(monitor))
+        return self._begin(Fault([monitor], cut_from=self.peers(monitor), remedy=Resume(monitor)))
+
     def cut(self, victims: Sequence[str], others: Sequence[str]) -> Fault:
         """Block the routes between two groups of hosts."""
+        self._separate(victims, others)
+        return self._begin(Fault(victims, cut_from=others))
+
+    def _separate(self, victims: Sequence[str], others: Sequence[str]) -> None:
         affected = [
             other
             for other in others
@@ -139,7 +153,6 @@ class Nemesis:
         if affected:
             description = f"the network separates {', '.join(victims)} from {', '.join(affected)}"
             self.apply(description, Partition(tuple(victims), tuple(affected)))
-        return self._begin(Fault(victims, cut_from=others))
 
     def isolate(self, *victims: str) -> Fault:
         """Cut a group of hosts off from all others, including the client."""
@@ -156,13 +169,12 @@ class Nemesis:
         for fault in faults:
             self._faults.remove(fault)
             for victim in fault.victims:
+                self._reconnect(victim, fault.cut_from)
                 match fault.remedy:
                     case Start():
                         self.apply(f"{victim} restarts", fault.remedy)
                     case Resume():
                         self.apply(f"{victim} wakes up", fault.remedy)
-                    case None:
-                        self._reconnect(victim, fault.cut_from)
 
     def _reconnect(self, host: str, others: Sequence[str]) -> None:
         freed = tuple(other for other in others if not self._are_separated(host, other))

@@ -11,7 +11,6 @@ from typing import Final
 
 from pyredis.lab.exercises.algorithms.failover.hosts import STORE_US, Call, CallKind, RoleChange
 from pyredis.lab.exercises.algorithms.failover.nemesis import Fault, Nemesis
-from pyredis.lab.exercises.algorithms.failover.rules import WAKING_US
 from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.world.world import US_PER_MS
 
@@ -47,13 +46,6 @@ def await_failover(nemesis: Nemesis) -> None:
     """Wait until the new primary has so many writes that the old one is stale."""
     nemesis.await_agreement()
     nemesis.await_writes()
-
-
-def await_unnoticed_failover(nemesis: Nemesis) -> None:
-    """Also give a monitor that has just been cut off the time to withdraw its announcement."""
-    has_withdrawn = timer(nemesis, WAKING_US // US_PER_MS)
-    await_failover(nemesis)
-    nemesis.watch_for(has_withdrawn)
 
 
 def replace_primary(nemesis: Nemesis) -> Fault:

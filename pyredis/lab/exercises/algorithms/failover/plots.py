@@ -32,7 +32,6 @@ from pyredis.lab.exercises.algorithms.failover.parts import (
     at_next_call,
     at_next_step,
     await_failover,
-    await_unnoticed_failover,
     cut_from_both,
     cut_from_peers,
     cut_from_servers,
@@ -185,11 +184,16 @@ def unseen_sync(nemesis: Nemesis) -> None:
 
 def unseen_promotion(nemesis: Nemesis) -> None:
     """Let no monitor see what its commands have achieved, before the new primary fails too."""
+    failure = nemesis.isolate(nemesis.primary)
+    _watch_for_both_commands(nemesis)
+    _fail_unseen(nemesis, failure, nemesis.cut(nemesis.monitors, nemesis.servers))
+
+
+def _watch_for_both_commands(nemesis: Nemesis) -> None:
+    """Go on until two servers have been sent a new role."""
     changes = nemesis.rules.role_changes
     known = len(changes)
-    failure = nemesis.isolate(nemesis.primary)
     nemesis.watch_for(lambda: len({change.server for change in changes[known:]}) == 2)
-    _fail_unseen(nemesis, failure, nemesis.cut(nemesis.monitors, nemesis.servers))
 
 
 def _fail_unseen(nemesis: Nemesis, failure: Fault, blindness: Fault) -> None:
@@ -336,7 +340,13 @@ def changing_majorities(nemesis: Nemesis) -> None:
 
     Two successive majorities then share only one monitor, on whose votes and disk all depends.
     """
-    strikes: list[Strike] = [cut_from_both, cut_from_peers, Nemesis.pause, Nemesis.crash]
+    strikes: list[Strike] = [
+        cut_from_both,
+        cut_from_peers,
+        Nemesis.pause,
+        Nemesis.suspend,
+        Nemesis.crash,
+    ]
 
     def exchange(absence: Fault, suggested: str | None) -> Fault:
         present = nemesis.peers(*absence.victims)
@@ -353,7 +363,7 @@ def changing_majorities(nemesis: Nemesis) -> None:
             if nemesis.toss():
                 nemesis.wait_ms(1, 6)
             absence = exchange(absence, actor)
-        await_unnoticed_failover(nemesis)
+        await_failover(nemesis)
         inflate_offset(nemesis, old)
         absence = exchange(absence, last_actor(nemesis))
         nemesis.repair(failure)
@@ -383,14 +393,17 @@ class _Attempt(NamedTuple):
     witness: str
 
 
-def late_attempts(strike: Strike, nemesis: Nemesis) -> None:
-    """Pause a monitor at each moment of its attempt in turn, until its peers have failed over."""
+def late_attempts(strike: Strike, stop: Strike, nemesis: Nemesis) -> None:
+    """Stop a monitor at each moment of its attempt in turn, until its peers have failed over.
+
+    ``stop`` is the fault of that monitor, and ``strike`` that of its peers.
+    """
     ensure_failover(nemesis)
     moments = [_Moment(step, progress) for step, progress in product(_STEPS, _Progress)]
     nemesis.rng.shuffle(moments)
     for moment in moments:
         slow, _ = nemesis.shuffled_replicas()
-        attempt = _stop_attempt(strike, Nemesis.pause, nemesis, moment, slow)
+        attempt = _stop_attempt(strike, stop, nemesis, moment, slow)
         await_failover(nemesis)
         _return_outdated(strike, nemesis, attempt.absence, attempt.failure)
 
@@ -515,7 +528,7 @@ def uneven_epochs(strike: Strike, nemesis: Nemesis) -> None:
     failure = nemesis.isolate(nemesis.primary)
     nemesis.wait_ms(1, 2000)
     repair_in_favor_of(nemesis, witness, lag, blindness)
-    await_unnoticed_failover(nemesis)
+    await_failover(nemesis)
     _return_outdated(strike, nemesis, absence, failure)
 
 
@@ -618,6 +631,21 @@ def crashed_voter(nemesis: Nemesis) -> None:
         nemesis.repair(failure)
     nemesis.repair(absence, crash)
     await_failover(nemesis)
+
+
+def unshared_outcome(nemesis: Nemesis) -> None:
+    """Let only the acting monitor store how a failover has ended, and then do without that one."""
+    failure = nemesis.isolate(nemesis.primary)
+    _watch_for_both_commands(nemesis)
+    actor = last_actor(nemesis)
+    at_next_step(nemesis, [actor])
+    crashes = [nemesis.kill(peer) for peer in nemesis.peers(actor)]
+    blindness = nemesis.cut(nemesis.peers(actor), nemesis.servers)
+    nemesis.wait_ms(20, 40)
+    nemesis.repair(*crashes)
+    nemesis.watch_for(nemesis.rules.is_serving)
+    nemesis.kill(actor)
+    _fail_unseen(nemesis, failure, blindness)
 
 
 def restart_with_hidden_primary(nemesis: Nemesis) -> None:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from pyredis.lab.checks.losses import bitmap, seconds
 from pyredis.lab.checks.outcome import Violation
 from pyredis.lab.clients.ledger import missing_writes
-from pyredis.lab.exercises.algorithms.failover.hosts import Call, MonitorNode, RoleChange
+from pyredis.lab.exercises.algorithms.failover.hosts import Call, MonitorNode, RoleChange, abridged
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
@@ -26,9 +26,10 @@ if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
 
 LOSS_MAX: Final = 5  # acknowledged writes in one failover
-WAKING_US: Final = 2 * US_PER_S  # after a pause, for a monitor to correct its announcement
+_NOTICE_US: Final = 2 * US_PER_S  # after a failover or a pause, to correct an announcement
 _SERVING_US: Final = 300 * US_PER_MS  # A server is serving if it has acknowledged so recently.
 _MESSAGES_KEPT: Final = 6
+_STORES_KEPT: Final = 4  # of each monitor
 _CHECK_US: Final = 50 * US_PER_MS
 
 
@@ -92,14 +93,17 @@ class RuleChecker:
         self.role_changes: list[RoleChange] = []  # without those that repeat a server's role
         self.events: list[Event] = []
         self.last_messages: deque[Event] = deque(maxlen=_MESSAGES_KEPT)
+        self.last_stores = {name: deque[Event](maxlen=_STORES_KEPT) for name in self.monitors}
         self._run = run
         self._writes: list[int] = []  # the acknowledged ones that no failover has lost
+        self._replaced_us: dict[str, int] = {}  # when the client last left each server for another
 
         self.client.on_served = self._on_served
         for monitor in self.monitors.values():
             monitor.on_answer = self._note_message
             monitor.on_call = self._on_call
             monitor.on_note = self._note
+            monitor.on_store = partial(self._note_store, monitor.name)
             monitor.on_role_change = self._on_role_change
             monitor.on_announcement = partial(self._on_announcement, monitor)
         run.world.after(_CHECK_US, self._check_periodically)
@@ -128,6 +132,8 @@ class RuleChecker:
                 self.fail("few-losses", f"the client wrote to {self._with_lack(server)}")
                 return
             self._writes = [number for number in self._writes if number not in lost]
+        if server != self.primary:
+            self._replaced_us[self.primary] = position.time_us
         self.primary = server
         self.streak += 1
         self.served_us = position.time_us
@@ -162,8 +168,13 @@ class RuleChecker:
             or not self.reaches(self.client.name, monitor.name)
         ):
             return
+        now_us = self._run.world.now_us
         # A monitor that wakes up answers the client before its code can do anything.
-        if monitor.resumed_us and self._run.world.now_us < monitor.resumed_us + WAKING_US:
+        if monitor.resumed_us and now_us < monitor.resumed_us + _NOTICE_US:
+            return
+        # A monitor that is cut off just before a promotion needs a timeout to notice that.
+        replaced_us = self._replaced_us.get(server, 0)
+        if monitor.announced_us < replaced_us and now_us < replaced_us + _NOTICE_US:
             return
         if self._accepts_writes(server) and self._is_stale(server):
             text = f"{monitor.name} announced the primary {self._with_lack(server)}"
@@ -252,6 +263,9 @@ class RuleChecker:
     def _note_message(self, text: str) -> None:
         self.last_messages.append(Event(self._run.world.now_us, text))
 
+    def _note_store(self, monitor: str, text: str) -> None:
+        self.last_stores[monitor].append(Event(self._run.world.now_us, text))
+
     def _with_lack(self, server: str) -> str:
         return f"{server}, which lacked {len(self.missing(server))} acknowledged writes"
 
@@ -263,9 +277,10 @@ class RuleChecker:
         """Yield a line about each server and each monitor."""
         for name, node in self._run.nodes.items():
             role = self._role(name) if node.state is ProcessState.UP else node.state.value
-            _, offset = node.position
-            yield f"{name} is {role}, has offset {offset}, lacks {len(self.missing(name))} writes"
+            replid, offset = node.position
+            position = f"offset {offset} of master_replid {replid:.8}..."
+            yield f"{name} is {role}, has {position}, lacks {len(self.missing(name))} writes"
         for name, monitor in self.monitors.items():
-            disk = f"{monitor.saved!r:.200}" if monitor.saved else "nothing"
+            disk = abridged(repr(monitor.saved)) if monitor.saved else "nothing"
             state = monitor.state.value
             yield f"{name} is {state}, announces {monitor.announced}, has stored {disk}"

@@ -1,8 +1,13 @@
 """A second judge of monitors: a long search with independent faults, in the world of ``stubs.py``.
 
-Unlike the grader, it has no plots, and no rules about what a monitor may do. Faults begin and end
-at random, as far as the promises of the task allow. Only harm counts: lost writes, a long outage,
-a group that does not recover, or an exception.
+Unlike the grader, it has no plots. A run alternates between two phases:
+
+1. Faults begin and end at random, as far as the promises of the task allow. They prefer the moments
+   at which a monitor writes to its disk or changes a server.
+2. Just enough of them are repaired for the task to demand progress, which must then come in time.
+
+Each run has only a drawn part of the kinds of fault, with drawn rates and durations. All kinds at
+once would keep each other from building up a rare state (Groce et al., "Swarm Testing", 2012).
 """
 
 from __future__ import annotations
@@ -10,23 +15,20 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from enum import Enum, auto
+from functools import partial
 from itertools import product
+from random import Random
 from types import CodeType
+from typing import TypeVar
 
-from tests.lab.exercises.algorithms.failover.stubs import SERVERS, Host, Server, World
+from tests.lab.exercises.algorithms.failover.referee import CLIENT, LOSS_MAX, Harm, Referee
+from tests.lab.exercises.algorithms.failover.stubs import SERVERS, STORE_S, Host, Server, World
 
-FAULTS_S = 90  # of a run; the time to recover follows
-_CLIENT = "w"
-_TICK_S = 0.1
-_LIMIT_S = 10
-_WAKING_S = 2
-_LOSS_MAX = 5
-_WRITE_BYTES = 45
-_STRIKE_CHANCES = {"store": 0.1, "REPLICAOF": 0.2, "ask": 0.01, "INFO": 0.003}  # during an outage
+RUN_S = 90  # at least
+_LIMITS_S = {1: 7, 3: 10}  # to respond, by the number of monitors
+_LOG_LINES = 60
 
-
-class Harm(Exception):
-    """A monitor is shown to be wrong."""
+T = TypeVar("T")
 
 
 class Scope(Enum):
@@ -36,217 +38,262 @@ class Scope(Enum):
     REPLICA = auto()
     BOTH_REPLICAS = auto()
     MONITOR = auto()
-    ALL_MONITORS = auto()
+    LINKS = auto()  # only some of a monitor's links to its peers, or to the servers
 
 
-@dataclass
+@dataclass(eq=False)
 class Fault:
     """A fault that is in effect."""
 
     scope: Scope
     victim: str
-    ends_at: float  # at the earliest
+    description: str
+    ends_at: float
     repair: Callable[[], None]
 
 
+def _some_of(rng: Random, choices: list[T]) -> list[T]:
+    return rng.sample(choices, rng.randint(1, len(choices)))
+
+
 class Search:
-    """One run. ``log`` has its faults, for the reader of a failure."""
+    """One run."""
 
     def __init__(self, code: CodeType, seed: int) -> None:
-        self.world = World(code, ["s1", "s2", "s3"] if seed % 4 else ["s1"], seed)
-        self.world.on_await = self._on_await
-        self.rng = self.world.rng
-        self.log: list[str] = []
+        self.world = World(code, ["s1", "s2", "s3"] if seed % 8 else ["s1"], seed)
+        self.world.on_step = self._on_step
+        self.referee = Referee(self.world)
+        self.rng = rng = self.world.rng
         self.faults: list[Fault] = []
-        self.changed_at = 0.0  # the time of the last fault or repair
-        self.primary = self.world.servers[SERVERS[0]]
-        self.connection: Server | None = None
-        self.served_at = 0.0
-        self.healthy_ticks = 0  # in a row, in which a write has reached a replica
-        self.writes = 0  # the acknowledged ones, as in ``Server``
+        self.is_injecting = False
+        self.next_strike_at = 0.0  # at the earliest
+
+        strikes = [self._blind, self._blind_all]
+        if len(self.world.hosts) > 1:
+            strikes += [self._crash, self._pause, self._suspend] * 2
+            strikes += [self._separate, self._break_link, self._mute]
+        self.strikes = rng.choices(strikes, k=rng.randint(1, 3))
+        self.tick_chance = rng.choice((0.003, 0.01, 0.05))  # of a monitor's fault, in each tick
+        self.step_chance = rng.choice((0.15, 0.3, 0.6))  # and at each step in a failover
+        self.bounce_chance = rng.choice((0, 0, 0.7))  # that its peers restart at the same time
+        self.replica_chance = rng.choice((0, 0.03, 0.2))
+        self.primary_chance = rng.choice((0.03, 0.3, 0.3))
+        self.gaps_s = _some_of(rng, [0.05, 2, 8])  # at most, before a monitor is struck again
+        self.victims_max = rng.choice((1, 1, 2, 3))  # among the monitors
+        self.longest_s = _some_of(rng, [1, 8, 15, 30])  # of a fault
 
     def run(self) -> None:
         """Raise Harm, or a monitor's exception, if the run shows one."""
-        world = self.world
-        for host in world.hosts.values():
+        for host in self.world.hosts.values():
             host.start()
-        while world.now < FAULTS_S or self.faults or not self._has_recovered():
-            world.advance(_TICK_S)
-            self._write()
-            for server in world.servers.values():
-                server.replicate()
-            is_healthy = self.served_at == world.now and self._current_replicas()
-            self.healthy_ticks = self.healthy_ticks + 1 if is_healthy else 0
-            self._check_progress()
-            self._end_faults()
-            if self.writes and world.now < FAULTS_S and self.rng.random() < 0.12:
-                self._begin_any_fault()
+        self._demand_progress()
+        while self.world.now < RUN_S:
+            self._inject_faults(self.rng.uniform(1, 30))
+            self._demand_progress()
+            if self.rng.random() < 0.1:
+                self._cut_off_replicas()
 
-    # The client
+    # The two phases
 
-    def _write(self) -> None:
-        if self.connection is None:
-            self.connection = self._ask_for_primary()
-        server = self.connection
-        if server is None:
-            return
-        if not server.is_up or server.source or not self.world.connects(_CLIENT, server.name):
-            self.connection = None
-            return
-        lost = (self.writes & ~server.writes).bit_count()
-        if lost > _LOSS_MAX:
-            raise Harm(f"{server.name} serves the client, but lacks {lost} writes")
-        server.writes |= 1 << round(self.world.now / _TICK_S)
-        server.offset += _WRITE_BYTES
-        if server is not self.primary:
-            self._note(f"{server.name} serves the client")
-        self.writes, self.primary, self.served_at = server.writes, server, self.world.now
-        # The task's client stays with a server that works. This one sometimes asks again once any
-        # earlier primary is stale, so that announcing such a one does harm.
-        if self.rng.random() < 0.1 and self.healthy_ticks > _LOSS_MAX:
-            self.connection = self._ask_for_primary() or server
+    def _inject_faults(self, duration_s: float) -> None:
+        rng = self.rng
+        end = self.world.now + duration_s
+        self.is_injecting = True
+        while self.world.now < end:
+            self.referee.tick()
+            self._repair(fault for fault in self.faults if fault.ends_at < self.world.now)
+            if rng.random() < self.tick_chance:
+                self._strike(self._any_host())
+            if rng.random() < self.replica_chance:
+                self._fail_replica()
+            if rng.random() < self.primary_chance:
+                self._fail_primary()
+        self.is_injecting = False
 
-    def _ask_for_primary(self) -> Server | None:
-        process = self.rng.choice(list(self.world.hosts.values())).process
-        if not process or process.is_paused or self.world.now < process.resumed_at + _WAKING_S:
-            return None
-        server = self.world.servers.get(process.announced or "")
-        is_usable = server and server.is_up and self.world.connects(_CLIENT, server.name)
-        return server if is_usable and server.source is None else None
+    def _demand_progress(self) -> None:
+        """Repair all but a failed primary and perhaps one monitor, and wait for the others."""
+        hosts = self.world.hosts
+        victims = [fault.victim for fault in self.faults if fault.victim in hosts]
+        outsider = self.rng.choice(victims) if victims and len(hosts) > 1 else None
+        self._repair(fault for fault in self.faults if fault.victim != outsider)
+        self.world.note(f"progress is due, despite {[each.description for each in self.faults]}")
+        self._await(self.referee.is_serving, "the client is not served")
+        # The task excuses both ends of a broken link from agreeing.
+        self._repair(fault for fault in self.faults if fault.scope is Scope.LINKS)
+        excused = {fault.victim for fault in self.faults}
+        self._await(partial(self.referee.has_agreement, excused), "the hosts do not agree")
 
-    # Progress
+    def _await(self, condition: Callable[[], bool], complaint: str) -> None:
+        deadline = self.world.now + _LIMITS_S[len(self.world.hosts)]
+        while not condition():
+            if self.world.now > deadline:
+                raise Harm(complaint)
+            self.referee.tick()
 
-    def _current_replicas(self) -> list[Server]:
-        victims = {fault.victim for fault in self.faults}
-        return [
-            server
-            for server in self.world.servers.values()
-            if server.source == self.primary.name
-            and server.writes == self.writes
-            and server.name not in victims
-        ]
+    def _wait(self, duration_s: float) -> None:
+        end = self.world.now + duration_s
+        while self.world.now < end:
+            self.referee.tick()
 
-    def _has_recovered(self) -> bool:
-        announced = {host.process.announced for host in self.world.hosts.values() if host.process}
-        agree = announced == {self.primary.name} and len(self._current_replicas()) == 2
-        return agree and self.healthy_ticks > 0
+    # Faults in general
 
-    def _check_progress(self) -> None:
-        now = self.world.now
-        if now > max(self.served_at, self.changed_at) + _LIMIT_S:
-            raise Harm("the client is not served")
-        if now > max(FAULTS_S, self.changed_at) + 2 * _LIMIT_S:
-            raise Harm("the group does not recover")
+    def _add(self, scope: Scope, victim: str, what: str, repair: Callable[[], None]) -> None:
+        ends_at = self.world.now + self.rng.uniform(0, self.rng.choice(self.longest_s))
+        fault = Fault(scope, victim, f"{victim} {what}", ends_at, repair)
+        self.faults.append(fault)
+        self.world.note(f"fault: {fault.description}")
 
-    # Faults
+    def _repair(self, faults: Iterable[Fault]) -> None:
+        """End faults, except that of a primary which has not been replaced yet."""
+        referee = self.referee
+        # The task promises that a working primary reaches a replica or the monitors. Just after a
+        # promotion neither may hold, which is harmless as long as its predecessor stays away.
+        is_alone = referee.is_serving() and not referee.current_replicas()
+        for fault in list(faults):
+            if fault.scope is Scope.PRIMARY and (fault.victim == referee.primary.name or is_alone):
+                continue
+            self.faults.remove(fault)
+            self.world.note(f"repair: {fault.description}")
+            fault.repair()
 
-    def _has(self, *scopes: Scope) -> bool:
-        return any(fault.scope in scopes for fault in self.faults)
-
-    def _note(self, text: str) -> None:
-        self.log.append(f"{self.world.now:.3f} {text}")
-
-    def _add(self, scope: Scope, victim: str, repair: Callable[[], None]) -> None:
-        # The client must be served without one monitor, so only that fault may outlast its limit.
-        longest_s = self.rng.choice((1, 4, 16 if scope is Scope.MONITOR else 8))
-        ends_at = self.world.now + self.rng.uniform(0, longest_s)
-        self.faults.append(Fault(scope, victim, ends_at, repair))
-        self.changed_at = self.world.now
-
-    def _end_faults(self) -> None:
-        for fault in list(self.faults):
-            is_replaced = fault.victim != self.primary.name and self._current_replicas()
-            if self.world.now > fault.ends_at and (fault.scope is not Scope.PRIMARY or is_replaced):
-                self.faults.remove(fault)
-                self.changed_at = self.world.now
-                self._note(f"repair {fault.scope.name} {fault.victim}")
-                fault.repair()
-
-    def _cut(self, scope: Scope, victims: list[str], others: Iterable[str]) -> None:
-        others = list(others)
-        routes = [*product(victims, others), *product(others, victims)]
-        self._note(f"cut {victims} from {others}")
+    def _cut(self, scope: Scope, victim: str, others: list[str]) -> None:
+        routes = [*product([victim], others), *product(others, [victim])]
         self.world.cuts.update(routes)
-        self._add(scope, victims[0], lambda: self.world.cuts.subtract(routes))
+        self._add(scope, victim, f"is cut from {others}", partial(self.world.cuts.subtract, routes))
+
+    # Faults of servers
 
     def _crash_server(self, scope: Scope, server: Server) -> None:
-        self._note(f"crash {server.name}")
         server.is_up = False
-        self._add(scope, server.name, server.start)
+        self._add(scope, server.name, "is down", server.start)
 
-    def _crash_monitor(self, scope: Scope, host: Host) -> None:
-        self._note(f"crash {host.name}")
-        host.process = None
-        self._add(scope, host.name, host.start)
-
-    def _begin_any_fault(self) -> None:
-        if self._has(Scope.BOTH_REPLICAS):
+    def _fail_primary(self) -> None:
+        primary = self.referee.primary
+        replicas = self.referee.current_replicas()
+        if self.referee.streak <= LOSS_MAX or not replicas:
             return
-        scope = self.rng.choices(list(Scope), weights=(4, 4, 1, 4, 1))[0]
-        if scope is Scope.MONITOR:
-            self._strike_monitor(self.rng.choice(list(self.world.hosts.values())))
-        elif scope is Scope.ALL_MONITORS:
-            self._strike_all_monitors()
-        elif self.healthy_ticks >= 8:
-            self._strike_servers(scope)
-
-    def _strike_servers(self, scope: Scope) -> None:
-        primary = self.primary
-        replicas = self._current_replicas()
-        if scope is Scope.PRIMARY and self.rng.random() < 0.5:
-            self._crash_server(scope, primary)
-        elif scope is Scope.PRIMARY:
-            self._cut(scope, [primary.name], [*SERVERS, *self.world.hosts, _CLIENT])
-            primary.offset += self.rng.choice((0, 10_000))  # Another program writes to it.
-        elif len(replicas) < 2:
+        if self.rng.random() < 0.3:
+            self._crash_server(Scope.PRIMARY, primary)
             return
-        elif scope is Scope.BOTH_REPLICAS:
-            if not self._has(Scope.ALL_MONITORS) and self.world.now > self.changed_at + 1.5:
-                self._cut(scope, [each.name for each in replicas], [primary.name])
-        elif self.rng.random() < 0.3:
-            self._crash_server(scope, self.rng.choice(replicas))
+        self._cut(Scope.PRIMARY, primary.name, [*SERVERS, *self.world.hosts, CLIENT])
+        # The replicas differ a little, and another program may write to the primary.
+        self.rng.choice(replicas).offset += 1
+        primary.offset += self.rng.choice((100, 10_000))
+
+    def _deliver_last_data(self) -> None:
+        """Make the worse replica of a primary that is cut off the better one."""
+        primary = self.referee.primary
+        if self.world.connects(CLIENT, primary.name):
+            return
+        replicas = [
+            server
+            for server in self.world.servers.values()
+            if server.is_up and server.source == primary.name and server.history == primary.history
+        ]
+        if replicas and all(server.offset < primary.offset for server in replicas):
+            worse = min(replicas, key=lambda server: server.offset)
+            self.world.note(f"the last data of {primary.name} reach {worse.name}")
+            worse.copy(primary)
+
+    def _fail_replica(self) -> None:
+        replicas = self.referee.current_replicas()
+        if not self.referee.streak or len(replicas) < 2:
+            return
+        replica = self.rng.choice(replicas)
+        if self.rng.random() < 0.3:
+            self._crash_server(Scope.REPLICA, replica)
         else:
-            self._cut(scope, [self.rng.choice(replicas).name], [primary.name])
+            self._cut(Scope.REPLICA, replica.name, [self.referee.primary.name])
 
-    def _strike_monitor(self, host: Host) -> None:
-        process = host.process
-        if not process or not process.peers or self._has(Scope.MONITOR, Scope.ALL_MONITORS):
+    def _cut_off_replicas(self) -> None:
+        """Leave a working primary with only the monitors, of which one may not see it."""
+        self._repair(self.faults)
+        self._demand_progress()
+        self._wait(2)
+        primary = self.referee.primary.name
+        self._cut(Scope.BOTH_REPLICAS, primary, SERVERS)
+        if len(self.world.hosts) > 1:
+            self._cut(Scope.LINKS, self._any_host().name, [primary])
+        self._wait(self.rng.uniform(0, 6))
+        self._demand_progress()
+
+    # Faults of monitors
+
+    def _any_host(self) -> Host:
+        return self.rng.choice(list(self.world.hosts.values()))
+
+    def _on_step(self, host: Host) -> None:
+        if not self.referee.current_replicas() and self.rng.random() < self.step_chance:
+            delay_s = self.rng.uniform(0, self.rng.choice((STORE_S, 3 * STORE_S, 0.04, 0.4)))
+            victim = host if self.rng.random() < 0.7 else self._any_host()
+            self.world.after(delay_s, partial(self._strike, victim))
+
+    def _strike(self, host: Host) -> None:
+        """Begin a monitor's fault. If too many have one, another monitor returns in exchange."""
+        if not self.is_injecting or self.world.now < self.next_strike_at:
             return
-        match self.rng.choice(("crash", "pause", "cut", "cut")):
-            case "crash":
-                self._crash_monitor(Scope.MONITOR, host)
-            case "pause":
-                self._note(f"pause {host.name}")
-                process.is_paused = True
-                self._add(Scope.MONITOR, host.name, process.resume)
-            case "cut":
-                servers = self.rng.sample(SERVERS, self.rng.randint(0, 3))
-                self._cut(
-                    Scope.MONITOR, [host.name], servers + self.rng.choice(([], process.peers))
-                )
+        self.next_strike_at = self.world.now + self.rng.uniform(0, self.rng.choice(self.gaps_s))
+        faults = [fault for fault in self.faults if fault.victim in self.world.hosts]
+        others = sorted({fault.victim for fault in faults} - {host.name})
+        if len(others) >= self.victims_max:
+            returning = self.rng.choice(others)
+            self._repair(fault for fault in faults if fault.victim == returning)
+        self.rng.choice(self.strikes)(host)
+        for peer in host.peers:
+            if self.rng.random() < self.bounce_chance:
+                self._bounce(self.world.hosts[peer])
+        if self.rng.random() < 0.5:
+            self._deliver_last_data()
 
-    def _strike_all_monitors(self) -> None:
-        hosts = self.world.hosts
-        if self._has(Scope.ALL_MONITORS):
-            return
-        if len(hosts) > 1 and self.rng.random() < 0.5:
-            for host in hosts.values():
-                if host.process:
-                    self._crash_monitor(Scope.ALL_MONITORS, host)
-        else:
-            servers = self.rng.sample(SERVERS, self.rng.randint(1, 3))
-            self._cut(Scope.ALL_MONITORS, list(hosts), servers)
+    def _crash(self, host: Host) -> None:
+        if host.process:
+            host.process = None
+            self._add(Scope.MONITOR, host.name, "is down", host.start)
 
-    def _on_await(self, host: Host, what: str) -> None:
-        """Prefer the moments at which a monitor is busy with a failover."""
-        now = self.world.now
-        is_outage = self.writes and self.served_at + 2 * _TICK_S < now < FAULTS_S
-        if is_outage and self.rng.random() < _STRIKE_CHANCES.get(what, 0):
-            self.world.after(self.rng.choice((0, 0.01)), lambda: self._strike_monitor(host))
+    def _bounce(self, host: Host) -> None:
+        if host.process:
+            self.world.note(f"{host.name} crashes, and restarts at once")
+            host.start()
+
+    def _pause(self, host: Host) -> None:
+        if host.process and not host.process.is_paused:
+            host.process.is_paused = True
+            self._add(Scope.MONITOR, host.name, "is paused", host.process.resume)
+
+    def _suspend(self, host: Host) -> None:
+        """Pause a whole host, so that no message waits for the monitor when it wakes up."""
+        if host.process and not host.process.is_paused:
+            self._pause(host)
+            host.process.is_listening = False
+
+    def _some_servers(self) -> list[str]:
+        return self.rng.choice(([self.referee.primary.name], _some_of(self.rng, SERVERS)))
+
+    def _blind(self, host: Host) -> None:
+        self._cut(Scope.LINKS, host.name, self._some_servers())
+
+    def _blind_all(self, host: Host) -> None:
+        servers = self._some_servers()
+        for name in self.world.hosts:
+            self._cut(Scope.LINKS, name, servers)
+
+    def _separate(self, host: Host) -> None:
+        others = self.rng.choice((host.peers, SERVERS, host.peers + SERVERS))
+        self._cut(Scope.MONITOR, host.name, others)
+
+    def _break_link(self, host: Host) -> None:
+        self._cut(Scope.LINKS, host.name, [self.rng.choice(host.peers)])
+
+    def _mute(self, host: Host) -> None:
+        """Lose a monitor's messages, but not its answers, so that it can vote but not stand."""
+        routes = list(product([host.name], _some_of(self.rng, host.peers)))
+        self.world.cuts.update(routes)
+        repair = partial(self.world.cuts.subtract, routes)
+        self._add(Scope.LINKS, host.name, f"loses its messages on {routes}", repair)
 
 
 def first_harm(source: str, seeds: Iterable[int]) -> str:
-    """Return the first harm that a monitor does in these runs, and the last faults; or ""."""
+    """Return the first harm that a monitor does in these runs, and the last events; or ""."""
     code = compile(source, "monitor.py", "exec")
     for seed in seeds:
         search = Search(code, seed)
@@ -254,5 +301,5 @@ def first_harm(source: str, seeds: Iterable[int]) -> str:
             search.run()
         except Exception as error:
             headline = f"seed {seed}, at {search.world.now:.1f} s: {error!r}"
-            return "\n".join([headline, *search.log[-16:]])
+            return "\n".join([headline, *search.world.log[-_LOG_LINES:]])
     return ""

@@ -51,7 +51,7 @@ MISTAKES = {
     "it promotes the only server in sight": Mistake(2, "len(infos) < 2", "not infos"),
     "it compares offsets of different histories": Mistake(2, 'own["history"] is None', "True"),
     "it announces a primary before it has stored its history": Mistake(
-        2, 'plan["promoted"] and is_fresh and is_alive', "is_fresh", "lease"
+        2, "is_safe and is_fresh and is_alive", "is_fresh", "lease"
     ),
     "it learns a history only from a replica": Mistake(2, "leads or follows", "follows", "lease"),
     "each monitor acts alone": Mistake(3, "import lab\n", "import lab\nlab.peers.clear()\n"),
@@ -82,6 +82,10 @@ MISTAKES = {
         4, "started_at + LEASE", "heard_at + LEASE"
     ),
     "its commands outlive the lease": Mistake(4, "*target, timeout=TIMEOUT", "*target, timeout=60"),
+    "a late write makes a voter forget its version": Mistake(
+        4, "< self.version:\n", "< self.version:\n                self.version = [0]\n", "lease"
+    ),
+    "it announces a plan that only a minority has": Mistake(5, " and not is_disputed", "", "lease"),
     "it keeps nothing on its disk": Mistake(5, 'await lab.load("state") or ', ""),
     "only the leader saves the plan": Mistake(
         5, 'message["plan"]\n            await save()', 'message["plan"]'

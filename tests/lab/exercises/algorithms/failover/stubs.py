@@ -14,16 +14,22 @@ import types
 from collections import Counter
 from collections.abc import Callable, Coroutine, Generator
 from functools import partial
+from importlib import import_module
 from itertools import count
 from random import Random
 from typing import Any
 
 SERVERS = ["n1:6379", "n2:6379", "n3:6379"]
+STORE_S = 0.001
 _EVENTS_MAX = 10_000  # in one call of ``advance``
 
 Task = Coroutine[Any, Any, Any]
 Resume = Callable[[Any], None]
 """Continues a task with a value, or with an OSError to raise."""
+
+
+def _ignore(*arguments: object) -> None:
+    pass
 
 
 class World:
@@ -33,11 +39,18 @@ class World:
         self.rng = Random(seed)
         self.now = 0.0
         self.cuts: Counter[tuple[str, str]] = Counter()  # how many faults block each route
-        self.on_await: Callable[[Host, str], None] = lambda host, what: None
+        self.log: list[str] = []  # for the reader of a failure
+        self.on_step: Callable[[Host], None] = _ignore  # a call of store, or of send with REPLICAOF
+        self.on_announcement: Callable[[Host], None] = _ignore
+        self.on_replicaof: Callable[[Host, Server, Server | None], None] = _ignore
         self._events: list[tuple[float, int, Callable[[], None]]] = []
         self._order = count()
         self.servers = {name: Server(self, name) for name in SERVERS}
         self.hosts = {name: Host(self, name, code) for name in monitors}
+
+    def note(self, text: str) -> None:
+        """Add a line to the log."""
+        self.log.append(f"{self.now:.3f} {text}")
 
     def after(self, delay: float, call: Callable[[], None]) -> None:
         """Schedule a call."""
@@ -55,7 +68,7 @@ class World:
         raise RuntimeError("a monitor never waits")
 
     def connects(self, one: str, other: str) -> bool:
-        """Return whether the route between two hosts is open."""
+        """Return whether one host can make a request of the other, and get the reply."""
         return not self.cuts.get((one, other))
 
 
@@ -90,7 +103,11 @@ class Server:
         self.is_linked = source.is_up and (source.source is None or source.is_linked)
         if self.is_linked:
             self.was_linked = True
-            self.writes, self.offset, self.history = source.writes, source.offset, source.history
+            self.copy(source)
+
+    def copy(self, source: Server) -> None:
+        """Take over the data of another server."""
+        self.writes, self.offset, self.history = source.writes, source.offset, source.history
 
     def execute(self, command: tuple[str, ...]) -> str:
         """Return the reply to a command."""
@@ -127,6 +144,11 @@ class Host:
         self.disk: dict[str, str] = {}
         self.process: Process | None = None
 
+    @property
+    def peers(self) -> list[str]:
+        """The names of the other monitors."""
+        return [name for name in self.world.hosts if name != self.name]
+
     def start(self) -> None:
         """Begin a new process."""
         self.process = Process(self)
@@ -155,18 +177,24 @@ class Process:
         self._origin = host.world.rng.uniform(0, 1000)
         self._backlog: list[Callable[[], None]] = []  # what has come due during a pause
         self.is_paused = False
+        self.is_listening = True
         self.resumed_at = float("-inf")
         self.announced: str | None = None
+        self.announced_at = 0.0
         self.name = host.name
-        self.peers = [name for name in host.world.hosts if name != host.name]
+        self.peers = host.peers
         modules = {"lab": self, "random": host.world.rng}
-        names = {**vars(builtins), "__import__": lambda name, *_: modules[name]}
+        names = {
+            **vars(builtins),
+            "__import__": lambda name, *_: modules.get(name) or import_module(name),
+        }
         self.globals: dict[str, Any] = {"__builtins__": names, "__name__": "monitor"}
         exec(host.code, self.globals)
 
     def resume(self) -> None:
         """End a pause."""
         self.is_paused = False
+        self.is_listening = True
         self.resumed_at = self._world.now
         backlog, self._backlog = self._backlog, []
         for call in backlog:
@@ -201,7 +229,7 @@ class Process:
                     handle(lambda result: world.after(0.003, partial(finish, result)))
 
             world.after(world.rng.uniform(0.003, 0.012), arrive)
-            world.after(timeout, partial(finish, TimeoutError()))
+            world.after(max(timeout, 0), partial(finish, TimeoutError()))
 
         return await _suspend(begin)
 
@@ -211,7 +239,12 @@ class Process:
         return self._origin + self._world.now
 
     def announce(self, server: str | None) -> None:
-        self.announced = server
+        if server != self.announced:
+            self.announced = server
+            self.announced_at = self._world.now
+            self._world.note(f"{self.name} announces {server}")
+            # No client can see an announcement that is replaced within the same instant.
+            self._world.after(1e-6, partial(self._world.on_announcement, self._host))
 
     def start(self, task: Task) -> None:
         self._world.after(0, partial(self._step, task, None))
@@ -224,17 +257,27 @@ class Process:
         return json.loads(self._host.disk.get(key, "null"))
 
     async def store(self, key: str, value: object) -> None:
-        self._host.disk[key] = json.dumps(value)
-        self._world.on_await(self._host, "store")
-        await self.sleep(0)
+        text = json.dumps(value)
+        self._world.on_step(self._host)
+        await self.sleep(STORE_S)
+        if text != self._host.disk.get(key):
+            self._world.note(f"{self.name} has stored {text}")
+        self._host.disk[key] = text
 
     async def send(self, name: str, *command: str, timeout: float = 0.2) -> Any:
+        world = self._world
+        server = world.servers[name]
+
         def handle(reply: Resume) -> None:
-            server = self._world.servers[name]
+            if server.is_up and command[0] == "REPLICAOF":
+                world.on_replicaof(self._host, server, world.servers.get(":".join(command[1:])))
             reply(server.execute(command) if server.is_up else ConnectionError())
 
-        self._world.on_await(self._host, command[0])
-        return await self._request(name, handle, timeout)
+        deadline = world.now + timeout
+        if command[0] == "REPLICAOF":
+            world.on_step(self._host)
+            await self.sleep(0)  # A fault can strike before the command has left.
+        return await self._request(name, handle, deadline - world.now)
 
     async def ask(self, peer: str, message: object, timeout: float = 0.2) -> Any:
         text = json.dumps(message)
@@ -243,12 +286,12 @@ class Process:
             reply(json.dumps(await process.globals["on_message"](self.name, json.loads(text))))
 
         def handle(reply: Resume) -> None:
-            if process := self._world.hosts[peer].process:
-                process._step(answer(process, reply), None)
-            else:
+            process = self._world.hosts[peer].process
+            if process is None:
                 reply(ConnectionError())
+            elif process.is_listening:
+                process._step(answer(process, reply), None)
 
-        self._world.on_await(self._host, "ask")
         return json.loads(await self._request(peer, handle, timeout))
 
     async def gather(self, *tasks: Task) -> list[Any]:
