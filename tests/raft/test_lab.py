@@ -116,6 +116,10 @@ def test_the_first_member_leads_first(seed: int) -> None:
         (ERASE_ALL, ["not-persisted"]),
         (f"{ERASE_ALL}; at 3s start {{n1,n2,n3}}", ["not-persisted"]),
         ("at 0.5s kill n3; at 2s kill {n1,n2}; at 2s erase {n1,n2}", ["not-persisted"]),
+        (
+            "at 0.5s kill n3; at 2s kill {n1,n2}; at 2s erase {n1,n2}; at 3s start {n1,n2}",
+            ["not-persisted"],
+        ),
     ],
 )
 def test_only_an_operator_can_lose_writes(lines: str, causes: list[str]) -> None:
@@ -140,6 +144,14 @@ def test_a_fork_excuses_no_later_fault(lines: str, without: str, check: str) -> 
     assert outcome.violations == []
     assert {each.cause for each in outcome.lost} == {"not-persisted"}
     assert run(scenario, without).violations[0].kind == check
+
+
+def test_a_write_on_no_disk_is_reported_even_without_a_leader() -> None:
+    blackout = "at 2s power-off {n1,n2,n3}; at 2s partition n1; at 2s partition n2"
+    scenario = f"{WRITES}{blackout}; at 2s start {{n1,n2,n3}}; end 3s"
+    assert run(scenario).violations == []
+    (violation,) = run(scenario, "sync").violations
+    assert "no disk that had it was changed" in violation.text
 
 
 @pytest.mark.parametrize("command", ["GET ledger:w", "DEL other"])

@@ -91,6 +91,7 @@ class RaftCheckers(CommonCheckers):
         self._disks: dict[str, object] = {}  # the disk of each member's last process
         self._deletions = _OrderedDeletions()
         self._entries: dict[WriteId, Vertex] = {}  # the log entry that contains each write
+        self._erased: set[Vertex] = set()  # the entries that were on a disk when it was erased
         self._justifications: dict[WriteId, Verdict] = {}
         self._begin_group()
         for node in self.members:
@@ -109,6 +110,8 @@ class RaftCheckers(CommonCheckers):
         self._deletions.on_command(OperatorCommand.of(node.name, self._now_us(), argv))
 
     def _observe(self, node: SimRaftNode) -> None:
+        if not self._has_files(node):
+            self._erased.update(self._entries_without_files())
         if self._disks and not any(self._has_files(each) for each in self.members):
             self._justifications |= dict.fromkeys(self._entries, _ERASED)
             self._begin_group()  # Nothing connects the members with their past.
@@ -189,8 +192,17 @@ class RaftCheckers(CommonCheckers):
 
     def _why_on_no_disk(self, write: WriteId) -> Verdict:
         entry = self._entries.get(write)
-        is_forgotten = any(entry in log.forgotten_entries for log in self._damage.logs.values())
-        return _FORGOTTEN if is_forgotten else _ERASED
+        if any(entry in log.forgotten_entries for log in self._damage.logs.values()):
+            return _FORGOTTEN
+        if entry in self._erased or entry in self._entries_without_files():
+            return _ERASED
+        return Verdict.violation("no member has it, and no disk that had it was changed")
+
+    def _entries_without_files(self) -> Iterator[Vertex]:
+        """Yield the last log of each member that has not started since its disk was erased."""
+        for node in self.members:
+            if not self._has_files(node):
+                yield from self._damage.logs[node.name].path
 
     def has_primary(self, client: SimClient) -> bool:
         """Return whether a running leader serves clients."""
