@@ -12,7 +12,9 @@ Source: redis.io, "ACL", on the category ``search``.
 from __future__ import annotations
 
 from pyredis.commands.modules.search.catalog import catalog_of
+from pyredis.commands.modules.search.index import Index
 from pyredis.commands.modules.search.schema import Definition
+from pyredis.engine.sessions.session import Block
 from pyredis.node.context import DataContext
 from pyredis.protocol.resp import Error
 from pyredis.protocol.specs.registry import Entry
@@ -28,6 +30,21 @@ def check_access(ctx: DataContext, name: bytes) -> None:
     """Raise Error if a name or alias stands for an index that the current request may not use."""
     if (definition := catalog_of(ctx).definition(name)) is not None:
         check_prefixes(ctx, definition)
+
+
+def index_to_query(ctx: DataContext, name: bytes) -> Index | Block:
+    """Return an index that is up to date, or a ``Block`` that has the query tried again soon.
+
+    Raises Error if there is none of this name or alias, or if the request may not use it.
+    """
+    check_access(ctx, name)
+    catalog = catalog_of(ctx)
+    if block := catalog.wait_for(ctx, name):
+        return block
+    index = catalog.find(name)
+    if index is None:
+        raise Error(b"%b: no such index" % name)
+    return index
 
 
 def check_prefixes(ctx: DataContext, definition: Definition) -> None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.commands.args import integer
 from pyredis.commands.modules.family import FamilyCommands, info_reply
-from pyredis.commands.modules.search.access import check_access
+from pyredis.commands.modules.search.access import index_to_query
 from pyredis.commands.modules.search.aggregation.cursors import Cursor, Cursors
 from pyredis.commands.modules.search.aggregation.pipeline import Page, Pipeline
 from pyredis.commands.modules.search.aggregation.request import COUNT_MAX, Request, parse_request
@@ -46,13 +46,9 @@ _BYTES_PER_STEP: Final = 64  # a rough estimate: a pipeline has paid steps for a
 )
 def ft_aggregate(ctx: DataContext, name: bytes, query: bytes, *words: bytes) -> Reply | Block:
     """Runs a query, and transforms, groups, sorts and filters what it finds."""
-    check_access(ctx, name)
-    catalog = catalog_of(ctx)
-    if block := catalog.wait_for(ctx, name):
-        return block
-    index = catalog.find(name)
-    if index is None:
-        raise Error(b"%b: no such index" % name)
+    index = index_to_query(ctx, name)
+    if isinstance(index, Block):
+        return index
     request = parse_request(ctx, query, words)
     try:
         return _first_page(ctx, index, request)

@@ -9,9 +9,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 from pyredis.commands.modules.family import FamilyCommands, info_reply
 from pyredis.commands.modules.search import documents
-from pyredis.commands.modules.search.access import check_access
+from pyredis.commands.modules.search.access import index_to_query
 from pyredis.commands.modules.search.budget import SENT_BYTES_PER_STEP, Timeout
-from pyredis.commands.modules.search.catalog import catalog_of
 from pyredis.commands.modules.search.documents import Content
 from pyredis.commands.modules.search.handlers.search_request import Column, SearchRequest
 from pyredis.commands.modules.search.index import SortValue
@@ -62,13 +61,9 @@ class _Page(NamedTuple):
 @command.read("FT.SEARCH", -3, _USAGE, _COMPLEXITY, keys=())
 def ft_search(ctx: DataContext, name: bytes, query: bytes, *words: bytes) -> Reply | Block:
     """Returns the number of documents that match a query, and the first of them."""
-    check_access(ctx, name)
-    catalog = catalog_of(ctx)
-    if block := catalog.wait_for(ctx, name):
-        return block
-    index = catalog.find(name)
-    if index is None:
-        raise Error(b"%b: no such index" % name)
+    index = index_to_query(ctx, name)
+    if isinstance(index, Block):
+        return index
     request = SearchRequest.parse(words, ctx.config)
     try:
         page = _Pager(ctx, request, run_query(ctx, index, query, request.options)).page()
