@@ -194,7 +194,7 @@ class RaftCheckers(CommonCheckers):
         entry = self._entries.get(write)
         if any(entry in log.forgotten_entries for log in self._damage.logs.values()):
             return _FORGOTTEN
-        if entry in self._erased or entry in self._entries_without_files():
+        if entry in self._erased.union(self._entries_without_files()):
             return _ERASED
         return Verdict.violation("no member has it, and no disk that had it was changed")
 
