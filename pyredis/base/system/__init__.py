@@ -9,6 +9,7 @@ docstring names a condition. This package imports nothing else of pyredis.
 - ``private_socket.py``: connections between processes of one user
 - ``signals.py``: the ways in which this process can be asked to end
 - ``processes.py``: starting, suspending and stopping other processes; daemons and restarts
+- ``pipes.py``: requests to a child process, with a timeout
 - ``foreground.py``: running a user's command with this process's terminal and signals
 - ``watchdog.py``: kills the processes that a program has started, however that program ends
 - ``limits.py``: limits on the CPU time and memory of a process

@@ -16,15 +16,14 @@ import json
 import marshal
 import os
 import pickle
-import queue
 import subprocess
 import sys
 import tempfile
-import threading
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from pyredis.base.system import limits as system_limits
+from pyredis.base.system.pipes import open_pipes
 from pyredis.base.system.processes import spawn
 from pyredis.lab.exercises import submission
 from pyredis.lab.exercises.submission import Answer, SubmissionError
@@ -60,11 +59,9 @@ class IsolatedModule:
         self._number = 0  # of the last request
         self._polls = 0  # that found no reply, in all requests
         self._failure = ""  # why the process cannot be used any more
-        self._requests: queue.SimpleQueue[bytes] = queue.SimpleQueue()
-        self._replies: queue.SimpleQueue[bytes] = queue.SimpleQueue()
-        # Windows cannot wait for a pipe with a timeout, so a thread does the blocking I/O.
-        self._thread = threading.Thread(target=self._exchange, daemon=True)
-        self._thread.start()
+        assert process.stdin is not None
+        assert process.stdout is not None
+        self._pipes = open_pipes(process.stdin, process.stdout, _REPLY_MAX)
 
     def load(self, source: str, library: str) -> None:
         """Set the limits, and execute the file. Raises SubmissionError."""
@@ -99,19 +96,7 @@ class IsolatedModule:
     def close(self) -> None:
         """End the process, and those that it has started."""
         system_limits.kill_session(self._process)
-        self._requests.put(b"")
-        self._thread.join(1)  # longer only if an escaped process holds the pipe open
-
-    def _exchange(self) -> None:
-        """Send each request and read one reply; an empty reply means that the process has ended."""
-        assert self._process.stdin is not None
-        assert self._process.stdout is not None
-        with contextlib.suppress(OSError), self._process.stdin as out, self._process.stdout as into:
-            while request := self._requests.get():
-                out.write(request)
-                out.flush()
-                self._replies.put(into.readline(_REPLY_MAX))
-        self._replies.put(b"")
+        self._pipes.close()
 
     def _request(self, *request: object) -> Sequence[Any]:
         """Return the result of a request; see ``submission._serve``. Raises SubmissionError."""
@@ -119,7 +104,7 @@ class IsolatedModule:
             raise SubmissionError(self._failure)
         self._number += 1
         data = marshal.dumps((self._number, *request))  # type: ignore[arg-type]
-        self._requests.put(len(data).to_bytes(submission.LENGTH_BYTES) + data)
+        self._pipes.send(len(data).to_bytes(submission.LENGTH_BYTES) + data)
         line = self._reply()
         if not line:
             raise self._ended()
@@ -140,9 +125,7 @@ class IsolatedModule:
         on a process that sleeps, and never on one that only waits for a CPU.
         """
         asleep = 0
-        while True:
-            with contextlib.suppress(queue.Empty):
-                return self._replies.get(timeout=_POLL_S)
+        while (line := self._pipes.receive(_POLL_S)) is None:
             self._polls += 1
             is_asleep = system_limits.is_asleep(self._process)
             asleep = asleep + 1 if is_asleep else 0
@@ -150,6 +133,7 @@ class IsolatedModule:
                 raise self._fail("the code waits for something instead of returning")
             if is_asleep is None and self._polls * _POLL_S > self._wall_s:
                 raise self._fail(f"the code did not finish within {self._wall_s} s")
+        return line
 
     def _ended(self) -> SubmissionError:
         self.close()

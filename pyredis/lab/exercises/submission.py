@@ -31,6 +31,9 @@ LENGTH_BYTES: Final = 4  # of the length that precedes a request to the other pr
 _DEPTH_MAX: Final = 20  # of the containers in a result
 _JSON_DEPTH_MAX: Final = 4 * _DEPTH_MAX  # ample, since ``to_json`` nests a dict's items in pairs
 _INT_BITS_MAX: Final = 4096  # of a number in a result
+_SEQUENCES: Final = (tuple, list)
+_STRINGS: Final = (str, bytes, bytearray)
+_JSON_SCALARS: Final = frozenset({types.NoneType, bool, int, float, str})
 _LIBRARY_NAME: Final = "lab"
 _MODULE_NAME: Final = "submission"
 _COUNTER_NAME: Final = "<count step>"  # not an identifier, so no name in the file can hide it
@@ -108,21 +111,22 @@ def _plain(result: object) -> Any:
 
     def convert(value: Any, depth: int) -> Any:
         nonlocal size
-        size += 1 + (len(value) if isinstance(value, str | bytes | bytearray) else 0)
-        is_huge = isinstance(value, int) and value.bit_length() > _INT_BITS_MAX
+        kind = type(value)
+        size += 1 + (len(value) if isinstance(value, _STRINGS) else 0)
+        is_huge = kind is int and value.bit_length() > _INT_BITS_MAX
         if size > VALUE_MAX or depth > _DEPTH_MAX or is_huge:
             raise _Rejected("returned a value that is too large")
-        if value is None or type(value) in (bool, int, float, str, bytes):
+        if kind in _JSON_SCALARS or kind is bytes:
             return value
+        if isinstance(value, _SEQUENCES):
+            items = [convert(each, depth + 1) for each in value]
+            return tuple(items) if isinstance(value, tuple) else items
         if isinstance(value, Enum):
             return convert(value.value, depth + 1)
         if isinstance(value, str):
             return "".join(value)  # A subclass could override what ``str`` returns.
         if isinstance(value, bytes | bytearray):
             return bytes(value)
-        if isinstance(value, tuple | list):
-            items = [convert(each, depth + 1) for each in value]
-            return tuple(items) if isinstance(value, tuple) else items
         if isinstance(value, dict):
             return dict(convert(pair, depth) for pair in value.items())
         if fields := getattr(value, "__dataclass_fields__", None):  # they compare like tuples
@@ -143,7 +147,9 @@ def to_json(value: Any) -> Any:
         return {"dict": to_json(list(value.items()))}
     if isinstance(value, tuple):
         return {"tuple": to_json(list(value))}
-    return list(map(to_json, value)) if isinstance(value, list) else value
+    if isinstance(value, list):
+        return [each if type(each) in _JSON_SCALARS else to_json(each) for each in value]
+    return value
 
 
 def from_json(value: Any, depth: int = 0) -> Any:
@@ -152,13 +158,16 @@ def from_json(value: Any, depth: int = 0) -> Any:
         raise ValueError("too deep")
     match value:
         case list():
-            return [from_json(each, depth + 1) for each in value]
+            return [
+                each if type(each) in _JSON_SCALARS else from_json(each, depth + 1)
+                for each in value
+            ]
+        case {"tuple": list(items)}:
+            return tuple(from_json(items, depth))
         case {"bytes": digits}:
             return bytes.fromhex(digits)
         case {"dict": list(pairs)}:
             return dict(from_json(pairs, depth))
-        case {"tuple": list(items)}:
-            return tuple(from_json(items, depth))
         case dict():
             raise ValueError("unknown type")
     return value

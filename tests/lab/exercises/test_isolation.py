@@ -139,7 +139,7 @@ def test_code_that_gets_no_cpu_does_not_fail(monkeypatch: pytest.MonkeyPatch) ->
     def poll(process: subprocess.Popen[bytes]) -> bool | None:
         if next(polls) == 2000:  # which stand for 200 s
             process.send_signal(signal.SIGCONT)
-        # Once it has replied it sleeps, and these polls are too quick for the reading thread.
+        # Once it has replied it sleeps, which one of these quick polls might see.
         return is_asleep(process) and module._polls < 2000
 
     with isolated(SOLUTION, "my.py", limits=Limits(cpu_s=1)) as module:
