@@ -42,10 +42,24 @@ _EPOCHS_HINT: Final = (
 _MAJORITY_HINT: Final = (
     "Any two monitors must be able to fail over, whatever the third one does or can see."
 )
+_PATIENCE_HINT: Final = (
+    "A fault can last for any time. Does a monitor give up, or wait longer and longer?"
+)
+_ABSENCE_HINT: Final = (
+    "A monitor that has just returned has not heard from the primary for a while. Has it tried?"
+)
 
 EPISODES: Final = {
     "failover": Episode(plots.failover, "The primary fails, and returns"),
     "lagging-replica": Episode(plots.lagging_replica, "A replica lags, and the primary fails"),
+    "distant-offsets": Episode(
+        plots.distant_offsets,
+        "A replica lags far behind, and the primary fails",
+        "Which replica has the most data? Are the offsets compared as numbers?",
+    ),
+    "long-absence": Episode(
+        plots.long_absence, "The primary fails, and returns after a minute", _PATIENCE_HINT
+    ),
     "restarting-replica": Episode(plots.restarting_replica, "A replica crashes, and restarts"),
     "second-failure": Episode(
         partial(plots.second_failure, parts.replace_primary),
@@ -66,7 +80,21 @@ EPISODES: Final = {
         plots.long_partition, "No monitor reaches the primary for a long time"
     ),
     "hidden-replica": Episode(
-        plots.hidden_replica, "The primary fails while no monitor reaches the better replica"
+        partial(plots.hidden_replica, parts.fail_primary, Nemesis.tempt),
+        "The primary fails while no monitor reaches the better replica",
+    ),
+    "long-hidden-replica": Episode(
+        partial(plots.hidden_replica, parts.kill_primary, Nemesis.wait_long),
+        "The primary fails, and no monitor reaches the better replica for a minute",
+        _PATIENCE_HINT,
+    ),
+    "changing-replicas": Episode(
+        plots.changing_replicas,
+        "No monitor reaches the primary, and its replicas lag one after the other",
+        "Which replica is the better one can change at any time. When are they compared?",
+    ),
+    "hidden-restart": Episode(
+        plots.hidden_restart, "Neither the monitors nor a restarted replica reach the primary"
     ),
     "hidden-successor": Episode(
         plots.hidden_successor, "The old primary returns while no monitor reaches the new one"
@@ -98,6 +126,17 @@ EPISODES: Final = {
         plots.lone_suspicion,
         "The primary is cut off from its replicas and one monitor",
         _VOTES_HINT,
+    ),
+    "single-witness": Episode(
+        plots.single_witness,
+        "The primary is cut off from its replicas and one monitor, which reaches only one peer",
+        _VOTES_HINT,
+    ),
+    "half-blind-leader": Episode(
+        plots.half_blind_leader, "The acting monitor is cut off from one server", _MAJORITY_HINT
+    ),
+    "long-separation": Episode(
+        plots.long_separation, "The monitors have no majority for a minute", _PATIENCE_HINT
     ),
     "minority-with-replicas": Episode(
         plots.minority_with_replicas, "A monitor and both replicas are cut off", _VOTES_HINT
@@ -172,6 +211,11 @@ EPISODES: Final = {
         "A monitor wakes up after a peer has begun to take over, unknown to the third",
         _EPOCHS_HINT,
     ),
+    "paused-witnesses": Episode(
+        partial(plots.absent_witnesses, Nemesis.pause),
+        "Only two monitors reach the primary, and they are paused for a while",
+        _ABSENCE_HINT,
+    ),
     "simultaneous-candidates": Episode(
         plots.simultaneous_candidates, "All monitors wake up at once in a failover", _RIVALS_HINT
     ),
@@ -180,9 +224,19 @@ EPISODES: Final = {
         "One monitor after the other is away during failovers",
         _OVERLAP_HINT,
     ),
+    "restarted-witnesses": Episode(
+        partial(plots.absent_witnesses, Nemesis.kill),
+        "Only two monitors reach the primary, and they restart",
+        _ABSENCE_HINT,
+    ),
     "restarted-voters": Episode(
         partial(plots.late_attempts, Nemesis.kill, Nemesis.pause),
         "A monitor is paused as it takes over, and the other two restart",
+        _OVERLAP_HINT,
+    ),
+    "repeated-attempts": Episode(
+        plots.repeated_attempts,
+        "A monitor is paused after several attempts to take over, and the other two restart",
         _OVERLAP_HINT,
     ),
     "crashed-successor": Episode(

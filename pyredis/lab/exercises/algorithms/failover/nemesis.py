@@ -202,6 +202,10 @@ class Nemesis:
         """Let a random time pass."""
         self._advance(self.now_us + self.rng.randint(shortest_ms, longest_ms) * US_PER_MS)
 
+    def wait_long(self) -> None:
+        """Let more than a minute pass, in which links time out and pauses between retries grow."""
+        self.wait_ms(62_000, 70_000)
+
     def tempt(self) -> None:
         """Let enough time pass for a failover by this design, but less than the client may wait."""
         longest_us = self.rules.limit_us - US_PER_S
@@ -211,9 +215,12 @@ class Nemesis:
         self._advance(self.now_us + longest_us)
 
     def await_service(self) -> None:
-        """Wait until the client is served. The rules end the run if that takes too long."""
+        """Wait until the client is served, by a server that would also accept its next write."""
         since_us = self.now_us
         while self.rules.served_us <= since_us or not self.rules.is_serving():
+            # Single writes can satisfy the periodic check, so this wait needs a limit of its own.
+            if self.now_us > since_us + self.rules.limit_us + US_PER_S:
+                self.rules.fail("service", "no primary was serving the client steadily")
             self._advance(self.now_us + _POLL_US)
 
     def await_writes(self) -> None:

@@ -6,7 +6,7 @@ primary has failed and which replica is best. In the terms of the field, they ha
 
 Otherwise they are monitors like any others. They are paused, killed and cut off, need a majority,
 and change a server only with a command over the network. If they fail a run, its faults or its time
-limit were unfair. Three ordinary monitors in the source repository test that no oracle is needed.
+limit were unfair. Four ordinary monitors in the source repository test that no oracle is needed.
 """
 
 from __future__ import annotations

@@ -7,6 +7,7 @@ REPLICAOF. These are the *steps* of its protocol, and a fault can be aimed at ea
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import pairwise
 from typing import Final
 
 from pyredis.lab.exercises.algorithms.failover.hosts import STORE_US, Call, CallKind, RoleChange
@@ -42,6 +43,11 @@ def fail_primary(nemesis: Nemesis) -> Fault:
     return nemesis.isolate(nemesis.primary)
 
 
+def kill_primary(nemesis: Nemesis) -> Fault:
+    """End the primary's process, so that a monitor can be certain of its failure."""
+    return nemesis.kill(nemesis.primary)
+
+
 def await_failover(nemesis: Nemesis) -> None:
     """Wait until the new primary has so many writes that the old one is stale."""
     nemesis.await_agreement()
@@ -75,6 +81,11 @@ def inflate_offset(nemesis: Nemesis, server: str) -> None:
     """Write to a primary, so that its offset stays the largest for at least five seconds."""
     offsets = {name: node.position[1] for name, node in nemesis.run.nodes.items()}
     size = max(offsets.values()) - offsets[server] + nemesis.rng.randint(50, 100) * _WRITE_BYTES
+    write_bytes(nemesis, server, size)
+
+
+def write_bytes(nemesis: Nemesis, server: str, size: int) -> None:
+    """Raise a primary's offset by a little more than ``size``, with a key of another program."""
     write = Command(server, ("SET", "report", "x" * size))
     nemesis.apply(f"another program writes {size:,} bytes to {server}", write)
     nemesis.wait_ms(10, 50)
@@ -105,6 +116,11 @@ def make_stale(nemesis: Nemesis, replica: str) -> Fault:
     lag = nemesis.cut([nemesis.primary], [replica])
     nemesis.await_writes()
     return lag
+
+
+def end_long_lag(nemesis: Nemesis, lag: Fault, replica: str) -> None:
+    """Reconnect and restart a replica, whose attempt to connect could hang for another minute."""
+    nemesis.repair(lag, nemesis.kill(replica))
 
 
 def cut_from_peers(nemesis: Nemesis, monitor: str) -> Fault:
@@ -236,6 +252,19 @@ def at_next_call(nemesis: Nemesis, monitor: str, kind: CallKind) -> None:
         lambda call: call.monitor == monitor and call.kind is kind,
         timer(nemesis, 4000),
     )
+
+
+def at_longest_silence(nemesis: Nemesis, monitors: Sequence[str], since_us: int) -> None:
+    """Go back to where these monitors have begun their longest pause between two messages."""
+    asks = (call for call in nemesis.rules.calls if call.kind is CallKind.ASK)
+    times_us = [
+        each.time_us for each in asks if each.monitor in monitors and each.time_us > since_us
+    ]
+    pauses = pairwise([since_us, *times_us, nemesis.now_us])
+    start_us, end_us = max(pauses, key=lambda pause: pause[1] - pause[0])
+    # A short pause can do no harm, and is not worth a repetition of the run.
+    if end_us - start_us > nemesis.rules.limit_us // 2:
+        nemesis.travel_to(start_us + _DECISION_US)
 
 
 def repair_in_favor_of(nemesis: Nemesis, monitor: str, *faults: Fault) -> None:

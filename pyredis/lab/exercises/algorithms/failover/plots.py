@@ -29,6 +29,7 @@ from pyredis.lab.exercises.algorithms.failover.parts import (
     any_monitor,
     at_last_store_of_voter,
     at_later_step,
+    at_longest_silence,
     at_next_call,
     at_next_step,
     await_failover,
@@ -36,6 +37,7 @@ from pyredis.lab.exercises.algorithms.failover.parts import (
     cut_from_peers,
     cut_from_servers,
     deliver_late,
+    end_long_lag,
     ensure_failover,
     fail_primary,
     fail_with_unsent_data,
@@ -47,6 +49,7 @@ from pyredis.lab.exercises.algorithms.failover.parts import (
     replace_primary,
     replace_with_rival,
     timer,
+    write_bytes,
 )
 from pyredis.lab.scenario.actions.network import Cut
 
@@ -62,10 +65,29 @@ def failover(nemesis: Nemesis) -> None:
 
 
 def lagging_replica(nemesis: Nemesis) -> None:
-    """Let the primary fail while one replica is stale."""
+    """Let the primary fail while one replica is stale: once the first by name, once the last."""
+    for choose in nemesis.rng.sample([min, max], 2):
+        lag = make_stale(nemesis, choose(nemesis.shuffled_replicas()))
+        nemesis.repair(lag, replace_primary(nemesis))
+        nemesis.await_agreement()
+
+
+def distant_offsets(nemesis: Nemesis) -> None:
+    """Let the primary fail while a stale replica's offset is smaller, but not as a string."""
     lagging, _ = nemesis.shuffled_replicas()
+    _, offset = nemesis.run.nodes[nemesis.primary].position
+    # The stale offset will begin with a 5, and the other with a 1.
+    half = 10 ** len(str(2 * offset + 1000)) // 2
+    write_bytes(nemesis, nemesis.primary, half - offset)
     make_stale(nemesis, lagging)
+    write_bytes(nemesis, nemesis.primary, half)
     replace_primary(nemesis)
+
+
+def long_absence(nemesis: Nemesis) -> None:
+    """Let the old primary return only after a long time."""
+    replace_primary(nemesis)
+    nemesis.wait_long()
 
 
 def restarting_replica(nemesis: Nemesis) -> None:
@@ -120,24 +142,54 @@ def hidden_primary(nemesis: Nemesis) -> None:
 def long_partition(nemesis: Nemesis) -> None:
     """Show the monitors a stale replica alone, then perhaps no server, and then both replicas."""
     lagging, current = nemesis.shuffled_replicas()
-    nemesis.cut([lagging], [nemesis.primary])
+    lag = nemesis.cut([lagging], [nemesis.primary])
     nemesis.cut(nemesis.monitors, [nemesis.primary])
     cuts = [nemesis.cut(nemesis.monitors, [current])]
-    nemesis.wait_ms(8000, 16_000)
+    nemesis.wait_long()
     if nemesis.toss():
         cuts.append(nemesis.cut(nemesis.monitors, [lagging]))
         nemesis.tempt()
     nemesis.repair(*cuts)
     nemesis.wait_ms(8000, 16_000)
+    end_long_lag(nemesis, lag, lagging)
 
 
-def hidden_replica(nemesis: Nemesis) -> None:
+def changing_replicas(nemesis: Nemesis) -> None:
+    """Hide a working primary while one replica lags, and then the other one lags."""
+    one, other = nemesis.shuffled_replicas()
+    lag = make_stale(nemesis, one)
+    nemesis.cut(nemesis.monitors, [nemesis.primary])
+    nemesis.wait_ms(1500, 2500)
+    nemesis.repair(lag)
+    nemesis.wait_ms(500, 800)
+    # The monitors may have given that replica another role, and the primary must keep one.
+    if not any(nemesis.rules.disagreements(nemesis.monitors)):
+        make_stale(nemesis, other)
+        nemesis.tempt()
+        fail_primary(nemesis)
+        nemesis.await_service()
+
+
+def hidden_restart(nemesis: Nemesis) -> None:
+    """Hide a working primary from the monitors, and from a replica that restarts."""
+    replica, _ = nemesis.shuffled_replicas()
+    lag = make_stale(nemesis, replica)
+    nemesis.repair(nemesis.kill(replica))
+    nemesis.wait_ms(1000, 1500)  # The monitors can tell it whom to follow.
+    nemesis.cut(nemesis.monitors, [nemesis.primary])
+    nemesis.tempt()
+    end_long_lag(nemesis, lag, replica)
+
+
+def hidden_replica(
+    fail: Callable[[Nemesis], Fault], wait: Callable[[Nemesis], None], nemesis: Nemesis
+) -> None:
     """Let the primary fail while the monitors see only a stale replica."""
     lagging, current = nemesis.shuffled_replicas()
     hidden = nemesis.cut(nemesis.monitors, [current])
     make_stale(nemesis, lagging)
-    fail_primary(nemesis)
-    nemesis.tempt()
+    fail(nemesis)
+    wait(nemesis)
     nemesis.repair(hidden)
     await_failover(nemesis)
 
@@ -222,6 +274,60 @@ def lone_suspicion(nemesis: Nemesis) -> None:
         nemesis.repair(cut)
         # This monitor must see the primary again, or two would suspect it at once.
         nemesis.wait_ms(1500, 2000)
+
+
+def _mislead_one_monitor(nemesis: Nemesis) -> str:
+    """Cut the primary off from its replicas and the acting monitor, and return that monitor."""
+    ensure_failover(nemesis)
+    monitor = last_actor(nemesis)
+    nemesis.cut([monitor, *nemesis.shuffled_replicas()], [nemesis.primary])
+    return monitor
+
+
+def single_witness(nemesis: Nemesis) -> None:
+    """Let a monitor that suspects a working primary reach only one of the peers that see it."""
+    monitor = _mislead_one_monitor(nemesis)
+    nemesis.cut([monitor], [nemesis.rng.choice(nemesis.peers(monitor))])
+    nemesis.tempt()
+
+
+def absent_witnesses(strike: Strike, nemesis: Nemesis) -> None:
+    """Let a monitor that suspects a working primary ask peers that have only just returned."""
+    monitor = _mislead_one_monitor(nemesis)
+    for _ in range(3):
+        absences = [strike(nemesis, peer) for peer in nemesis.peers(monitor)]
+        nemesis.wait_ms(2000, 2500)
+        # Its call for votes must be there when they wake up, or they would look first.
+        nemesis.watch_for(_has_stored(nemesis, monitor))
+        nemesis.wait_ms(15, 20)
+        nemesis.repair(*absences)
+        nemesis.wait_ms(1000, 1500)
+
+
+def half_blind_leader(nemesis: Nemesis) -> None:
+    """Hide one server from the acting monitor: first a new primary, and then a replica."""
+    failure = replace_primary(nemesis)
+    blindness = nemesis.cut([last_actor(nemesis)], [nemesis.primary])
+    nemesis.repair(failure)
+    nemesis.await_agreement()
+    nemesis.repair(blindness)
+    nemesis.await_agreement()
+    replica, _ = nemesis.shuffled_replicas()
+    nemesis.cut([last_actor(nemesis)], [replica])
+    replace_primary(nemesis)
+
+
+def long_separation(nemesis: Nemesis) -> None:
+    """Let the primary fail while the monitors have no majority, and give them one much later."""
+    one, other, _ = nemesis.rng.sample(nemesis.monitors, 3)
+    cut_from_peers(nemesis, one)
+    separation = cut_from_peers(nemesis, other)
+    fail_primary(nemesis)
+    since_us = nemesis.now_us
+    nemesis.wait_long()
+    at_longest_silence(nemesis, nemesis.peers(one), since_us)
+    nemesis.repair(separation)
+    await_failover(nemesis)
 
 
 def minority_with_replicas(nemesis: Nemesis) -> None:
@@ -382,6 +488,7 @@ class _Moment(NamedTuple):
 
     step: int  # from 1
     progress: _Progress
+    failed_attempts: int = 0  # of the same monitor, just before this one
 
 
 class _Attempt(NamedTuple):
@@ -402,10 +509,21 @@ def late_attempts(strike: Strike, stop: Strike, nemesis: Nemesis) -> None:
     moments = [_Moment(step, progress) for step, progress in product(_STEPS, _Progress)]
     nemesis.rng.shuffle(moments)
     for moment in moments:
-        slow, _ = nemesis.shuffled_replicas()
-        attempt = _stop_attempt(strike, stop, nemesis, moment, slow)
-        await_failover(nemesis)
-        _return_outdated(strike, nemesis, attempt.absence, attempt.failure)
+        _late_attempt(strike, stop, nemesis, moment)
+
+
+def repeated_attempts(nemesis: Nemesis) -> None:
+    """Pause a monitor whose epoch is far ahead, and restart the only peer that has heard of it."""
+    for step in _STEPS[:2]:
+        moment = _Moment(step, _Progress.STORED, failed_attempts=4)
+        _late_attempt(Nemesis.kill, Nemesis.suspend, nemesis, moment)
+
+
+def _late_attempt(strike: Strike, stop: Strike, nemesis: Nemesis, moment: _Moment) -> None:
+    slow, _ = nemesis.shuffled_replicas()
+    attempt = _stop_attempt(strike, stop, nemesis, moment, slow)
+    await_failover(nemesis)
+    _return_outdated(strike, nemesis, attempt.absence, attempt.failure)
 
 
 def rival_attempts(nemesis: Nemesis) -> None:
@@ -510,6 +628,12 @@ def _in_attempt(nemesis: Nemesis, present: list[str], moment: _Moment) -> str:
 
     candidate = at_next_step(nemesis, present) or one
     voter = other if candidate == one else one
+    # A design that polls its peers first raises its epoch only if it fails after that poll.
+    for _ in range(moment.failed_attempts):
+        link = nemesis.cut([one], [other])
+        nemesis.wait_ms(1200, 1400)
+        nemesis.repair(link)
+        nemesis.lose_messages(voter, candidate, until=_has_stored(nemesis, candidate))
     for _ in range(moment.step - 1):
         at_next_step(nemesis, [candidate])
     nemesis.travel_to(nemesis.now_us + STORED_US)
@@ -536,9 +660,12 @@ def _return_outdated(strike: Strike, nemesis: Nemesis, absence: Fault, failure: 
     """Bring a monitor back with the primary that it remembers, and make a majority depend on it."""
     present = nemesis.peers(*absence.victims)
     actor = last_actor(nemesis)
+    blindness = nemesis.cut(absence.victims, [nemesis.primary])
     # In this order, even the monitor's first request reaches the old primary.
     nemesis.repair(failure, absence)
     replacement = strike(nemesis, actor if actor in present else present[0])
+    nemesis.wait_ms(300, 400)
+    nemesis.repair(blindness)
     nemesis.await_agreement()
     nemesis.repair(replacement)
     nemesis.await_agreement()

@@ -11,8 +11,10 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Collection, Iterator
 from functools import partial
+from itertools import combinations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from pyredis.base.quorum import majority
 from pyredis.lab.checks.losses import bitmap, seconds
 from pyredis.lab.checks.outcome import Violation
 from pyredis.lab.clients.ledger import missing_writes
@@ -28,6 +30,7 @@ if TYPE_CHECKING:
 LOSS_MAX: Final = 5  # acknowledged writes in one failover
 _NOTICE_US: Final = 2 * US_PER_S  # after a failover or a pause, to correct an announcement
 _SERVING_US: Final = 300 * US_PER_MS  # A server is serving if it has acknowledged so recently.
+_INTERRUPTION_US: Final = 500 * US_PER_MS  # that the client tolerates once service is due
 _MESSAGES_KEPT: Final = 6
 _STORES_KEPT: Final = 4  # of each monitor
 _CHECK_US: Final = 50 * US_PER_MS
@@ -185,9 +188,18 @@ class RuleChecker:
         world.after(_CHECK_US, self._check_periodically)
         for monitor in self.monitors.values():
             self._check_announcement(monitor)
-        overdue_us = world.now_us - self.limit_us
-        if self.served_us < overdue_us and self.last_step_us() < overdue_us:
+        if world.now_us > self.served_us + _INTERRUPTION_US and self._is_service_due():
             self.fail("service", f"the client had not been served since {seconds(self.served_us)}")
+
+    def _is_service_due(self) -> bool:
+        """Return whether a majority has reached each other and two servers for long enough."""
+        if self._run.world.now_us <= self.last_step_us() + self.limit_us:
+            return False
+        return any(
+            all(self.reaches(monitor, host) for monitor in group for host in (*group, *servers))
+            for group in combinations(self.monitors, majority(len(self.monitors)))
+            for servers in combinations(self._run.nodes, 2)
+        )
 
     def disagreements(self, excused: Collection[str]) -> Iterator[str]:
         """Yield each way in which the hosts, except those excused, do not share one primary."""

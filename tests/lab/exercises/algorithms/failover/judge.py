@@ -214,7 +214,11 @@ class Search:
         self._cut(Scope.BOTH_REPLICAS, primary, SERVERS)
         if len(self.world.hosts) > 1:
             self._cut(Scope.LINKS, self._any_host().name, [primary])
-        self._wait(self.rng.uniform(0, 6))
+            strike = self.rng.choice((self._crash, self._pause, self._break_link))
+            strike(self._any_host())
+            self._wait(self.rng.uniform(0, 4))
+            self._repair(fault for fault in self.faults if fault.scope is Scope.MONITOR)
+        self._wait(self.rng.uniform(0, 4))
         self._demand_progress()
 
     # Faults of monitors

@@ -69,7 +69,7 @@ class Referee:
         replaced_at = self._replaced_at.get(server.name, 0)
         has_woken = self.world.now < process.resumed_at + _NOTICE_S
         is_overtaken = process.announced_at < replaced_at > self.world.now - _NOTICE_S
-        return None if self._is_stale(server) and (has_woken or is_overtaken) else server
+        return None if server is not self.primary and (has_woken or is_overtaken) else server
 
     def _accepts_writes(self, server: Server) -> bool:
         return server.is_up and server.source is None and self.world.connects(CLIENT, server.name)

@@ -1,6 +1,6 @@
-"""Three right monitors, and wrong ones that lack what a level teaches.
+"""Four right monitors, and wrong ones that lack what a level teaches.
 
-The right ones were written independently of each other, and two of them from the task alone.
+The right ones were written independently of each other, and three of them from the task alone.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ SOLUTIONS = {
     "model": (_FOLDER / "model.txt").read_text("utf-8"),
     "lease": (_FOLDER / "lease.txt").read_text("utf-8"),
     "paxos": (_FOLDER / "paxos.txt").read_text("utf-8"),
+    "views": (_FOLDER / "views.txt").read_text("utf-8"),
 }
 LONER = (_FOLDER / "loner.txt").read_text("utf-8")
 LEVELS = range(1, 6)
@@ -41,11 +42,15 @@ class Mistake(NamedTuple):
 
 MISTAKES = {
     "it promotes the first replica": Mistake(1, "max(offsets, key=offsets.get)", "min(offsets)"),
+    "it compares offsets as strings": Mistake(1, "server: int(", "server: str("),
     "it leaves a primary that returns alone": Mistake(
         1, "source(infos[server]) != primary", "source(infos[server]) not in (None, primary)"
     ),
     "it announces only the first primary": Mistake(
         1, 'announce(own["primary"])', "announce(lab.servers[0])"
+    ),
+    "it believes any replica whose link is down": Mistake(
+        2, "alive_at + SILENCE:", "alive_at + SILENCE or \"'down'\" in str(infos):"
     ),
     "it trusts only its own view of the primary": Mistake(2, " or offsets != earlier", ""),
     "it promotes the only server in sight": Mistake(2, "len(infos) < 2", "not infos"),
@@ -55,9 +60,15 @@ MISTAKES = {
     ),
     "it learns a history only from a replica": Mistake(2, "leads or follows", "follows", "lease"),
     "each monitor acts alone": Mistake(3, "import lab\n", "import lab\nlab.peers.clear()\n"),
+    "a leader that does not see the primary stays": Mistake(
+        3, "else:\n            # If", "elif started_at > alive_at + SILENCE:\n            # If"
+    ),
     "it needs all votes": Mistake(3, "2 * len(plans) <", "len(plans) <"),
     "it does not ask who sees the primary": Mistake(
         3, 'await ask_majority(type="suspect", epoch=epoch)', "pass"
+    ),
+    "it waits ever longer between elections": Mistake(
+        3, "uniform(0.5, 1.5))", "uniform(0.5, 1.5) + (lab.now() - heard_at) / 2)"
     ),
     "it leads without votes": Mistake(3, 'await ask_majority(type="vote", epoch=wanted)', "[]"),
     "it decides without votes": Mistake(
@@ -86,6 +97,7 @@ MISTAKES = {
         4, "< self.version:\n", "< self.version:\n                self.version = [0]\n", "lease"
     ),
     "it announces a plan that only a minority has": Mistake(5, " and not is_disputed", "", "lease"),
+    "it takes its own pause for silence": Mistake(4, "polled_at -", "lab.now() -", "paxos"),
     "it keeps nothing on its disk": Mistake(5, 'await lab.load("state") or ', ""),
     "only the leader saves the plan": Mistake(
         5, 'message["plan"]\n            await save()', 'message["plan"]'
@@ -94,6 +106,9 @@ MISTAKES = {
         5, 'message["plan"]\n            await save()', 'message["plan"]; lab.start(save())'
     ),
     "it does not save its vote": Mistake(5, "(None)\n        await save()", "(None)"),
+    "it does not save its promise": Mistake(
+        5, "LEASE\n            await self.save()", "LEASE", "lease"
+    ),
     "it votes twice in an epoch": Mistake(5, 'message["epoch"] == epoch or ', ""),
     "a vote does not bind the voter": Mistake(5, 'message["type"] == "vote"', "False"),
     "its epoch can decrease": Mistake(5, "epoch = max(", "epoch = min("),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -103,12 +104,19 @@ def test_the_oracle_passes_each_episode_and_so_excuses_no_failure(number: int) -
     [
         ("it does not save its vote", "restarted-voters"),
         ("it votes twice in an epoch", "restarted-voters"),
+        ("it does not save its promise", "repeated-attempts"),
         ("it counts refusals as votes", "crashed-successor"),
         ("it answers before it has saved the plan", "crashed-voter"),
     ],
 )
 def test_one_run_of_its_episode_exposes_a_mistake_of_voting(title: str, episode: str) -> None:
     assert trial_of(one_run(5, episode), MISTAKES[title].source).violation.kind in RULES
+
+
+@pytest.mark.slow
+def test_a_monitor_that_wakes_up_may_not_see_the_new_primary() -> None:
+    source = SOLUTIONS["model"].replace("await enforce(own,", "await enforce(plan,")
+    assert "KeyError" in trial_of(one_run(4, "paused-successor"), source).violation.text
 
 
 def also_sending(command: str, source: str) -> str:
@@ -121,6 +129,26 @@ def also_sending(command: str, source: str) -> str:
 def test_a_monitor_cannot_avoid_losses_by_slowing_the_client() -> None:
     source = also_sending("CLIENT PAUSE 300 WRITE", SOLUTIONS["model"])
     assert "writes in a row" in first_failure(source, [1])
+
+
+def test_a_monitor_cannot_keep_the_first_episode_from_beginning() -> None:
+    source = Path(__file__).with_name("staller.txt").read_text("utf-8")
+    trial = trial_of(one_run(1, "failover"), source)
+    assert not trial.episodes
+    assert "steadily" in trial.violation.text
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("pause_ms", "passes"), [(300, True), (700, False)])
+def test_service_that_has_returned_must_last(pause_ms: int, passes: bool) -> None:
+    pause = f"""
+async def interrupt():
+    await lab.sleep(30)
+    await lab.send(plan["primary"], "CLIENT", "PAUSE", {pause_ms}, "WRITE")
+lab.start(interrupt())
+"""
+    trial = trial_of(one_run(1, "long-absence"), SOLUTIONS["model"] + pause)
+    assert (trial.violation is None) == passes
 
 
 @pytest.mark.slow
