@@ -39,8 +39,16 @@ def poll(
         return NEVER
     since_ms = max(since_ms, node.link.commands.since_ms)
     refresh(group, now_ms, node, since_ms)
-    if now_ms >= next_retry_ms(since_ms, node.info_requested_ms, longest_ms):
+    if now_ms >= _next_poll_ms(node, since_ms, longest_ms):
         monitoring.request_info(group, now_ms, node)
+    return _next_poll_ms(node, since_ms, longest_ms)
+
+
+def _next_poll_ms(node: MonitoredNode, since_ms: int, longest_ms: int) -> int:
+    if node.info_asked_ms < node.info_requested_ms and node.link.commands.pending:
+        # The last request is unanswered. On a slow link, the replies to further ones would queue up
+        # before that to PING, and a healthy server would become SDOWN.
+        return node.info_requested_ms + longest_ms
     return next_retry_ms(since_ms, node.info_requested_ms, longest_ms)
 
 

@@ -30,6 +30,8 @@ class FailedHandover(Extension):
     def primary_down_at(self) -> Iterator[tuple[int, SdownReason]]:
         group, since_ms = self.group, self.group.primary.role_since_ms
         reason = SdownReason.REPORTS_REPLICA_ROLE
+        if group.primary.info_asked_ms < group.switched_ms:
+            return  # That INFO may show the role from before the promotion.
         if has_no_successor(group):
             # A dead successor cannot complete the switch. A cycle gets more time: it may be a
             # switch in progress, seen through INFO replies of different ages.

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.story.recorder import record
 from pyredis.sentinel.model import holdings
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import MonitoredNode
@@ -33,6 +35,29 @@ def test_haste_elects_no_replica_whose_data_is_about_to_be_too_old(seed: int) ->
 def test_a_primary_that_has_just_returned_is_not_replaced() -> None:
     """It is back at 42.7 s, and its replica connects to it before the Sentinels do."""
     assert 43_000 in harm.run(harm.draw("sentinel", 271), "all").kept
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize(
+    "slowness", ["throttle {b,c} -> {s1,s3} 20kb", "delay {b,c} -> {s1,s3} 300ms"]
+)
+def test_slow_links_make_no_healthy_server_seem_down(slowness: str) -> None:
+    """Polls must not fill a link, and a late INFO from before a promotion must not count."""
+    scenario = f"""
+        nodes a b c
+        config {{b,c}}: replicaof {{a}}
+        set repl-diskless-sync-delay 0
+        sentinels s1 s2 s3
+        monitor mymaster a quorum 2 down-after 1s failover-timeout 5s
+        set ha-extensions all
+        at 4s {slowness}
+        at 6s kill a
+        end 11s
+    """
+    for seed in (1, 2, 3):
+        events = [event["text"] for event in record(parse_scenario(scenario), seed).story["events"]]
+        assert sum("confirmed the promotion" in text for text in events) == 1
+        assert all("marked a " in text for text in events if "as down (SDOWN)" in text)
 
 
 def test_the_promotion_of_a_detached_replica_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
