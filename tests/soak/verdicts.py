@@ -293,6 +293,14 @@ def run(case: Case, uses_redis: bool = False) -> Result:
         return Result(case, report, _aftermath(primary, successor, connected), is_ruled_out)
 
 
+def _run_in_worker(case: Case, uses_redis: bool) -> Result:
+    try:
+        return run(case, uses_redis)
+    except ClientError as error:
+        # The parent cannot unpickle this exception, and would report only a broken pool.
+        raise RuntimeError(f"{case}: {error}") from error
+
+
 def _start(group: local.LocalGroup, primary: Member, replicas: list[Member]) -> None:
     for members in ([primary], group.servers[1:], group.sentinels):
         for each in members:
@@ -364,7 +372,7 @@ def main() -> int:
     counts = Counter[str]()
     with ProcessPoolExecutor(options.jobs) as pool:
         cases = map(draw, range(first, last + 1))
-        for result in pool.map(partial(run, uses_redis=options.redis), cases):
+        for result in pool.map(partial(_run_in_worker, uses_redis=options.redis), cases):
             counts[result.judgment] += 1
             print(f"{result.case}\n  {result.judgment}: {result.failure or 'all rejoin'}")
             for finding in result.report.findings:
