@@ -216,6 +216,11 @@ EPISODES: Final = {
         "Only two monitors reach the primary, and they are paused for a while",
         _ABSENCE_HINT,
     ),
+    "outdated-witness": Episode(
+        plots.outdated_witness,
+        "A monitor is paused while it suspects the primary, and reaches it when it wakes up",
+        "How old may an observation be, if a monitor's vote rests on it?",
+    ),
     "simultaneous-candidates": Episode(
         plots.simultaneous_candidates, "All monitors wake up at once in a failover", _RIVALS_HINT
     ),

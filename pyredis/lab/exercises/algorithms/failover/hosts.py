@@ -46,6 +46,7 @@ _REQUESTS_PER_S_MAX: Final = 2000  # of one monitor; a good one makes about 30
 # disk is written, so there is a moment at which only its sender knows of a decision.
 STORE_US: Final = US_PER_MS
 ASK_DELAY_US: Final = 2 * US_PER_MS
+_COLD_DISK_US: Final = 20 * US_PER_MS  # after a start; a peer's message can arrive in that time
 _CARD_LINES: Final = 4  # that the page shows for a monitor
 _CARD_WIDTH: Final = 60
 _END_SHOWN: Final = 100  # characters at each end of a long value in a report
@@ -168,6 +169,7 @@ class Monitor:
         self._module = node.free_modules.popleft()
         self._stored = dict(node.saved)  # including the writes that have not reached the disk
         self._origin_us = node.rng.randrange(1000 * US_PER_S)  # of its clock
+        self._readable_us = node.world.now_us + _COLD_DISK_US
         self._recent_requests = 0  # since the last ``cron``
         self._readers: dict[Endpoint, ReplyReader] = {}
         self._exchanges: dict[Endpoint, _Exchange] = {}
@@ -261,7 +263,8 @@ class Monitor:
             case ("sleep", float(wait_s)):
                 self._after(duration_us(wait_s), self._resume, task, ("ok", None))
             case ("load", str(key)):
-                self._after(0, self._resume, task, ("ok", deepcopy(self._stored.get(key))))
+                wait_us = max(0, self._readable_us - node.world.now_us)
+                self._after(wait_us, self._resume, task, ("ok", deepcopy(self._stored.get(key))))
             case ("store", str(key), value):
                 self._stored[key] = value
                 self._report_call(CallKind.STORE)

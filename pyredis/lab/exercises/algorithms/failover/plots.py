@@ -304,6 +304,22 @@ def absent_witnesses(strike: Strike, nemesis: Nemesis) -> None:
         nemesis.wait_ms(1000, 1500)
 
 
+def outdated_witness(nemesis: Nemesis) -> None:
+    """Pause a monitor that does not reach the primary, and ask it long after that has changed."""
+    ensure_failover(nemesis)
+    witness = nemesis.rng.choice(nemesis.peers(last_actor(nemesis)))
+    blindness = nemesis.cut([witness], [nemesis.primary])
+    nemesis.wait_ms(2000, 2500)
+    absence = nemesis.pause(witness)
+    nemesis.repair(blindness)
+    monitor = _mislead_one_monitor(nemesis)
+    nemesis.wait_ms(4500, 5000)
+    at_next_call(nemesis, monitor, CallKind.ASK)
+    nemesis.wait_ms(15, 20)  # The question is waiting when the witness wakes up.
+    nemesis.repair(absence)
+    nemesis.wait_ms(2500, 3000)
+
+
 def half_blind_leader(nemesis: Nemesis) -> None:
     """Hide one server from the acting monitor: first a new primary, and then a replica."""
     failure = replace_primary(nemesis)
@@ -736,7 +752,8 @@ def restart_with_one_witness(nemesis: Nemesis) -> None:
     witness = next(monitor for monitor in crashes if monitor != promotion.monitor)
     nemesis.repair(absence, failure)
     nemesis.wait_ms(1, 2500)
-    nemesis.repair(crashes[witness])
+    # The witness gets its first message before it has read its disk.
+    repair_in_favor_of(nemesis, ignorant, crashes[witness])
     nemesis.await_agreement()
 
 

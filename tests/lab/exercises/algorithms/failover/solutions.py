@@ -98,7 +98,11 @@ MISTAKES = {
     ),
     "it announces a plan that only a minority has": Mistake(5, " and not is_disputed", "", "lease"),
     "it takes its own pause for silence": Mistake(4, "polled_at -", "lab.now() -", "paxos"),
+    "it votes on what it saw before a pause": Mistake(
+        4, " and lab.now() - misses[server][0] < 2", "", "views"
+    ),
     "it keeps nothing on its disk": Mistake(5, 'await lab.load("state") or ', ""),
+    "it answers before it has read its disk": Mistake(5, "not self.loaded", "False", "lease"),
     "only the leader saves the plan": Mistake(
         5, 'message["plan"]\n            await save()', 'message["plan"]'
     ),
