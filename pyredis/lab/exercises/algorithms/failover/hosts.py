@@ -332,7 +332,13 @@ class Monitor:
         return None
 
     def _time_out(self, endpoint: Endpoint, exchange: _Exchange) -> None:
-        if self._exchanges.get(endpoint) is exchange:
+        if self._exchanges.get(endpoint) is not exchange:
+            return
+        if exchange.request.is_message and self._node.resumed_us == self._node.world.now_us:
+            # After a pause, the messages that have been waiting come first, as in asyncio. So a
+            # candidate can hear of its successor while it is still counting its own votes.
+            self._after(1, self._time_out, endpoint, exchange)
+        else:
             self._end(endpoint, "timeout", f"{exchange.request.host}: no reply in time")
 
     def _end(self, endpoint: Endpoint, status: Status, value: object) -> None:

@@ -102,7 +102,6 @@ MISTAKES = {
         4, " and lab.now() - misses[server][0] < 2", "", "views"
     ),
     "it keeps nothing on its disk": Mistake(5, 'await lab.load("state") or ', ""),
-    "it answers before it has read its disk": Mistake(5, "not self.loaded", "False", "lease"),
     "only the leader saves the plan": Mistake(
         5, 'message["plan"]\n            await save()', 'message["plan"]'
     ),

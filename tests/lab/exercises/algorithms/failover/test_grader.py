@@ -22,6 +22,7 @@ from tests.lab.exercises.algorithms.failover.solutions import (
     LONER,
     MISTAKES,
     SOLUTIONS,
+    Mistake,
     first_failure,
     own_failover,
 )
@@ -114,9 +115,24 @@ def test_one_run_of_its_episode_exposes_a_mistake_of_voting(title: str, episode:
 
 
 @pytest.mark.slow
-def test_a_monitor_that_wakes_up_may_not_see_the_new_primary() -> None:
-    source = SOLUTIONS["model"].replace("await enforce(own,", "await enforce(plan,")
-    assert "KeyError" in trial_of(one_run(4, "paused-successor"), source).violation.text
+@pytest.mark.parametrize(
+    ("mistake", "episode", "error"),
+    [
+        (Mistake(4, "await enforce(own,", "await enforce(plan,"), "paused-successor", "KeyError"),
+        (
+            Mistake(4, "    latest =", "    assert epoch == wanted\n    latest ="),
+            "paused-successor",
+            "AssertionError",
+        ),
+        (
+            Mistake(5, "self.loaded = False", "pass", "lease"),
+            "restart-with-one-witness",
+            "AttributeError",
+        ),
+    ],
+)
+def test_a_message_arrives_at_an_awkward_await(mistake: Mistake, episode: str, error: str) -> None:
+    assert error in trial_of(one_run(mistake.level, episode), mistake.source).violation.text
 
 
 def also_sending(command: str, source: str) -> str:
