@@ -197,7 +197,7 @@ EPISODES: Final = {
         "A monitor is paused before REPLICAOF NO ONE, until the others have chosen anew",
     ),
     "paused-successor": Episode(
-        partial(plots.late_attempts, Nemesis.pause, Nemesis.pause),
+        plots.overtaken_winners,
         "A monitor is paused as it takes over, and its predecessor returns",
         _OVERLAP_HINT,
     ),
@@ -205,6 +205,11 @@ EPISODES: Final = {
         partial(plots.late_attempts, Nemesis.suspend, Nemesis.suspend),
         "A monitor is paused as it takes over, and no message waits for it when it wakes up",
         _OVERLAP_HINT,
+    ),
+    "late-bid": Episode(
+        plots.late_bid,
+        "Two monitors are paused as they take over, and the earlier one wakes up first",
+        _EPOCHS_HINT,
     ),
     "interrupted-rival": Episode(
         plots.interrupted_rival,

@@ -535,6 +535,30 @@ def repeated_attempts(nemesis: Nemesis) -> None:
         _late_attempt(Nemesis.kill, Nemesis.suspend, nemesis, moment)
 
 
+def late_bid(nemesis: Nemesis) -> None:
+    """Let a voter get an old call for votes after a much newer one, whose sender returns later."""
+    slow, _ = nemesis.shuffled_replicas()
+    failure = fail_with_unsent_data(nemesis, slow)
+    earlier = at_next_step(nemesis, nemesis.monitors) or any_monitor(nemesis)
+    first_absence = nemesis.suspend(earlier)
+    moment = _Moment(2, _Progress.STORED, failed_attempts=4)
+    later = _in_attempt(nemesis, nemesis.peers(earlier), moment)
+    second_absence = nemesis.suspend(later)
+    failure = deliver_late(nemesis, failure, slow)
+    nemesis.wait_ms(2000, 2500)  # No lease protects the newer vote any more.
+    nemesis.repair(first_absence)
+    await_failover(nemesis)
+    _return_outdated(Nemesis.pause, nemesis, second_absence, failure)
+
+
+def overtaken_winners(nemesis: Nemesis) -> None:
+    """Pause a monitor that has a peer's consent, and let the news of its successor wait for it."""
+    ensure_failover(nemesis)
+    # The first step is usually an election. A rival can spoil that, so it is tried three times.
+    for step in (1, 1, *_STEPS):
+        _late_attempt(Nemesis.pause, Nemesis.pause, nemesis, _Moment(step, _Progress.ANSWERED))
+
+
 def _late_attempt(strike: Strike, stop: Strike, nemesis: Nemesis, moment: _Moment) -> None:
     slow, _ = nemesis.shuffled_replicas()
     attempt = _stop_attempt(strike, stop, nemesis, moment, slow)

@@ -101,6 +101,9 @@ MISTAKES = {
     "it votes on what it saw before a pause": Mistake(
         4, " and lab.now() - misses[server][0] < 2", "", "views"
     ),
+    "it votes for an old ballot once its lease has ended": Mistake(
+        4, "self.promised or lab.now()", "self.promised and lab.now()", "lease"
+    ),
     "it keeps nothing on its disk": Mistake(5, 'await lab.load("state") or ', ""),
     "only the leader saves the plan": Mistake(
         5, 'message["plan"]\n            await save()', 'message["plan"]'
