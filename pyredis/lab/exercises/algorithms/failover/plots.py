@@ -576,7 +576,8 @@ def rival_attempts(nemesis: Nemesis) -> None:
     nemesis.rng.shuffle(rounds)
     for step, place in rounds:
         slow = sorted(nemesis.shuffled_replicas())[place]
-        moment = _Moment(step, _Progress.STORED)
+        # The second step usually records the choice, which must have an epoch that is far ahead.
+        moment = _Moment(step, _Progress.STORED, failed_attempts=2 if step == 2 else 0)
         attempt = _stop_attempt(Nemesis.kill, Nemesis.kill, nemesis, moment, slow)
         # Without a view of the servers, the monitors have no reason for further decisions.
         blindness = nemesis.cut(nemesis.monitors, nemesis.servers)
