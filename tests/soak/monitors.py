@@ -73,7 +73,7 @@ def main() -> int:
     parser.add_argument("check", choices=checks)
     parser.add_argument("--secrets", type=int, default=1, help="how many to grade with (1)")
     parser.add_argument("--runs", type=int, default=200, help=f"of the judge, {RUN_S} s each (200)")
-    runner.add_options(parser, count=102)
+    runner.add_options(parser, count=100)
     options = parser.parse_args()
     # A run ends in the middle of its monitors' work.
     warnings.filterwarnings("ignore", "coroutine .* was never awaited")
