@@ -35,6 +35,7 @@ const SLOTS = 16384;
 const CROWD = 8; // above this many messages, only those to the node in focus are drawn
 const FEW_LINKS = 4;
 const MESSAGE_LENGTH = 60;
+const CROSS = 8; // the radius of the mark on a link that is cut
 const FLIGHT_MS = 700; // of a key from one card to another
 const ROOMY_WIDTH = 900; // a stage is enlarged only as far as it remains this wide
 const ROOMY_PACKETS = 600; // on a narrower stage, messages have short labels
@@ -210,7 +211,7 @@ export class Stage {
       .map(({ node: from, item: to }) => {
         if (joined.includes(`${from} ${to}`) || joined.includes(`${to} ${from}`)) return null;
         if (blocked.some(([a, b]) => a === from && b === to)) {
-          return cutLink("", this.layout.route(from, to, MESSAGE_LENGTH, SHIFTS.fault));
+          return this.#cutLink("", this.layout.route(from, to, MESSAGE_LENGTH, SHIFTS.fault));
         }
         const last = run.messages.findLast((e) => e.node === from && e.to === to && e.time <= time);
         return (
@@ -245,7 +246,7 @@ export class Stage {
         ([name, card]) => card.target && this.#link(name, card, isCut, isApart, drawn),
       ),
       this.#untagged(unseen, cards, cutTag).map(([a, b]) =>
-        cutLink("mutual", layout.route(a, b, 0, SHIFTS.fault)),
+        this.#cutLink("mutual", layout.route(a, b, 0, SHIFTS.fault)),
       ),
       drawn.map(([from, to, delay]) => {
         // The two directions between members share an arc, and so can share a label.
@@ -315,7 +316,7 @@ export class Stage {
       // A client's card says whom it cannot reach, and a member's arrows are for its messages.
       return !isClient && !this.layout.members && arrow("link broken faint", points);
     }
-    if (isCut(from, to)) return cutLink("", points);
+    if (isCut(from, to)) return this.#cutLink("", points);
     if (directed.some((route) => route[0] === from && route[1] === to)) return null;
     return arrow(`link ${card.broken ? "broken" : card.look}`, points);
   }
@@ -507,20 +508,22 @@ export class Stage {
       }),
     );
   }
-}
 
-function cutLink(look, points) {
-  const middle = points[points.length >> 1];
-  return [
-    arrow(`link broken ${look}`, points),
-    middle &&
-      svg("path.cut", {
-        "data-part": "partition",
-        "data-ends": points.ends,
-        d: SYMBOLS.down,
-        transform: translate(middle),
-      }),
-  ];
+  #cutLink(look, points) {
+    const middle = points[points.length >> 1];
+    // A route may run along the edge of the stage, which would cut the cross in half.
+    const inside = ({ x, y }) => ({ x: clamp(x, CROSS, this.layout.width - CROSS), y });
+    return [
+      arrow(`link broken ${look}`, points),
+      middle &&
+        svg("path.cut", {
+          "data-part": "partition",
+          "data-ends": points.ends,
+          d: SYMBOLS.down,
+          transform: translate(inside(middle)),
+        }),
+    ];
+  }
 }
 
 /** Name a message briefly. Sentinels use one command both to ask for an opinion and for a vote. */
