@@ -53,10 +53,10 @@ def download_wheels() -> Path:
     packages = [
         *project["build-system"]["requires"],
         *project["project"]["dependencies"],
-        *project["project"]["optional-dependencies"]["json"],
-        *project["project"]["optional-dependencies"]["lzf"],
-        *project["project"]["optional-dependencies"]["metrics"],
     ]
+    (extras,) = re.findall(r"'\.\[(.+)\]'", (ROOT / "deploy/Containerfile").read_text())
+    for extra in extras.split(","):
+        packages += project["project"]["optional-dependencies"][extra]
     return environments.wheels(f"image-wheels-{sys.implementation.cache_tag}", packages)
 
 
