@@ -7,6 +7,7 @@
     nemesis.py    injects faults into a run, and waits for the monitors' response
     parts.py      the faults and the moments of a failover that several plots use
     plots.py      the combinations of faults
+    takeovers.py  those in which one monitor takes over from another
     episodes.py   the table of plots from which a level draws, with their titles and hints
     exercise.py   levels, verdicts and reports
     oracle.py     monitors that know everything; a run that they fail too does not count

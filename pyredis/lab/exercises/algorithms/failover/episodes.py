@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
 
-from pyredis.lab.exercises.algorithms.failover import parts, plots
+from pyredis.lab.exercises.algorithms.failover import parts, plots, takeovers
 from pyredis.lab.exercises.algorithms.failover.nemesis import Nemesis
 
 
@@ -162,7 +162,7 @@ EPISODES: Final = {
         _RIVALS_HINT,
     ),
     "cut-off-laggard": Episode(
-        partial(plots.uneven_epochs, parts.cut_from_both),
+        partial(takeovers.uneven_epochs, parts.cut_from_both),
         "A monitor is cut off while the others try in vain, and is then needed",
         _EPOCHS_HINT,
     ),
@@ -197,22 +197,22 @@ EPISODES: Final = {
         "A monitor is paused before REPLICAOF NO ONE, until the others have chosen anew",
     ),
     "paused-successor": Episode(
-        plots.overtaken_winners,
+        takeovers.overtaken_winners,
         "A monitor is paused as it takes over, and its predecessor returns",
         _OVERLAP_HINT,
     ),
     "suspended-successor": Episode(
-        partial(plots.late_attempts, Nemesis.suspend, Nemesis.suspend),
+        partial(takeovers.late_attempts, Nemesis.suspend, Nemesis.suspend),
         "A monitor is paused as it takes over, and no message waits for it when it wakes up",
         _OVERLAP_HINT,
     ),
     "late-bid": Episode(
-        plots.late_bid,
+        takeovers.late_bid,
         "Two monitors are paused as they take over, and the earlier one wakes up first",
         _EPOCHS_HINT,
     ),
     "interrupted-rival": Episode(
-        plots.interrupted_rival,
+        takeovers.interrupted_rival,
         "A monitor wakes up after a peer has begun to take over, unknown to the third",
         _EPOCHS_HINT,
     ),
@@ -240,22 +240,22 @@ EPISODES: Final = {
         _ABSENCE_HINT,
     ),
     "restarted-voters": Episode(
-        partial(plots.late_attempts, Nemesis.kill, Nemesis.pause),
+        partial(takeovers.late_attempts, Nemesis.kill, Nemesis.pause),
         "A monitor is paused as it takes over, and the other two restart",
         _OVERLAP_HINT,
     ),
     "repeated-attempts": Episode(
-        plots.repeated_attempts,
+        takeovers.repeated_attempts,
         "A monitor is paused after several attempts to take over, and the other two restart",
         _OVERLAP_HINT,
     ),
     "crashed-successor": Episode(
-        plots.rival_attempts,
+        takeovers.rival_attempts,
         "A monitor crashes as it takes over, and its predecessor returns",
         _OVERLAP_HINT,
     ),
     "crashed-laggard": Episode(
-        partial(plots.uneven_epochs, Nemesis.crash),
+        partial(takeovers.uneven_epochs, Nemesis.crash),
         "A monitor crashes while the others try in vain, and is then needed",
         _EPOCHS_HINT,
     ),

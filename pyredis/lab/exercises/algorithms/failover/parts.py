@@ -33,6 +33,18 @@ def timer(nemesis: Nemesis, duration_ms: int) -> Callable[[], bool]:
     return lambda: nemesis.now_us > end_us
 
 
+def next_store(nemesis: Nemesis, monitor: str) -> Callable[[], bool]:
+    """Return a condition that holds at the monitor's next store, or else after four seconds."""
+    known = len(nemesis.rules.calls)
+    is_too_late = timer(nemesis, 4000)
+
+    def has_stored() -> bool:
+        kinds = (call.kind for call in nemesis.rules.calls[known:] if call.monitor == monitor)
+        return CallKind.STORE in kinds or is_too_late()
+
+    return has_stored
+
+
 # Faults
 
 
