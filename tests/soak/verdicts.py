@@ -268,8 +268,6 @@ def run(case: Case, uses_redis: bool = False) -> Result:
     ):
         primary, *replicas = group.members[: 1 + case.replicas]
         _start(group, primary, replicas)
-        # On a busy machine, a cluster can take longer to form than it is given to settle.
-        _wait(partial(primary.call, "TYPE", KEY), 30)
         time.sleep(SETTLE_S)
         if killed := [member for member, _ in _victims(case, group, "kill")]:
             for member in killed:
