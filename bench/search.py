@@ -21,8 +21,8 @@ from bench.modules import Server
 from pyredis import local
 from pyredis.base.interfaces.system import SystemClock
 from pyredis.base.system.usage import memory_bytes
-from pyredis.commands.modules.search.libraries import require
 from pyredis.engine.host import MemoryUse
+from pyredis.modules.search.libraries import require
 
 MANY: Final = 100_000
 FEW: Final = 1000

@@ -10,7 +10,7 @@ import pytest
 from pyredis.cluster.server.commands import command_table as cluster_table
 from pyredis.protocol.specs.families import FAMILIES, UNSUPPORTED_SEARCH
 from pyredis.protocol.specs.releases import RELEASES
-from tests.commands.modules.examples import EXAMPLES
+from tests.modules.examples import EXAMPLES
 from tests.soak.costs import Scale, Side, compare_servers
 from tests.support import EngineClient, new_client
 from tests.support.cluster_node import serving

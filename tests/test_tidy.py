@@ -37,11 +37,11 @@ SHELL = {
     "pyredis/protocol/client/blocking.py",
     "pyredis/config/file.py",
     "pyredis/lab/web/server.py",
-    "pyredis/lab/web/worker.py",
+    "pyredis/course/web/worker.py",
     "pyredis/server/metrics/endpoint.py",
-    "pyredis/lab/exercises/isolation.py",
-    "pyredis/lab/exercises/clients/library.py",  # the coroutines of a student's client
-    "pyredis/lab/exercises/algorithms/failover/library.py",  # and those of a monitor
+    "pyredis/course/exercises/isolation.py",
+    "pyredis/course/exercises/clients/library.py",  # the coroutines of a student's client
+    "pyredis/course/exercises/algorithms/failover/library.py",  # and those of a monitor
     "pyredis/base/interfaces/system.py",
     "pyredis/server/data_node.py",
     "pyredis/server/launch.py",
@@ -94,7 +94,7 @@ FOREIGN_PATHS = {
     "docs/own-lessons.md": {"readonly.md"},
     "docs/site/hooks.py": {"repository/"},
     "docs/testing.md": {"conftest.py"},
-    "pyredis/lab/exercises/gradescope.py": {"source/", "submission/", "results/results.json"},
+    "pyredis/course/exercises/gradescope.py": {"source/", "submission/", "results/results.json"},
 }
 
 
@@ -274,9 +274,11 @@ def test_every_module_is_imported() -> None:
     used.update(command.module for command in COMMANDS.values())
     used.add("pyredis.testing.session.child")  # it is run with "python -c"
     used.update(f"pyredis.testing.{module}" for module in testing._NAMES_BY_MODULE)
-    used.add("pyredis.lab.exercises.server")  # it is run with "python -m"
+    used.add("pyredis.course.exercises.server")  # it is run with "python -m"
     libraries = "clients.library", "algorithms.failover.library", "algorithms.raft.library"
-    used.update(f"pyredis.lab.exercises.{each}" for each in libraries)  # loaded beside a submission
+    used.update(
+        f"pyredis.course.exercises.{each}" for each in libraries
+    )  # loaded beside a submission
     used.update(f"pyredis.tools.lab.{name}" for name in LAB_MODULES)
     used.update(MODULE_NAMES, (family.path for family in FAMILIES))
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]

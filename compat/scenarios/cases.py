@@ -7,8 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from pyredis.lab.course.experiments import scenario_text
-from pyredis.lab.course.library import installed
+from pyredis.course.experiments import scenario_text
+from pyredis.course.library import installed
 from pyredis.lab.scenario.actions.operator import Switch
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario

@@ -24,9 +24,9 @@ from typing import NamedTuple
 
 from compat.environments import redis_server
 from compat.scenarios.cases import make_case
-from pyredis.lab.course import library
-from pyredis.lab.course.document import Document, Prediction, parse_document
-from pyredis.lab.course.experiments import Result, run_experiment, scenario_text
+from pyredis.course import library
+from pyredis.course.document import Document, Prediction, parse_document
+from pyredis.course.experiments import Result, run_experiment, scenario_text
 from pyredis.lab.scenario.actions.process import PowerOff, Start
 from pyredis.lab.scenario.model import Expectation
 from pyredis.lab.scenario.parser import parse_scenario

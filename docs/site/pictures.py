@@ -13,12 +13,12 @@ from pathlib import Path
 
 from playwright.sync_api import Page, sync_playwright
 
+from pyredis.course.web.api import with_course
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.counterfactual import add_causes
 from pyredis.lab.story.format import Story
 from pyredis.lab.story.recorder import record
 from pyredis.lab.web.api import Sandbox
-from pyredis.lab.web.course import with_course
 from pyredis.lab.web.page import render_page
 from pyredis.lab.web.server import WebServer
 from pyredis.tools.lab.files import read_scenario

@@ -3,6 +3,5 @@
 connection/   commands that every kind of server has
 data/         commands on keys, one module for each family
 server/       administration of a data node
-modules/      JSON, time series, arrays, vector sets and sketches, each imported on first use
 table.py      collects them into the command table of a server
 """

@@ -7,28 +7,18 @@ when it is needed.
 
 from __future__ import annotations
 
-import re
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import Final, TextIO, TypeVar
+from typing import Final, TypeVar
+
+from pyredis.base.printing import escaped
 
 T = TypeVar("T")
 
 _UNLIMITED_WIDTH: Final = 100_000
 _REFRESH_S: Final = 0.1
-_CONTROL: Final = re.compile(r"[\0-\x08\x0b-\x1f\x7f-\x9f\ud800-\udfff]")  # also non-UTF-8 bytes
-
-
-def escaped(text: str) -> str:
-    """Return a text without the control characters by which a file could drive a terminal."""
-    return _CONTROL.sub(lambda c: ascii(c[0])[1:-1], text)
-
-
-def echo(*parts: object, sep: str = " ", end: str = "\n", file: TextIO | None = None) -> None:
-    """Print text from a scenario, a story or a trace, with its control characters escaped."""
-    print(escaped(sep.join(map(str, parts))), end=end, file=file)
 
 
 def print_table(

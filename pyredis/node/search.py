@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.memory.meter import MemoryMeter
 
-_CATALOG_MODULE: Final = "pyredis.commands.modules.search.catalog"
+_CATALOG_MODULE: Final = "pyredis.modules.search.catalog"
 
 
 class Catalog(Indexes, Protocol):

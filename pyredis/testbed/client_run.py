@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from typing import TYPE_CHECKING, Final, cast
 
-from pyredis.lab.exercises.clients.session import Session, loaded
+from pyredis.course.exercises.clients.session import Session, loaded
 from pyredis.lab.world.trace import Trace
 from pyredis.local import StartError
 from pyredis.testbed.proxies.addresses import PORT
@@ -17,8 +17,8 @@ from pyredis.testbed.run import RealRun, Setup
 from pyredis.testbed.world import RealWorld
 
 if TYPE_CHECKING:
-    from pyredis.lab.exercises.clients.exercise import Trial
-    from pyredis.lab.exercises.submission import Module
+    from pyredis.course.exercises.clients.exercise import Trial
+    from pyredis.course.exercises.submission import Module
     from pyredis.lab.world.network import SimNetwork
     from pyredis.lab.world.world import World
 

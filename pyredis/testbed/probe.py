@@ -25,9 +25,9 @@ from pyredis.base.interfaces.machine import Action, Close, Connect, Decision
 from pyredis.base.system.console import ignore_locale
 from pyredis.cluster.server.process import ClusterServer
 from pyredis.config.config import Config
+from pyredis.course.exercises.submission import show_exception
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.lab.cluster.narrator import ClusterNarrator
-from pyredis.lab.exercises.submission import show_exception
 from pyredis.lab.raft.narrator import RaftNarrator
 from pyredis.lab.run.narrator import Narrator
 from pyredis.lab.sentinel.narrator import SentinelNarrator

@@ -16,9 +16,9 @@ from functools import partial
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
+from pyredis.base.printing import echo
 from pyredis.base.system import files
 from pyredis.cluster.model import slots
-from pyredis.lab.display import echo
 from pyredis.persistence.rdb.format import RdbError
 from pyredis.protocol.client.blocking import Client, ResponseError, Target
 from pyredis.protocol.client.info import parse_info, parse_pairs

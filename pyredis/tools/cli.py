@@ -12,10 +12,10 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
+from pyredis.base.printing import escaped
 from pyredis.base.starting import importing
 from pyredis.base.system.console import ignore_locale
 from pyredis.base.version import VERSION
-from pyredis.lab.display import escaped
 from pyredis.protocol.client.blocking import ClientError
 from pyredis.tools.console import ToolError
 

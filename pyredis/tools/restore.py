@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from pyredis.base.interfaces.system import SystemClock
+from pyredis.base.printing import echo
 from pyredis.base.system import files
 from pyredis.config.config import Config, ConfigError
 from pyredis.config.kinds import Members
-from pyredis.lab.display import echo
 from pyredis.persistence.loading import LoadError
 from pyredis.persistence.saver import RAFT_FOLDER
 from pyredis.persistence.store import StoreError

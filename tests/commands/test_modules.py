@@ -1,4 +1,4 @@
-"""The MODULE command. No module can be loaded; ``tests/commands/modules`` tests MODULE LIST."""
+"""The MODULE command. No module can be loaded; ``tests/modules`` tests MODULE LIST."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from pyredis.commands.table import command_table
 from pyredis.data.keyspace.fingerprint import fingerprint
 from pyredis.engine.context import Context
 from pyredis.protocol.specs.registry import Entry
-from tests.commands.modules.examples import EXAMPLES as FAMILY_EXAMPLES
+from tests.modules.examples import EXAMPLES as FAMILY_EXAMPLES
 from tests.support import EngineClient, new_client
 
 REQUESTS_MIN = 12
@@ -151,7 +151,7 @@ def test_the_writes_of_a_family_have_the_same_effect_on_a_replica(family: str) -
     example = FAMILY_EXAMPLES[family]
     writes = {entry.spec.name for entry in WRITES if entry.spec.group == family}
     missing = writes - {request[0] for request in example.requests()}
-    assert not missing, f"Add {missing} to tests/commands/modules/examples.py."
+    assert not missing, f"Add {missing} to tests/modules/examples.py."
     Pair().run_script(example.script)
 
 

@@ -32,7 +32,7 @@ from pyredis.data.datatypes.packed import PACKED_CLASSES
 from pyredis.engine.memory.accounting import EXPIRY_BYTES, KEY_BYTES, recount
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.resp import encode_command
-from tests.commands.modules.examples import EXAMPLES
+from tests.modules.examples import EXAMPLES
 from tests.support import EngineClient, PyredisProcess, new_client, to_argv
 from tests.support.clocks import TickingClock
 from tests.support.group import Group

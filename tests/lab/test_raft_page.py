@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.course.experiments import run_experiment
-from pyredis.lab.course.library import find
+from pyredis.course.experiments import run_experiment
+from pyredis.course.library import find
 from pyredis.lab.story.format import Story
 from tests.lab.pages import UNREADABLE, Open, card, click
 

@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
+from pyredis.course.web.worker import Worker
 from pyredis.lab.scenario.actions.network import Partition
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.recorder import LiveRecording, record
 from pyredis.lab.web import editing
 from pyredis.lab.web.api import Experiment, Sandbox
-from pyredis.lab.web.worker import Worker
 from pyredis.tools.lab import main
 
 PAIR = "nodes a b\nconfig b: replicaof {a}\nset repl-diskless-sync-delay 0\n"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.lab.course.document import parse_document
+from pyredis.course.document import parse_document
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.conditions import InfoField
 from pyredis.lab.scenario.expect import check_condition

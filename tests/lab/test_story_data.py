@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.lab.course.document import parse_document
-from pyredis.lab.course.experiments import scenario_text
+from pyredis.course.document import parse_document
+from pyredis.course.experiments import scenario_text
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render

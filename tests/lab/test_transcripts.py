@@ -38,11 +38,12 @@ from typing import Any
 
 import pytest
 
+from pyredis.course.document import CourseError, parse_document
+from pyredis.course.exercises import grading
+from pyredis.course.exercises.library import find_exercise, parse_exercise
+from pyredis.course.exercises.model import ExerciseError, parse_condition
+from pyredis.course.web.api import with_course
 from pyredis.lab.checks.outcome import Outcome, Violation
-from pyredis.lab.course.document import CourseError, parse_document
-from pyredis.lab.exercises import grading
-from pyredis.lab.exercises.library import find_exercise, parse_exercise
-from pyredis.lab.exercises.model import ExerciseError, parse_condition
 from pyredis.lab.run.shrink import Shrinker
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.expect import check_condition
@@ -54,9 +55,8 @@ from pyredis.lab.simulator import KINDS
 from pyredis.lab.story.explanation import overview
 from pyredis.lab.story.summary import summary_text
 from pyredis.lab.web.api import Sandbox
-from pyredis.lab.web.course import with_course
 from pyredis.tools import lab as cli
-from tests.lab.exercises.answers import ANSWERS
+from tests.course.exercises.answers import ANSWERS
 from tests.soak.campaign import main as campaign_main
 from tests.support import ROOT
 from tests.support.transcripts import compare
@@ -296,7 +296,7 @@ def test_transcript(path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     monkeypatch.chdir(tmp_path)
     # The warnings about the isolation of a submission differ by system.
     monkeypatch.setattr(
-        "pyredis.lab.exercises.isolation.IsolatedModule._shortcomings", lambda *_: ()
+        "pyredis.course.exercises.isolation.IsolatedModule._shortcomings", lambda *_: ()
     )
     for name in ("FORCE_COLOR", "TTY_COMPATIBLE"):
         monkeypatch.delenv(name, raising=False)

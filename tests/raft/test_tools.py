@@ -10,7 +10,7 @@ from pyredis.raft import rules
 from pyredis.testbed.probe import load_rules
 from pyredis.testing.groups.raft import RaftGroup, _service
 from pyredis.tools import cli
-from tests.lab.exercises.algorithms.raft.solutions import VARIANTS
+from tests.course.exercises.algorithms.raft.solutions import VARIANTS
 from tests.raft import verdicts
 from tests.sentinel.groups import until
 from tests.tools.conftest import start as start

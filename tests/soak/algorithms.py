@@ -17,15 +17,15 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 from unittest.mock import patch
 
-from pyredis.lab.exercises.grading import grade
-from pyredis.lab.exercises.submission import SubmissionError
+from pyredis.course.exercises.grading import grade
+from pyredis.course.exercises.submission import SubmissionError
 from pyredis.lab.raft.process import SimRaftNode
 from pyredis.raft.adapter import adapted
 from pyredis.raft.rules import Role
-from tests.lab.exercises.algorithms.raft.grading import EXERCISE, first_failure
-from tests.lab.exercises.algorithms.raft.solutions import SOLUTIONS, VARIANTS
-from tests.lab.exercises.mutation import runner
-from tests.lab.exercises.mutation.operators import Mutant, draw_mutants
+from tests.course.exercises.algorithms.raft.grading import EXERCISE, first_failure
+from tests.course.exercises.algorithms.raft.solutions import SOLUTIONS, VARIANTS
+from tests.course.exercises.mutation import runner
+from tests.course.exercises.mutation.operators import Mutant, draw_mutants
 from tests.raft import exhaustive
 from tests.raft.simulation.runs import simulate
 

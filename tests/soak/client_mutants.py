@@ -14,17 +14,17 @@ from dataclasses import replace
 from functools import partial
 from itertools import chain, zip_longest
 
-from pyredis.lab.exercises.clients import runs
-from pyredis.lab.exercises.clients.exercise import Client, Trial
-from pyredis.lab.exercises.clients.session import loaded
-from pyredis.lab.exercises.grading import grade
-from pyredis.lab.exercises.library import all_exercises
-from pyredis.lab.exercises.marks import load_locally
+from pyredis.course.exercises.clients import runs
+from pyredis.course.exercises.clients.exercise import Client, Trial
+from pyredis.course.exercises.clients.session import loaded
+from pyredis.course.exercises.grading import grade
+from pyredis.course.exercises.library import all_exercises
+from pyredis.course.exercises.marks import load_locally
 from pyredis.lab.simulator import reduced_gc
-from tests.lab.exercises.clients import CORRECT
-from tests.lab.exercises.clients.random_faults import random_trial
-from tests.lab.exercises.mutation import runner
-from tests.lab.exercises.mutation.operators import Mutant, draw_mutants
+from tests.course.exercises.clients import CORRECT
+from tests.course.exercises.clients.random_faults import random_trial
+from tests.course.exercises.mutation import runner
+from tests.course.exercises.mutation.operators import Mutant, draw_mutants
 
 # These change the commands and the Lua scripts, which are only strings in Python's syntax.
 _COMMAND_CHANGES = (

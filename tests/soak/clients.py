@@ -14,14 +14,14 @@ import time
 from dataclasses import replace
 from functools import partial
 
-from pyredis.lab.exercises.clients import runs
-from pyredis.lab.exercises.clients.exercise import Client
-from pyredis.lab.exercises.clients.session import loaded
-from pyredis.lab.exercises.grading import grade
-from pyredis.lab.exercises.library import find_exercise
-from pyredis.lab.exercises.marks import load_locally
+from pyredis.course.exercises.clients import runs
+from pyredis.course.exercises.clients.exercise import Client
+from pyredis.course.exercises.clients.session import loaded
+from pyredis.course.exercises.grading import grade
+from pyredis.course.exercises.library import find_exercise
+from pyredis.course.exercises.marks import load_locally
 from pyredis.lab.simulator import reduced_gc
-from tests.lab.exercises.clients import CORRECT, MISTAKES, Mistake
+from tests.course.exercises.clients import CORRECT, MISTAKES, Mistake
 
 
 def check_solution(name: str, design: str, seeds: range) -> bool:

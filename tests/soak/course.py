@@ -12,8 +12,8 @@ from __future__ import annotations
 import argparse
 import sys
 
-from pyredis.lab.course.experiments import check_document
-from pyredis.lab.course.library import installed
+from pyredis.course.experiments import check_document
+from pyredis.course.library import installed
 from pyredis.lab.simulator import reduced_gc
 
 

@@ -11,12 +11,12 @@ import sys
 import time
 from dataclasses import replace
 
-from pyredis.lab.exercises.grading import grade
-from pyredis.lab.exercises.library import find_exercise
-from pyredis.lab.exercises.model import CaseExercise
+from pyredis.course.exercises.grading import grade
+from pyredis.course.exercises.library import find_exercise
+from pyredis.course.exercises.model import CaseExercise
 from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.web.page import render_page
-from tests.lab.exercises.answers import ANSWERS
+from tests.course.exercises.answers import ANSWERS
 
 LIMIT_S = 20
 

@@ -17,9 +17,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from pyredis.course.web.api import with_course
+from pyredis.course.web.catalog import catalog
 from pyredis.lab.web.api import Json, Sandbox
-from pyredis.lab.web.catalog import catalog
-from pyredis.lab.web.course import with_course
 from pyredis.tools.lab.web import _npm_pack
 from tests.lab.pages import wait_for_step
 from tests.support.browser import chromium, serve_sandbox, watched_page

@@ -16,15 +16,15 @@ import tempfile
 from contextlib import ExitStack
 from pathlib import Path
 
-from pyredis.lab.exercises import batch
-from pyredis.lab.exercises.grading import grade
-from pyredis.lab.exercises.isolation import Limits
-from pyredis.lab.exercises.library import find_exercise
+from pyredis.course.exercises import batch
+from pyredis.course.exercises.grading import grade
+from pyredis.course.exercises.isolation import Limits
+from pyredis.course.exercises.library import find_exercise
 from pyredis.lab.simulator import reduced_gc
-from tests.lab.exercises.answers import ANSWERS
-from tests.lab.exercises.forms import CORRECT, correct_forms
-from tests.lab.exercises.mutants import check_mutants
-from tests.lab.exercises.submissions import fill
+from tests.course.exercises.answers import ANSWERS
+from tests.course.exercises.forms import CORRECT, correct_forms
+from tests.course.exercises.mutants import check_mutants
+from tests.course.exercises.submissions import fill
 
 RESULTS = {
     "votes_needed": "[1, 1, 2, 3]",

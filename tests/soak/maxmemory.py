@@ -15,7 +15,7 @@ import sys
 from collections.abc import Iterator
 
 from pyredis.protocol.resp import encode_command
-from tests.commands.modules.examples import EXAMPLES
+from tests.modules.examples import EXAMPLES
 from tests.support import PyredisProcess, WireClient, to_argv
 
 LIMIT_BYTES = 2 << 20

@@ -11,12 +11,12 @@ import argparse
 import sys
 import warnings
 
-from pyredis.lab.exercises.submission import SubmissionError
+from pyredis.course.exercises.submission import SubmissionError
 from pyredis.lab.simulator import reduced_gc
-from tests.lab.exercises.algorithms.failover.judge import RUN_S, first_harm
-from tests.lab.exercises.algorithms.failover.solutions import MISTAKES, SOLUTIONS, first_failure
-from tests.lab.exercises.mutation import runner
-from tests.lab.exercises.mutation.operators import Mutant, draw_mutants
+from tests.course.exercises.algorithms.failover.judge import RUN_S, first_harm
+from tests.course.exercises.algorithms.failover.solutions import MISTAKES, SOLUTIONS, first_failure
+from tests.course.exercises.mutation import runner
+from tests.course.exercises.mutation.operators import Mutant, draw_mutants
 
 
 def _secrets(options: argparse.Namespace) -> list[str]:

@@ -17,16 +17,16 @@ from random import Random
 from typing import Final, NamedTuple
 
 from pyredis.cluster.server.commands import command_table as cluster_table
-from pyredis.commands.modules import filters
 from pyredis.commands.table import command_table
 from pyredis.data.datatypes.registry import type_of
+from pyredis.modules import filters
 from pyredis.persistence.rdb.payload import dump
 from pyredis.protocol.resp import encode_command
 from pyredis.protocol.specs.families import FAMILIES
 from pyredis.protocol.specs.registry import Entry, Spec
 from pyredis.protocol.specs.releases import numbers as version_of
 from pyredis.protocol.specs.synopsis import Argument, arguments
-from tests.commands.modules.examples import EXAMPLES
+from tests.modules.examples import EXAMPLES
 from tests.soak.fuzz_restore import mutant
 from tests.support import hostile_search, new_client
 from tests.support.payloads import seal

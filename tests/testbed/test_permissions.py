@@ -10,8 +10,8 @@ import pytest
 
 from pyredis.commands.table import command_table
 from pyredis.config.table import TABLE
-from pyredis.lab.course.experiments import scenario_text
-from pyredis.lab.course.library import installed
+from pyredis.course.experiments import scenario_text
+from pyredis.course.library import installed
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.testbed import run

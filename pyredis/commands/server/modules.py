@@ -1,7 +1,7 @@
 """The MODULE command. This server cannot load modules.
 
 Redis modules are shared libraries that use its C API, which a Python server does not have. MODULE
-LIST names the modules whose commands ``pyredis.commands.modules`` implements. If
+LIST names the modules whose commands ``pyredis.modules`` implements. If
 ``enable-module-command`` allows it at all, MODULE LOAD fails with the error that Redis gives for an
 invalid module file.
 """

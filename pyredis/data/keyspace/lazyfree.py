@@ -44,7 +44,7 @@ _CONTAINERS: Final = frozenset((dict, list, set, deque))
 _PLAIN: Final = STRING_TYPES | PACKED_CLASSES | {float, str, bool, tuple, type(None)}
 _OWN_PACKAGES: Final = (
     "pyredis.data.structures.",
-    "pyredis.commands.modules.",
+    "pyredis.modules.",
 )  # their objects share no containers
 _SORTED_DICT: Final = "SortedDict"  # by name, since its library is imported on first use
 

@@ -74,7 +74,7 @@ _CLASSES: Final = {
 }
 EVENT_CLASS: Final = {event: kind for kind, events in _CLASSES.items() for event in events.split()}
 MODULE_CLASS: Final = "d"
-"""The class of all other events: those of ``pyredis.commands.modules``, such as ``json.set``."""
+"""The class of all other events: those of ``pyredis.modules``, such as ``json.set``."""
 UNWATCHED: Final = frozenset(
     (
         "keymiss new overwritten type_changed xsetid xgroup-create xgroup-createconsumer "

@@ -36,7 +36,7 @@ NEVER: Final = -(1 << 63)
 _SEARCH_DATA: Final = {"ft_index0": "index definitions", "scdtype00": "spelling dictionaries"}
 """The auxiliary data of the search module, which Redis Stack writes even if it is not used."""
 _NO_DATA: Final = (b"\0", b"\2\0\0")  # only the end tag, or a count of 0 before it
-_INDEX_DECODER: Final = "pyredis.commands.modules.search.record"
+_INDEX_DECODER: Final = "pyredis.modules.search.record"
 
 
 class DatabaseContents:

@@ -1,9 +1,9 @@
 """The index of the command families that are imported on first use, such as JSON.
 
-A *family* is one data type with its commands, in the package ``pyredis.commands.modules.<name>``.
+A *family* is one data type with its commands, in the package ``pyredis.modules.<name>``.
 This index has what a server must know without importing a family: enough to recognize its commands
 and its values in a file, to apply ACL rules, and to answer MODULE LIST.
-``pyredis/commands/modules/README.md`` explains how to add one.
+``pyredis/modules/README.md`` explains how to add one.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ class Family(NamedTuple):
     @property
     def path(self) -> str:
         """The Python module that defines the commands and, when imported, registers the type."""
-        return f"pyredis.commands.modules.{self.name}.commands"
+        return f"pyredis.modules.{self.name}.commands"
 
     def commands(self) -> list[str]:
         """Return the full names of all commands, in upper case."""

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from contextlib import closing
 from typing import Final, NamedTuple, Protocol
 
-from pyredis.lab.display import escaped
+from pyredis.base.printing import escaped
 from pyredis.protocol.client.blocking import Target
 from pyredis.tools.console import Arguments, ToolError, reading_replies
 from pyredis.tools.doctor import cluster, pitfalls, raft, sentinel

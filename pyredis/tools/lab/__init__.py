@@ -27,9 +27,9 @@ import importlib
 import sys
 from collections.abc import Sequence
 
+from pyredis.base.printing import echo
 from pyredis.base.starting import importing
-from pyredis.lab.course.document import CourseError
-from pyredis.lab.display import echo
+from pyredis.course.document import CourseError
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.story.format import StoryError

@@ -5,12 +5,12 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
-from pyredis.lab.exercises import gradescope, specification
-from pyredis.lab.exercises.batch import read_submission
-from pyredis.lab.exercises.library import find_exercise
-from pyredis.lab.exercises.marks import Sheet
-from pyredis.lab.exercises.model import Write
-from pyredis.lab.exercises.submission import LocalModule
+from pyredis.course.exercises import gradescope, specification
+from pyredis.course.exercises.batch import read_submission
+from pyredis.course.exercises.library import find_exercise
+from pyredis.course.exercises.marks import Sheet
+from pyredis.course.exercises.model import Write
+from pyredis.course.exercises.submission import LocalModule
 from pyredis.tools.lab.arguments import LabError
 from pyredis.tools.lab.files import write_file
 from pyredis.tools.lab.marking import make_grader

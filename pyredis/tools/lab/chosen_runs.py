@@ -9,15 +9,15 @@ from contextlib import AbstractContextManager
 from functools import partial
 from pathlib import Path
 
-from pyredis.lab.display import echo
-from pyredis.lab.exercises.algorithms.exercise import Algorithm, last_events
-from pyredis.lab.exercises.batch import read_submission
-from pyredis.lab.exercises.clients import runs
-from pyredis.lab.exercises.clients.exercise import Client, Trial
-from pyredis.lab.exercises.clients.session import Session, loaded
-from pyredis.lab.exercises.library import find_exercise
-from pyredis.lab.exercises.marks import load_locally
-from pyredis.lab.exercises.submission import Module
+from pyredis.base.printing import echo
+from pyredis.course.exercises.algorithms.exercise import Algorithm, last_events
+from pyredis.course.exercises.batch import read_submission
+from pyredis.course.exercises.clients import runs
+from pyredis.course.exercises.clients.exercise import Client, Trial
+from pyredis.course.exercises.clients.session import Session, loaded
+from pyredis.course.exercises.library import find_exercise
+from pyredis.course.exercises.marks import load_locally
+from pyredis.course.exercises.submission import Module
 from pyredis.lab.story.explanation import overview
 from pyredis.lab.story.format import Story
 from pyredis.lab.web.page import render_page

@@ -7,10 +7,10 @@ import sys
 import webbrowser
 from pathlib import Path
 
-from pyredis.lab.course.experiments import PAGE_SEED, check_document, run_experiment
-from pyredis.lab.course.library import Kind, find
-from pyredis.lab.course.listing import list_events
-from pyredis.lab.display import echo
+from pyredis.base.printing import echo
+from pyredis.course.experiments import PAGE_SEED, check_document, run_experiment
+from pyredis.course.library import Kind, find
+from pyredis.course.listing import list_events
 from pyredis.lab.web.page import render_page
 from pyredis.tools.lab import web
 from pyredis.tools.lab.arguments import Commands, LabError, seed_number

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from pyredis.lab.display import echo
+from pyredis.base.printing import echo
 from pyredis.tools.lab.arguments import Commands, LabError, positive_int, seed_count_or_range
 from pyredis.tools.lab.files import write_file
 
@@ -110,8 +110,8 @@ def _add_run_options(group: argparse._ArgumentGroup) -> None:
 @contextmanager
 def reporting_errors() -> Iterator[None]:
     """Turn the error of an invalid exercise, or of a student's file, into a LabError."""
-    from pyredis.lab.exercises.model import ExerciseError
-    from pyredis.lab.exercises.submission import SubmissionError
+    from pyredis.course.exercises.model import ExerciseError
+    from pyredis.course.exercises.submission import SubmissionError
 
     try:
         yield
@@ -122,7 +122,7 @@ def reporting_errors() -> Iterator[None]:
 @reporting_errors()
 def _start(options: argparse.Namespace) -> int:
     """Implement ``start``: print and save the task. An existing answer is never overwritten."""
-    from pyredis.lab.exercises.library import find_exercise
+    from pyredis.course.exercises.library import find_exercise
 
     exercise = find_exercise(options.name).for_student(options.student)
     task = exercise.description(shlex.quote(options.name))

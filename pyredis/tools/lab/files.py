@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import cast
 
 from pyredis import lab
+from pyredis.base.printing import echo
 from pyredis.commands.table import command_table
-from pyredis.lab.course.experiments import scenario_text
-from pyredis.lab.course.library import Kind, find
-from pyredis.lab.display import echo
+from pyredis.course.experiments import scenario_text
+from pyredis.course.library import Kind, find
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.model import Scenario, ScenarioError

@@ -8,7 +8,7 @@ import sys
 from contextlib import nullcontext
 from pathlib import Path
 
-from pyredis.lab.display import echo
+from pyredis.base.printing import echo
 from pyredis.lab.history.jsonl import HistoryError, parse_history
 from pyredis.lab.history.operations import History
 from pyredis.lab.history.picture import judge, picture

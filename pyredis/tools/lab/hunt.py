@@ -9,7 +9,8 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from pyredis.lab.display import echo, track
+from pyredis.base.printing import echo
+from pyredis.lab.display import track
 from pyredis.lab.hunt import (
     DEFAULT_FAULTS,
     FAULTS,

@@ -8,15 +8,16 @@ import sys
 import textwrap
 from pathlib import Path
 
-from pyredis.lab.display import echo, escaped, print_table, track
-from pyredis.lab.exercises import batch, gradescope
-from pyredis.lab.exercises.algorithms.exercise import Algorithm
-from pyredis.lab.exercises.batch import FileGrader, Submission
-from pyredis.lab.exercises.clients.exercise import Client
-from pyredis.lab.exercises.isolation import Limits
-from pyredis.lab.exercises.library import find_exercise
-from pyredis.lab.exercises.marks import Check, Grade, printable
-from pyredis.lab.exercises.model import Exercise, Predict
+from pyredis.base.printing import echo, escaped
+from pyredis.course.exercises import batch, gradescope
+from pyredis.course.exercises.algorithms.exercise import Algorithm
+from pyredis.course.exercises.batch import FileGrader, Submission
+from pyredis.course.exercises.clients.exercise import Client
+from pyredis.course.exercises.isolation import Limits
+from pyredis.course.exercises.library import find_exercise
+from pyredis.course.exercises.marks import Check, Grade, printable
+from pyredis.course.exercises.model import Exercise, Predict
+from pyredis.lab.display import print_table, track
 from pyredis.lab.story.format import StoryError
 from pyredis.lab.web.page import render_page
 from pyredis.tools.lab.arguments import LabError

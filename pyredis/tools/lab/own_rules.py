@@ -17,9 +17,9 @@ def own_functions(path: Path, *, reports_calls: bool) -> Iterator[None]:
     What the functions print, and how often they were called, goes to standard error. Raises
     LabError if a function fails.
     """
-    from pyredis.lab.exercises.batch import read_submission
-    from pyredis.lab.exercises.rules import Replacement, defined_rules
-    from pyredis.lab.exercises.submission import LocalModule, SubmissionError
+    from pyredis.course.exercises.batch import read_submission
+    from pyredis.course.exercises.rules import Replacement, defined_rules
+    from pyredis.course.exercises.submission import LocalModule, SubmissionError
 
     try:
         module = LocalModule(read_submission(path), path.name)
@@ -36,4 +36,4 @@ def own_functions(path: Path, *, reports_calls: bool) -> Iterator[None]:
 
 def server_command(path: Path) -> list[str]:
     """Return the command that starts a real server with the functions in a file."""
-    return [sys.executable, "-m", "pyredis.lab.exercises.server", str(path.resolve())]
+    return [sys.executable, "-m", "pyredis.course.exercises.server", str(path.resolve())]

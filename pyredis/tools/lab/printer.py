@@ -15,16 +15,16 @@ from rich.table import Table
 from rich.text import Text
 from rich.theme import Theme
 
+from pyredis.base.printing import echo, escaped
+from pyredis.course.experiments import Result, Scene, judge, run_experiment
+from pyredis.course.frames import role_of
+from pyredis.course.library import find_code
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.course.experiments import Result, Scene, judge, run_experiment
-from pyredis.lab.course.frames import role_of
-from pyredis.lab.course.library import find_code
-from pyredis.lab.display import echo, escaped
 from pyredis.lab.story.queries import is_raft_member, states_at
 from pyredis.lab.story.summary import format_line
 
 if TYPE_CHECKING:
-    from pyredis.lab.course.document import (
+    from pyredis.course.document import (
         Comparison,
         Document,
         Listing,

@@ -7,9 +7,10 @@ import shlex
 from contextlib import nullcontext
 from pathlib import Path
 
+from pyredis.base.printing import echo
+from pyredis.course.introduction import SCENARIO, add_introduction
 from pyredis.lab.checks.outcome import Outcome
-from pyredis.lab.course.introduction import SCENARIO, add_introduction
-from pyredis.lab.display import echo, status_line
+from pyredis.lab.display import status_line
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.tokenizer import show_time

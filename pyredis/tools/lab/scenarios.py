@@ -7,9 +7,10 @@ import shlex
 import sys
 from pathlib import Path
 
+from pyredis.base.printing import echo
+from pyredis.course.library import Kind, installed
 from pyredis.lab import compare
-from pyredis.lab.course.library import Kind, installed
-from pyredis.lab.display import echo, print_table, track
+from pyredis.lab.display import print_table, track
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import KINDS
 from pyredis.tools.lab.arguments import (
@@ -82,7 +83,7 @@ def _list_documents(kind: Kind) -> None:
 
 
 def _list_exercises() -> None:
-    from pyredis.lab.exercises.library import all_exercises
+    from pyredis.course.exercises.library import all_exercises
 
     with reporting_errors():
         rows = [(each.name, each.kind, each.lesson or "", each.title) for each in all_exercises()]

@@ -15,8 +15,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pyredis.course.web.worker import Worker
 from pyredis.lab.web.api import Experiment, RequestError, Sandbox
-from pyredis.lab.web.worker import Worker
 from pyredis.tools.lab.arguments import Commands, LabError, add_without, seed_number
 from pyredis.tools.lab.files import make_runner, read_scenario, write_file
 
@@ -65,8 +65,8 @@ def _port(text: str) -> int:
 
 def _sandbox(files: Sequence[str] = (), seed: int = 1, without: str | None = None) -> Sandbox:
     """Return a sandbox that offers these scenarios. Raises LabError, ScenarioError."""
-    from pyredis.lab.exercises.isolation import Limits, isolated
-    from pyredis.lab.web.course import with_course
+    from pyredis.course.exercises.isolation import Limits, isolated
+    from pyredis.course.web.api import with_course
 
     read = [read_scenario(name) for name in files]
     if read:
@@ -132,7 +132,7 @@ def _answer_requests(sandbox: Sandbox, port: int | None, *, opens: bool, fragmen
 
 def _site(options: argparse.Namespace) -> int:
     """Implement ``site``: write the files into a new or empty directory, or over an older site."""
-    from pyredis.lab.web.site import PYODIDE, SiteError, site_files
+    from pyredis.course.web.site import PYODIDE, SiteError, site_files
 
     directory: Path = options.directory
     sandbox = _sandbox(options.files, options.seed, options.without)

@@ -99,10 +99,8 @@ def state(client: Any, key: bytes = b"k") -> tuple[Any, ...]:
 
 
 def test_every_registered_type_has_an_example() -> None:
-    """The families' types are tested in ``tests/commands/modules/test_families.py``."""
-    classes = [
-        cls for cls in registry.BY_CLASS if "pyredis.commands.modules." not in cls.__module__
-    ]
+    """The families' types are tested in ``tests/modules/test_families.py``."""
+    classes = [cls for cls in registry.BY_CLASS if "pyredis.modules." not in cls.__module__]
     names = {registry.BY_CLASS[cls].name for cls in classes}
     assert names == {example.type_name for example in EXAMPLES.values()}
 

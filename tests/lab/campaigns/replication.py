@@ -9,7 +9,7 @@ a few long ones. Each server has its own persistence settings. A run has three p
    data of its primary again (``lab/checks/recovery.py``), without any repair by the operator.
 3. The operator gives every server a new role. Then all data must become equal, and be saved.
 
-In one seed of twenty (17, 37, ...) the clients also use the types of ``pyredis.commands.modules``.
+In one seed of twenty (17, 37, ...) the clients also use the types of ``pyredis.modules``.
 
 ``python -m tests.soak campaign`` runs them; ``--show`` prints the scenario of a seed.
 

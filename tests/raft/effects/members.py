@@ -9,11 +9,11 @@ from unittest import mock
 
 from compat.differential.sequences import CLIENTS_MAX, Argv, Step
 from pyredis.base.interfaces.system import ManualClock
-from pyredis.commands.modules.array import record as array_record
 from pyredis.config.config import Config
 from pyredis.data.keyspace.fingerprint import fingerprint
 from pyredis.data.structures.streams import Stream
 from pyredis.engine.engine import Engine
+from pyredis.modules.array import record as array_record
 from pyredis.protocol.resp import encode_command
 from pyredis.raft.server.commands import command_table
 from pyredis.raft.server.node import RaftKind

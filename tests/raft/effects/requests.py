@@ -17,7 +17,7 @@ from compat.differential.sequences import Argv, Step
 from compat.differential.values import ALL_KEYS, DOUBLES, INTEGERS, SMALL, WORDS
 from pyredis.persistence.rdb.format import RdbError
 from pyredis.persistence.rdb.payload import dump, restore
-from tests.commands.modules.examples import EXAMPLES
+from tests.modules.examples import EXAMPLES
 from tests.raft.effects.members import FOLLOWER_CLIENT, RELOAD, SLEEP, Member, shared_table
 from tests.support import EngineClient
 from tests.support.payloads import seal

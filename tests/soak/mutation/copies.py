@@ -28,7 +28,7 @@ _NOT_COPIED = {".git", ".venv", ".mypy_cache", ".hypothesis", "build", "data", "
 _SCRIPTS = {
     "pyredis/base/system/limits.py",
     "pyredis/base/system/watchdog.py",
-    "pyredis/lab/exercises/submission.py",
+    "pyredis/course/exercises/submission.py",
 }
 
 

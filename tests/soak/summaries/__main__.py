@@ -14,8 +14,8 @@ import argparse
 import sys
 from collections.abc import Iterator
 
-from pyredis.lab.course.experiments import scenario_text
-from pyredis.lab.course.library import installed
+from pyredis.course.experiments import scenario_text
+from pyredis.course.library import installed
 from pyredis.lab.simulator import reduced_gc
 from pyredis.tools.lab.arguments import seed_range
 from tests.soak.summaries.judge import Case, problems, tell

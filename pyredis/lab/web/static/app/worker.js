@@ -14,7 +14,7 @@ if os.path.isdir("own-course"):
     os.environ["PYREDIS_COURSE"] = os.path.abspath("own-course")
 from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.web.api import Sandbox
-from pyredis.lab.web.course import with_course
+from pyredis.course.web.api import with_course
 (collector := reduced_gc()).__enter__()
 with_course(Sandbox()).handle_json
 `);

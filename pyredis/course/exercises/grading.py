@@ -1,0 +1,380 @@
+"""The grader: an exercise and the text of a submission in, a verdict that is plain JSON out.
+
+    grade(find_exercise("vote-rule"), source)["points"]
+
+It uses no processes, threads, clocks or terminal, so it also runs in a browser. Its work is limited
+by counts of events, so a verdict does not depend on the speed of the machine. By default a
+student's code runs in this process; ``load`` selects another place, such as ``isolation.py``.
+
+Each kind of exercise has a *marker*: a generator that enters the result of each check into a
+``Sheet``, and yields after it. Those of the kinds whose answers are text are in this module.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import replace
+from typing import Any, Final, NamedTuple, Unpack
+
+from pyredis.course.exercises.algorithms.exercise import mark_algorithm
+from pyredis.course.exercises.clients.runs import mark_client
+from pyredis.course.exercises.functions import mark_function
+from pyredis.course.exercises.marks import (
+    Feedback,
+    Grade,
+    Options,
+    Sheet,
+    describe,
+    failure_of,
+    limited_trace,
+)
+from pyredis.course.exercises.model import (
+    VALUE,
+    Attack,
+    Configure,
+    Exercise,
+    ExerciseError,
+    Predict,
+    Question,
+    checked_scenario,
+    parse_condition,
+)
+from pyredis.course.exercises.submission import SubmissionError
+from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.scenario.actions.targets import Primary
+from pyredis.lab.scenario.expect import check_condition
+from pyredis.lab.scenario.model import Scenario, ScenarioError
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.tokenizer import show_time
+from pyredis.lab.simulator import Runner
+from pyredis.lab.world.world import US_PER_S
+
+_STUDENT_LINE: Final = re.compile(r"^student +(\S.*)", re.MULTILINE)
+_UNANSWERED: Final = "_"  # replaces the template's question mark, which is not a valid value
+_PREDICTION_SEED: Final = 1
+
+
+def grade(exercise: Exercise, text: str, filename: str = "", **options: Unpack[Options]) -> Grade:
+    """Grade the text of a student's file. Whatever is wrong with it is reported in the result.
+
+    The other arguments are those of ``Sheet``. Raises ExerciseError if the exercise is faulty.
+    """
+    *_, verdict = grade_in_steps(exercise, text, filename, **options)
+    return verdict
+
+
+def grade_in_steps(
+    exercise: Exercise, text: str, filename: str = "", **options: Unpack[Options]
+) -> Iterator[Grade]:
+    """Like ``grade``, but yield the unfinished result after each check, and finally the verdict.
+
+    An unfinished result has no message. Between two steps, other simulations may run.
+    """
+    sheet = Sheet(exercise, filename, **options)
+    problem = ""
+    try:
+        for _ in _MARKERS[exercise.kind](exercise, text, sheet):
+            yield sheet.result
+    except SubmissionError as error:
+        problem = str(error)
+    yield sheet.close(problem)
+
+
+def rejected(exercise: Exercise, message: str) -> Grade:
+    """Return the verdict on a submission that has passed no check."""
+    return Sheet(exercise).close(message)
+
+
+# Answers that are text
+
+
+class _Given(NamedTuple):
+    """A value in a student's file."""
+
+    line: int
+    value: str
+
+
+def _lines(text: str) -> Iterator[tuple[int, str]]:
+    """Yield the number and the words of each line that has more than a comment."""
+    for number, line in enumerate(text.splitlines(), 1):
+        if words := line.partition("#")[0].split():
+            yield number, " ".join(words)
+
+
+def _holds(run: Simulation, scenario: str, condition: str) -> bool:
+    return not check_condition(parse_condition(scenario, condition), run)
+
+
+def _values(sheet: Sheet, text: str, names: Collection[str]) -> dict[str, _Given]:
+    """Parse lines of the form NAME VALUE, NAME=VALUE or NAME: VALUE. Raises SubmissionError."""
+    found: dict[str, _Given] = {}
+    for number, line in _lines(text):
+        name, _, value = re.sub(r"^([\w-]+) ?[=:] ?", r"\1 ", line).partition(" ")
+        if name not in names:
+            raise _error(sheet, number, f"expected one of {', '.join(names)}, found {name[:40]!r}")
+        if name in found:
+            raise _error(sheet, number, f"{name} is given twice")
+        if not VALUE.fullmatch(value):
+            raise _error(sheet, number, f"expected one word or number after {name}")
+        found[name] = _Given(number, value)
+    return found
+
+
+def _error(sheet: Sheet, line: int, problem: object) -> SubmissionError:
+    """Return an error for a line of the submission, without the place in a scenario."""
+    reason = re.sub(r"^scenario, line \d+: ", "", str(problem))
+    return SubmissionError(f"{sheet.filename}, line {line}: {reason}")
+
+
+# Configure
+
+
+def _mark_settings(exercise: Configure, text: str, sheet: Sheet) -> Iterator[None]:
+    """Run the cases with the student's settings."""
+    values = dict(each.split(" ", 1) for each in exercise.settings)
+    first = exercise.text_of(exercise.case[0])
+    for name, (number, value) in _values(sheet, text, values).items():
+        try:
+            checked_scenario(f"{first}set {name} {value}", "scenario")
+        except ScenarioError as error:
+            raise _error(sheet, number, error) from None
+        values[name] = value
+    settings = "".join(f"set {name} {value}\n" for name, value in values.items())
+    for case, seed in exercise.runs(sheet.secret):
+        whole = exercise.text_of(case) + settings
+        try:
+            outcome = Runner().run(parse_scenario(whole, exercise.name), seed, limited_trace())
+        except SubmissionError as error:
+            sheet.add(str(error))
+        else:
+            problem, hint = failure_of(outcome, whole, case.hint)
+            sheet.add(problem, hint)
+            if not outcome.succeeded and not sheet.result["scenario"]:
+                sheet.set_scenario(outcome.scenario, seed)
+                sheet.record(f"Your settings: {case.name}", outcome.scenario, seed)
+        yield
+    if not sheet.failed_checks:
+        sheet.conclude(f"The settings met the budget in all {sheet.result['total']} runs.")
+
+
+# Attack
+
+
+class _Attempt(NamedTuple):
+    """One run of an attack."""
+
+    seed: int
+    harm: str = ""  # a sentence if the attack has succeeded
+    milestones: int = 0  # otherwise, how many it has reached before the first that it has missed
+    other_violation: str = ""  # a sentence if a check has failed that was not the target
+
+
+def _mark_attack(exercise: Attack, text: str, sheet: Sheet) -> Iterator[None]:
+    """Run the student's faults, until they do the harm with one of the seeds."""
+    scenario = _attack_scenario(sheet, exercise, text)
+    attempt = _best_attempt(exercise, scenario)
+    seed = attempt.seed
+    if not attempt.harm:
+        problem, hint = _explain_miss(exercise, attempt)
+        sheet.add(problem, hint)
+    elif exercise.without and _try_attack(exercise, scenario, seed, without=()).harm:
+        sheet.add(
+            "These faults do the same harm with all safeguards enabled.",
+            f"Find faults that {' and '.join(exercise.without)} would have made harmless.",
+        )
+    else:
+        sheet.add()
+        sheet.conclude(attempt.harm)
+    sheet.set_scenario(scenario, seed)
+    yield
+    sheet.record("Your attack", scenario, seed, exercise.without)
+    if exercise.without:
+        sheet.record("With all safeguards", scenario, seed)
+
+
+def _attack_scenario(sheet: Sheet, exercise: Attack, text: str) -> Scenario:
+    """Return the exercise's scenario with the student's steps, after checking them."""
+    whole = exercise.scenario.strip()
+    lines = list(_lines(text))
+    if not 0 < len(lines) <= exercise.faults:
+        raise SubmissionError(
+            f"{sheet.filename} must have 1 to {exercise.faults} steps, but has {len(lines)}"
+        )
+    end_us = parse_scenario(whole).end_us
+    for number, line in lines:
+        words = line.split()
+        if len(words) < 3 or words[0] != "at" or words[2] not in exercise.actions:
+            actions = ", ".join(exercise.actions)
+            raise _error(sheet, number, f"expected 'at TIME ACTION' with one of {actions}")
+        whole += f"\n{line}"
+        try:
+            scenario = replace(parse_scenario(whole), source=exercise.name, end_us=end_us)
+        except ScenarioError as error:
+            raise _error(sheet, number, error) from None
+        step = max(scenario.steps, key=lambda each: each.line)
+        if not exercise.after * US_PER_S <= step.time_us <= end_us:
+            period = f"{exercise.after}s to {show_time(end_us)}"
+            raise _error(sheet, number, f"expected a time from {period}")
+    _check_budget(sheet, exercise, scenario)
+    return scenario
+
+
+def _check_budget(sheet: Sheet, exercise: Attack, scenario: Scenario) -> None:
+    """Raise SubmissionError if an attack has too many steps, or touches too many servers."""
+    given_lines = exercise.scenario.strip().count("\n") + 1
+    # The parser has made a step for each node of a set.
+    steps = [each for each in scenario.steps if each.line > given_lines]
+    if len(steps) > exercise.faults:
+        raise SubmissionError(
+            f"{sheet.filename} may have {exercise.faults} steps, but has {len(steps)}: "
+            "a step on a set counts once for each node"
+        )
+    # "primary" counts as a node of its own, since it can be another one in each step.
+    hosts = [host for each in steps for host in each.action.hosts()]
+    primaries = [host for host in hosts if isinstance(host, Primary)]
+    nodes = len(set(hosts).intersection(scenario.servers)) + len(primaries)
+    if 0 < exercise.nodes < nodes:
+        raise SubmissionError(
+            f"{sheet.filename} may touch {exercise.nodes} of the servers, but can touch {nodes}"
+        )
+
+
+def _best_attempt(exercise: Attack, scenario: Scenario) -> _Attempt:
+    """Return the first run that does the harm, or else the one that comes closest."""
+    misses = []
+    for seed in exercise.seeds:
+        attempt = _try_attack(exercise, scenario, seed, exercise.without)
+        if attempt.harm:
+            return attempt
+        misses.append(attempt)
+    return max(misses, key=lambda miss: miss.milestones)
+
+
+def _try_attack(
+    exercise: Attack, scenario: Scenario, seed: int, without: tuple[str, ...]
+) -> _Attempt:
+    """Run an attack once, without these safeguards."""
+    with Runner(disabled=without).simulation(scenario, seed, limited_trace()) as run:
+        violations = run.run().violations
+        violation = describe(violations[0]) if violations else ""
+        if violations and violations[0].kind == exercise.violation:
+            return _Attempt(seed, harm=violation)
+        for reached, milestone in enumerate(exercise.milestone):
+            if not _holds(run, exercise.scenario, milestone.condition):
+                return _Attempt(seed, milestones=reached, other_violation=violation)
+        if exercise.goal and _holds(run, exercise.scenario, exercise.goal):
+            return _Attempt(seed, harm=f"The attack reached its goal: {exercise.goal}.")
+        return _Attempt(seed, milestones=len(exercise.milestone), other_violation=violation)
+
+
+def _explain_miss(exercise: Attack, attempt: _Attempt) -> Feedback:
+    if exercise.goal:
+        conditions = [exercise.goal] + [each.condition for each in exercise.milestone]
+        reason = f"'{' and '.join(conditions)}' did not hold at the end"
+    else:
+        reason = f"the check '{exercise.violation}' did not fail"
+    problem = f"The attack did not succeed: {reason}. {attempt.other_violation}".strip()
+    ahead = exercise.milestone[attempt.milestones :]
+    return Feedback(problem, ahead[0].hint if ahead else exercise.hint)
+
+
+# Predict
+
+
+def _mark_prediction(exercise: Predict, text: str, sheet: Sheet) -> Iterator[None]:
+    """Run the scenario, and compare each answer with what happened."""
+    if line := _STUDENT_LINE.search(text):
+        named = exercise.for_student(line[1])
+        text = text.replace(line[0], "", 1)
+        if exercise.student not in ("", named.student):
+            raise SubmissionError(
+                f"{sheet.filename} answers the task of {named.student}, not of {exercise.student}"
+            )
+        exercise = named
+    names = [question.name for question in exercise.question]
+    answers = _values(sheet, text.replace(" ?", f" {_UNANSWERED}"), names)
+    scenario = parse_scenario(exercise.drawn_scenario(), exercise.name)
+    with Runner().simulation(scenario, _PREDICTION_SEED) as run:
+        if violations := run.run().violations:
+            raise ExerciseError(f"{exercise.name}: the scenario fails at {violations[0]}")
+        for question in exercise.question:
+            _check_answerable(run, exercise, question)
+            try:
+                answer = _valid_answer(sheet, question, answers.get(question.name))
+            except SubmissionError as error:
+                sheet.add(str(error))
+            else:
+                problem, hint = _judge_answer(run, exercise, question, answer)
+                sheet.add(problem, hint)
+    yield
+    if wrong := sheet.failed_checks:
+        messages = " ".join(check["message"] for check in wrong)
+        hints = " ".join(check["hint"] for check in wrong)
+        sheet.conclude(messages, hints)
+    else:
+        sheet.conclude("All predictions are right.")
+        # The story has the answers, so only a student who has found them gets it.
+        sheet.record(exercise.title, scenario, _PREDICTION_SEED)
+
+
+def _check_answerable(run: Simulation, exercise: Predict, question: Question) -> None:
+    """Raise ExerciseError if no valid answer to a question is right."""
+    if question.choices:
+        wanted = "one of the choices"
+        conditions = [f"{question.measure} == {choice}" for choice in question.choices]
+    else:
+        wanted = "a number of at least 0"
+        conditions = [f"{question.measure} >= 0{question.unit}"]
+    if not any(_holds(run, exercise.drawn_scenario(), each) for each in conditions):
+        raise ExerciseError(f"{exercise.name}: '{question.measure}' does not yield {wanted}")
+
+
+def _valid_answer(sheet: Sheet, question: Question, given: _Given | None) -> str:
+    """Return an answer. Raises SubmissionError if it is missing, or has the wrong form."""
+    if given is None or given.value == _UNANSWERED:
+        raise SubmissionError(f"{sheet.filename} has no answer for {question.name}.")
+    if question.choices:
+        if given.value not in question.choices:
+            raise _error(sheet, given.line, f"expected one of {', '.join(question.choices)}.")
+    elif not re.fullmatch(rf"\d{{1,9}}(\.\d+)?({question.unit})?", given.value):
+        raise _error(sheet, given.line, f"expected a number after {question.name}.")
+    return given.value
+
+
+def _judge_answer(run: Simulation, exercise: Predict, question: Question, answer: str) -> Feedback:
+    """Compare a valid answer with the finished run."""
+
+    def holds(operator: str, value: str) -> bool:
+        return _holds(run, exercise.drawn_scenario(), f"{question.measure} {operator} {value}")
+
+    if question.choices:
+        if holds("==", answer):
+            return Feedback()
+        return Feedback(f"{question.name} is not {answer}.", question.hint)
+    number = float(answer.removesuffix(question.unit))
+    highest = number + question.tolerance
+    lowest = max(0, number - question.tolerance)
+    if not holds("<=", _decimal(highest) + question.unit):
+        return Feedback(f"{question.name}: {answer} is too low.", question.hint)
+    if not holds(">=", _decimal(lowest) + question.unit):
+        hint = question.too_high or question.hint
+        return Feedback(f"{question.name}: {answer} is too high.", hint)
+    return Feedback()
+
+
+def _decimal(number: float) -> str:
+    """Format a number for a condition: without an exponent, and without trailing zeros."""
+    return f"{number:f}".rstrip("0").rstrip(".")
+
+
+_MARKERS: Final[dict[str, Callable[[Any, str, Sheet], Iterator[None]]]] = {
+    "predict": _mark_prediction,
+    "attack": _mark_attack,
+    "configure": _mark_settings,
+    "write": mark_function,
+    "client": mark_client,
+    "monitor": mark_algorithm,
+    "raft": mark_algorithm,
+}

@@ -1,0 +1,381 @@
+"""Running the experiments of a document, and judging a student's predictions and repairs.
+
+The answer to each prediction comes from the run. A *condition* is one of the scenario
+language, evaluated at the end of the run, or ``event EVENT`` or ``no event EVENT``. A *measure*
+is the left side of such a condition, such as ``lost-writes`` or ``reply x``, or
+``time of EVENT``. Times and durations are measured in seconds.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from string import ascii_lowercase
+from textwrap import shorten
+from typing import TYPE_CHECKING, Final, TypedDict
+
+from pyredis.course.captions import Caption, MomentError, Position, advance, check_caption
+from pyredis.course.document import CourseError, Document, Prediction, Task, Watch
+from pyredis.course.events import find_event, parse_selector
+from pyredis.course.feedback import describe_failure
+from pyredis.course.library import find_code
+from pyredis.lab.checks.losses import seconds
+from pyredis.lab.run.validation import check_config
+from pyredis.lab.scenario import conditions
+from pyredis.lab.scenario.expect import check_condition
+from pyredis.lab.scenario.model import Scenario, ScenarioError
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.vocabulary import DURATIONS
+from pyredis.lab.simulator import KINDS, Runner
+from pyredis.lab.story.counterfactual import Inquiry, finish
+from pyredis.lab.story.recorder import record
+from pyredis.lab.world.world import US_PER_S
+from pyredis.protocol.client.info import parse_info
+from pyredis.protocol.client.replies import show, text
+
+if TYPE_CHECKING:
+    from pyredis.lab.run.simulation import Simulation
+    from pyredis.lab.story.format import Event, Story
+
+PAGE_SEED: Final = 1
+"""The seed of the runs that the course's page shows, and for which captions are written."""
+
+_EVENT_CONDITION: Final = re.compile(r"(no )?event (.+)")
+_NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
+
+
+class Scene(TypedDict):
+    """The place of a caption or a question in this run."""
+
+    block: int  # an index of the document's blocks
+    caption: int  # an index of that block's captions; 0 for a question
+    time: int  # in microseconds
+    event: int | None  # the ID in the story; None if the moment is not that of an event
+    sentence: str  # the event's own text, or ""
+
+
+class Result(TypedDict):
+    """The run of an experiment, with everything that its document asks about it."""
+
+    story: Story
+    scenes: list[Scene]  # only of the captions that are true of their frames
+    misfits: list[str]  # what is wrong with the others
+    holds: dict[str, bool]  # by condition
+    values: dict[str, str]  # by measure
+
+
+class Verdict(TypedDict):
+    """The judgement of a prediction."""
+
+    is_right: bool
+    answer: str  # what the run showed
+    mistake: int | None  # the index of the choice or the mistake that explains a wrong answer
+
+
+class Attempt(TypedDict):
+    """The judgement of a student's lines for a task."""
+
+    is_solved: bool
+    problem: str  # the goal that was missed, or why the lines were not run; "" if solved
+    story: Story | None  # None if the lines were not run
+
+
+def scenario_text(
+    document: Document, name: str, *, with_expectations: bool = True, added: Sequence[str] = ()
+) -> str:
+    """Return an experiment as a scenario file, with a student's lines ``added``.
+
+    Raises CourseError if there is no such name.
+    """
+    experiment = document["experiments"].get(name)
+    if experiment is None:
+        names = ", ".join(document["experiments"])
+        raise CourseError(f"{document['name']} has no scenario {name!r}; choose from {names}")
+    lines = [f"title {document['title']} ({name})", *experiment["text"].splitlines(), *added]
+    if with_expectations:
+        lines += experiment["expectations"]
+    if experiment["view"]:
+        lines.append(f"view {experiment['view']}")
+    return "\n".join([*lines, ""])
+
+
+def run_experiment(
+    document: Document, name: str, seed: int = PAGE_SEED, *, finds_causes: bool = False
+) -> Result:
+    """Run an experiment, and bind the document's captions and questions to the run.
+
+    ``finds_causes`` refers to outages and losses, and takes several more runs. Raises CourseError.
+    """
+    source = scenario_text(document, name)
+    scenario, runner = _prepare(document, name, source)
+    runs: list[Simulation] = []
+    recording = record(scenario, seed, runner, on_end=runs.append)
+    story = recording.story
+    if finds_causes:
+        finish(Inquiry(recording, runner).of_harm())
+    result: Result = {"story": story, "scenes": [], "misfits": [], "holds": {}, "values": {}}
+    queries = _Queries(f"{document['name']}/{name}", source, runs[0], story)
+    for block in document["blocks"]:
+        if block["type"] == "compare" and name in block["experiments"]:
+            for row in block["rows"]:
+                result["values"][row["measure"]] = queries.value(row["measure"])
+        elif block["type"] == "predict" and block["experiment"] == name:
+            _evaluate_prediction(block, queries, result)
+    _place_captions(document, name, result)
+    return result
+
+
+def _evaluate_prediction(prediction: Prediction, queries: _Queries, result: Result) -> None:
+    if measure := prediction["measure"]:
+        result["values"][measure] = queries.value(measure)
+    for choice in prediction["choices"]:
+        if condition := choice["condition"]:
+            result["holds"][condition] = queries.holds(condition)
+
+
+def captions_of(block: Watch | Prediction) -> list[Caption]:
+    """Return the captions of a block. That of a prediction is its question."""
+    return block["captions"] if block["type"] == "watch" else [block["question"]]
+
+
+def _numbered_captions(document: Document, name: str) -> Iterator[tuple[int, int, Caption]]:
+    """Yield each caption of an experiment, after the index of its block and its own."""
+    for block_index, block in enumerate(document["blocks"]):
+        if (block["type"] == "watch" or block["type"] == "predict") and block["experiment"] == name:
+            for index, caption in enumerate(captions_of(block)):
+                yield block_index, index, caption
+
+
+def _place_captions(document: Document, name: str, result: Result) -> None:
+    """Go forward through the run, and add a scene or a misfit for each caption."""
+    story = result["story"]
+    position = Position()
+    for block_index, index, caption in _numbered_captions(document, name):
+        beginning = shorten(caption["text"], 40, placeholder="...")
+        try:
+            position = advance(story, position, caption["moment"])
+        except MomentError as error:
+            result["misfits"].append(f"'{beginning}': {error}")
+            continue
+        time_us, event = position
+        if reasons := "; ".join(check_caption(caption, story, time_us)):
+            result["misfits"].append(f"'{beginning}' at {seconds(time_us)}: {reasons}")
+            continue
+        result["scenes"].append(
+            {
+                "block": block_index,
+                "caption": index,
+                "time": time_us,
+                "event": event["id"] if event else None,
+                "sentence": event["text"] if event else "",
+            }
+        )
+
+
+def judge(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
+    """Compare a number, or the index of a choice, with the run. None is never right."""
+    if prediction["choices"]:
+        return _judge_choice(prediction, result, answer)
+    return _judge_number(prediction, result, answer)
+
+
+def _judge_choice(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
+    choices = prediction["choices"]
+    right = _right_choices(prediction, result)
+    wrong = (at for at in range(len(choices)) if at not in right)
+    shown = (f"{ascii_lowercase[at]}) {choices[at]['text']}" for at in right)
+    return {
+        "is_right": answer in right,
+        "answer": "; ".join(shown) or "none of the choices",
+        "mistake": next((at for at in wrong if at == answer), None),
+    }
+
+
+def _judge_number(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
+    value = result["values"][prediction["measure"]]
+    number = _NUMBER.fullmatch(value.removesuffix(" s"))
+    if answer is None or number is None:
+        return {"is_right": False, "answer": value, "mistake": None}
+    error = round(abs(answer - float(number[0])), 6)
+    if error <= prediction["tolerance"]:
+        return {"is_right": True, "answer": value, "mistake": None}
+    # A misconception explains an answer that is nearer to its number than to the truth.
+    distances = [abs(answer - mistake["value"]) for mistake in prediction["mistakes"]]
+    nearest = min(distances, default=error)
+    mistake = distances.index(nearest) if nearest < error else None
+    return {"is_right": False, "answer": value, "mistake": mistake}
+
+
+def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = PAGE_SEED) -> Attempt:
+    """Run the base of a task with a student's lines added, and check the task's goal."""
+    lines = [" ".join(line.split()) for line in lines]
+    for line in lines:
+        if not any(_pattern(each.lower()).match(line.lower()) for each in task["allowed"]):
+            allowed = " or ".join(f"'{each.replace('*', '...')}'" for each in task["allowed"])
+            return _refused(f"in this task a line must begin with {allowed}")
+    goal = document["experiments"][task["experiment"]]["expectations"]
+    source = scenario_text(document, task["base"], with_expectations=False, added=lines)
+    source += "\n".join([*goal, ""])
+    try:
+        scenario, runner = _prepare(document, task["experiment"], source)
+    except CourseError as error:
+        return _refused(str(error).partition(": ")[2])
+    outcome, story = record(scenario, seed, runner)
+    return {"is_solved": outcome.succeeded, "problem": describe_failure(outcome), "story": story}
+
+
+def check_document(document: Document, seed: int = PAGE_SEED) -> Iterator[str]:
+    """Run everything in a document, and yield a sentence for each claim that is not true.
+
+    Captions name the nodes and numbers of one run, so they are checked only with ``PAGE_SEED``.
+    Raises CourseError if a scenario, a condition or a reference to code is invalid.
+    """
+    results = {name: run_experiment(document, name, seed) for name in document["experiments"]}
+    for name, result in results.items():
+        yield from _check_run(document, name, result)
+        if seed == PAGE_SEED:
+            yield from (f"{name}: {misfit}" for misfit in result["misfits"])
+    for block in document["blocks"]:
+        if block["type"] == "predict":
+            name = block["experiment"]
+            check = _check_choices if block["choices"] else _check_measure
+            yield from (f"{name}: {problem}" for problem in check(block, results[name]))
+        elif block["type"] == "task":
+            yield from _check_task(document, block, seed)
+        elif block["type"] == "reading":
+            for reference in block["code"]:
+                find_code(reference["target"])
+
+
+def _check_run(document: Document, name: str, result: Result) -> Iterator[str]:
+    is_unsafe = bool(document["experiments"][name]["without"])  # Invariants may then fail.
+    for event in result["story"]["events"]:
+        if event["type"] == "violation" and (event["kind"] == "expectation" or not is_unsafe):
+            yield f"{name}: {event['text']}"
+
+
+def _check_choices(prediction: Prediction, result: Result) -> Iterator[str]:
+    right = _right_choices(prediction, result)
+    if len(right) != 1:
+        yield f"{len(right)} choices are right for '{prediction['question']['text']}'"
+        return
+    for at, choice in enumerate(prediction["choices"]):
+        if at in right and choice["why"]:
+            yield f"the choice '{choice['text']}' is right, but is explained as a wrong one"
+        elif at not in right and not choice["why"]:
+            yield f"the wrong choice '{choice['text']}' has no explanation"
+
+
+def _check_measure(prediction: Prediction, result: Result) -> Iterator[str]:
+    measure = prediction["measure"]
+    value = result["values"][measure]
+    if not _NUMBER.fullmatch(value.removesuffix(" s")):
+        yield f"'{measure}' is not a number: {value}"
+    if not prediction["mistakes"]:
+        yield f"the question about '{measure}' explains no mistake"
+    for mistake in prediction["mistakes"]:
+        if judge(prediction, result, mistake["value"])["is_right"]:
+            yield f"the mistake {mistake['value']:g} counts as right, since '{measure}' is {value}"
+
+
+def _check_task(document: Document, task: Task, seed: int) -> Iterator[str]:
+    if attempt(document, task, [], seed)["is_solved"]:
+        yield f"{task['experiment']}: the goal is reached without any change"
+    if problem := attempt(document, task, task["solution"], seed)["problem"]:
+        yield f"{task['experiment']}: the solution is not accepted: {problem}"
+
+
+def _prepare(document: Document, name: str, source: str) -> tuple[Scenario, Runner]:
+    """Parse a scenario; return it with a runner for the experiment ``name``. Raises CourseError."""
+    place = f"{document['name']}/{name}"
+    try:
+        scenario = parse_scenario(source)
+        check_config(scenario, scenario.servers, KINDS[scenario.kind])
+    except ScenarioError as error:
+        raise CourseError(f"{place}: {_quote_line(error, source)}") from error
+    runner = Runner(KINDS[scenario.kind], tuple(document["experiments"][name]["without"]))
+    known = {safeguard.name for safeguard in runner.kind.safeguards}
+    for safeguard in runner.disabled:
+        if safeguard not in known:
+            raise CourseError(f"{place}: there is no safeguard {safeguard!r}")
+    return scenario, runner
+
+
+def _quote_line(error: ScenarioError, source: str) -> str:
+    """Return a parser's message with the line itself, since its number is not the document's."""
+    if not error.line:
+        return error.problem
+    line = source.split("\n")[error.line - 1]
+    return f"in '{line}': {error.problem}"
+
+
+def _refused(problem: str) -> Attempt:
+    return {"is_solved": False, "problem": problem, "story": None}
+
+
+def _right_choices(prediction: Prediction, result: Result) -> list[int]:
+    choices = enumerate(prediction["choices"])
+    return [at for at, choice in choices if result["holds"].get(choice["condition"])]
+
+
+def _pattern(pattern: str) -> re.Pattern[str]:
+    """Compile a task's pattern for the beginning of a line, in which ``*`` is any text."""
+    return re.compile(".*".join(map(re.escape, pattern.split("*"))))
+
+
+class _Queries:
+    """The evaluation of conditions and measures on a finished run."""
+
+    def __init__(self, place: str, source: str, run: Simulation, story: Story) -> None:
+        self._place = place
+        self._source = source
+        self._run = run
+        self._story = story
+
+    def holds(self, condition: str) -> bool:
+        """Return whether a condition holds. Raises CourseError if it is invalid."""
+        if match := _EVENT_CONDITION.fullmatch(condition):
+            negation, selector = match.groups()
+            event = self._first_event(selector)
+            return event is None if negation else event is not None
+        return not check_condition(self._parse(condition), self._run)
+
+    def value(self, measure: str) -> str:
+        """Return the value of a measure as text. Raises CourseError if it is invalid."""
+        if measure.startswith("time of "):
+            event = self._first_event(measure.removeprefix("time of "))
+            return "never" if event is None else _seconds(event["time"])
+        is_duration = measure.partition(" ")[0] in DURATIONS
+        # The parser knows only whole conditions, so the measure gets an arbitrary right side.
+        match self._parse(f"{measure} > 0s" if is_duration else f"{measure} > 0"):
+            case conditions.Count(counter=counter, client=client):
+                return str(self._run.count(counter, client))
+            case conditions.CheckCount(check):
+                return str(self._run.count("checks", check))
+            case conditions.LongestWait(measure=name, client=client):
+                longest_us = self._run.count(name, client)
+                return _seconds(longest_us) if isinstance(longest_us, int) else longest_us
+            case conditions.LabelledReply(label):
+                return show(self._run.replies[label]) if label in self._run.replies else "no reply"
+            case conditions.CommandReply(server, argv):
+                return show(self._run.ask(server, list(argv)))
+            case conditions.InfoField(server, section, field):
+                return parse_info(text(self._run.ask(server, ["INFO", section]))).get(field, "none")
+        raise CourseError(f"{self._place}: '{measure}' cannot be measured")
+
+    def _first_event(self, selector: str) -> Event | None:
+        try:
+            return find_event(self._story, parse_selector(selector))
+        except ValueError as error:
+            raise CourseError(f"{self._place}: in '{selector}': {error}") from error
+
+    def _parse(self, condition: str) -> conditions.Condition:
+        source = f"{self._source}expect {condition}\n"
+        try:
+            return parse_scenario(source).expectations[-1].condition
+        except ScenarioError as error:
+            raise CourseError(f"{self._place}: {_quote_line(error, source)}") from error
+
+
+def _seconds(time_us: int) -> str:
+    return f"{time_us / US_PER_S:.2f} s"

@@ -1,8 +1,0 @@
-"""The lessons and pitfalls of the course, and the code that reads and runs them.
-
-``document.py`` parses a file, ``library.py`` finds the installed ones, and ``experiments.py`` runs
-their scenarios and judges a student's answers. ``captions.py`` binds a sentence to an event
-(``events.py``) and checks it against the picture at that time (``frames.py``). All results are
-plain JSON values, and nothing here prints or prompts, so a terminal and a web page can present the
-same lesson.
-"""

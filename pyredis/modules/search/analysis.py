@@ -1,0 +1,103 @@
+"""Analysis: how a text becomes the *terms* under which it is indexed and searched.
+
+1. The text is split into words at spaces, tabs and ASCII punctuation other than ``_``. A backslash
+   makes the next character a part of the word. As in Redis, other control characters are dropped,
+   so a line break alone does not separate two words.
+2. The words are converted to lower case.
+3. *Stop words*, which are too frequent to tell documents apart, are removed.
+4. A word is also indexed under its *stem*, so that a search for "runs" finds "running".
+
+Tags are only split at their separator, trimmed and converted to lower case.
+
+Sources: Manning, Raghavan and Schütze, section 2.2; Porter, "Snowball: A language for stemming
+algorithms" (2001); redis.io, "Tokenization" and "Stop words".
+"""
+
+from __future__ import annotations
+
+import re
+import string
+from collections.abc import Iterator
+from functools import lru_cache
+from typing import Final
+
+from pyredis.modules.search.arguments import decode, left_out
+from pyredis.modules.search.libraries import STEMMERS, require
+from pyredis.modules.search.schema import Definition, TagField
+from pyredis.protocol.resp import Error
+
+LANGUAGES: Final = frozenset(
+    "arabic armenian basque catalan danish dutch english finnish french german greek hindi "
+    "hungarian indonesian irish italian lithuanian nepali norwegian portuguese romanian russian "
+    "serbian spanish swedish tamil turkish yiddish".split()
+)
+_DEFAULT_STOP_WORDS: Final = frozenset(
+    "a an and are as at be but by for if in into is it no not of on or such that the their then "
+    "there these they this to was will with".split()
+)
+STEM_STEPS: Final = 100
+"""The cost of finding a stem that is not in the cache."""
+_STEMMED_LENGTH_MAX: Final = 64  # no language has longer words, and they would fill the cache
+
+_PUNCTUATION: Final = re.escape(string.punctuation.replace("_", ""))
+_WORD: Final = re.compile(rf"(?:[^ \t{_PUNCTUATION}]++|\\.)++", re.DOTALL)
+_ESCAPE: Final = re.compile(r"\\([\W_])")
+_ESCAPE_OR_CONTROL: Final = re.compile(r"\\([^\x00-\x08\x0a-\x1f\x7f]?)|[\x00-\x1f\x7f]")
+
+
+def language_named(name: bytes, error: str) -> str:
+    """Return the language that an argument names. Raises Error with ``error`` if there is none."""
+    language = decode(name).lower()
+    if language == "chinese":
+        raise left_out("LANGUAGE chinese")
+    if language not in LANGUAGES:
+        raise Error(error)
+    return language
+
+
+def stop_words_of(definition: Definition) -> frozenset[str]:
+    """Return the stop words of an index, in lower case."""
+    if definition.stop_words is None:
+        return _DEFAULT_STOP_WORDS
+    return frozenset(decode(word).lower() for word in definition.stop_words)
+
+
+def words_of(text: str) -> Iterator[str]:
+    """Iterate over the words of a text in lower case, including stop words."""
+    words = (match[0] for match in _WORD.finditer(text.lower()))
+    if _ESCAPE_OR_CONTROL.search(text) is None:
+        return words
+    return filter(None, (_ESCAPE_OR_CONTROL.sub(r"\1", word) for word in words))
+
+
+def unescaped(text: str) -> str:
+    """Remove the backslashes before the punctuation and the spaces in a part of a query."""
+    return _ESCAPE.sub(r"\1", str(text))
+
+
+def stem_of(word: str, language: str) -> str:
+    """Return the stem of a lower-case word, which may be the word itself."""
+    if len(word) > _STEMMED_LENGTH_MAX or word[-1:].isdigit():
+        return word
+    return _snowball_stem(word, language)
+
+
+@lru_cache(maxsize=16_384)
+def _snowball_stem(word: str, language: str) -> str:
+    # A stemmer has state, and the servers of a test run in several threads, so none is shared.
+    stem: str = require(STEMMERS).stemmer(language).stemWord(word)
+    return stem
+
+
+def tags_of(text: str, field: TagField) -> Iterator[str]:
+    """Yield the tags in a value of a field, including empty ones."""
+    if not field.separator:
+        yield normalized_tag(text, field)
+        return
+    for tag in text.split(decode(field.separator)):
+        yield normalized_tag(tag.strip(string.whitespace), field)
+
+
+def normalized_tag(tag: str, field: TagField) -> str:
+    """Return the term for a tag of a document or of a query."""
+    return tag if field.is_case_sensitive else tag.lower()

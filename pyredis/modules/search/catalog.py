@@ -1,0 +1,326 @@
+"""The indexes of a server: their definitions and aliases, and when documents are indexed.
+
+Definitions and aliases are state, like function libraries: they are saved (``record.py``), and the
+commands that change them are propagated. The content of an index is not. Each server derives it
+from its own keys, so no failover or restart can leave the two in disagreement.
+
+While there is an index, the catalog is the *indexer* of database 0
+(``data/keyspace/observers.py``). It indexes the keys of a write right after the command. Existing
+keys, large documents and floods of writes are indexed in time slices between batches, so that the
+server keeps answering its peers.
+
+A server without the extra ``search`` keeps the definitions that it gets from a file or from its
+primary, and passes them on. It only builds no index for them.
+
+Differs from Redis: a query waits until its index is complete. Redis answers from the part that it
+has, so that a restart or a failover makes documents disappear for a while.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from pyredis.engine.hooks import TimerOrder
+from pyredis.engine.sessions.session import Block
+from pyredis.modules.search.aggregation.cursors import Cursors
+from pyredis.modules.search.live_index import LiveIndex
+from pyredis.modules.search.record import Record
+from pyredis.protocol.resp import Error
+
+if TYPE_CHECKING:
+    from pyredis.engine.context import Context
+    from pyredis.engine.engine import Engine
+    from pyredis.engine.memory.meter import MemoryMeter
+    from pyredis.modules.search.index import Index
+    from pyredis.modules.search.schema import Definition
+    from pyredis.modules.search.work import Work
+    from pyredis.node.context import DataContext
+    from pyredis.persistence.indexes import SavedIndexes
+
+_SLICE_NS: Final = 10_000_000
+_BATCH_NS_MAX: Final = 100_000_000
+"""How long all commands of a batch may spend on indexing. The rest is left to the slices."""
+_TRANSACTION_NS_MAX: Final = 400_000_000
+"""The same if a query in a transaction or script needs the index, and cannot wait for it."""
+_FREED_AT_ONCE_BYTES_MAX: Final = 30 << 20
+"""A larger index is emptied in slices after it is dropped."""
+_RETRY_MS: Final = 50
+_INCOMPLETE: Final = "TRYAGAIN The index is still being built, and this query cannot wait for it"
+
+
+def catalog_of(ctx: DataContext) -> Catalog:
+    """Return the catalog of the server that runs a command."""
+    catalog = ctx.node.search.catalog()
+    assert isinstance(catalog, Catalog)
+    return catalog
+
+
+class Catalog:
+    """All indexes of one server. ``aliases`` has the name of the index for each alias."""
+
+    def __init__(self, engine: Engine, memory: MemoryMeter) -> None:
+        self._engine = engine
+        self._memory = memory
+        self._db = engine.ks.dbs[0]
+        self._definitions: dict[bytes, Definition] = {}
+        # Each definition is in one of these two: it has an index, or the error that prevents one.
+        self._live: dict[bytes, LiveIndex] = {}
+        self._errors: dict[bytes, bytes] = {}
+        self._changed: dict[bytes, None] = {}  # the keys of the running execution unit, in order
+        self._disposals: list[Work] = []  # the freeing of dropped indexes
+        self._batch_ms = 0  # the monotonic time of the last batch that has indexed
+        self._spent_ns = 0  # on indexing, in that batch
+        self.aliases: dict[bytes, bytes] = {}
+        self.cursors = Cursors(engine.ks, self._count_growth)
+        engine.cron_jobs.append(self.cursors.close_idle)
+
+    # Lookups. Each accepts an alias in place of a name.
+
+    def names(self) -> list[bytes]:
+        """Return the names of all indexes, the oldest first."""
+        return list(self._definitions)
+
+    def definition(self, name: bytes) -> Definition | None:
+        """Return the definition of an index, or None. This works without the extra."""
+        return self._definitions.get(self._resolve(name))
+
+    def find(self, name: bytes) -> Index | None:
+        """Return an index, or None. It may be incomplete, unless ``wait_for`` has returned None.
+
+        Raises Error if this server cannot build it, because a library is missing.
+        """
+        name = self._resolve(name)
+        if name in self._errors:
+            raise Error(self._errors[name])
+        if name not in self._live:
+            return None
+        self._catch_up(self._live[name], _BATCH_NS_MAX)
+        return self._live[name].index
+
+    def progress(self, name: bytes) -> float:
+        """Return the share of the existing keys that a usable index has examined, from 0 to 1."""
+        return self._live[self._resolve(name)].progress
+
+    def wait_for(self, ctx: Context, name: bytes) -> Block | None:
+        """Return None if a query may run now, or else a ``Block`` that has it tried again soon.
+
+        Raises Error if the query would have to wait inside a transaction or script.
+        """
+        live = self._live.get(self._resolve(name))
+        if live is None:
+            return None
+        if ctx.session.trusted:  # A command of the primary or the AOF may neither wait nor fail.
+            self._catch_up(live, math.inf)
+        elif ctx.ks.unit.depth > 0:
+            self._catch_up(live, _TRANSACTION_NS_MAX)
+            if not live.is_current():
+                raise Error(_INCOMPLETE)
+        else:
+            self._catch_up(live, _BATCH_NS_MAX)
+        if live.is_current():
+            return None
+        return Block((), 0, Error(_INCOMPLETE), retry_ms=ctx.monotonic_ms + _RETRY_MS)
+
+    def _resolve(self, name: bytes) -> bytes:
+        return name if name in self._definitions else self.aliases.get(name, name)
+
+    # Changes by commands. Each counts as a write, so that the command is propagated.
+
+    def create(self, definition: Definition) -> None:
+        """Add an index. Raises Error if it cannot be built, except to the primary or the AOF."""
+        self._define_by_command(definition)
+        if not definition.skips_initial_scan:
+            self._scan(definition.name)
+
+    def alter(self, definition: Definition) -> None:
+        """Replace the definition of an index, and build it anew. Raises as ``create`` does."""
+        self._define_by_command(definition)
+        self._scan(definition.name)
+
+    def drop(self, name: bytes) -> None:
+        """Remove an index with its aliases and cursors."""
+        self._remove(self._resolve(name))
+        self._db.ks.dirty += 1
+
+    def set_alias(self, alias: bytes, name: bytes) -> None:
+        """Make an alias stand for an index."""
+        self.aliases[alias] = self._resolve(name)
+        self._db.ks.dirty += 1
+
+    def remove_alias(self, alias: bytes) -> None:
+        """Remove an alias that exists."""
+        del self.aliases[alias]
+        self._db.ks.dirty += 1
+
+    def _define_by_command(self, definition: Definition) -> None:
+        self.apply_changes()  # Earlier writes of this transaction are older than the index.
+        if self._engine.ctx.session.trusted:
+            self._keep(definition)
+        else:
+            self._define(definition, LiveIndex(self._db, definition, self._count_growth))
+        self._db.ks.dirty += 1
+
+    def _keep(self, definition: Definition) -> None:
+        """Add a definition that was accepted elsewhere, even if no index can be built here."""
+        try:
+            self._define(definition, LiveIndex(self._db, definition, self._count_growth))
+        except Error as error:
+            self._define(definition, error)
+            reason = error.text.decode("utf-8", "backslashreplace")
+            self._engine.log("warning", f"A search index is kept, but cannot be used: {reason}")
+
+    def _define(self, definition: Definition, built: LiveIndex | Error) -> None:
+        self._discard_index(definition.name)
+        self._definitions[definition.name] = definition
+        if isinstance(built, Error):
+            self._errors[definition.name] = built.text
+        else:
+            self._live[definition.name] = built
+        self._update_hooks()
+
+    def _remove(self, name: bytes) -> None:
+        self._discard_index(name)
+        del self._definitions[name]
+        self.aliases = {alias: each for alias, each in self.aliases.items() if each != name}
+        self._update_hooks()
+
+    def _discard_index(self, name: bytes) -> None:
+        self._errors.pop(name, None)
+        self.cursors.close_all(name)
+        if (live := self._live.pop(name, None)) is not None:
+            self._count_growth(-live.memory_bytes)
+            disposal = live.close()
+            if live.memory_bytes > _FREED_AT_ONCE_BYTES_MAX:
+                self._disposals.append(disposal)
+                self._schedule()
+
+    def _update_hooks(self) -> None:
+        """Observe the database only while there is a definition."""
+        self._db.indexer = self if self._definitions else None
+        self._db.update_observer()
+
+    # Persistence; see ``Indexes`` in ``persistence/indexes.py``
+
+    def saved(self) -> SavedIndexes | None:
+        """Return the current definitions, or None if there is no index."""
+        if not self._definitions:
+            return None
+        return Record(tuple(self._definitions.values()), dict(self.aliases))
+
+    def restore(self, saved: SavedIndexes | None) -> None:
+        """Create these indexes, in place of any that have the same names."""
+        if isinstance(saved, Record):
+            for definition in saved.definitions:
+                self._keep(definition)
+                self._scan(definition.name)
+            self.aliases.update(saved.aliases)
+
+    # Reports of the database; see ``Indexer`` in ``data/keyspace/observers.py``
+
+    def note_change(self, key: bytes) -> bool:
+        """Note that the value or TTL of a key changes. Return whether that concerns an index."""
+        for live in self._live.values():
+            if live.index.definition.covers(key):
+                self._changed[key] = None
+                return True
+        return False
+
+    def apply_changes(self) -> None:
+        """Index the keys that were noted, or as many as there is time for."""
+        changed, self._changed = self._changed, {}
+        for live in self._live.values():
+            if keys := deque(filter(live.index.definition.covers, changed)):
+                self._index_writes(live, keys)
+
+    def _index_writes(self, live: LiveIndex, keys: deque[bytes]) -> None:
+        while keys or live.is_busy:
+            if self._spent_in_batch_ns() >= _BATCH_NS_MAX:
+                live.postpone(keys)
+                self._schedule()
+                return
+            # A document that is half indexed holds extra memory, so it is finished first.
+            if live.is_busy:
+                self._run_timed(live.advance)
+            else:
+                self._run_timed(live.refresh, keys.popleft())
+
+    def key_removed(self, key: bytes) -> None:
+        """Remove a key from all indexes: at once, unless it has thousands of terms."""
+        for live in self._live.values():
+            live.refresh(key)
+            if live.is_busy:
+                self._schedule()
+
+    def database_cleared(self) -> None:
+        """Drop all indexes."""
+        for name in self.names():
+            self._remove(name)
+
+    def database_swapped(self) -> None:
+        """Build all indexes anew."""
+        self.restore(self.saved())
+
+    def _count_growth(self, size_bytes: int) -> None:
+        self._memory.index_bytes += size_bytes
+        self._db.ks.allocated(size_bytes)
+
+    # The backlogs
+
+    def _scan(self, name: bytes) -> None:
+        """Have all existing keys indexed."""
+        if name in self._live:
+            self._live[name].postpone(self._db.data)
+            self._schedule()
+
+    def _catch_up(self, live: LiveIndex, limit_ns: float) -> None:
+        """Bring an index up to date, but stop when this batch has spent so long on indexing."""
+        if self._changed:
+            self.apply_changes()
+        self._work(live, limit_ns)
+        if not live.is_current():
+            self._schedule()
+
+    def _work(self, live: LiveIndex, limit_ns: float) -> None:
+        while self._spent_in_batch_ns() < limit_ns and not live.is_current():
+            self._run_timed(live.advance)
+
+    def _run_timed(self, job: Callable[..., None], *arguments: bytes) -> None:
+        start_ns = self._engine.clock_ns()
+        # A defect is logged, and must not keep the other keys from being indexed.
+        self._engine.run(job, *arguments)
+        self._spent_ns += self._engine.clock_ns() - start_ns
+
+    def _spent_in_batch_ns(self) -> int:
+        if self._batch_ms != self._engine.monotonic_ms:
+            self._batch_ms = self._engine.monotonic_ms
+            self._spent_ns = 0
+        return self._spent_ns
+
+    def _run_slice(self) -> None:
+        """Work on the backlogs for a moment, at the end of a batch."""
+        limit_ns = self._spent_in_batch_ns() + _SLICE_NS
+        for live in self._live.values():
+            self._work(live, limit_ns)
+        if self._disposals:
+            self._dispose(self._engine.clock_ns() + _SLICE_NS)
+        self._schedule()
+
+    def _dispose(self, end_ns: int) -> None:
+        for _ in self._disposals[-1]:
+            if self._engine.clock_ns() >= end_ns:
+                return
+        self._disposals.pop()
+
+    def _schedule(self) -> None:
+        """Ask for one batch after another, for as long as there is work."""
+        engine = self._engine
+        is_behind = not all(live.is_current() for live in self._live.values())
+        has_work = is_behind or bool(self._disposals)
+        engine.on_timers.set(TimerOrder.INDEXING, self._run_slice, wanted=has_work)
+        engine.deadlines.set(0, self._now_ms, wanted=has_work)
+
+    def _now_ms(self) -> int:
+        return self._engine.monotonic_ms

@@ -1,0 +1,156 @@
+"""Reading hashes and JSON documents: the values to index, and the values to return.
+
+A field of a hash has one value, a string. A path into a JSON document may select any number of
+values, and each element of a selected array is a value of its own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, TypeAlias
+
+from pyredis.data.structures.geohash import Position, on_map
+from pyredis.modules.json.budget import Budget as PathBudget
+from pyredis.modules.json.document import Document
+from pyredis.modules.json.paths import parse_path
+from pyredis.modules.json.text import Json, serialize
+from pyredis.modules.search.arguments import decode
+from pyredis.modules.search.budget import SENT_BYTES_PER_STEP, Budget
+from pyredis.protocol.doubles import parse_double
+from pyredis.protocol.resp import Error
+
+Content: TypeAlias = Mapping[bytes, bytes] | Document
+"""The fields of a hash that have not expired, or a JSON document."""
+Value: TypeAlias = bytes | Json
+"""The value of a hash field, or a part of a JSON document."""
+
+_QUOTED_BYTES_MAX: Final = 100  # of a value in an error message
+_FIELD_STEPS: Final = 3
+_PATH_STEPS: Final = 4
+STEPS_PER_PATH_STEP: Final = 2
+_SERIALIZED_BYTES_PER_STEP: Final = 30
+
+
+class InvalidValue(Exception):
+    """A value that does not fit its field. The argument is the message for FT.INFO."""
+
+
+def select(content: Content, path: bytes, budget: PathBudget) -> list[Value]:
+    """Return what a document has at a path. Raises Error if that is invalid or too costly."""
+    if isinstance(content, Document):
+        return [match.value for match in parse_path(path).select(content, budget)]
+    value = content.get(path)
+    return [] if value is None else [value]
+
+
+def scalars(selected: list[Value]) -> list[Value]:
+    """Replace each array with its elements."""
+    values: list[Value] = []
+    for value in selected:
+        values += value if isinstance(value, list) else [value]
+    return values
+
+
+def as_text(value: Value) -> str:
+    """Convert the value of a TEXT field. Raises InvalidValue."""
+    if isinstance(value, bytes):
+        return decode(value)
+    if isinstance(value, str):
+        return value
+    raise InvalidValue("Invalid JSON type: expected a string")
+
+
+def as_tags(value: Value) -> str:
+    """Convert the value of a TAG field, without splitting it. Raises InvalidValue."""
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    return as_text(value)
+
+
+def as_number(value: Value) -> float:
+    """Convert the value of a NUMERIC field. Raises InvalidValue."""
+    if isinstance(value, bytes):
+        try:
+            return parse_double(value)
+        except ValueError:
+            quoted = decode(value[:_QUOTED_BYTES_MAX])
+            raise InvalidValue(f"Invalid numeric value: '{quoted}'") from None
+    if type(value) in (int, float):
+        return float(value)
+    raise InvalidValue("Invalid JSON type: expected a number")
+
+
+def as_position(value: Value) -> Position:
+    """Convert the value of a GEO field. Raises InvalidValue."""
+    try:
+        longitude, latitude = map(float, as_text(value).replace(",", " ", 1).split(maxsplit=1))
+    except ValueError:
+        raise InvalidValue("Invalid geo string") from None
+    if not on_map(longitude, latitude):
+        raise InvalidValue(f"Invalid geo coordinates: {longitude:f}, {latitude:f}")
+    return longitude, latitude
+
+
+def format_number(number: float) -> bytes:
+    """Print a number as the replies of a search have it: an integer in full, or else 12 digits."""
+    if abs(number) < 2**63 and number == int(number):
+        return b"%d" % number
+    return b"%.12g" % number
+
+
+def format_value(value: Value) -> bytes | None:
+    """Return a value as the replies of a search have it; None for JSON's null."""
+    if value is None or isinstance(value, bytes):
+        return value
+    if isinstance(value, str):
+        return value.encode()
+    if isinstance(value, int | float):
+        return format_number(value)
+    return serialize(value)
+
+
+def load_first(content: Content, path: bytes, budget: Budget) -> list[bytes | None]:
+    """Return a list with the first value at a path, formatted; it is empty if there is none.
+
+    As in Redis, an invalid path selects nothing. Raises Error if the budget is exhausted.
+    """
+    selected = first_at(content, path, budget)
+    if not selected:
+        return []
+    value = format_value(selected[0])
+    is_serialized = isinstance(selected[0], list | dict)
+    bytes_per_step = _SERIALIZED_BYTES_PER_STEP if is_serialized else SENT_BYTES_PER_STEP
+    budget.spend(len(value or b"") / bytes_per_step)
+    return [value]
+
+
+def first_at(content: Content, path: bytes, budget: Budget) -> list[Value]:
+    """Like ``load_first``, but leave the value unformatted."""
+    if not isinstance(content, Document):
+        return [content[path]] if path in content else []
+    if not path.startswith(b"$"):
+        return []  # It is the name of a field that the schema does not have.
+    path_budget = PathBudget()
+    try:
+        matches = parse_path(path).select(content, path_budget)
+    except Error:
+        if path_budget.is_exhausted:
+            raise
+        matches = []
+    budget.spend(_PATH_STEPS + len(path) / 4 + STEPS_PER_PATH_STEP * path_budget.spent)
+    return [match.value for match in matches[:1]]
+
+
+def load_all(content: Content, budget: Budget) -> dict[bytes, bytes]:
+    """Return the fields of a hash, or the text of a JSON document under the name ``$``.
+
+    Raises Error if the budget is exhausted.
+    """
+    if isinstance(content, Document):
+        text = serialize(content.root)
+        budget.spend(_PATH_STEPS + len(text) / _SERIALIZED_BYTES_PER_STEP)
+        return {b"$": text}
+    fields = dict(content.items())
+    size_bytes = sum(map(len, fields)) + sum(map(len, fields.values()))
+    budget.spend(_FIELD_STEPS * len(fields) + size_bytes / SENT_BYTES_PER_STEP)
+    return fields

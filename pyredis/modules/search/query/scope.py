@@ -1,0 +1,66 @@
+"""What the names in a query refer to: the fields of an index, and the parameters of a request."""
+
+from __future__ import annotations
+
+from typing import Final, TypeVar
+
+from pyredis.commands.args import double
+from pyredis.modules.search.arguments import decode, encode
+from pyredis.modules.search.budget import Budget
+from pyredis.modules.search.index import Index
+from pyredis.modules.search.query.options import QueryOptions
+from pyredis.modules.search.query.tree import FieldName, Operand, Parameter
+from pyredis.modules.search.schema import Field
+from pyredis.protocol.resp import Error
+
+Kind = TypeVar("Kind", bound=Field)
+
+_BYTES_PER_STEP: Final = 50
+
+
+class Scope:
+    """The surroundings in which one query is planned. The methods raise Error."""
+
+    def __init__(self, index: Index, options: QueryOptions) -> None:
+        self.index = index
+        self.options = options
+        self.budget = Budget(options.limit_ms, options.timeout_ms)
+        self.warnings: set[bytes] = set()
+
+    def field(self, reference: FieldName, kind: type[Kind]) -> Kind:
+        """Return the field of a name, which must be of this kind."""
+        field = self.index.definition.field(reference.name)
+        if isinstance(field, kind):
+            return field
+        problem = b"Unknown field" if field is None else b"Expected a %b field" % kind.kind
+        raise Error(b"%b at offset %d near %b" % (problem, reference.offset, reference.name))
+
+    def optional_field(self, reference: FieldName, kind: type[Kind]) -> Kind | None:
+        """Like ``field``, but return None in dialect 1, where a wrong name matches nothing."""
+        field = self.index.definition.field(reference.name)
+        if self.options.dialect == 1 and not isinstance(field, kind):
+            return None
+        return self.field(reference, kind)
+
+    def value(self, operand: Operand) -> bytes:
+        """Return an operand, or the value of the parameter in its place."""
+        if not isinstance(operand, Parameter):
+            return encode(operand)
+        value = self.options.parameters.get(encode(operand.name))
+        if value is None:
+            raise Error(f"No such parameter `{operand.name}`")
+        # A short query can repeat a long parameter many times.
+        self.budget.spend(len(value) / _BYTES_PER_STEP)
+        return value
+
+    def text(self, operand: Operand) -> str:
+        """Return the value of an operand as text."""
+        return decode(self.value(operand))
+
+    def number(self, operand: Operand, field: FieldName) -> float:
+        """Return the value of an operand in a condition on a field as a number."""
+        if isinstance(operand, Parameter):
+            error = f"Invalid numeric value ({self.text(operand)}) for parameter `{operand.name}`"
+        else:
+            error = f"Syntax error at offset {field.offset} near {operand}"
+        return double(self.value(operand), error)

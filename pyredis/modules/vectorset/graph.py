@@ -1,0 +1,204 @@
+"""The HNSW graph of a vector set.
+
+Layer 0 has all nodes, and each layer above has a quarter of the one below, as in a skip list. In
+each layer a node is linked to nodes near it. A search descends from the top, and in each layer
+follows links as long as they lead closer to the query.
+
+Redis accepts a graph only if every link has a link back, and finds only what is connected. So a
+node that is full never just drops a link: the new node is inserted into one of its links instead.
+
+Building the graph takes hundreds of distances for each node. They are therefore measured between
+*sketches* of at most 64 dimensions, which preserve distances to about 10 %. Nodes refer to each
+other by ID, because values must not contain reference cycles.
+"""
+
+from __future__ import annotations
+
+import math
+from array import array
+from collections.abc import Callable, Sequence
+from functools import lru_cache
+from hashlib import shake_128
+from heapq import heappop, heappush, heappushpop
+from operator import mul
+from typing import Final
+
+from pyredis.modules.vectorset.vectors import Quantization, Vector, singles
+
+SKETCH_DIMENSIONS: Final = 64
+LEVEL_MAX: Final = 16
+_M_USED_MAX: Final = 24  # a larger M is stored, but more links would only cost time
+_BEAM: Final = 32
+_GOLDEN: Final = 0x9E3779B97F4A7C15  # 2^64 divided by the golden ratio
+
+
+class GraphNode:
+    """An element of a vector set. ``links`` has the IDs of its neighbors for each of its layers."""
+
+    __slots__ = ("attributes", "links", "name", "sketch", "vector")
+
+    def __init__(
+        self, name: bytes, vector: Vector, attributes: bytes, links: list[list[int]]
+    ) -> None:
+        self.name = name
+        self.vector = vector
+        self.attributes = attributes
+        self.links = links
+        self.sketch: array[float] | None = None  # computed on first use
+
+
+@lru_cache(maxsize=8)
+def _signs(dimensions: int) -> array[int]:
+    return array("b", [1 if byte & 1 else -1 for byte in shake_128().digest(dimensions)])
+
+
+def _fold(values: Sequence[float]) -> array[float]:
+    """Return a count sketch: each of its components is a sum of values with pseudorandom signs."""
+    if len(values) > SKETCH_DIMENSIONS:
+        signed = list(map(mul, values, _signs(len(values))))
+        values = [sum(signed[at::SKETCH_DIMENSIONS]) for at in range(SKETCH_DIMENSIONS)]
+    return singles([value if abs(value) < 1e9 else 0.0 for value in values])  # no NaN or infinity
+
+
+class _Distances(dict[int, float]):
+    """The distances of nodes from one point, by ID. Each is computed on first use."""
+
+    def __init__(self, point: array[float], sketch_of: Callable[[int], array[float]]) -> None:
+        self._point = tuple(point)
+        self._sketch_of = sketch_of
+
+    def __missing__(self, uid: int) -> float:
+        distance = self[uid] = math.dist(self._point, self._sketch_of(uid))
+        return distance
+
+
+class Graph:
+    """Nodes by their ID. A node has up to ``m`` links in each layer, and twice that in layer 0."""
+
+    __slots__ = ("dimensions", "entry", "last_uid", "m", "nodes", "quantization")
+
+    def __init__(self, dimensions: int, quantization: Quantization, m: int) -> None:
+        self.dimensions = dimensions
+        self.quantization = quantization
+        self.m = m
+        self.nodes: dict[int, GraphNode] = {}
+        self.last_uid = 0
+        self.entry = 0  # the ID of the oldest node in the top layer
+
+    @property
+    def top_level(self) -> int:
+        """The number of the highest layer; -1 without nodes."""
+        return len(self.nodes[self.entry].links) - 1 if self.nodes else -1
+
+    def adopt(self, nodes: dict[int, GraphNode]) -> None:
+        """Take nodes that are already linked, in the order of their IDs."""
+        self.nodes = nodes
+        self.last_uid = max(nodes)
+        self._choose_entry()
+
+    def insert(self, name: bytes, vector: Vector, attributes: bytes) -> int:
+        """Add a node, link it to its neighbors, and return its ID."""
+        self.last_uid += 1
+        uid = self.last_uid
+        # Two leading zero bits of a hash have the probability 1/4, and are equal on replicas.
+        level = min((64 - (uid * _GOLDEN % (1 << 64)).bit_length()) // 2, LEVEL_MAX)
+        top_level = self.top_level
+        nearest = [self.entry]
+        self.nodes[uid] = GraphNode(name, vector, attributes, [[] for _ in range(level + 1)])
+        distances = self._distances_from(uid)
+        for layer in range(top_level, -1, -1):
+            nearest = self._search(distances, nearest, layer, _BEAM if layer <= level else 2)
+            if layer <= level:
+                self._attach(uid, nearest, layer, distances)
+        if level > top_level:
+            self.entry = uid
+        return uid
+
+    def remove(self, uid: int) -> GraphNode:
+        """Remove a node, link its neighbors to each other, and return it."""
+        distances = self._distances_from(uid)
+        node = self.nodes.pop(uid)
+        for layer, neighbors in enumerate(node.links):
+            for other in neighbors:
+                self.nodes[other].links[layer].remove(uid)
+            # The farthest go first: theirs may have been the only link between two clusters.
+            self._reconnect(sorted(neighbors, key=distances.__getitem__), layer)
+        if uid == self.entry and self.nodes:
+            self._choose_entry()
+        return node
+
+    def _choose_entry(self) -> None:
+        self.entry = max(self.nodes, key=lambda uid: len(self.nodes[uid].links))
+
+    def _capacity(self, layer: int) -> int:
+        return min(self.m, _M_USED_MAX) * (1 if layer else 2)
+
+    def _sketch_of(self, uid: int) -> array[float]:
+        node = self.nodes[uid]
+        if node.sketch is None:
+            node.sketch = _fold(self.quantization.direction(node.vector, self.dimensions))
+        return node.sketch
+
+    def _distances_from(self, uid: int) -> _Distances:
+        return _Distances(self._sketch_of(uid), self._sketch_of)
+
+    def _search(self, distances: _Distances, starts: list[int], layer: int, beam: int) -> list[int]:
+        """Return up to ``beam`` nodes of a layer, nearest first (algorithm 2 of the paper)."""
+        seen = set(starts)
+        frontier = sorted((distances[uid], uid) for uid in starts)[:beam]
+        # heapq has only min-heaps, so negated distances put the farthest node at the root.
+        best = sorted((-distance, uid) for distance, uid in frontier)
+        for _ in range(4 * _BEAM):  # rarely reached, except in a graph from a hostile payload
+            if not frontier or frontier[0][0] > -best[0][0]:
+                break
+            _, closest = heappop(frontier)
+            for uid in self.nodes[closest].links[layer]:
+                if uid in seen:
+                    continue
+                seen.add(uid)
+                distance = distances[uid]
+                if len(best) < beam:
+                    heappush(best, (-distance, uid))
+                elif distance < -best[0][0]:
+                    heappushpop(best, (-distance, uid))
+                else:
+                    continue
+                heappush(frontier, (distance, uid))
+        return [uid for _, uid in sorted(best, reverse=True)]
+
+    def _attach(self, uid: int, nearest: list[int], layer: int, distances: _Distances) -> None:
+        """Link a new node to the nearest ones, until about half of its capacity is used."""
+        own = self.nodes[uid].links[layer]
+        capacity = self._capacity(layer)
+        for other in nearest:
+            if len(own) >= capacity // 2:
+                break
+            if other in own:
+                continue
+            theirs = self.nodes[other].links[layer]
+            if len(theirs) >= capacity:
+                displaced = min(theirs, key=distances.__getitem__)
+                theirs.remove(displaced)
+                self.nodes[displaced].links[layer].remove(other)
+                if displaced not in own:
+                    self._link(uid, displaced, layer)
+            self._link(uid, other, layer)
+
+    def _reconnect(self, uids: list[int], layer: int) -> None:
+        """Link each node, from the last, to the nearest earlier one that has room."""
+        capacity = self._capacity(layer)
+        while uids:
+            uid = uids.pop()
+            own = self.nodes[uid].links[layer]
+            if len(own) < capacity:
+                free = [
+                    other
+                    for other in uids[:capacity]
+                    if len(self.nodes[other].links[layer]) < capacity and other not in own
+                ]
+                if free:
+                    self._link(uid, min(free, key=self._distances_from(uid).__getitem__), layer)
+
+    def _link(self, one: int, other: int, layer: int) -> None:
+        self.nodes[one].links[layer].append(other)
+        self.nodes[other].links[layer].append(one)

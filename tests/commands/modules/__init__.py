@@ -1,1 +1,0 @@
-"""Tests of the command families in ``pyredis.commands.modules``."""

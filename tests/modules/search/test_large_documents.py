@@ -1,0 +1,108 @@
+"""A large document is indexed and removed in pieces, and no query sees a part of it."""
+
+from __future__ import annotations
+
+import json
+import weakref
+from random import Random
+from typing import Any
+
+import pytest
+
+from pyredis.server.inmemory.disk import SimDisk
+from tests.modules.search.library import as_dict, send
+from tests.support import EngineClient, new_client
+from tests.support.clocks import TickingClock
+from tests.support.simserver import SimServer
+
+CREATE = (
+    "FT.CREATE items ON JSON SCHEMA $.text AS text TEXT $.tags AS tags TAG SEPARATOR , "
+    "$.numbers AS numbers NUMERIC $.places AS places GEO "
+    "$.vectors[*] AS vectors VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
+)
+LARGE = 300
+
+
+def document(size: int) -> dict[str, Any]:
+    return {
+        "text": " ".join(f"w{n}" for n in range(size)),
+        "tags": ",".join(f"t{n}" for n in range(size)),
+        "numbers": list(range(size)),
+        "places": [f"{n / 10},0" for n in range(size)],
+        "vectors": [[n] for n in range(size)],
+    }
+
+
+@pytest.fixture
+def client(monkeypatch: pytest.MonkeyPatch) -> EngineClient:
+    """A client of a server on which about ten values take a whole time slice."""
+    monkeypatch.setattr("pyredis.modules.search.work._PIECE_STEPS", 40)
+    client = SimServer(SimDisk(), TickingClock(10_000), appendonly="no").client
+    assert send(client, CREATE) == b"OK"
+    return client
+
+
+def finish_work(client: EngineClient) -> None:
+    while client.engine.deadline_ms() is not None:
+        client.tick()
+
+
+def sizes(client: EngineClient) -> list[Any]:
+    info = as_dict(client("FT.INFO", "items"))
+    return [
+        info[b"num_docs"],
+        info[b"num_terms"],
+        info[b"num_records"],
+        client.node.memory.index_bytes,
+    ]
+
+
+@pytest.mark.parametrize("field", document(0))
+def test_a_query_waits_for_a_large_document(client: EngineClient, field: str) -> None:
+    assert client("JSON.SET", "large", "$", json.dumps({field: document(LARGE)[field]})) == b"OK"
+    assert as_dict(client("FT.INFO", "items"))[b"indexing"] == 1
+    client.send("FT.SEARCH", "items", "*", "NOCONTENT")
+    assert client.replies() == []
+    finish_work(client)
+    assert client.replies() == [[1, b"large"]]
+
+
+@pytest.mark.parametrize("maxmemory", ["0", "1gb"])
+def test_a_large_document_is_removed_in_the_background(
+    client: EngineClient, maxmemory: str
+) -> None:
+    client("CONFIG", "SET", "maxmemory", maxmemory)
+    empty_bytes = client.node.memory.index_bytes
+    client("JSON.SET", "large", "$", json.dumps(document(LARGE)))
+    finish_work(client)
+    client("DEL", "large")
+    assert client.node.memory.index_bytes > empty_bytes
+    finish_work(client)
+    assert client.node.memory.index_bytes == empty_bytes
+
+
+@pytest.mark.parametrize("maxmemory", ["0", "1gb"])
+def test_writes_during_pauses_leave_the_same_index_as_without_any(
+    client: EngineClient, maxmemory: str
+) -> None:
+    client("CONFIG", "SET", "maxmemory", maxmemory)  # Under a limit, a removal begins at once.
+    rng = Random(1)
+    unhurried = new_client()  # Its clock stands still, so it finishes each document at once.
+    send(unhurried, CREATE)
+    for _ in range(30):
+        for _ in range(6):
+            key, other = rng.sample("abc", 2)
+            replace = ["JSON.SET", key, "$", json.dumps(document(rng.randrange(20)))]
+            shorten = ["JSON.ARRPOP", key, "$.numbers"]
+            request = rng.choice([replace, replace, shorten, ["DEL", key], ["RENAME", key, other]])
+            assert client(*request) == unhurried(*request)
+        finish_work(client)
+        assert sizes(client) == sizes(unhurried)
+
+
+def test_an_index_that_is_dropped_during_a_pause_is_freed(client: EngineClient) -> None:
+    client("JSON.SET", "large", "$", json.dumps(document(LARGE)))
+    index = weakref.ref(client.node.search.catalog().find(b"items"))
+    client("FT.DROPINDEX", "items")
+    assert index() is None
+    assert client.node.memory.index_bytes == 0
