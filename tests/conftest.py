@@ -40,7 +40,14 @@ from hypothesis import settings
 from compat import environments
 from pyredis.base.system.usage import raise_descriptor_limit
 from pyredis.lab.simulator import reduced_gc
-from tests.support import ROOT, EngineClient, PyredisProcess, RedisProcess, Twin, new_client
+from tests.support import (
+    ROOT,
+    DifferentialClient,
+    EngineClient,
+    PyredisProcess,
+    RedisProcess,
+    new_client,
+)
 
 GATE_ONE_IN = 10
 
@@ -198,7 +205,7 @@ def real_redis(reference_server: str) -> Iterator[RedisProcess]:
 
 
 @pytest.fixture
-def twin(real_redis: RedisProcess) -> Iterator[Twin]:
+def both(real_redis: RedisProcess) -> Iterator[DifferentialClient]:
     """Connections to redis-server and to a fresh engine, both with empty databases."""
     real = real_redis.client()
     # The server may not have noticed yet that the previous test's clients have disconnected.
@@ -206,7 +213,7 @@ def twin(real_redis: RedisProcess) -> Iterator[Twin]:
         real("CLIENT", "KILL", "TYPE", kind)
     real("FLUSHALL")
     real("CONFIG", "RESETSTAT")
-    yield Twin(real, new_client())
+    yield DifferentialClient(real, new_client())
     real.close()
 
 

@@ -80,9 +80,9 @@ class FilterType(OpaqueType[F]):
         return len(value)
 
     def copy(self, value: F) -> F:
-        twin, _ = value.from_header(value.header())
-        twin.tables = [table[:] for table in value.tables]
-        return twin
+        clone, _ = value.from_header(value.header())
+        clone.tables = [table[:] for table in value.tables]
+        return clone
 
     def memory_bytes(self, value: F, samples: int = 0) -> int:
         return value.memory_bytes

@@ -7,69 +7,69 @@ import re
 
 import pytest
 
-from tests.support import EngineClient, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, new_client
 
 SMALL = {"foo": b"foobar", "mixed": b"\xff\xf0\x00\x0f", "zeros": bytes(3), "ones": b"\xff" * 3,
          "bit": b"\x10", "empty": b""}  # fmt: skip
 
 
-def fill(twin: Twin) -> None:
+def fill(both: DifferentialClient) -> None:
     for key, value in SMALL.items():
-        twin("SET", key, value)
-    twin("INCRBY", "number", 121)
-    twin("RPUSH", "list", "x")
+        both("SET", key, value)
+    both("INCRBY", "number", 121)
+    both("RPUSH", "list", "x")
 
 
-def modified(twin: Twin, *args: object) -> None:
+def modified(both: DifferentialClient, *args: object) -> None:
     """Run a command on both servers, and compare how many changes each counts for it."""
 
     def count() -> int:
-        found = re.search(rb"rdb_changes_since_last_save:(\d+)", twin.real("INFO", "persistence"))
+        found = re.search(rb"rdb_changes_since_last_save:(\d+)", both.real("INFO", "persistence"))
         assert found is not None
         return int(found[1])
 
     def length() -> object:
-        return twin.real("STRLEN", args[1]) if "FAIL" in args else None
+        return both.real("STRLEN", args[1]) if "FAIL" in args else None
 
-    before, before_ours, length_before = count(), twin.ours.engine.ks.dirty, length()
-    twin(*args)
+    before, before_ours, length_before = count(), both.ours.engine.ks.dirty, length()
+    both(*args)
     # Redis does not count a BITFIELD whose writes all fail, even if it has extended the string.
     expected = count() - before or int(length() != length_before)
-    assert twin.ours.engine.ks.dirty - before_ours == expected, args
+    assert both.ours.engine.ks.dirty - before_ours == expected, args
 
 
 # Single bits
 
 
-def test_setbit_and_getbit_match_redis(twin: Twin) -> None:
-    fill(twin)
+def test_setbit_and_getbit_match_redis(both: DifferentialClient) -> None:
+    fill(both)
     for key in ("missing", "foo", "number", "empty"):
         for offset in (0, 7, 8, 23, 100):
             for bit in (1, 1, 0, 0):
-                modified(twin, "SETBIT", key, offset, bit)
-                twin("GETBIT", key, offset)
-            twin("GET", key)
-    modified(twin, "SETBIT", "zeros", 24, 0)
-    twin("STRLEN", "zeros")
+                modified(both, "SETBIT", key, offset, bit)
+                both("GETBIT", key, offset)
+            both("GET", key)
+    modified(both, "SETBIT", "zeros", 24, 0)
+    both("STRLEN", "zeros")
 
 
 @pytest.mark.parametrize("offset", ["-1", "x", "", "01", "#1", 2**32, 2**32 + 1, 2**63, 2**62])
-def test_invalid_bit_offsets_are_rejected(twin: Twin, offset: object) -> None:
-    fill(twin)
+def test_invalid_bit_offsets_are_rejected(both: DifferentialClient, offset: object) -> None:
+    fill(both)
     for key in ("missing", "foo", "list"):
-        twin("GETBIT", key, offset)
-        twin("SETBIT", key, offset, 1)
-        twin("SETBIT", key, offset, "x")
+        both("GETBIT", key, offset)
+        both("SETBIT", key, offset, 1)
+        both("SETBIT", key, offset, "x")
 
 
-def test_invalid_bit_values_are_rejected(twin: Twin) -> None:
-    fill(twin)
+def test_invalid_bit_values_are_rejected(both: DifferentialClient) -> None:
+    fill(both)
     for bit in ("2", "-1", "x", "", "01"):
-        twin("SETBIT", "foo", 1, bit)
-        twin("SETBIT", "list", 1, bit)
-    twin("SETBIT", "list", 1, 1)
-    twin("GETBIT", "list", 1)
-    twin("GETBIT", "foo", 2**32 - 1)
+        both("SETBIT", "foo", 1, bit)
+        both("SETBIT", "list", 1, bit)
+    both("SETBIT", "list", 1, 1)
+    both("GETBIT", "list", 1)
+    both("GETBIT", "foo", 2**32 - 1)
 
 
 def test_setbit_modifies_the_string_in_place(client: EngineClient) -> None:
@@ -95,31 +95,33 @@ def test_offsets_follow_the_configured_limit() -> None:
 
 
 @pytest.mark.parametrize("key", [*SMALL, "number", "missing"])
-def test_bitcount_and_bitpos_match_redis_for_every_range(twin: Twin, key: str) -> None:
-    fill(twin)
-    twin("BITCOUNT", key)
+def test_bitcount_and_bitpos_match_redis_for_every_range(
+    both: DifferentialClient, key: str
+) -> None:
+    fill(both)
+    both("BITCOUNT", key)
     for bit in (0, 1):
-        twin("BITPOS", key, bit)
+        both("BITPOS", key, bit)
     for unit, places in (("", (0, 1, 3, 5, -1, -2, -7)), ("BIT", (0, 5, 8, 11, 60, -1, -9, -30))):
         for start in places:
             for bit in (0, 1):
-                twin("BITPOS", key, bit, start)
+                both("BITPOS", key, bit, start)
             for end in places:
                 options = (start, end, *unit.split())
-                twin("BITCOUNT", key, *options)
+                both("BITCOUNT", key, *options)
                 for bit in (0, 1):
-                    twin("BITPOS", key, bit, *options)
+                    both("BITPOS", key, bit, *options)
 
 
-def test_bitcount_and_bitpos_errors_match_redis(twin: Twin) -> None:
-    fill(twin)
+def test_bitcount_and_bitpos_errors_match_redis(both: DifferentialClient) -> None:
+    fill(both)
     for rest in (
         "0", "x", "0 x", "x 0", "0 1 foo", "0 1 byte", "0 1 BIT BIT", "x 1 foo", "0 x foo",
         f"0 {2**63}", f"{-(2**63)} {2**63 - 1}",
     ):  # fmt: skip
-        twin("BITCOUNT", "foo", *rest.split())
+        both("BITCOUNT", "foo", *rest.split())
         for bit in ("1", "0", "2", "x"):
-            twin("BITPOS", "foo", bit, *rest.split())
+            both("BITPOS", "foo", bit, *rest.split())
 
 
 @pytest.mark.parametrize("key", ["foo", "missing", "list"])
@@ -142,54 +144,54 @@ def test_arguments_are_read_before_the_key_is_looked_up(command: str, key: str) 
 
 
 @pytest.mark.parametrize("operation", ["AND", "or", "XOR"])
-def test_bitop_matches_redis(twin: Twin, operation: str) -> None:
-    fill(twin)
+def test_bitop_matches_redis(both: DifferentialClient, operation: str) -> None:
+    fill(both)
     for keys in ("foo", "foo mixed", "mixed foo ones", "foo missing", "missing", "foo number empty",
                  "foo list", "list", "empty missing"):  # fmt: skip
-        twin("SET", "to", "old", "EX", 1000)
-        modified(twin, "BITOP", operation, "to", *keys.split())
-        twin("GET", "to")
-        assert (twin.real("PTTL", "to") > 0) == (b"to" in twin.ours.session.db.expires)
-    modified(twin, "BITOP", operation, "list", "foo")
-    twin("GET", "list")
+        both("SET", "to", "old", "EX", 1000)
+        modified(both, "BITOP", operation, "to", *keys.split())
+        both("GET", "to")
+        assert (both.real("PTTL", "to") > 0) == (b"to" in both.ours.session.db.expires)
+    modified(both, "BITOP", operation, "list", "foo")
+    both("GET", "list")
 
 
-def test_bitop_not_and_bitop_errors_match_redis(twin: Twin) -> None:
-    fill(twin)
+def test_bitop_not_and_bitop_errors_match_redis(both: DifferentialClient) -> None:
+    fill(both)
     for key in SMALL:
-        modified(twin, "BITOP", "NOT", "to", key)
-        twin("GET", "to")
-    twin("BITOP", "not", "number", "number")
-    twin("GET", "number")
-    twin("BITOP", "NOT", "to", "foo", "bit")
-    twin("BITOP", "NOT", "list", "missing")
-    twin("GET", "list")
-    twin("BITOP", "NAND", "to", "foo")
-    modified(twin, "BITOP", "NOT", "missing", "empty")
+        modified(both, "BITOP", "NOT", "to", key)
+        both("GET", "to")
+    both("BITOP", "not", "number", "number")
+    both("GET", "number")
+    both("BITOP", "NOT", "to", "foo", "bit")
+    both("BITOP", "NOT", "list", "missing")
+    both("GET", "list")
+    both("BITOP", "NAND", "to", "foo")
+    modified(both, "BITOP", "NOT", "missing", "empty")
 
 
-def test_strings_spanning_many_chunks_match_redis(twin: Twin) -> None:
+def test_strings_spanning_many_chunks_match_redis(both: DifferentialClient) -> None:
     rng = random.Random(7)
     piece = 1 << 16
-    twin("SET", "a", rng.randbytes(3 * piece + 1))
-    twin("SET", "b", rng.randbytes(piece))
-    twin("SET", "zeros", bytes(2 * piece) + b"\x04")
-    twin("SET", "ones", b"\xff" * (2 * piece) + b"\xf8")
-    twin("BITCOUNT", "a")
+    both("SET", "a", rng.randbytes(3 * piece + 1))
+    both("SET", "b", rng.randbytes(piece))
+    both("SET", "zeros", bytes(2 * piece) + b"\x04")
+    both("SET", "ones", b"\xff" * (2 * piece) + b"\xf8")
+    both("BITCOUNT", "a")
     for operation in ("AND", "OR", "XOR"):
-        twin("BITOP", operation, "to", "a", "b", "zeros", "ones")
-        twin("GET", "to")
-    twin("BITOP", "NOT", "to", "a")
-    twin("GET", "to")
-    twin("BITPOS", "zeros", 1)
-    twin("BITPOS", "ones", 0)
+        both("BITOP", operation, "to", "a", "b", "zeros", "ones")
+        both("GET", "to")
+    both("BITOP", "NOT", "to", "a")
+    both("GET", "to")
+    both("BITPOS", "zeros", 1)
+    both("BITPOS", "ones", 0)
     for _ in range(60):
         low, high = sorted(rng.randrange(2 * piece * 8 + 8) for _ in range(2))
         for start, end in ((low, high), (low, -1), (piece * 8, high), (low, piece * 8 - 1)):
-            twin("BITCOUNT", "a", start, end, "BIT")
-            twin("BITPOS", "zeros", 1, start, end, "BIT")
-            twin("BITPOS", "ones", 0, start, end, "BIT")
-            twin("BITPOS", "ones", 0, start // 8)
+            both("BITCOUNT", "a", start, end, "BIT")
+            both("BITPOS", "zeros", 1, start, end, "BIT")
+            both("BITPOS", "ones", 0, start, end, "BIT")
+            both("BITPOS", "ones", 0, start // 8)
 
 
 # Bit fields
@@ -197,8 +199,10 @@ def test_strings_spanning_many_chunks_match_redis(twin: Twin) -> None:
 
 @pytest.mark.parametrize("kind", ["u1", "i1", "u4", "i5", "u8", "i8", "u33", "u63", "i63", "i64"])
 @pytest.mark.parametrize("overflow", ["WRAP", "SAT", "FAIL"])
-def test_bitfield_overflow_matches_redis(twin: Twin, kind: str, overflow: str) -> None:
-    fill(twin)
+def test_bitfield_overflow_matches_redis(
+    both: DifferentialClient, kind: str, overflow: str
+) -> None:
+    fill(both)
     width = int(kind[1:])
     # When saturating at even lower values, Redis compares with a difference that overflows 64 bits.
     least = -(2**63) + (2 ** (width - 1) if kind[0] == "i" and overflow == "SAT" else 0)
@@ -208,10 +212,10 @@ def test_bitfield_overflow_matches_redis(twin: Twin, kind: str, overflow: str) -
         if -(2**63) <= operand < 2**63:
             for operation in ("SET", "INCRBY", "INCRBY"):
                 modified(
-                    twin, "BITFIELD", "k", "OVERFLOW", overflow, operation, kind, 5, operand,
+                    both, "BITFIELD", "k", "OVERFLOW", overflow, operation, kind, 5, operand,
                     operation, kind, "#1", operand, "GET", kind, 5, "GET", "u16", 3,
                 )  # fmt: skip
-    twin("GET", "k")
+    both("GET", "k")
 
 
 @pytest.mark.parametrize(
@@ -227,18 +231,18 @@ def test_bitfield_overflow_matches_redis(twin: Twin, kind: str, overflow: str) -
         "OVERFLOW sat SET u8 0 -1 OVERFLOW wrap SET u8 0 -1 OVERFLOW FAIL SET u8 0 -1",
     ],
 )  # fmt: skip
-def test_bitfield_argument_parsing_matches_redis(twin: Twin, words: str) -> None:
-    fill(twin)
+def test_bitfield_argument_parsing_matches_redis(both: DifferentialClient, words: str) -> None:
+    fill(both)
     for name in ("BITFIELD", "BITFIELD_RO"):
         for key in ("foo", "number", "missing", "list"):
-            modified(twin, name, key, *words.split())
-            twin("EXISTS", key)
+            modified(both, name, key, *words.split())
+            both("EXISTS", key)
             if key != "list":
-                twin("GET", key)
+                both("GET", key)
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_random_bitmap_commands_match_redis(twin: Twin, seed: int) -> None:
+def test_random_bitmap_commands_match_redis(both: DifferentialClient, seed: int) -> None:
     rng = random.Random(seed)
     keys = ["a", "b", "c"]
     for _ in range(200):
@@ -256,9 +260,9 @@ def test_random_bitmap_commands_match_redis(twin: Twin, seed: int) -> None:
                 ("BITPOS", key, bit), ("SETRANGE", key, offset // 8, number),
             ]
         )  # fmt: skip
-        modified(twin, *request)
-        twin("MGET", *keys)
-    twin.ours.session.db._check()
+        modified(both, *request)
+        both("MGET", *keys)
+    both.ours.session.db._check()
 
 
 # Operations new in Redis 8.2; the reference lacks them, so expectations follow the documentation

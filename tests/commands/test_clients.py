@@ -8,7 +8,7 @@ import pytest
 
 from pyredis.base.interfaces.machine import Address
 from pyredis.protocol.resp import encode_command
-from tests.support import EngineClient, NullArray, ReplyError, Twin
+from tests.support import DifferentialClient, EngineClient, NullArray, ReplyError
 
 FIELDS = (
     "id addr laddr fd name age idle flags db sub psub ssub multi watch qbuf qbuf-free argv-mem "
@@ -86,8 +86,8 @@ def described(client: EngineClient, of: EngineClient | None = None) -> dict[str,
         "MONITOR x",
     ],
 )
-def test_client_replies_match_redis(twin: Twin, line: str) -> None:
-    twin(*line.split(" "))
+def test_client_replies_match_redis(both: DifferentialClient, line: str) -> None:
+    both(*line.split(" "))
 
 
 def test_excessive_pause_timeout_is_rejected(client: EngineClient) -> None:
@@ -97,11 +97,11 @@ def test_excessive_pause_timeout_is_rejected(client: EngineClient) -> None:
 # Introspection
 
 
-def test_list_has_the_fields_of_redis_in_their_order(twin: Twin) -> None:
-    for reply in (twin.ours("CLIENT", "LIST"), twin.ours("CLIENT", "INFO")):
+def test_list_has_the_fields_of_redis_in_their_order(both: DifferentialClient) -> None:
+    for reply in (both.ours("CLIENT", "LIST"), both.ours("CLIENT", "INFO")):
         assert " ".join(field.split("=")[0] for field in reply.decode().split()) == FIELDS
         assert reply.endswith(b"\n")
-    real = [field.split("=")[0] for field in twin.real("CLIENT", "INFO").decode().split()]
+    real = [field.split("=")[0] for field in both.real("CLIENT", "INFO").decode().split()]
     assert real == FIELDS.split()
 
 
@@ -191,13 +191,13 @@ def test_client_list_is_a_verbatim_string_in_resp3(client: EngineClient) -> None
     assert client("CLIENT", "LIST")[0] == "verbatim"
 
 
-def test_client_names_match_redis(twin: Twin) -> None:
-    twin("CLIENT", "GETNAME")
-    twin("CLIENT", "SETNAME", "jo")
-    twin("CLIENT", "SETNAME", "a b")
-    twin("CLIENT", "GETNAME")
-    twin("CLIENT", "SETNAME", "")
-    twin("CLIENT", "GETNAME")
+def test_client_names_match_redis(both: DifferentialClient) -> None:
+    both("CLIENT", "GETNAME")
+    both("CLIENT", "SETNAME", "jo")
+    both("CLIENT", "SETNAME", "a b")
+    both("CLIENT", "GETNAME")
+    both("CLIENT", "SETNAME", "")
+    both("CLIENT", "GETNAME")
 
 
 def test_setinfo_records_the_library(client: EngineClient) -> None:
@@ -270,32 +270,32 @@ def test_no_touch_leaves_idle_times_alone(client: EngineClient) -> None:
     assert db.access.idle_seconds(b"a") == 0
 
 
-def test_reply_off_and_skip_match_redis(twin: Twin) -> None:
-    twin.messages(0, "CLIENT", "REPLY", "OFF")
-    twin.messages(0, "PING")
-    twin.messages(0, "NOSUCH")
-    twin.messages(0, "CLIENT", "REPLY", "SKIP")
-    twin("CLIENT", "REPLY", "ON")
-    twin("PING")
-    twin.messages(0, "CLIENT", "REPLY", "SKIP")
-    twin.messages(0, "PING")
-    twin("PING")
-    twin.messages(0, "CLIENT", "REPLY", "SKIP")
-    twin("CLIENT", "REPLY", "ON")
-    twin("PING")
-    twin.messages(0, "CLIENT", "REPLY", "SKIP")
-    twin.messages(0, "CLIENT", "REPLY", "SKIP")
-    twin.messages(0, "PING")
-    twin("PING")
-    assert not twin.ours.session.gates
+def test_reply_off_and_skip_match_redis(both: DifferentialClient) -> None:
+    both.messages(0, "CLIENT", "REPLY", "OFF")
+    both.messages(0, "PING")
+    both.messages(0, "NOSUCH")
+    both.messages(0, "CLIENT", "REPLY", "SKIP")
+    both("CLIENT", "REPLY", "ON")
+    both("PING")
+    both.messages(0, "CLIENT", "REPLY", "SKIP")
+    both.messages(0, "PING")
+    both("PING")
+    both.messages(0, "CLIENT", "REPLY", "SKIP")
+    both("CLIENT", "REPLY", "ON")
+    both("PING")
+    both.messages(0, "CLIENT", "REPLY", "SKIP")
+    both.messages(0, "CLIENT", "REPLY", "SKIP")
+    both.messages(0, "PING")
+    both("PING")
+    assert not both.ours.session.gates
 
 
-def test_messages_are_delivered_while_replies_are_off(twin: Twin) -> None:
-    sender = twin.another()
-    twin.messages(0, "CLIENT", "REPLY", "OFF")
-    twin.messages(1, "SUBSCRIBE", "a")
+def test_messages_are_delivered_while_replies_are_off(both: DifferentialClient) -> None:
+    sender = both.another()
+    both.messages(0, "CLIENT", "REPLY", "OFF")
+    both.messages(1, "SUBSCRIBE", "a")
     sender("PUBLISH", "a", "m")
-    twin.messages(1)
+    both.messages(1)
 
 
 def test_skip_inside_multi_applies_to_the_command_after_exec(client: EngineClient) -> None:
@@ -369,21 +369,21 @@ def test_killed_clients_consume_nothing(client: EngineClient) -> None:
 # Blocked clients
 
 
-def test_client_unblock_matches_redis(twin: Twin) -> None:
-    waiting = twin.another()
+def test_client_unblock_matches_redis(both: DifferentialClient) -> None:
+    waiting = both.another()
     real_id, our_id = waiting.real("CLIENT", "ID"), waiting.ours("CLIENT", "ID")
 
     def unblock(*reason: str) -> Any:
-        reply = twin.real("CLIENT", "UNBLOCK", real_id, *reason)
-        assert twin.ours("CLIENT", "UNBLOCK", our_id, *reason) == reply
+        reply = both.real("CLIENT", "UNBLOCK", real_id, *reason)
+        assert both.ours("CLIENT", "UNBLOCK", our_id, *reason) == reply
         return reply
 
     assert unblock() == 0
     for reason in ((), ("TIMEOUT",)):
-        twin.block(waiting, "BLPOP", "l", "0")
+        both.block(waiting, "BLPOP", "l", "0")
         assert unblock(*reason) == 1
         assert waiting.messages(1) == [NullArray()]
-    twin.block(waiting, "BLPOP", "l", "0")
+    both.block(waiting, "BLPOP", "l", "0")
     assert unblock("error") == 1
     assert waiting.messages(1) == [b"UNBLOCKED client unblocked via CLIENT UNBLOCK"]
     waiting("PING")
@@ -534,17 +534,17 @@ def test_monitor_shows_commands_of_all_clients(client: EngineClient) -> None:
     assert monitor.replies() == []
 
 
-def test_monitor_shows_what_redis_shows(twin: Twin) -> None:
-    monitor = twin.another()
+def test_monitor_shows_what_redis_shows(both: DifferentialClient) -> None:
+    monitor = both.another()
     monitor("MONITOR")
     lines = [
         "MULTI", "SET a 1", "GET a", "EXEC", "AUTH secret", "AUTH x secret", "CLIENT GETNAME",
         "CLIENT LIST ID 9999999", "NOSUCH a", "GET", "INCR x y", "CLIENT FOO", "get a",
     ]  # fmt: skip
     for line in lines:
-        twin(*line.split())
-    twin.real.send("HELLO", 3, "AUTH", "u", "p", "SETNAME", "jo")
-    twin.ours.send("HELLO", 3, "AUTH", "u", "p", "SETNAME", "jo")
+        both(*line.split())
+    both.real.send("HELLO", 3, "AUTH", "u", "p", "SETNAME", "jo")
+    both.ours.send("HELLO", 3, "AUTH", "u", "p", "SETNAME", "jo")
     ours = seen(monitor.ours)
     real = [monitor.real.read().decode().split(" ", 1)[1] for _ in ours]
     assert [line.split("] ")[1] for line in ours] == [line.split("] ")[1] for line in real]
@@ -568,12 +568,12 @@ def test_monitor_shows_a_unix_socket_address(client: EngineClient) -> None:
     assert seen(monitor) == ['[0 unix:/tmp/s] "PING"']
 
 
-def test_monitor_may_not_access_keys(twin: Twin) -> None:
-    twin("MONITOR")
+def test_monitor_may_not_access_keys(both: DifferentialClient) -> None:
+    both("MONITOR")
     for line in ("GET a", "SET a 1", "PUBLISH a 1"):
-        twin(*line.split())
-    twin("RESET")
-    twin("GET", "a")
+        both(*line.split())
+    both("RESET")
+    both("GET", "a")
 
 
 def test_slowlog_redacts_secrets(client: EngineClient) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.commands.table import command_table
-from tests.support import EngineClient, Twin
+from tests.support import DifferentialClient, EngineClient
 
 NAMES = [
     entry.spec.name
@@ -16,15 +16,15 @@ NAMES = [
 
 @pytest.mark.parametrize("name", NAMES)
 def test_cluster_commands_report_that_cluster_mode_is_disabled(
-    twin: Twin, client: EngineClient, name: str
+    both: DifferentialClient, client: EngineClient, name: str
 ) -> None:
     """Arity is checked first; after that, all subcommands give the same error."""
     if name == "CLUSTER MYSHARDID":  # newer than the reference
         assert client("CLUSTER", "MYSHARDID") == b"ERR This instance has cluster support disabled"
         return
     for count in range(4):
-        twin(*name.split(), *["1"] * count)
+        both(*name.split(), *["1"] * count)
 
 
-def test_unknown_subcommand_matches_redis(twin: Twin) -> None:
-    twin("CLUSTER", "NOTHING")
+def test_unknown_subcommand_matches_redis(both: DifferentialClient) -> None:
+    both("CLUSTER", "NOTHING")

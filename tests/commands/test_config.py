@@ -8,14 +8,14 @@ import pytest
 
 from pyredis.config.config import Config
 from pyredis.config.file import DiskFiles, Loader, parse_command_line, rewrite_file
-from tests.support import EngineClient, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, new_client
 
 
-def test_config_get_matches_redis(twin: Twin) -> None:
-    twin("CONFIG", "GET", "maxmemory")
-    twin("CONFIG", "GET", "nothing")
-    twin("CONFIG", "GET", "PORTx", "hz")
-    twin.unordered("CONFIG", "GET", "maxmemory*", "hz", "MAXCLIENTS")
+def test_config_get_matches_redis(both: DifferentialClient) -> None:
+    both("CONFIG", "GET", "maxmemory")
+    both("CONFIG", "GET", "nothing")
+    both("CONFIG", "GET", "PORTx", "hz")
+    both.unordered("CONFIG", "GET", "maxmemory*", "hz", "MAXCLIENTS")
 
 
 def test_config_get_returns_a_map(client: EngineClient) -> None:
@@ -29,16 +29,16 @@ def test_config_get_returns_a_map(client: EngineClient) -> None:
      "SET daemonize yes", "SET maxmemory 1x", "GET", "nope", "REWRITE", "REWRITE x",
      "SET hz 20 maxclients 0"],
 )  # fmt: skip
-def test_config_errors_match_redis(twin: Twin, words: str) -> None:
-    twin("CONFIG", *words.split())
-    twin("CONFIG", "GET", "hz")
+def test_config_errors_match_redis(both: DifferentialClient, words: str) -> None:
+    both("CONFIG", *words.split())
+    both("CONFIG", "GET", "hz")
 
 
-def test_config_set_matches_redis(twin: Twin) -> None:
-    twin("CONFIG", "SET", "maxmemory", "10mb", "maxmemory-samples", "7")
-    twin("CONFIG", "GET", "maxmemory")
-    twin("CONFIG", "GET", "maxmemory-samples")
-    twin("CONFIG", "SET", "maxmemory", "0", "maxmemory-samples", "5")
+def test_config_set_matches_redis(both: DifferentialClient) -> None:
+    both("CONFIG", "SET", "maxmemory", "10mb", "maxmemory-samples", "7")
+    both("CONFIG", "GET", "maxmemory")
+    both("CONFIG", "GET", "maxmemory-samples")
+    both("CONFIG", "SET", "maxmemory", "0", "maxmemory-samples", "5")
 
 
 def test_protected_settings_need_permission() -> None:

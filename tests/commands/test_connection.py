@@ -6,7 +6,14 @@ import pytest
 
 from pyredis.base.version import REDIS_VERSION
 from pyredis.protocol.resp import encode_command
-from tests.support import EngineClient, RedisProcess, ReplyError, Twin, WireClient, new_client
+from tests.support import (
+    DifferentialClient,
+    EngineClient,
+    RedisProcess,
+    ReplyError,
+    WireClient,
+    new_client,
+)
 
 HELLO_KEYS = [b"server", b"version", b"proto", b"id", b"mode", b"role", b"modules"]
 WRONG = ReplyError(b"WRONGPASS invalid username-password pair or user is disabled.")
@@ -46,17 +53,17 @@ NOAUTH = ReplyError(b"NOAUTH Authentication required.")
         "RESET",
     ],
 )
-def test_connection_replies_match_redis(twin: Twin, line: str) -> None:
-    twin(*line.split(" "))
+def test_connection_replies_match_redis(both: DifferentialClient, line: str) -> None:
+    both(*line.split(" "))
 
 
-def test_select_chooses_a_database(twin: Twin) -> None:
-    twin("SET", "a", "0")
-    twin("SELECT", 9)
-    twin("GET", "a")
-    twin("SET", "a", "9")
-    twin("SELECT", 0)
-    assert twin("GET", "a") == b"0"
+def test_select_chooses_a_database(both: DifferentialClient) -> None:
+    both("SET", "a", "0")
+    both("SELECT", 9)
+    both("GET", "a")
+    both("SET", "a", "9")
+    both("SELECT", 0)
+    assert both("GET", "a") == b"0"
 
 
 def test_hello_replies_in_the_requested_protocol(client: EngineClient) -> None:
@@ -137,29 +144,29 @@ def test_quit_answers_and_ignores_what_follows(client: EngineClient) -> None:
     assert client.raw(b"PING\r\n") == b""
 
 
-def test_reset_ends_every_mode(twin: Twin) -> None:
-    twin("CLIENT", "SETNAME", "jo")
-    twin("SELECT", 3)
-    twin("WATCH", "k")
-    twin("CLIENT", "NO-EVICT", "ON")
-    twin.messages(3, "SUBSCRIBE", "a", "b", "c")
-    twin("RESET")
-    twin("CLIENT", "GETNAME")
-    twin("MULTI")
-    twin("GET", "k")
-    twin("RESET")
-    twin("EXEC")
-    twin.messages(0, "CLIENT", "REPLY", "OFF")
-    twin("RESET")
-    twin("MONITOR")
-    twin("RESET")
-    twin("SET", "k", "v")
-    session = twin.ours.session
+def test_reset_ends_every_mode(both: DifferentialClient) -> None:
+    both("CLIENT", "SETNAME", "jo")
+    both("SELECT", 3)
+    both("WATCH", "k")
+    both("CLIENT", "NO-EVICT", "ON")
+    both.messages(3, "SUBSCRIBE", "a", "b", "c")
+    both("RESET")
+    both("CLIENT", "GETNAME")
+    both("MULTI")
+    both("GET", "k")
+    both("RESET")
+    both("EXEC")
+    both.messages(0, "CLIENT", "REPLY", "OFF")
+    both("RESET")
+    both("MONITOR")
+    both("RESET")
+    both("SET", "k", "v")
+    session = both.ours.session
     assert session.db.index == 0
     assert not session.gates
     assert not session.no_evict
-    assert not twin.ours.engine.pubsub.channels
-    assert not twin.ours.engine.monitors
+    assert not both.ours.engine.pubsub.channels
+    assert not both.ours.engine.monitors
 
 
 def test_reset_returns_to_resp2(client: EngineClient) -> None:
@@ -170,12 +177,12 @@ def test_reset_returns_to_resp2(client: EngineClient) -> None:
     assert not client.session.no_touch
 
 
-def test_ping_of_a_subscriber_matches_redis(twin: Twin) -> None:
-    twin("SSUBSCRIBE", "s")
-    assert twin("PING") == [b"pong", b""]
-    assert twin("PING", "x") == [b"pong", b"x"]
-    twin("SUNSUBSCRIBE")
-    assert twin("PING", "x") == b"x"
+def test_ping_of_a_subscriber_matches_redis(both: DifferentialClient) -> None:
+    both("SSUBSCRIBE", "s")
+    assert both("PING") == [b"pong", b""]
+    assert both("PING", "x") == [b"pong", b"x"]
+    both("SUNSUBSCRIBE")
+    assert both("PING", "x") == b"x"
 
 
 def test_password_handling_matches_redis(real_redis: RedisProcess) -> None:
@@ -184,7 +191,7 @@ def test_password_handling_matches_redis(real_redis: RedisProcess) -> None:
     real("CONFIG", "SET", "requirepass", "secret")
     ours.engine.config.set([("requirepass", "secret")])
     try:
-        late = Twin(WireClient(real_redis.port), ours.another())
+        late = DifferentialClient(WireClient(real_redis.port), ours.another())
         for line in ("PING", "EXEC", "MULTI", "AUTH x", "AUTH x secret", "AUTH default secret"):
             late(*line.split(" "))
         late("MULTI")

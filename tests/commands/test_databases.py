@@ -5,25 +5,25 @@ from __future__ import annotations
 import pytest
 
 from pyredis.data.keyspace.lazyfree import LazyFree
-from tests.support import EngineClient, Twin
+from tests.support import DifferentialClient, EngineClient
 from tests.support.clocks import TickingClock
 from tests.support.observe import Observer
 
 
-def test_flush_commands_match_redis(twin: Twin) -> None:
+def test_flush_commands_match_redis(both: DifferentialClient) -> None:
     for args in ((), ("ASYNC",), ("sync",)):
-        twin("MSET", "a", 1, "b", 2)
-        twin("COPY", "a", "a", "DB", 3)
-        twin("DBSIZE")
-        twin("FLUSHDB", *args)
-        twin("DBSIZE")
-        twin("COPY", "b", "c", "DB", 3)
-        twin("FLUSHALL", *args)
-        twin("SWAPDB", 0, 3)
-        twin("DBSIZE")
+        both("MSET", "a", 1, "b", 2)
+        both("COPY", "a", "a", "DB", 3)
+        both("DBSIZE")
+        both("FLUSHDB", *args)
+        both("DBSIZE")
+        both("COPY", "b", "c", "DB", 3)
+        both("FLUSHALL", *args)
+        both("SWAPDB", 0, 3)
+        both("DBSIZE")
     for name in ("FLUSHDB", "FLUSHALL"):
-        twin(name, "NOW")
-        twin(name, "SYNC", "ASYNC")
+        both(name, "NOW")
+        both(name, "SYNC", "ASYNC")
 
 
 def test_flushing_an_empty_database_is_propagated_but_not_counted(client: EngineClient) -> None:
@@ -123,17 +123,17 @@ def test_wait_for_a_flush_can_be_canceled(
     client.engine.waiters._check()
 
 
-def test_swapdb_matches_redis(twin: Twin) -> None:
-    twin("SET", "a", 1)
-    twin("EXPIRE", "a", 100)
-    twin("SWAPDB", 0, 1)
-    twin("EXISTS", "a")
-    twin("SWAPDB", 1, 0)
-    twin("TTL", "a")
-    twin("SWAPDB", 0, 0)
+def test_swapdb_matches_redis(both: DifferentialClient) -> None:
+    both("SET", "a", 1)
+    both("EXPIRE", "a", 100)
+    both("SWAPDB", 0, 1)
+    both("EXISTS", "a")
+    both("SWAPDB", 1, 0)
+    both("TTL", "a")
+    both("SWAPDB", 0, 0)
     for pair in (("x", 1), (1, "x"), (1 << 40, 1), (1, 16), (-1, 0)):
-        twin("SWAPDB", *pair)
-    twin("SWAPDB", 1)
+        both("SWAPDB", *pair)
+    both("SWAPDB", 1)
 
 
 def test_swapdb_is_propagated(client: EngineClient) -> None:

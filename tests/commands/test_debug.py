@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.commands.server.debug import table_slots
 from pyredis.engine.host import Host
-from tests.support import EngineClient, NullArray, PyredisProcess, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, NullArray, PyredisProcess, new_client
 from tests.support.group import Group
 
 
@@ -38,9 +38,9 @@ def client() -> EngineClient:
 
 
 @pytest.fixture
-def twin(twin: Twin) -> Twin:
-    twin.ours.engine.config.enable_debug_command = "yes"
-    return twin
+def both(both: DifferentialClient) -> DifferentialClient:
+    both.ours.engine.config.enable_debug_command = "yes"
+    return both
 
 
 def test_debug_needs_enable_debug_command() -> None:
@@ -51,7 +51,7 @@ def test_debug_needs_enable_debug_command() -> None:
     assert client("DEBUG", "DIGEST") == b"0" * 40
 
 
-def test_debug_errors_match_redis(twin: Twin) -> None:
+def test_debug_errors_match_redis(both: DifferentialClient) -> None:
     for words in (
         "",
         "NOPE",
@@ -85,7 +85,7 @@ def test_debug_errors_match_redis(twin: Twin) -> None:
         "ERROR -boo",
         "JMAP",
     ):
-        twin("DEBUG", *words.split())
+        both("DEBUG", *words.split())
 
 
 def test_the_matcher_survives_its_fuzzer() -> None:
@@ -95,7 +95,7 @@ def test_the_matcher_survives_its_fuzzer() -> None:
     assert client("DEBUG", "STRINGMATCH-TEST") == b"Apparently Redis did not crash: test passed"
 
 
-def test_debug_subcommands_reply_ok_like_redis(twin: Twin) -> None:
+def test_debug_subcommands_reply_ok_like_redis(both: DifferentialClient) -> None:
     for words in (
         "SET-ACTIVE-EXPIRE 1",
         "SET-ACTIVE-EXPIRE x",
@@ -111,16 +111,16 @@ def test_debug_subcommands_reply_ok_like_redis(twin: Twin) -> None:
         "REPLYBUFFER RESIZING 1",
         "REPLYBUFFER PEAK-RESET-TIME RESET",
     ):
-        twin("DEBUG", *words.split())
+        both("DEBUG", *words.split())
 
 
 @pytest.mark.parametrize("version", [2, 3])
-def test_debug_protocol_matches_redis(twin: Twin, version: int) -> None:
-    twin.real("HELLO", version)
-    twin.ours.session.resp3 = version == 3
+def test_debug_protocol_matches_redis(both: DifferentialClient, version: int) -> None:
+    both.real("HELLO", version)
+    both.ours.session.resp3 = version == 3
     kinds = "string integer double bignum null array set map verbatim true false"
     for kind in kinds.split():
-        twin("DEBUG", "PROTOCOL", kind)
+        both("DEBUG", "PROTOCOL", kind)
 
 
 def test_debug_protocol_sends_attributes_and_pushes(client: EngineClient) -> None:
@@ -141,16 +141,16 @@ def test_debug_protocol_sends_attributes_and_pushes(client: EngineClient) -> Non
     )
 
 
-def test_debug_populate_matches_redis(twin: Twin) -> None:
-    twin("SET", "key:1", "mine")
-    twin("DEBUG", "POPULATE", 3)
-    twin("DEBUG", "POPULATE", 2, "cut", 3)
-    twin("DEBUG", "POPULATE", 2, "padded", 20)
-    twin("DEBUG", "POPULATE", 2, "plain", 0)
-    twin("DBSIZE")
+def test_debug_populate_matches_redis(both: DifferentialClient) -> None:
+    both("SET", "key:1", "mine")
+    both("DEBUG", "POPULATE", 3)
+    both("DEBUG", "POPULATE", 2, "cut", 3)
+    both("DEBUG", "POPULATE", 2, "padded", 20)
+    both("DEBUG", "POPULATE", 2, "plain", 0)
+    both("DBSIZE")
     for name in ("key:0", "key:1", "cut:1", "padded:1", "plain:0"):
-        twin("GET", name)
-    twin("DEBUG", "DIGEST")
+        both("GET", name)
+    both("DEBUG", "DIGEST")
 
 
 def test_populate_invalidates_watch(client: EngineClient) -> None:
@@ -160,37 +160,37 @@ def test_populate_invalidates_watch(client: EngineClient) -> None:
     assert client("EXEC") == NullArray()
 
 
-def test_digest_matches_redis(twin: Twin) -> None:
-    twin("DEBUG", "DIGEST")
-    twin("SET", "s", "a value")
-    twin("SET", "n", 17)
-    twin("INCR", "n")
-    twin("APPEND", "s", "\x00 and more")
-    twin("RPUSH", "l", "a", "b", "3")
-    twin("SADD", "ints", 3, 1, 2)
-    twin("SADD", "words", "x", "y", "1")
-    twin("HSET", "h", "f", "v", "g", "w")
-    twin("ZADD", "z", "1.5", "a", "inf", "b", "-3", "c", "0.1", "d", "1e8", "e")
+def test_digest_matches_redis(both: DifferentialClient) -> None:
+    both("DEBUG", "DIGEST")
+    both("SET", "s", "a value")
+    both("SET", "n", 17)
+    both("INCR", "n")
+    both("APPEND", "s", "\x00 and more")
+    both("RPUSH", "l", "a", "b", "3")
+    both("SADD", "ints", 3, 1, 2)
+    both("SADD", "words", "x", "y", "1")
+    both("HSET", "h", "f", "v", "g", "w")
+    both("ZADD", "z", "1.5", "a", "inf", "b", "-3", "c", "0.1", "d", "1e8", "e")
     keys = ["s", "n", "l", "ints", "words", "h", "z"]
-    twin("DEBUG", "DIGEST-VALUE", *keys, "missing")
-    twin("DEBUG", "DIGEST")
-    twin("PEXPIRE", "l", 1000000)
-    twin("SELECT", 3)
-    twin("SET", "elsewhere", "x")
-    twin("DEBUG", "DIGEST")
-    twin("SELECT", 0)
-    twin("DEBUG", "DIGEST-VALUE", "l")
-    twin("DEBUG", "DIGEST-VALUE")
+    both("DEBUG", "DIGEST-VALUE", *keys, "missing")
+    both("DEBUG", "DIGEST")
+    both("PEXPIRE", "l", 1000000)
+    both("SELECT", 3)
+    both("SET", "elsewhere", "x")
+    both("DEBUG", "DIGEST")
+    both("SELECT", 0)
+    both("DEBUG", "DIGEST-VALUE", "l")
+    both("DEBUG", "DIGEST-VALUE")
 
 
-def test_digest_of_large_values_matches_redis(twin: Twin) -> None:
+def test_digest_of_large_values_matches_redis(both: DifferentialClient) -> None:
     for number in range(0, 600, 100):
         some = range(number, number + 100)
-        twin("RPUSH", "l", *some)
-        twin("SADD", "s", *(f"m{each}" for each in some))
-        twin("HSET", "h", *(part for each in some for part in (each, f"v{each}")))
-        twin("ZADD", "z", *(part for each in some for part in (each / 8, f"m{each}")))
-    twin("DEBUG", "DIGEST")
+        both("RPUSH", "l", *some)
+        both("SADD", "s", *(f"m{each}" for each in some))
+        both("HSET", "h", *(part for each in some for part in (each, f"v{each}")))
+        both("ZADD", "z", *(part for each in some for part in (each / 8, f"m{each}")))
+    both("DEBUG", "DIGEST")
 
 
 def test_debug_object_describes_a_key(client: EngineClient) -> None:
@@ -213,13 +213,13 @@ def test_debug_object_describes_a_key(client: EngineClient) -> None:
     assert client("DEBUG", "OBJECT", "k") == b"ERR no such key"
 
 
-def test_debug_listpack_prints_the_entries(twin: Twin) -> None:
-    twin.ours.engine.host = Recorder()
-    twin("SET", "s", "x")
-    twin("DEBUG", "LISTPACK", "s")
-    twin("HSET", "h", "f", "v")
-    twin("DEBUG", "LISTPACK", "h")
-    assert twin.ours.engine.host.calls == ['{total entries 2}\n0: "f"\n1: "v"\n']
+def test_debug_listpack_prints_the_entries(both: DifferentialClient) -> None:
+    both.ours.engine.host = Recorder()
+    both("SET", "s", "x")
+    both("DEBUG", "LISTPACK", "s")
+    both("HSET", "h", "f", "v")
+    both("DEBUG", "LISTPACK", "h")
+    assert both.ours.engine.host.calls == ['{total entries 2}\n0: "f"\n1: "v"\n']
 
 
 def test_htstats_describe_hash_tables(client: EngineClient) -> None:

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from pyredis.data.structures import geohash
 from pyredis.data.structures.geohash import Box, Circle
-from tests.support import EngineClient, Twin
+from tests.support import DifferentialClient, EngineClient
 from tests.support.observe import Observer
 
 UNITS = {"m": 1.0, "km": 1000.0, "FT": 0.3048, "mi": 1609.34}
@@ -47,10 +47,10 @@ def some_place(rng: random.Random) -> tuple[str, str]:
     return repr(place[0]), repr(place[1])
 
 
-def fill(twin: Twin, rng: random.Random, count: int) -> list[str]:
+def fill(both: DifferentialClient, rng: random.Random, count: int) -> list[str]:
     """Add the given number of locations to the key ``g``, and return the members."""
     members = [f"m{number}" for number in range(count)]
-    twin("GEOADD", "g", *(arg for member in members for arg in (*some_place(rng), member)))
+    both("GEOADD", "g", *(arg for member in members for arg in (*some_place(rng), member)))
     return members
 
 
@@ -68,8 +68,8 @@ def some_extent(rng: random.Random) -> list[str]:
     return ["BYBOX", length(), length(), unit]
 
 
-def same_stored(twin: Twin, key: str) -> None:
-    twin("ZRANGE", key, 0, -1, "WITHSCORES")
+def same_stored(both: DifferentialClient, key: str) -> None:
+    both("ZRANGE", key, 0, -1, "WITHSCORES")
 
 
 # Arithmetic
@@ -155,44 +155,44 @@ def test_antipodes_have_a_distance(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_positions_distances_and_hashes_match_redis(twin: Twin, seed: int) -> None:
+def test_positions_distances_and_hashes_match_redis(both: DifferentialClient, seed: int) -> None:
     rng = random.Random(seed)
-    members = fill(twin, rng, 150)
-    twin("ZRANGE", "g", 0, -1, "WITHSCORES")
-    twin("GEOPOS", "g", *members, "stranger")
-    twin("GEOHASH", "g", *members, "stranger")
+    members = fill(both, rng, 150)
+    both("ZRANGE", "g", 0, -1, "WITHSCORES")
+    both("GEOPOS", "g", *members, "stranger")
+    both("GEOHASH", "g", *members, "stranger")
     for _ in range(150):
-        twin("GEODIST", "g", *rng.choices(members, k=2), rng.choice(list(UNITS)))
+        both("GEODIST", "g", *rng.choices(members, k=2), rng.choice(list(UNITS)))
 
 
-def test_scores_that_are_not_valid_positions_match_redis(twin: Twin) -> None:
+def test_scores_that_are_not_valid_positions_match_redis(both: DifferentialClient) -> None:
     members = [f"w{score}" for score in OTHER_SCORES]
     for score, member in zip(OTHER_SCORES, members, strict=True):
-        twin("ZADD", "w", score, member)
-    twin("GEOPOS", "w", *members)
-    twin("GEOHASH", "w", *members)
+        both("ZADD", "w", score, member)
+    both("GEOPOS", "w", *members)
+    both("GEOHASH", "w", *members)
     for member in members:
-        twin("GEODIST", "w", "w0.5", member)
-        twin("GEOSEARCH", "w", "FROMMEMBER", member, "BYRADIUS", 9000, "km", "WITHHASH", "WITHDIST")
+        both("GEODIST", "w", "w0.5", member)
+        both("GEOSEARCH", "w", "FROMMEMBER", member, "BYRADIUS", 9000, "km", "WITHHASH", "WITHDIST")
 
 
-def test_missing_members_and_keys_match_redis(twin: Twin) -> None:
-    twin("GEOADD", "g", *SICILY)
+def test_missing_members_and_keys_match_redis(both: DifferentialClient) -> None:
+    both("GEOADD", "g", *SICILY)
     for request in ("GEODIST g Palermo x", "GEODIST g x Palermo", "GEODIST none a b",
                     "GEOPOS none a b", "GEOPOS none", "GEOPOS g", "GEOHASH none a b", "GEOHASH g",
                     "GEODIST g Palermo Palermo"):  # fmt: skip
-        twin(*request.split())
+        both(*request.split())
 
 
-def test_resp3_replies_match_redis(twin: Twin) -> None:
-    twin.real("HELLO", 3)
-    twin.ours("HELLO", 3)
-    twin("GEOADD", "g", *SICILY, 0, 0, "zero")
-    twin("GEOPOS", "g", "Palermo", "zero", "x")
-    twin("GEODIST", "g", "Palermo", "Catania")
-    twin("GEODIST", "g", "Palermo", "x")
-    twin("GEOHASH", "g", "Palermo", "x")
-    twin("GEOSEARCH", "g", "FROMMEMBER", "Palermo", "BYRADIUS", 90, "km",
+def test_resp3_replies_match_redis(both: DifferentialClient) -> None:
+    both.real("HELLO", 3)
+    both.ours("HELLO", 3)
+    both("GEOADD", "g", *SICILY, 0, 0, "zero")
+    both("GEOPOS", "g", "Palermo", "zero", "x")
+    both("GEODIST", "g", "Palermo", "Catania")
+    both("GEODIST", "g", "Palermo", "x")
+    both("GEOHASH", "g", "Palermo", "x")
+    both("GEOSEARCH", "g", "FROMMEMBER", "Palermo", "BYRADIUS", 90, "km",
          "WITHCOORD", "WITHDIST", "WITHHASH")  # fmt: skip
 
 
@@ -202,12 +202,12 @@ def test_resp3_replies_match_redis(twin: Twin) -> None:
      "xx ch 1 1 Palermo 2 2 new", "nx CH nx 2 2 new 3 3 new", "0x10 1e1 hex",
      "180 85.05112878 north-east -180 -85.05112878 south-west"],
 )  # fmt: skip
-def test_geoadd_options_match_redis(twin: Twin, arguments: str) -> None:
-    twin("GEOADD", "g", *SICILY)
+def test_geoadd_options_match_redis(both: DifferentialClient, arguments: str) -> None:
+    both("GEOADD", "g", *SICILY)
     for key in ("g", "missing"):
-        twin("GEOADD", key, *arguments.split())
-        twin("ZRANGE", key, 0, -1, "WITHSCORES")
-        twin("EXISTS", key)
+        both("GEOADD", key, *arguments.split())
+        both("ZRANGE", key, 0, -1, "WITHSCORES")
+        both("EXISTS", key)
 
 
 @pytest.mark.parametrize(
@@ -216,16 +216,16 @@ def test_geoadd_options_match_redis(twin: Twin, arguments: str) -> None:
      "181 1 a", "1 86 a", "-180.1 1 a", "1 -85.06 a", "inf 1 a", "1 -inf a", "1 1 a 200 1 b",
      "1 1 NX", "NX 1 1 a XX 1 1"],
 )  # fmt: skip
-def test_geoadd_errors_change_nothing(twin: Twin, arguments: str) -> None:
-    twin("SET", "text", "x")
+def test_geoadd_errors_change_nothing(both: DifferentialClient, arguments: str) -> None:
+    both("SET", "text", "x")
     for key in ("missing", "text"):
-        twin("GEOADD", key, *arguments.split())
-        twin("TYPE", key)
+        both("GEOADD", key, *arguments.split())
+        both("TYPE", key)
 
 
-def test_wrong_type_errors_match_redis(twin: Twin) -> None:
-    twin("SET", "text", "x")
-    twin("GEOADD", "g", *SICILY)
+def test_wrong_type_errors_match_redis(both: DifferentialClient) -> None:
+    both("SET", "text", "x")
+    both("GEOADD", "g", *SICILY)
     for request in ("GEOADD text 1 1 a", "GEODIST text a b", "GEODIST text a b parsec",
                     "GEOPOS text a", "GEOHASH text a", "GEOSEARCH text x y z w q",
                     "GEOSEARCHSTORE d text x y z w q q", "GEORADIUS text x y z w",
@@ -233,24 +233,24 @@ def test_wrong_type_errors_match_redis(twin: Twin) -> None:
                     "GEORADIUSBYMEMBER_RO text x y z", "GEODIST g a b c d",
                     "GEODIST g Palermo Catania parsec",
                     "GEOSEARCHSTORE text g FROMLONLAT 13 38 BYRADIUS 90 km"):  # fmt: skip
-        twin(*request.split())
-    twin("TYPE", "text")
+        both(*request.split())
+    both("TYPE", "text")
 
 
 # Searches
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_searches_match_redis_including_order(twin: Twin, seed: int) -> None:
+def test_searches_match_redis_including_order(both: DifferentialClient, seed: int) -> None:
     rng = random.Random(seed)
-    members = fill(twin, rng, rng.choice([60, 250]))
+    members = fill(both, rng, rng.choice([60, 250]))
     for _ in range(150):
         center = rng.choice([("FROMLONLAT", *some_place(rng)), ("FROMMEMBER", rng.choice(members))])
         extent = some_extent(rng)
         order = rng.choice([[], ["ASC"], ["DESC"], ["COUNT", "5", "ANY"], ["COUNT", "7", "DESC"]])
         details = [word for word in ("WITHDIST", "WITHHASH", "WITHCOORD") if rng.random() < 0.4]
         request = "GEOSEARCH", "g", *center, *extent, *order, *details
-        expected, found = twin.real(*request), twin.ours(*request)
+        expected, found = both.real(*request), both.ours(*request)
         if "WITHCOORD" in details:  # Redis prints a few doubles with a digit that they do not need
             for row in expected + found:
                 row[-1] = [float(text) for text in row[-1]]
@@ -258,8 +258,8 @@ def test_searches_match_redis_including_order(twin: Twin, seed: int) -> None:
         names = [each[0] if details else each for each in found]
         if len(set(names)) == len(names):  # Redis aborts if it has to store a member twice
             storedist = rng.choice([[], ["STOREDIST"]])
-            twin("GEOSEARCHSTORE", "d", "g", *center, *extent, *order, *storedist)
-            same_stored(twin, "d")
+            both("GEOSEARCHSTORE", "d", "g", *center, *extent, *order, *storedist)
+            same_stored(both, "d")
 
 
 OPTIONS = ["", "ASC", "DESC", "COUNT 2", "count 1 asc", "COUNT 2 ANY", "ANY COUNT 1", "WITHDIST",
@@ -270,16 +270,16 @@ OPTIONS = ["", "ASC", "DESC", "COUNT 2", "count 1 asc", "COUNT 2 ANY", "ANY COUN
 
 
 @pytest.mark.parametrize("options", OPTIONS)
-def test_georadius_matches_redis(twin: Twin, options: str) -> None:
+def test_georadius_matches_redis(both: DifferentialClient, options: str) -> None:
     for name, key in product(("GEORADIUS", "GEORADIUS_RO"), ("g", "missing")):
-        twin("GEOADD", "g", *SICILY)
-        twin("SET", "d", "old")
-        twin(name, key, 15, 37, 200, "km", *options.split())
-        twin("GEORADIUSBYMEMBER" + name[9:], key, "Palermo", 120, "mi", *options.split())
+        both("GEOADD", "g", *SICILY)
+        both("SET", "d", "old")
+        both(name, key, 15, 37, 200, "km", *options.split())
+        both("GEORADIUSBYMEMBER" + name[9:], key, "Palermo", 120, "mi", *options.split())
         for stored in ("d", "e", "g"):
-            if twin("TYPE", stored) == b"zset":
-                same_stored(twin, stored)
-        twin("DEL", "g", "d", "e")
+            if both("TYPE", stored) == b"zset":
+                same_stored(both, stored)
+        both("DEL", "g", "d", "e")
 
 
 @pytest.mark.parametrize(
@@ -287,13 +287,13 @@ def test_georadius_matches_redis(twin: Twin, options: str) -> None:
     ["x 1 1 km", "1 x 1 km", "181 1 1 km", "1 1 x km", "1 1 nan km", "1 1 -1 km", "1 1 1 x",
      "1 1 -1 x", "1 1 0 m", "1 1 inf m"],
 )  # fmt: skip
-def test_georadius_argument_parsing_matches_redis(twin: Twin, arguments: str) -> None:
-    twin("GEOADD", "g", *SICILY)
+def test_georadius_argument_parsing_matches_redis(both: DifferentialClient, arguments: str) -> None:
+    both("GEOADD", "g", *SICILY)
     longitude, latitude, *extent = arguments.split()
     for key in ("g", "missing"):
-        twin("GEORADIUS", key, longitude, latitude, *extent)
-        twin("GEORADIUSBYMEMBER", key, "Palermo", *extent)
-        twin("GEORADIUSBYMEMBER_RO", key, longitude, *extent)
+        both("GEORADIUS", key, longitude, latitude, *extent)
+        both("GEORADIUSBYMEMBER", key, "Palermo", *extent)
+        both("GEORADIUSBYMEMBER_RO", key, longitude, *extent)
 
 
 @pytest.mark.parametrize(
@@ -334,13 +334,13 @@ def test_georadius_argument_parsing_matches_redis(twin: Twin, arguments: str) ->
         "FROMLONLAT 1 1 BYRADIUS 1 km FROM",
     ],
 )
-def test_geosearch_argument_parsing_matches_redis(twin: Twin, arguments: str) -> None:
-    twin("GEOADD", "g", *SICILY)
+def test_geosearch_argument_parsing_matches_redis(both: DifferentialClient, arguments: str) -> None:
+    both("GEOADD", "g", *SICILY)
     for key in ("g", "missing"):
-        twin("SET", "d", "old")
-        twin("GEOSEARCH", key, *arguments.split())
-        twin("GEOSEARCHSTORE", "d", key, *arguments.split())
-        twin("TYPE", "d")
+        both("SET", "d", "old")
+        both("GEOSEARCH", key, *arguments.split())
+        both("GEOSEARCHSTORE", "d", key, *arguments.split())
+        both("TYPE", "d")
 
 
 # Effects

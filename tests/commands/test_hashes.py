@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from pyredis.data.structures.hashes import Hash
-from tests.support import EngineClient, Listener, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, Listener, new_client
 
 
 @dataclass
@@ -34,7 +34,7 @@ class HashModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.hash = Hash()
-        self.twin: dict[bytes, bytes] = {}
+        self.model: dict[bytes, bytes] = {}
         self.deadlines: dict[bytes, int] = {}
         self.hashtable = False
         self.cursor = 0
@@ -43,14 +43,14 @@ class HashModel(RuleBasedStateMachine):
     @rule(field=fields, value=values, keep=st.booleans())
     def set(self, field: bytes, value: bytes, keep: bool) -> None:
         new = self.hash.set(field, value, LIMITS, keep_deadline=keep)
-        assert new == (field not in self.twin)
-        self.twin[field] = value
+        assert new == (field not in self.model)
+        self.model[field] = value
         if not keep:
             self.deadlines.pop(field, None)
 
     @rule(field=fields, when_ms=st.integers(1, 9))
     def set_deadline(self, field: bytes, when_ms: int) -> None:
-        if field in self.twin:
+        if field in self.model:
             self.hash.set_deadline(field, when_ms)
             self.deadlines[field] = when_ms
 
@@ -61,33 +61,33 @@ class HashModel(RuleBasedStateMachine):
     @rule(pairs=st.lists(st.tuples(fields, values), min_size=1, max_size=5))
     def update(self, pairs: list[tuple[bytes, bytes]]) -> None:
         flat = [text for pair in pairs for text in pair]
-        assert self.hash.update(flat, LIMITS) == len(dict(pairs).keys() - self.twin.keys())
-        self.twin.update(pairs)
+        assert self.hash.update(flat, LIMITS) == len(dict(pairs).keys() - self.model.keys())
+        self.model.update(pairs)
         for field, _ in pairs:
             self.deadlines.pop(field, None)
 
     @rule(field=fields)
     def remove(self, field: bytes) -> None:
-        assert self.hash.remove(field) == (field in self.twin)
-        self.twin.pop(field, None)
+        assert self.hash.remove(field) == (field in self.model)
+        self.model.pop(field, None)
         self.deadlines.pop(field, None)
         self.unscanned.discard(field)
 
-    @precondition(lambda self: self.twin)
+    @precondition(lambda self: self.model)
     @rule(seed=seeds, count=st.integers(0, 20))
     def sample(self, seed: int, count: int) -> None:
         rng = random.Random(seed)
-        assert self.hash.sample(rng) in self.twin
+        assert self.hash.sample(rng) in self.model
         picked = self.hash.sample_many(rng, count)
         assert len(picked) == count
-        assert set(picked) <= self.twin.keys()
+        assert set(picked) <= self.model.keys()
         picked = self.hash.sample_distinct(rng, count)
-        assert len(set(picked)) == len(picked) == min(count, len(self.twin))
+        assert len(set(picked)) == len(picked) == min(count, len(self.model))
 
     @rule(count=st.integers(1, 4))
     def scan(self, count: int) -> None:
         if self.cursor == 0:
-            self.unscanned = set(self.twin)
+            self.unscanned = set(self.model)
         self.cursor, page = self.hash.scan(self.cursor, count)
         self.unscanned -= set(page)
         assert self.cursor or not self.unscanned, (
@@ -104,14 +104,14 @@ class HashModel(RuleBasedStateMachine):
     @invariant()
     def holds(self) -> None:
         self.hash._check()
-        assert list(self.hash.fields.items()) == list(self.twin.items()), "the order is kept"
-        assert len(self.hash) == len(self.twin)
+        assert list(self.hash.fields.items()) == list(self.model.items()), "the order is kept"
+        assert len(self.hash) == len(self.model)
         assert {
-            field: when_ms for field in self.twin if (when_ms := self.hash.deadline(field))
+            field: when_ms for field in self.model if (when_ms := self.hash.deadline(field))
         } == self.deadlines
         assert self.hash.hashtable >= self.hashtable, "the encoding only grows"
         self.hashtable = self.hash.hashtable
-        assert self.hashtable or len(self.twin) <= 6
+        assert self.hashtable or len(self.model) <= 6
 
 
 HashModel.TestCase.settings = settings(
@@ -143,60 +143,60 @@ def feed(client: EngineClient) -> list[tuple[bytes, ...]]:
     return argvs
 
 
-def both_versions(twin: Twin) -> Iterator[int]:
+def both_versions(both: DifferentialClient) -> Iterator[int]:
     """Run the test twice, with both servers in RESP2 and then in RESP3."""
     yield 2
-    twin.real("HELLO", 3)
-    twin.ours.session.resp3 = True
+    both.real("HELLO", 3)
+    both.ours.session.resp3 = True
     yield 3
 
 
-def test_hset_and_hget_match_redis(twin: Twin) -> None:
-    twin("HSET", "h", "a", 1)
-    twin("HSET", "h", "a", 2, "b", 3, "c", "")
-    twin("HMSET", "h", "b", 4, "d", 5)
-    twin("HSETNX", "h", "a", 9)
-    twin("HSETNX", "h", "e", 9)
-    twin("HSETNX", "new", "e", 9)
-    twin("HGET", "h", "a")
-    twin("HGET", "h", "z")
-    twin("HMGET", "h", "a", "z", "c")
-    twin("HSTRLEN", "h", "a")
-    twin("HSTRLEN", "h", "z")
-    twin("HEXISTS", "h", "a")
-    twin("HEXISTS", "h", "z")
-    twin("HLEN", "h")
-    for _ in both_versions(twin):
+def test_hset_and_hget_match_redis(both: DifferentialClient) -> None:
+    both("HSET", "h", "a", 1)
+    both("HSET", "h", "a", 2, "b", 3, "c", "")
+    both("HMSET", "h", "b", 4, "d", 5)
+    both("HSETNX", "h", "a", 9)
+    both("HSETNX", "h", "e", 9)
+    both("HSETNX", "new", "e", 9)
+    both("HGET", "h", "a")
+    both("HGET", "h", "z")
+    both("HMGET", "h", "a", "z", "c")
+    both("HSTRLEN", "h", "a")
+    both("HSTRLEN", "h", "z")
+    both("HEXISTS", "h", "a")
+    both("HEXISTS", "h", "z")
+    both("HLEN", "h")
+    for _ in both_versions(both):
         for name in ("HGETALL", "HKEYS", "HVALS"):
-            twin(name, "h")
-            twin(name, "missing")
-        twin("HSCAN", "h", 0, "COUNT", 1)
-        twin("HSCAN", "h", 0, "MATCH", "[a-c]")
-        twin("HSCAN", "missing", 0)
-    twin("HDEL", "h", "a", "a", "z")
-    twin("HDEL", "h", "b", "c", "d", "e", "f")
-    assert twin.ours.session.db.peek(b"h") is None
+            both(name, "h")
+            both(name, "missing")
+        both("HSCAN", "h", 0, "COUNT", 1)
+        both("HSCAN", "h", 0, "MATCH", "[a-c]")
+        both("HSCAN", "missing", 0)
+    both("HDEL", "h", "a", "a", "z")
+    both("HDEL", "h", "b", "c", "d", "e", "f")
+    assert both.ours.session.db.peek(b"h") is None
 
 
-def test_missing_keys_match_redis(twin: Twin) -> None:
+def test_missing_keys_match_redis(both: DifferentialClient) -> None:
     for name in ("HGET", "HMGET", "HSTRLEN", "HEXISTS", "HDEL"):
-        twin(name, "missing", "a")
-    twin("HLEN", "missing")
+        both(name, "missing", "a")
+    both("HLEN", "missing")
 
 
-def test_hrandfield_matches_redis(twin: Twin) -> None:
-    for _ in both_versions(twin):
+def test_hrandfield_matches_redis(both: DifferentialClient) -> None:
+    for _ in both_versions(both):
         for count in (0, 2, -2):
-            twin("HRANDFIELD", "missing", count)
-            twin("HRANDFIELD", "missing", count, "WITHVALUES")
-        twin("HRANDFIELD", "missing")
-        twin("HSET", "h", "a", 1)
-        twin("HRANDFIELD", "h")
+            both("HRANDFIELD", "missing", count)
+            both("HRANDFIELD", "missing", count, "WITHVALUES")
+        both("HRANDFIELD", "missing")
+        both("HSET", "h", "a", 1)
+        both("HRANDFIELD", "h")
         for count in (0, 1, 5, -3):
-            twin("HRANDFIELD", "h", count)
-            twin("HRANDFIELD", "h", count, "withvalues")
-        twin("HSET", "more", "a", 1, "b", 2, "c", 3)
-        twin("HRANDFIELD", "more", 3, "WITHVALUES")
+            both("HRANDFIELD", "h", count)
+            both("HRANDFIELD", "h", count, "withvalues")
+        both("HSET", "more", "a", 1, "b", 2, "c", 3)
+        both("HRANDFIELD", "more", 3, "WITHVALUES")
 
 
 @pytest.mark.parametrize("size", [3, 100, 700])
@@ -246,31 +246,33 @@ WRONG = [
 
 
 @pytest.mark.parametrize("request_", WRONG, ids=lambda argv: " ".join(map(str, argv)))
-def test_type_and_argument_errors_match_redis(twin: Twin, request_: tuple[Any, ...]) -> None:
-    twin(*request_)
-    twin("SET", "k", "text")
-    twin(*request_)
+def test_type_and_argument_errors_match_redis(
+    both: DifferentialClient, request_: tuple[Any, ...]
+) -> None:
+    both(*request_)
+    both("SET", "k", "text")
+    both(*request_)
 
 
-def test_hincrby_matches_redis(twin: Twin) -> None:
+def test_hincrby_matches_redis(both: DifferentialClient) -> None:
     for field, by in [("n", 5), ("n", -7), ("n", 2**63 - 1), ("n", 10), ("x", "1.5"), ("x", "")]:
-        twin("HINCRBY", "h", field, by)
-    twin("HSET", "h", "text", "abc", "blank", " 1", "zeros", "007", "large", 2**63)
+        both("HINCRBY", "h", field, by)
+    both("HSET", "h", "text", "abc", "blank", " 1", "zeros", "007", "large", 2**63)
     for field in ("text", "blank", "zeros", "large", "n"):
-        twin("HINCRBY", "h", field, 1)
-        twin("HINCRBYFLOAT", "h", field, 1)
-    twin("HGETALL", "h")
+        both("HINCRBY", "h", field, 1)
+        both("HINCRBYFLOAT", "h", field, 1)
+    both("HGETALL", "h")
 
 
 @pytest.mark.parametrize(
     "by", ["0.1", "-3", "5.0e3", "1e17", "3.0e-5", "0x10", "1e400", "nan", "inf", "-inf", " 1"]
 )
-def test_hincrbyfloat_matches_redis(twin: Twin, by: str) -> None:
-    twin("HSET", "h", "inf", "inf", "f", "10.5")
+def test_hincrbyfloat_matches_redis(both: DifferentialClient, by: str) -> None:
+    both("HSET", "h", "inf", "inf", "f", "10.5")
     for field in ("f", "new", "inf"):
-        twin("HINCRBYFLOAT", "h", field, by)
-        twin("HINCRBYFLOAT", "h", field, "0.2")
-    twin("HMGET", "h", "f", "new", "inf")
+        both("HINCRBYFLOAT", "h", field, by)
+        both("HINCRBYFLOAT", "h", field, "0.2")
+    both("HMGET", "h", "f", "new", "inf")
 
 
 def encoding(client: EngineClient, key: str) -> bytes:

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyredis.data.structures import hll
-from tests.support import EngineClient, ReplyError, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, ReplyError, new_client
 from tests.support.observe import Observer
 
 SPARSE_MAX_BYTES = 3000
@@ -46,12 +46,12 @@ def non_canonical_sparse(rng: random.Random) -> bytes:
     return with_opcodes(*opcodes)
 
 
-def same_value(twin: Twin, key: str) -> bytes:
+def same_value(both: DifferentialClient, key: str) -> bytes:
     """Compare the value and its metadata on both servers."""
-    value: bytes = twin("GET", key)
-    twin("PFDEBUG", "ENCODING", key)
-    twin("PFDEBUG", "DECODE", key)
-    twin("OBJECT", "ENCODING", key)
+    value: bytes = both("GET", key)
+    both("PFDEBUG", "ENCODING", key)
+    both("PFDEBUG", "DECODE", key)
+    both("OBJECT", "ENCODING", key)
     return value
 
 
@@ -133,106 +133,106 @@ def test_impossible_registers_have_the_highest_estimate() -> None:
 
 
 @pytest.mark.parametrize("size", range(26))
-def test_elements_of_every_length_match_redis(twin: Twin, size: int) -> None:
+def test_elements_of_every_length_match_redis(both: DifferentialClient, size: int) -> None:
     for seed in range(3):
-        twin("PFADD", "h", random.Random(seed).randbytes(size))
-    same_value(twin, "h")
+        both("PFADD", "h", random.Random(seed).randbytes(size))
+    same_value(both, "h")
 
 
-def test_pfadd_makes_the_same_bytes(twin: Twin) -> None:
+def test_pfadd_makes_the_same_bytes(both: DifferentialClient) -> None:
     encodings = set()
     added = elements(1, 4000)
     for start in range(0, len(added), 125):
-        twin("PFADD", "h", *added[start : start + 120])
-        twin("PFADD", "h", added[start])
-        value = same_value(twin, "h")
+        both("PFADD", "h", *added[start : start + 120])
+        both("PFADD", "h", added[start])
+        value = same_value(both, "h")
         encodings.add(value[4])
-        twin("PFCOUNT", "h")
-        twin("GET", "h")  # now with the cached count
+        both("PFCOUNT", "h")
+        both("GET", "h")  # now with the cached count
     assert encodings == {0, 1}
 
 
-def test_pfadd_without_elements_matches_redis(twin: Twin) -> None:
-    twin("PFADD", "h")
-    same_value(twin, "h")
-    twin("PFADD", "h")
-    twin("PFCOUNT", "h")
-    same_value(twin, "h")
-    twin("PFADD", "h", "")
-    twin("PFADD", "h", "")
-    same_value(twin, "h")
+def test_pfadd_without_elements_matches_redis(both: DifferentialClient) -> None:
+    both("PFADD", "h")
+    same_value(both, "h")
+    both("PFADD", "h")
+    both("PFCOUNT", "h")
+    same_value(both, "h")
+    both("PFADD", "h", "")
+    both("PFADD", "h", "")
+    same_value(both, "h")
 
 
 @pytest.mark.parametrize("limit", [0, 18, 40, 16000])
-def test_sparse_size_limit_matches_redis(twin: Twin, limit: int) -> None:
-    twin("CONFIG", "SET", "hll-sparse-max-bytes", limit)
+def test_sparse_size_limit_matches_redis(both: DifferentialClient, limit: int) -> None:
+    both("CONFIG", "SET", "hll-sparse-max-bytes", limit)
     try:
         for element in elements(3, 60):
-            twin("PFADD", "h", element)
-            same_value(twin, "h")
+            both("PFADD", "h", element)
+            same_value(both, "h")
     finally:
-        twin("CONFIG", "SET", "hll-sparse-max-bytes", SPARSE_MAX_BYTES)
+        both("CONFIG", "SET", "hll-sparse-max-bytes", SPARSE_MAX_BYTES)
 
 
-def test_a_high_rank_makes_a_value_dense(twin: Twin) -> None:
+def test_a_high_rank_makes_a_value_dense(both: DifferentialClient) -> None:
     for element in (b"%d" % number for number in range(10**9)):
         if hll.register_and_rank(element)[1] > 16:
             break
-    twin("PFADD", "h", element)
-    same_value(twin, "h")
+    both("PFADD", "h", element)
+    same_value(both, "h")
     value = hll.empty()
     assert hll._set_sparse(value, 7, 33, SPARSE_MAX_BYTES, hll._BEGIN)[0]
     assert not hll.is_sparse(value)
     assert hll.registers(value)[6:9] == bytes([0, 33, 0])
 
 
-def test_non_canonical_values_match_redis(twin: Twin) -> None:
+def test_non_canonical_values_match_redis(both: DifferentialClient) -> None:
     rng = random.Random(4)
     for _ in range(60):
-        twin("SET", "x", non_canonical_sparse(rng))
-        twin("SET", "y", non_canonical_sparse(rng))
-        twin("PFADD", "x", *(rng.randbytes(5) for _ in range(rng.randrange(30))))
-        twin("GET", "x")
-        twin("PFCOUNT", "x")
-        twin("PFMERGE", "x", "y")
-        same_value(twin, "x")
+        both("SET", "x", non_canonical_sparse(rng))
+        both("SET", "y", non_canonical_sparse(rng))
+        both("PFADD", "x", *(rng.randbytes(5) for _ in range(rng.randrange(30))))
+        both("GET", "x")
+        both("PFCOUNT", "x")
+        both("PFMERGE", "x", "y")
+        same_value(both, "x")
 
 
-def test_values_are_portable_between_the_servers(twin: Twin) -> None:
+def test_values_are_portable_between_the_servers(both: DifferentialClient) -> None:
     for count in (50, 3000):
-        twin.ours("PFADD", "a", *elements(count, count))
-        twin.real("PFADD", "b", *elements(count + 1, count))
-        twin("SET", "c", twin.ours("GET", "a"))
-        twin("SET", "d", twin.real("GET", "b"))
-        twin("PFCOUNT", "c")
-        twin("PFCOUNT", "c", "d", "missing")
-        twin("PFADD", "c", "more")
-        twin("PFMERGE", "d", "c")
-        same_value(twin, "d")
+        both.ours("PFADD", "a", *elements(count, count))
+        both.real("PFADD", "b", *elements(count + 1, count))
+        both("SET", "c", both.ours("GET", "a"))
+        both("SET", "d", both.real("GET", "b"))
+        both("PFCOUNT", "c")
+        both("PFCOUNT", "c", "d", "missing")
+        both("PFADD", "c", "more")
+        both("PFMERGE", "d", "c")
+        same_value(both, "d")
 
 
-def test_pfcount_matches_redis(twin: Twin) -> None:
-    twin("PFCOUNT", "missing")
-    twin("PFCOUNT", "missing", "missing")
+def test_pfcount_matches_redis(both: DifferentialClient) -> None:
+    both("PFCOUNT", "missing")
+    both("PFCOUNT", "missing", "missing")
     for key, seed in (("a", 1), ("b", 2), ("c", 1)):
-        twin("PFADD", key, *elements(seed, 1500))
+        both("PFADD", key, *elements(seed, 1500))
     for keys in ("a b", "a c", "a a", "a b c missing"):
-        twin("PFCOUNT", *keys.split())
+        both("PFCOUNT", *keys.split())
 
 
 # Merging
 
 
 @pytest.mark.parametrize("sizes", [(3, 4), (0, 200), (500, 500), (900, 900), (5, 3000), (3000, 5)])
-def test_pfmerge_makes_the_same_bytes(twin: Twin, sizes: tuple[int, int]) -> None:
+def test_pfmerge_makes_the_same_bytes(both: DifferentialClient, sizes: tuple[int, int]) -> None:
     for key, size in zip("ab", sizes, strict=True):
-        twin("PFADD", key, *elements(size, size))
+        both("PFADD", key, *elements(size, size))
     for destination in ("new", "a", "b", "new"):
-        twin("PFMERGE", destination, "a", "b", "missing")
-        same_value(twin, destination)
-        twin("PFCOUNT", destination)
-    twin("PFMERGE", "empty")
-    same_value(twin, "empty")
+        both("PFMERGE", destination, "a", "b", "missing")
+        same_value(both, destination)
+        both("PFCOUNT", destination)
+    both("PFMERGE", "empty")
+    same_value(both, "empty")
 
 
 def test_pfmerge_keeps_the_time_to_live(client: EngineClient) -> None:
@@ -263,14 +263,14 @@ def test_pfmerge_keeps_the_time_to_live(client: EngineClient) -> None:
     ],
     ids=len,
 )
-def test_non_hll_strings_are_rejected(twin: Twin, value: bytes) -> None:
-    twin("SET", "s", value)
-    twin("PFADD", "good", "x")
+def test_non_hll_strings_are_rejected(both: DifferentialClient, value: bytes) -> None:
+    both("SET", "s", value)
+    both("PFADD", "good", "x")
     for request in ("PFADD s x", "PFADD s", "PFCOUNT s", "PFCOUNT good s", "PFMERGE s good",
                     "PFMERGE good s", "PFMERGE new s", "PFDEBUG ENCODING s"):  # fmt: skip
-        assert twin(*request.split()).startswith(b"WRONGTYPE Key is not a valid HyperLogLog")
-    twin("GET", "s")
-    twin("EXISTS", "new")
+        assert both(*request.split()).startswith(b"WRONGTYPE Key is not a valid HyperLogLog")
+    both("GET", "s")
+    both("EXISTS", "new")
 
 
 @pytest.mark.parametrize(
@@ -286,13 +286,13 @@ def test_non_hll_strings_are_rejected(twin: Twin, value: bytes) -> None:
     ],
     ids=str,
 )
-def test_corrupt_values_match_redis(twin: Twin, opcodes: tuple[int, ...]) -> None:
+def test_corrupt_values_match_redis(both: DifferentialClient, opcodes: tuple[int, ...]) -> None:
     for request in ("PFCOUNT s", "PFCOUNT s good", "PFMERGE new s", "PFMERGE s good",
                     "PFDEBUG GETREG s", "PFDEBUG TODENSE s"):  # fmt: skip
-        twin("SET", "s", with_opcodes(*opcodes))
-        twin("PFADD", "good", "x")
-        assert twin(*request.split()) == CORRUPT
-        twin("EXISTS", "new")
+        both("SET", "s", with_opcodes(*opcodes))
+        both("PFADD", "good", "x")
+        assert both(*request.split()) == CORRUPT
+        both("EXISTS", "new")
 
 
 def test_corrupt_values_with_huge_runs_are_rejected(client: EngineClient) -> None:
@@ -301,47 +301,47 @@ def test_corrupt_values_with_huge_runs_are_rejected(client: EngineClient) -> Non
         assert client("PFCOUNT", "s") == CORRUPT
 
 
-def test_pfadd_beyond_the_end_of_a_corrupt_value_matches_redis(twin: Twin) -> None:
-    twin("SET", "s", with_opcodes(0x40, 0x00))
-    assert twin("PFADD", "s", "x") == CORRUPT
-    twin("GET", "s")
+def test_pfadd_beyond_the_end_of_a_corrupt_value_matches_redis(both: DifferentialClient) -> None:
+    both("SET", "s", with_opcodes(0x40, 0x00))
+    assert both("PFADD", "s", "x") == CORRUPT
+    both("GET", "s")
 
 
-def test_wrong_type_errors_match_redis(twin: Twin) -> None:
-    twin("RPUSH", "l", "x")
-    twin("PFADD", "good", "x")
+def test_wrong_type_errors_match_redis(both: DifferentialClient) -> None:
+    both("RPUSH", "l", "x")
+    both("PFADD", "good", "x")
     for request in ("PFADD l x", "PFCOUNT l", "PFCOUNT good l", "PFMERGE l good", "PFMERGE good l",
                     "PFDEBUG ENCODING l"):  # fmt: skip
-        twin(*request.split())
+        both(*request.split())
 
 
 # Effects
 
 
-def dirt_of(twin: Twin, *args: object) -> None:
+def dirt_of(both: DifferentialClient, *args: object) -> None:
     """Run a command on both servers, and compare the changes, hits and misses that they count."""
 
     def figures() -> tuple[bytes, ...]:
-        info = twin.real("INFO", "everything")
+        info = both.real("INFO", "everything")
         names = ("rdb_changes_since_last_save", "keyspace_hits", "keyspace_misses")
         return tuple(re.search(rb"%b:(\d+)" % name.encode(), info)[1] for name in names)  # type: ignore[index]
 
     def ours() -> tuple[int, ...]:
-        ks = twin.ours.engine.ks
+        ks = both.ours.engine.ks
         return ks.dirty, ks.hits, ks.misses
 
     before, before_ours = figures(), ours()
-    twin(*args)
+    both(*args)
     moved = [int(b) - int(a) for a, b in zip(before, figures(), strict=True)]
     assert [b - a for a, b in zip(before_ours, ours(), strict=True)] == moved, args
 
 
-def test_dirty_counter_matches_redis(twin: Twin) -> None:
+def test_dirty_counter_matches_redis(both: DifferentialClient) -> None:
     for request in ("PFADD a x y z", "PFADD a x y", "PFADD a x v w", "PFADD b", "PFADD b",
                     "PFCOUNT a", "PFCOUNT a", "PFCOUNT b", "PFCOUNT a b none", "PFMERGE c a b none",
                     "PFMERGE c", "PFDEBUG ENCODING c", "PFDEBUG TODENSE c", "PFDEBUG TODENSE c",
                     "PFDEBUG GETREG b", "PFDEBUG GETREG b"):  # fmt: skip
-        dirt_of(twin, *request.split())
+        dirt_of(both, *request.split())
 
 
 def test_hll_commands_emit_events_and_are_propagated(client: EngineClient) -> None:
@@ -356,12 +356,12 @@ def test_hll_commands_emit_events_and_are_propagated(client: EngineClient) -> No
     assert observer.after("PFDEBUG", "TODENSE", "h") == ([], [])
 
 
-def test_counting_touches_a_watched_key(twin: Twin) -> None:
-    other = twin.another()
-    twin("PFADD", "h", "x")
+def test_counting_touches_a_watched_key(both: DifferentialClient) -> None:
+    other = both.another()
+    both("PFADD", "h", "x")
     for touched in (True, False):  # the second time, the count is cached
         other("WATCH", "h")
-        twin("PFCOUNT", "h")
+        both("PFCOUNT", "h")
         other("MULTI")
         assert (other("EXEC") != []) == touched
 
@@ -369,16 +369,16 @@ def test_counting_touches_a_watched_key(twin: Twin) -> None:
 # Debugging commands
 
 
-def test_pfdebug_matches_redis(twin: Twin) -> None:
-    twin("PFADD", "h", *elements(9, 50))
+def test_pfdebug_matches_redis(both: DifferentialClient) -> None:
+    both("PFADD", "h", *elements(9, 50))
     for request in ("decode h", "encoding h", "nonsense h", "GETREG h", "DECODE h", "ENCODING h",
                     "TODENSE h", "GETREG none"):  # fmt: skip
-        twin("PFDEBUG", *request.split())
-    twin("PFDEBUG", "GETREG")
+        both("PFDEBUG", *request.split())
+    both("PFDEBUG", "GETREG")
 
 
-def test_pfselftest_passes(twin: Twin) -> None:
-    twin("PFSELFTEST")
+def test_pfselftest_passes(both: DifferentialClient) -> None:
+    both("PFSELFTEST")
 
 
 def test_pfselftest_finds_a_fault(monkeypatch: pytest.MonkeyPatch) -> None:

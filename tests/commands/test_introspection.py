@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyredis.commands.table import command_table
-from tests.support import EngineClient, ReplyError, Status, Twin
+from tests.support import DifferentialClient, EngineClient, ReplyError, Status
 
 
 def skeleton(reply: Any) -> Any:
@@ -22,17 +22,17 @@ def skeleton(reply: Any) -> Any:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_reply_types_match_redis(twin: Twin, protocol: int) -> None:
-    twin.real("HELLO", protocol)
-    twin.ours("HELLO", protocol)
+def test_reply_types_match_redis(both: DifferentialClient, protocol: int) -> None:
+    both.real("HELLO", protocol)
+    both.ours("HELLO", protocol)
     for names in (["get", "Append", "nope", "lmove", "config|get", "get|x", "config|x", "a|b|c"],
                   ["sunionstore", "spublish", "sscan", "mset"]):  # fmt: skip
-        real, ours = twin.real("COMMAND", "INFO", *names), twin.ours("COMMAND", "INFO", *names)
+        real, ours = both.real("COMMAND", "INFO", *names), both.ours("COMMAND", "INFO", *names)
         assert skeleton(real) == skeleton(ours)
         assert [entry and entry[0] for entry in real] == [entry and entry[0] for entry in ours]
     names = ["lpop", "brpoplpush", "nope", "config|get", "expire", "mget", "get|x"]
     for name in names:
-        real, ours = twin.real("COMMAND", "DOCS", name), twin.ours("COMMAND", "DOCS", name)
+        real, ours = both.real("COMMAND", "DOCS", name), both.ours("COMMAND", "DOCS", name)
         assert skeleton(real) == skeleton(ours)
 
 
@@ -57,22 +57,22 @@ def test_command_docs_describe_arguments(client: EngineClient) -> None:
     ])  # fmt: skip
 
 
-def test_command_list_filters_commands(twin: Twin, client: EngineClient) -> None:
+def test_command_list_filters_commands(both: DifferentialClient, client: EngineClient) -> None:
     names = {entry.name.encode() for entry in command_table().all(with_families=True)}
     assert set(client("COMMAND", "LIST")) == names
-    known = set(twin.real("COMMAND", "LIST"))
+    known = set(both.real("COMMAND", "LIST"))
     for query in (("PATTERN", "x*"), ("PATTERN", "L*P"), ("pattern", "config|*"),
                   ("ACLCAT", "list"), ("ACLCAT", "STRING"), ("ACLCAT", "@list"),
                   ("ACLCAT", "nope"), ("MODULE", "x")):  # fmt: skip
-        theirs = set(twin.real("COMMAND", "LIST", "FILTERBY", *query))
-        ours = set(twin.ours("COMMAND", "LIST", "FILTERBY", *query))
+        theirs = set(both.real("COMMAND", "LIST", "FILTERBY", *query))
+        ours = set(both.ours("COMMAND", "LIST", "FILTERBY", *query))
         assert ours & known == theirs & names, query
     for wrong in (["x"], ["FILTERBY"], ["FILTERBY", "MODULE"], ["FILTERBY", "NOPE", "x"],
                   ["FILTERBY", "MODULE", "x", "y"]):  # fmt: skip
-        twin("COMMAND", "LIST", *wrong)
+        both("COMMAND", "LIST", *wrong)
 
 
-def test_getkeys_matches_redis(twin: Twin) -> None:
+def test_getkeys_matches_redis(both: DifferentialClient) -> None:
     for argv in (
         "SET a b GET", "set a b", "MSET a 1 b 2", "SORT a BY x GET y STORE z", "SORT_RO a GET x",
         "LMPOP 2 a b LEFT", "BITFIELD a GET u8 0", "BITFIELD a SET u8 0 1", "OBJECT ENCODING k",
@@ -80,9 +80,9 @@ def test_getkeys_matches_redis(twin: Twin) -> None:
         "PING x", "SPUBLISH a b", "NOPE a", "OBJECT NOPE a", "GET a b", "SUBSCRIBE a",
         "CONFIG GET x",
     ):  # fmt: skip
-        twin("COMMAND", "GETKEYS", *argv.split())
-        ours = twin.ours("COMMAND", "GETKEYSANDFLAGS", *argv.split())
-        theirs = twin.real("COMMAND", "GETKEYSANDFLAGS", *argv.split())
+        both("COMMAND", "GETKEYS", *argv.split())
+        ours = both.ours("COMMAND", "GETKEYSANDFLAGS", *argv.split())
+        theirs = both.real("COMMAND", "GETKEYSANDFLAGS", *argv.split())
         if not isinstance(ours, ReplyError):
             ours = [(key, set(flags)) for key, flags in ours]
             theirs = [(key, set(flags)) for key, flags in theirs]
@@ -96,11 +96,11 @@ def test_getkeys_rejects_a_container_command(client: EngineClient) -> None:
     )
 
 
-def test_errors_and_help_match_redis(twin: Twin) -> None:
-    twin("COMMAND", "NOPE")
-    twin("COMMAND", "COUNT", "x")
-    lines = twin.ours("COMMAND", "HELP")
+def test_errors_and_help_match_redis(both: DifferentialClient) -> None:
+    both("COMMAND", "NOPE")
+    both("COMMAND", "COUNT", "x")
+    lines = both.ours("COMMAND", "HELP")
     assert all(isinstance(line, Status) for line in lines)
-    assert lines[0] == twin.real("COMMAND", "HELP")[0]
+    assert lines[0] == both.real("COMMAND", "HELP")[0]
     words = {line.split()[0] for line in lines[1:] if not line.startswith(b" ")}
     assert words == {b"COUNT", b"DOCS", b"GETKEYS", b"GETKEYSANDFLAGS", b"HELP", b"INFO", b"LIST"}

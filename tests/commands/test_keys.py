@@ -13,38 +13,38 @@ from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.lists import List
 from pyredis.data.structures.sets import Set
 from pyredis.data.structures.zset import ZSet
-from tests.support import EngineClient, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, new_client
 from tests.support.observe import Observer
 
 
-def test_existence_commands_match_redis(twin: Twin) -> None:
-    twin("MSET", "a", 1, "b", 2)
-    twin("RPUSH", "l", "x")
+def test_existence_commands_match_redis(both: DifferentialClient) -> None:
+    both("MSET", "a", 1, "b", 2)
+    both("RPUSH", "l", "x")
     for name in ("EXISTS", "TOUCH", "DEL", "UNLINK"):
-        twin(name)
-        twin(name, "nothing")
-    twin("EXISTS", "a", "a", "b", "c")
-    twin("TOUCH", "a", "a", "b", "c")
+        both(name)
+        both(name, "nothing")
+    both("EXISTS", "a", "a", "b", "c")
+    both("TOUCH", "a", "a", "b", "c")
     for key in ("a", "l", "c"):
-        twin("TYPE", key)
-    twin("DEL", "a", "a", "c")
-    twin("UNLINK", "b", "l", "c")
-    twin("DBSIZE")
+        both("TYPE", key)
+    both("DEL", "a", "a", "c")
+    both("UNLINK", "b", "l", "c")
+    both("DBSIZE")
 
 
-def test_keys_matches_redis(twin: Twin) -> None:
+def test_keys_matches_redis(both: DifferentialClient) -> None:
     for key in ("", "hello", "hallo", "h*llo", "hxlo", "a\x00b"):
-        twin("SET", key, 1)
+        both("SET", key, 1)
     for pattern in ("*", "h*", "h?llo", "h\\*llo", "h[ae]llo", "[", "", "**", "nothing"):
-        twin.unordered("KEYS", pattern)
-    twin("KEYS")
+        both.unordered("KEYS", pattern)
+    both("KEYS")
 
 
 @pytest.mark.parametrize(
     "cursor", ["0", "+0", "-0", "7x", "1 ", "18446744073709551615", "18446744073709551616"]
 )
-def test_scan_cursor_parsing_matches_redis(twin: Twin, cursor: str) -> None:
-    twin("SCAN", cursor)  # in an empty database, any cursor is at the end
+def test_scan_cursor_parsing_matches_redis(both: DifferentialClient, cursor: str) -> None:
+    both("SCAN", cursor)  # in an empty database, any cursor is at the end
 
 
 @pytest.mark.parametrize(
@@ -55,10 +55,10 @@ def test_scan_cursor_parsing_matches_redis(twin: Twin, cursor: str) -> None:
         ("COUNT", "1000", "MATCH", "*", "TYPE", "string"), ("COUNT", "9223372036854775807"),
     ],
 )  # fmt: skip
-def test_scan_options_match_redis(twin: Twin, options: tuple[str, ...]) -> None:
-    twin("MSET", "k1", 1, "k2", 2, "x", 3)
-    twin("RPUSH", "list", 1)
-    expected, got = twin.real("SCAN", 0, *options), twin.ours("SCAN", 0, *options)
+def test_scan_options_match_redis(both: DifferentialClient, options: tuple[str, ...]) -> None:
+    both("MSET", "k1", 1, "k2", 2, "x", 3)
+    both("RPUSH", "list", 1)
+    expected, got = both.real("SCAN", 0, *options), both.ours("SCAN", 0, *options)
     if isinstance(expected, list):
         expected[1].sort()
         got[1].sort()
@@ -118,42 +118,42 @@ def test_randomkey_terminates_when_expired_keys_cannot_be_deleted(client: Engine
     assert client("RANDOMKEY") == b"a"
 
 
-def test_rename_matches_redis(twin: Twin) -> None:
-    twin("RENAME", "nothing", "x")
-    twin("RENAMENX", "nothing", "nothing")
-    twin("SET", "a", 1)
-    twin("EXPIRE", "a", 100)
-    twin("RENAME", "a", "a")
-    twin("RENAMENX", "a", "a")
-    twin("SET", "b", 2)
-    twin("RENAMENX", "a", "b")
-    twin("RENAME", "a", "b")
-    twin("GET", "b")
-    twin("TTL", "b")
-    twin("RENAMENX", "b", "c")
-    twin("TTL", "c")
-    twin("SET", "plain", 1)
-    twin("RENAME", "plain", "c")
-    twin("TTL", "c")
-    twin.unordered("KEYS", "*")
+def test_rename_matches_redis(both: DifferentialClient) -> None:
+    both("RENAME", "nothing", "x")
+    both("RENAMENX", "nothing", "nothing")
+    both("SET", "a", 1)
+    both("EXPIRE", "a", 100)
+    both("RENAME", "a", "a")
+    both("RENAMENX", "a", "a")
+    both("SET", "b", 2)
+    both("RENAMENX", "a", "b")
+    both("RENAME", "a", "b")
+    both("GET", "b")
+    both("TTL", "b")
+    both("RENAMENX", "b", "c")
+    both("TTL", "c")
+    both("SET", "plain", 1)
+    both("RENAME", "plain", "c")
+    both("TTL", "c")
+    both.unordered("KEYS", "*")
 
 
-def test_copy_matches_redis(twin: Twin) -> None:
-    twin("COPY", "nothing", "x")
-    twin("SET", "a", 1)
-    twin("EXPIRE", "a", 100)
-    twin("COPY", "a", "b")
-    twin("COPY", "a", "b")
-    twin("TTL", "b")
-    twin("SET", "c", 3)
-    twin("COPY", "c", "b", "REPLACE")
-    twin("TTL", "b")
-    twin("COPY", "a", "a")
-    twin("COPY", "a", "a", "DB", 1)
-    twin("COPY", "a", "a", "DB", 1)
-    twin("COPY", "a", "a", "db", 1, "replace")
+def test_copy_matches_redis(both: DifferentialClient) -> None:
+    both("COPY", "nothing", "x")
+    both("SET", "a", 1)
+    both("EXPIRE", "a", 100)
+    both("COPY", "a", "b")
+    both("COPY", "a", "b")
+    both("TTL", "b")
+    both("SET", "c", 3)
+    both("COPY", "c", "b", "REPLACE")
+    both("TTL", "b")
+    both("COPY", "a", "a")
+    both("COPY", "a", "a", "DB", 1)
+    both("COPY", "a", "a", "DB", 1)
+    both("COPY", "a", "a", "db", 1, "replace")
     for options in (("DB",), ("DB", "x"), ("DB", 16), ("DB", -1), ("DB", 1 << 40), ("WHAT",)):
-        twin("COPY", "a", "z", *options)
+        both("COPY", "a", "z", *options)
 
 
 def test_copies_share_nothing() -> None:
@@ -165,14 +165,14 @@ def test_copies_share_nothing() -> None:
         ZSet.of([(b"a", 1.0)], 128, 64),
     ]
     for value in values:
-        twin = type_of(value).copy(value)
-        assert twin is not value
-        assert type(twin) is type(value)
-        assert len(twin) == len(value)
+        clone = type_of(value).copy(value)
+        assert clone is not value
+        assert type(clone) is type(value)
+        assert len(clone) == len(value)
         for name in ("items", "members", "fields", "scores", "order"):
             if hasattr(value, name):
-                assert getattr(twin, name) == getattr(value, name)
-                assert getattr(twin, name) is not getattr(value, name)
+                assert getattr(clone, name) == getattr(value, name)
+                assert getattr(clone, name) is not getattr(value, name)
 
 
 def _filled(value: Any, name: str, content: object) -> Any:
@@ -180,16 +180,16 @@ def _filled(value: Any, name: str, content: object) -> Any:
     return value
 
 
-def test_move_matches_redis(twin: Twin) -> None:
-    twin("MOVE", "nothing", 1)
-    twin("SET", "a", 1)
-    twin("EXPIRE", "a", 100)
+def test_move_matches_redis(both: DifferentialClient) -> None:
+    both("MOVE", "nothing", 1)
+    both("SET", "a", 1)
+    both("EXPIRE", "a", 100)
     for db in (0, 16, -1, "x", 1 << 40):
-        twin("MOVE", "a", db)
-    twin("MOVE", "a", 1)
-    twin("EXISTS", "a")
-    twin("SET", "a", 2)
-    twin("MOVE", "a", 1)
+        both("MOVE", "a", db)
+    both("MOVE", "a", 1)
+    both("EXISTS", "a")
+    both("SET", "a", 2)
+    both("MOVE", "a", 1)
 
 
 @pytest.mark.parametrize(

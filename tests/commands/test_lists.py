@@ -20,7 +20,14 @@ from pyredis.data.codec import listpack
 from pyredis.data.keyspace.unit import UNWATCHED
 from pyredis.data.structures import lists as module
 from pyredis.data.structures.lists import List, entry_bytes
-from tests.support import EngineClient, Listener, NullArray, ReplyError, Twin, new_client
+from tests.support import (
+    DifferentialClient,
+    EngineClient,
+    Listener,
+    NullArray,
+    ReplyError,
+    new_client,
+)
 
 values = st.sampled_from([b"", b"a", b"b", b"-1", b"127", b"x" * 70, b"y" * 900])
 many = st.lists(values, max_size=30)
@@ -35,87 +42,87 @@ class ListModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.list = List()
-        self.twin: list[bytes] = []
+        self.model: list[bytes] = []
 
     @initialize(content=st.lists(values, max_size=80), fill=fills)
     def build(self, content: list[bytes], fill: int) -> None:
         self.list = List.of(content, fill).copy()
-        self.twin = list(content)
+        self.model = list(content)
 
     @rule(more=many, fill=fills)
     def push_left(self, more: list[bytes], fill: int) -> None:
         self.list.push_left(more, fill)
-        self.twin[:0] = more[::-1]
+        self.model[:0] = more[::-1]
 
     @rule(more=many, fill=fills)
     def push_right(self, more: list[bytes], fill: int) -> None:
         self.list.push_right(more, fill)
-        self.twin += more
+        self.model += more
 
     @rule(fill=fills)
     def pop(self, fill: int) -> None:
-        if self.twin:
-            assert self.list.pop_left(fill) == self.twin.pop(0)
-        if self.twin:
-            assert self.list.pop_right(fill) == self.twin.pop()
+        if self.model:
+            assert self.list.pop_left(fill) == self.model.pop(0)
+        if self.model:
+            assert self.list.pop_right(fill) == self.model.pop()
 
     @rule(count=st.integers(0, 40), fill=fills)
     def take(self, count: int, fill: int) -> None:
-        assert self.list.take_left(count, fill) == self.twin[:count]
-        del self.twin[:count]
-        assert self.list.take_right(count, fill) == self.twin[::-1][:count]
-        del self.twin[max(0, len(self.twin) - count) :]
+        assert self.list.take_left(count, fill) == self.model[:count]
+        del self.model[:count]
+        assert self.list.take_right(count, fill) == self.model[::-1][:count]
+        del self.model[max(0, len(self.model) - count) :]
 
     @rule(data=st.data(), fill=fills)
     def trim(self, data: Any, fill: int) -> None:
         start, stop = self.interval(data)
-        assert self.list.trim(start, stop, fill) == len(self.twin) - (stop - start)
-        self.twin = self.twin[start:stop]
+        assert self.list.trim(start, stop, fill) == len(self.model) - (stop - start)
+        self.model = self.model[start:stop]
 
     @rule(data=st.data(), value=values, fill=fills)
     def set_and_insert(self, data: Any, value: bytes, fill: int) -> None:
-        if self.twin:
-            index = data.draw(st.integers(-len(self.twin), len(self.twin) - 1))
+        if self.model:
+            index = data.draw(st.integers(-len(self.model), len(self.model) - 1))
             self.list.set(index, value, fill)
-            self.twin[index] = value
-        index = data.draw(st.integers(0, len(self.twin)))
+            self.model[index] = value
+        index = data.draw(st.integers(0, len(self.model)))
         self.list.insert(index, value, fill)
-        self.twin.insert(index, value)
+        self.model.insert(index, value)
 
     @rule(value=values, count=st.sampled_from([0, 1, 2, -1, -2, 20, -20]), fill=fills)
     def remove(self, value: bytes, count: int, fill: int) -> None:
-        kept = self.twin if count >= 0 else self.twin[::-1]
+        kept = self.model if count >= 0 else self.model[::-1]
         found = [index for index, item in enumerate(kept) if item == value]
         gone = set(found[: abs(count)] if count else found)
         assert self.list.remove(value, count, fill) == len(gone)
         kept = [item for index, item in enumerate(kept) if index not in gone]
-        self.twin = kept if count >= 0 else kept[::-1]
+        self.model = kept if count >= 0 else kept[::-1]
 
     @rule(data=st.data())
     def read(self, data: Any) -> None:
         start, stop = self.interval(data)
-        assert self.list.range(start, stop) == self.twin[start:stop]
+        assert self.list.range(start, stop) == self.model[start:stop]
 
     @rule(value=values, compared_max=st.integers(0, 30))
     def search(self, value: bytes, compared_max: int) -> None:
-        places = [index for index, item in enumerate(self.twin) if item == value]
-        limit = compared_max or len(self.twin)
+        places = [index for index, item in enumerate(self.model) if item == value]
+        limit = compared_max or len(self.model)
         assert self.list.positions(value, 1, 0, compared_max) == [
             place for place in places if place < limit
         ]
         assert self.list.positions(value, -1, 0, compared_max) == [
-            place for place in reversed(places) if place >= len(self.twin) - limit
+            place for place in reversed(places) if place >= len(self.model) - limit
         ]
 
     def interval(self, data: Any) -> tuple[int, int]:
-        start = data.draw(st.integers(0, len(self.twin)))
-        return start, data.draw(st.integers(start, len(self.twin)))
+        start = data.draw(st.integers(0, len(self.model)))
+        return start, data.draw(st.integers(start, len(self.model)))
 
     @invariant()
     def agrees(self) -> None:
         self.list._check()
-        assert list(self.list) == self.twin
-        assert len(self.list) == len(self.twin)
+        assert list(self.list) == self.model
+        assert len(self.list) == len(self.model)
 
 
 @pytest.mark.slow
@@ -126,15 +133,15 @@ def test_the_type_behaves_like_a_plain_list(monkeypatch: pytest.MonkeyPatch) -> 
     run_state_machine_as_test(ListModel, settings=settings(max_examples=40))
 
 
-def test_sizes_are_those_of_a_listpack(twin: Twin) -> None:
+def test_sizes_are_those_of_a_listpack(both: DifferentialClient) -> None:
     edges = [0, 1, 127, 128, 4095, 4096, 2**15, 2**23, 2**31, 2**63]
     numbers = [b"%d" % (sign * edge + off) for edge in edges for sign in (1, -1) for off in (0, -1)]
     texts = [b"x" * size for size in (0, 1, 63, 64, 125, 126, 127, 300)]
     odd = [b"00", b"-0", b"+1", b" 1", b"1_0", b"-", b"-1_0", b"9" * 20]
     for value in numbers + texts + odd:
-        twin.real("DEL", "l")
-        twin.real("RPUSH", "l", value, "x" * 9000)  # only a quicklist shows its size
-        shown = twin.real("DEBUG", "OBJECT", "l")
+        both.real("DEL", "l")
+        both.real("RPUSH", "l", value, "x" * 9000)  # only a quicklist shows its size
+        shown = both.real("DEBUG", "OBJECT", "l")
         size = 7 + entry_bytes(value) + 9000  # the long element is a node without a listpack
         assert b"ql_uncompressed_size:%d" % size in shown, value
     sizes = (4095, 4096, 16377, 16378, 2**21)
@@ -206,106 +213,106 @@ def test_long_lists_are_counted_again_when_they_shrink(client: EngineClient) -> 
 # Commands
 
 
-def test_push_matches_redis(twin: Twin) -> None:
+def test_push_matches_redis(both: DifferentialClient) -> None:
     for command in ("LPUSH", "RPUSH", "LPUSHX", "RPUSHX"):
-        twin(command, "l")
-        twin(command, f"{command}x", "a")
-        twin(command, "l", "b", "c")
-        twin("LRANGE", "l", 0, -1)
-        twin("SET", "s", 1)
-        twin(command, "s", "a")
+        both(command, "l")
+        both(command, f"{command}x", "a")
+        both(command, "l", "b", "c")
+        both("LRANGE", "l", 0, -1)
+        both("SET", "s", 1)
+        both(command, "s", "a")
 
 
 @pytest.mark.parametrize("command", ["LPOP", "RPOP"])
-def test_pop_matches_redis(twin: Twin, command: str) -> None:
-    twin("RPUSH", "l", *"abcdefgh")
-    twin("SET", "s", 1)
+def test_pop_matches_redis(both: DifferentialClient, command: str) -> None:
+    both("RPUSH", "l", *"abcdefgh")
+    both("SET", "s", 1)
     for args in (
         ["l"], ["l", 0], ["l", 2], ["l", -1], ["l", "x"], ["no"], ["no", 1], ["no", 0],
         ["no", "x"], ["s"], ["s", 0], ["s", -1], ["l", 1, 2], [], ["l", 99], ["l"],
     ):  # fmt: skip
-        twin(command, *args)
+        both(command, *args)
 
 
-def test_lindex_and_lset_match_redis(twin: Twin) -> None:
-    twin("RPUSH", "l", *"abc")
-    twin("SET", "s", 1)
+def test_lindex_and_lset_match_redis(both: DifferentialClient) -> None:
+    both("RPUSH", "l", *"abc")
+    both("SET", "s", 1)
     for index in (0, 2, 3, -1, -3, -4, "x", 2**63, "1.0"):
-        twin("LINDEX", "l", index)
-        twin("LSET", "l", index, "new")
+        both("LINDEX", "l", index)
+        both("LSET", "l", index, "new")
     for key in ("no", "s"):
-        twin("LLEN", key)
-        twin("LINDEX", key, "x")
-        twin("LSET", key, "x", "y")
-    twin("LRANGE", "l", 0, -1)
-    twin("LLEN", "l")
+        both("LLEN", key)
+        both("LINDEX", key, "x")
+        both("LSET", key, "x", "y")
+    both("LRANGE", "l", 0, -1)
+    both("LLEN", "l")
 
 
-def test_lrange_and_ltrim_match_redis(twin: Twin) -> None:
+def test_lrange_and_ltrim_match_redis(both: DifferentialClient) -> None:
     bounds = (0, 1, 4, 5, 9, -1, -2, -5, -6, -99)
     for start in bounds:
         for stop in bounds:
-            twin("RPUSH", "l", *"abcde")
-            twin("LRANGE", "l", start, stop)
-            twin("LTRIM", "l", start, stop)
-            twin("LRANGE", "l", 0, -1)
-            twin("LTRIM", "l", 1, 0)
-    twin("SET", "s", 1)
+            both("RPUSH", "l", *"abcde")
+            both("LRANGE", "l", start, stop)
+            both("LTRIM", "l", start, stop)
+            both("LRANGE", "l", 0, -1)
+            both("LTRIM", "l", 1, 0)
+    both("SET", "s", 1)
     for key in ("l", "no", "s"):
         for args in (["x", 1], [1, "x"], [0, -1]):
-            twin("LRANGE", key, *args)
-            twin("LTRIM", key, *args)
+            both("LRANGE", key, *args)
+            both("LTRIM", key, *args)
 
 
-def test_lrange_of_a_long_list_matches_redis(twin: Twin) -> None:
+def test_lrange_of_a_long_list_matches_redis(both: DifferentialClient) -> None:
     for _ in range(6):
-        twin("RPUSH", "l", *range(1000))
+        both("RPUSH", "l", *range(1000))
     for start, stop in ((0, 9), (5990, -1), (3000, 3009), (2500, 3500), (2990, 5990)):
-        twin("LRANGE", "l", start, stop)
+        both("LRANGE", "l", start, stop)
 
 
-def test_linsert_matches_redis(twin: Twin) -> None:
-    twin("RPUSH", "l", *"abcb")
-    twin("SET", "s", 1)
+def test_linsert_matches_redis(both: DifferentialClient) -> None:
+    both("RPUSH", "l", *"abcb")
+    both("SET", "s", 1)
     for args in (
         ["l", "BEFORE", "b", 1], ["l", "after", "b", 2], ["l", "AFTER", "b", 3],
         ["l", "BEFORE", "no", 1], ["l", "MIDDLE", "b", 1], ["no", "MIDDLE", "b", 1],
         ["no", "AFTER", "b", 1], ["s", "AFTER", "b", 1], ["s", "x", "b", 1],
     ):  # fmt: skip
-        twin("LINSERT", *args)
-    twin("LRANGE", "l", 0, -1)
+        both("LINSERT", *args)
+    both("LRANGE", "l", 0, -1)
 
 
 @pytest.mark.parametrize("count", [0, 1, -1, 2, -2, 10, -10, 99, "x"])
-def test_lrem_matches_redis(twin: Twin, count: Any) -> None:
-    twin("RPUSH", "l", *"abacabadab" * 4)
-    twin("LREM", "l", count, "a")
-    twin("LRANGE", "l", 0, -1)
-    twin("LREM", "l", count, "no")
-    twin("RPUSH", "m", "a", "a")
-    twin("LREM", "m", count, "a")
-    twin("LLEN", "m")
-    twin("LREM", "no", count, "a")
-    twin("SET", "s", 1)
-    twin("LREM", "s", count, "a")
+def test_lrem_matches_redis(both: DifferentialClient, count: Any) -> None:
+    both("RPUSH", "l", *"abacabadab" * 4)
+    both("LREM", "l", count, "a")
+    both("LRANGE", "l", 0, -1)
+    both("LREM", "l", count, "no")
+    both("RPUSH", "m", "a", "a")
+    both("LREM", "m", count, "a")
+    both("LLEN", "m")
+    both("LREM", "no", count, "a")
+    both("SET", "s", 1)
+    both("LREM", "s", count, "a")
 
 
-def test_lpos_matches_redis(twin: Twin) -> None:
-    twin("RPUSH", "l", *"abcabcabcx")
-    twin("SET", "s", 1)
-    twin("LPOS", "l", "b")
+def test_lpos_matches_redis(both: DifferentialClient) -> None:
+    both("RPUSH", "l", *"abcabcabcx")
+    both("SET", "s", 1)
+    both("LPOS", "l", "b")
     for rank in (1, 2, 3, 4, -1, -2, -4, 2**63 - 1, -(2**63) + 1):
         for count in (0, 1, 2, 9):
             for compared_max in (0, 1, 5, 8, 99):
-                twin("LPOS", "l", "b", "RANK", rank, "COUNT", count, "MAXLEN", compared_max)
-        twin("LPOS", "l", "b", "rank", rank)
+                both("LPOS", "l", "b", "RANK", rank, "COUNT", count, "MAXLEN", compared_max)
+        both("LPOS", "l", "b", "rank", rank)
     for key in ("l", "no", "s"):
         for args in (
             ["COUNT", 0], ["COUNT", -1], ["COUNT", "x"], ["RANK", 0], ["RANK", "x"],
             ["MAXLEN", -1], ["MAXLEN", "x"], ["MAXLEN"], ["FOO", 1], [], ["COUNT", 1, "RANK"],
             ["COUNT", 2, "COUNT", 1],
         ):  # fmt: skip
-            twin("LPOS", key, "b", *args)
+            both("LPOS", key, "b", *args)
 
 
 def test_minimum_integer_is_rejected_as_rank_and_count(client: EngineClient) -> None:
@@ -319,32 +326,32 @@ def test_minimum_integer_is_rejected_as_rank_and_count(client: EngineClient) -> 
     assert client("LREM", "l", -(2**63), "a") == bounds
 
 
-def test_lmove_matches_redis(twin: Twin) -> None:
+def test_lmove_matches_redis(both: DifferentialClient) -> None:
     sides = ("LEFT", "RIGHT", "left", "MID")
-    twin("SET", "s", 1)
+    both("SET", "s", 1)
     for source in sides:
         for target in sides:
-            twin("RPUSH", "l", *"abc")
-            twin("LMOVE", "l", "m", source, target)
-            twin("LMOVE", "l", "l", source, target)
-            twin("LMOVE", "no", "l", source, target)
-            twin("LMOVE", "no", "s", source, target)
-            twin("LMOVE", "l", "s", source, target)
-            twin("LMOVE", "s", "l", source, target)
-            twin("LRANGE", "l", 0, -1)
-    twin("LRANGE", "m", 0, -1)
+            both("RPUSH", "l", *"abc")
+            both("LMOVE", "l", "m", source, target)
+            both("LMOVE", "l", "l", source, target)
+            both("LMOVE", "no", "l", source, target)
+            both("LMOVE", "no", "s", source, target)
+            both("LMOVE", "l", "s", source, target)
+            both("LMOVE", "s", "l", source, target)
+            both("LRANGE", "l", 0, -1)
+    both("LRANGE", "m", 0, -1)
     for source, target in (("l", "m"), ("l", "l"), ("no", "s"), ("l", "s"), ("s", "l")):
-        twin("RPOPLPUSH", source, target)
-    twin("RPUSH", "one", "a")
-    twin("RPOPLPUSH", "one", "one")
-    twin("RPOPLPUSH", "one", "new")
-    twin("LLEN", "one")
+        both("RPOPLPUSH", source, target)
+    both("RPUSH", "one", "a")
+    both("RPOPLPUSH", "one", "one")
+    both("RPOPLPUSH", "one", "new")
+    both("LLEN", "one")
 
 
-def test_lmpop_matches_redis(twin: Twin) -> None:
-    twin("RPUSH", "l", *"abcdef")
-    twin("RPUSH", "m", *"abcdef")
-    twin("SET", "s", 1)
+def test_lmpop_matches_redis(both: DifferentialClient) -> None:
+    both("RPUSH", "l", *"abcdef")
+    both("RPUSH", "m", *"abcdef")
+    both("SET", "s", 1)
     for args in (
         [1, "l", "LEFT"], [2, "no", "l", "right"], [3, "no", "l", "m", "LEFT", "COUNT", 3],
         [1, "no", "LEFT"], [2, "l", "m", "LEFT", "count", 99], [0, "l", "LEFT"],
@@ -354,8 +361,8 @@ def test_lmpop_matches_redis(twin: Twin) -> None:
         [1, "m", "LEFT", "FOO", 1], [2, "no", "s", "LEFT"], [2, "s", "m", "LEFT"],
         [2**63 - 1, "m", "LEFT"], [1, "m"],
     ):  # fmt: skip
-        if type(twin("LMPOP", *args)) is ReplyError:
-            twin("BLMPOP", 0, *args)
+        if type(both("LMPOP", *args)) is ReplyError:
+            both("BLMPOP", 0, *args)
 
 
 def test_resp3_nulls_and_reply_types_are_correct(client: EngineClient) -> None:
@@ -368,20 +375,20 @@ def test_resp3_nulls_and_reply_types_are_correct(client: EngineClient) -> None:
         assert client.take() == b"_\r\n"
 
 
-def test_random_list_commands_match_redis(twin: Twin) -> None:
+def test_random_list_commands_match_redis(both: DifferentialClient) -> None:
     rng = random.Random(7)
     keys = ("k1", "k2")
     for _ in range(600):
         key, other = rng.choice(keys), rng.choice(keys)
         value, index = rng.choice("abcd"), rng.randint(-12, 12)
-        twin(*rng.choice((
+        both(*rng.choice((
             ["LPUSH", key, value, value], ["RPUSH", key, value, "z"], ["LPOP", key],
             ["RPOP", key, abs(index)], ["LREM", key, index, value], ["LSET", key, index, value],
             ["LINSERT", key, "AFTER", value, "i"], ["LTRIM", key, index, index + 9],
             ["LMOVE", key, other, "LEFT", "RIGHT"], ["LPOS", key, value, "RANK", index or 1],
             ["LRANGE", key, 0, -1], ["LMPOP", 2, key, other, "LEFT", "COUNT", abs(index) + 1],
         )))  # fmt: skip
-    twin.ours.engine.ks._check()
+    both.ours.engine.ks._check()
 
 
 # Events and propagation
@@ -455,9 +462,9 @@ def test_list_commands_are_propagated(client: EngineClient) -> None:
         assert propagated == ([expected] if expected else []), args
 
 
-def test_blocking_pops_return_available_elements_immediately(twin: Twin) -> None:
-    twin("RPUSH", "l", *"abcdefghij")
-    twin("SET", "s", 1)
+def test_blocking_pops_return_available_elements_immediately(both: DifferentialClient) -> None:
+    both("RPUSH", "l", *"abcdefghij")
+    both("SET", "s", 1)
     for args in (
         ["BLPOP", "no", "l", 0], ["BRPOP", "l", 0], ["BLPOP", "s", 0], ["BLPOP", "l", "x"],
         ["BLPOP", "s", "x"], ["BLPOP", "l", -1], ["BLPOP", "l", "nan"], ["BLPOP", "l", "-0.0001"],
@@ -469,7 +476,7 @@ def test_blocking_pops_return_available_elements_immediately(twin: Twin) -> None
         ["BLMOVE", "l", "l", "LEFT", "LEFT", "x"], ["BRPOPLPUSH", "l", "m", 0],
         ["BRPOPLPUSH", "s", "l", "x"], ["BRPOPLPUSH", "s", "l", 0],
     ):  # fmt: skip
-        twin(*args)
+        both(*args)
 
 
 def test_pop_returns_the_right_kind_of_null(client: EngineClient) -> None:

@@ -10,7 +10,14 @@ from collections.abc import Iterator
 import pytest
 
 from pyredis.server.process.host import ProcessHost
-from tests.support import EngineClient, PyredisProcess, RedisProcess, Twin, WireClient, free_port
+from tests.support import (
+    DifferentialClient,
+    EngineClient,
+    PyredisProcess,
+    RedisProcess,
+    WireClient,
+    free_port,
+)
 from tests.support.observe import Observer
 
 
@@ -30,9 +37,9 @@ def target(target_server: RedisProcess) -> WireClient:
 
 
 @pytest.fixture
-def source(twin: Twin) -> Twin:
-    twin.ours.engine.host = ProcessHost(lambda level, text: None, "/", lambda plain: plain)
-    return twin
+def source(both: DifferentialClient) -> DifferentialClient:
+    both.ours.engine.host = ProcessHost(lambda level, text: None, "/", lambda plain: plain)
+    return both
 
 
 def address(client: WireClient) -> tuple[str, int]:
@@ -49,7 +56,9 @@ def address(client: WireClient) -> tuple[str, int]:
         "a 0 -5 AUTH2 default secret", "a 99 1000 AUTH secret", "a 3 1000 AUTH secret COPY",
     ],
 )  # fmt: skip
-def test_migrating_one_key_matches_redis(source: Twin, target: WireClient, options: str) -> None:
+def test_migrating_one_key_matches_redis(
+    source: DifferentialClient, target: WireClient, options: str
+) -> None:
     """MIGRATE of a single key gives the same results from pyredis as from redis-server.
 
     The invalid database is tried before a valid nonzero one, as redis-server caches connections.
@@ -65,7 +74,7 @@ def test_migrating_one_key_matches_redis(source: Twin, target: WireClient, optio
     source("EXISTS", "a")
 
 
-def test_migrating_many_keys_matches_redis(source: Twin, target: WireClient) -> None:
+def test_migrating_many_keys_matches_redis(source: DifferentialClient, target: WireClient) -> None:
     many = ["MIGRATE", *address(target), "", 0, 1000, "AUTH", "secret"]
     for options in (["KEYS"], ["KEYS", "a", "missing", "c"], ["REPLACE", "KEYS", "a", "b", "a"]):
         source("MSET", "a", 1, "b", 2, "c", 3)
@@ -78,7 +87,7 @@ def test_migrating_many_keys_matches_redis(source: Twin, target: WireClient) -> 
         source("EXISTS", "a", "b", "c")
 
 
-def test_migrate_transfers_value_and_ttl(source: Twin, target: WireClient) -> None:
+def test_migrate_transfers_value_and_ttl(source: DifferentialClient, target: WireClient) -> None:
     ours = source.ours
     ours("RPUSH", "list", *range(300))
     ours("PEXPIRE", "list", 50_000)
@@ -88,7 +97,7 @@ def test_migrate_transfers_value_and_ttl(source: Twin, target: WireClient) -> No
     assert 40_000 < target("PTTL", "list") <= 50_000
 
 
-def test_unreachable_target_keeps_the_key(source: Twin) -> None:
+def test_unreachable_target_keeps_the_key(source: DifferentialClient) -> None:
     source("SET", "a", 1)
     port = free_port()
     source("MIGRATE", "127.0.0.1", port, "a", 0, 100)
@@ -98,7 +107,7 @@ def test_unreachable_target_keeps_the_key(source: Twin) -> None:
 
 
 @pytest.mark.parametrize("piece", [b"+", b"x" * 10_000])
-def test_migrate_times_out_on_an_endless_reply(source: Twin, piece: bytes) -> None:
+def test_migrate_times_out_on_an_endless_reply(source: DifferentialClient, piece: bytes) -> None:
     """The target keeps sending but never completes a reply. MIGRATE ends and keeps the key."""
     listener = socket.create_server(("127.0.0.1", 0))
     over = threading.Event()

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from tests.support import RedisProcess, Twin, new_client
+from tests.support import DifferentialClient, RedisProcess, new_client
 
 
-def test_disabled_module_command_matches_redis(twin: Twin) -> None:
+def test_disabled_module_command_matches_redis(both: DifferentialClient) -> None:
     for request in (
         "LIST x", "LOAD", "LOAD /m.so", "LOADEX /m.so", "LOADEX /m.so ARGS x", "UNLOAD", "UNLOAD m",
         "NOTHING",
     ):  # fmt: skip
-        twin("MODULE", *request.split())
+        both("MODULE", *request.split())
 
 
 def test_enabled_module_command_matches_redis(reference_server: str) -> None:
@@ -18,14 +18,14 @@ def test_enabled_module_command_matches_redis(reference_server: str) -> None:
     try:
         ours = new_client()
         ours.engine.config.enable_module_command = "yes"
-        twin = Twin(real.client(), ours)
-        twin("MODULE", "LOAD", "/m.so", "argument")
-        twin("MODULE", "LOADEX", "/m.so", "CONFIG", "name", "value")
-        twin("MODULE", "LOADEX", "/m.so", "NONSENSE")
-        twin("MODULE", "UNLOAD", "m")
+        both = DifferentialClient(real.client(), ours)
+        both("MODULE", "LOAD", "/m.so", "argument")
+        both("MODULE", "LOADEX", "/m.so", "CONFIG", "name", "value")
+        both("MODULE", "LOADEX", "/m.so", "NONSENSE")
+        both("MODULE", "UNLOAD", "m")
     finally:
         real.close()
 
 
-def test_module_help_matches_redis(twin: Twin) -> None:
-    assert twin.ours("MODULE", "HELP")[0] == twin.real("MODULE", "HELP")[0]
+def test_module_help_matches_redis(both: DifferentialClient) -> None:
+    assert both.ours("MODULE", "HELP")[0] == both.real("MODULE", "HELP")[0]

@@ -10,7 +10,7 @@ import pytest
 
 from bench.cpu.commands import SETUP
 from bench.cpu.sweep import STANDALONE, Case, expand
-from tests.support import EngineClient, RedisProcess, ReplyError, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, RedisProcess, ReplyError, new_client
 
 
 @pytest.mark.parametrize(
@@ -18,32 +18,32 @@ from tests.support import EngineClient, RedisProcess, ReplyError, Twin, new_clie
     ["0", "9999", "10000", "-1", "9223372036854775807", "9223372036854775808", "01", "1.5", "",
      "x" * 40, "x" * 45],
 )  # fmt: skip
-def test_string_encodings_match_redis(twin: Twin, text: str) -> None:
-    twin("SET", "a", text)
-    twin("OBJECT", "ENCODING", "a")
-    twin("OBJECT", "REFCOUNT", "a")
-    twin("APPEND", "a", "1")
-    twin("OBJECT", "ENCODING", "a")
-    twin("OBJECT", "REFCOUNT", "a")
+def test_string_encodings_match_redis(both: DifferentialClient, text: str) -> None:
+    both("SET", "a", text)
+    both("OBJECT", "ENCODING", "a")
+    both("OBJECT", "REFCOUNT", "a")
+    both("APPEND", "a", "1")
+    both("OBJECT", "ENCODING", "a")
+    both("OBJECT", "REFCOUNT", "a")
 
 
-def test_counter_encodings_match_redis(twin: Twin) -> None:
+def test_counter_encodings_match_redis(both: DifferentialClient) -> None:
     for start in (1, 9998, 10**18):
-        twin("SET", "n", start)
-        twin("INCR", "n")
-        twin("OBJECT", "ENCODING", "n")
-        twin("OBJECT", "REFCOUNT", "n")
+        both("SET", "n", start)
+        both("INCR", "n")
+        both("OBJECT", "ENCODING", "n")
+        both("OBJECT", "REFCOUNT", "n")
 
 
-def test_object_errors_match_redis(twin: Twin) -> None:
-    twin("OBJECT")
+def test_object_errors_match_redis(both: DifferentialClient) -> None:
+    both("OBJECT")
     for name in ("ENCODING", "REFCOUNT", "IDLETIME", "FREQ"):
-        twin("OBJECT", name)
-        twin("OBJECT", name, "nothing")
-    twin("SET", "a", "text")
-    twin("OBJECT", "FREQ", "a")
-    twin("OBJECT", "IDLETIME", "a")
-    twin("OBJECT", "WHAT", "a")
+        both("OBJECT", name)
+        both("OBJECT", name, "nothing")
+    both("SET", "a", "text")
+    both("OBJECT", "FREQ", "a")
+    both("OBJECT", "IDLETIME", "a")
+    both("OBJECT", "WHAT", "a")
 
 
 def test_object_freq_reports_the_lfu_counter(client: EngineClient) -> None:

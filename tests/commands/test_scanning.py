@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
 from pyredis.protocol.resp import Error
-from tests.support import Twin
+from tests.support import DifferentialClient
 
 LARGEST = 2**64 - 1
 
@@ -25,10 +25,12 @@ LARGEST = 2**64 - 1
         (b"-%d" % LARGEST, 1),
     ],
 )
-def test_cursors_are_read_as_strtoull_reads_them(twin: Twin, arg: bytes, cursor: int) -> None:
+def test_cursors_are_read_as_strtoull_reads_them(
+    both: DifferentialClient, arg: bytes, cursor: int
+) -> None:
     assert parse_cursor(arg) == cursor
-    twin("SADD", "numbers", 1, 2, 3)
-    twin("SSCAN", "numbers", arg)
+    both("SADD", "numbers", 1, 2, 3)
+    both("SSCAN", "numbers", arg)
 
 
 def test_cursor_may_have_leading_whitespace() -> None:
@@ -42,10 +44,10 @@ def test_negative_or_empty_cursor_is_rejected(arg: bytes) -> None:
 
 
 @pytest.mark.parametrize("arg", [b"x", b"1x", b"1 ", b"-", b"1.0", b" ", b"%d" % 2**64])
-def test_other_cursors_are_invalid(twin: Twin, arg: bytes) -> None:
+def test_other_cursors_are_invalid(both: DifferentialClient, arg: bytes) -> None:
     with pytest.raises(Error, match="ERR invalid cursor"):
         parse_cursor(arg)
-    assert twin("SSCAN", "missing", arg) == b"ERR invalid cursor"
+    assert both("SSCAN", "missing", arg) == b"ERR invalid cursor"
 
 
 def test_the_last_option_of_a_kind_counts() -> None:
@@ -76,10 +78,10 @@ def test_the_last_option_of_a_kind_counts() -> None:
         ("TYPE", "set"),
     ],
 )
-def test_option_errors_match_redis(twin: Twin, args: tuple[str, ...]) -> None:
-    twin("SADD", "numbers", 1, 2, 3)
-    twin("SSCAN", "numbers", 0, *args)
-    twin("SSCAN", "missing", 0, *args)
+def test_option_errors_match_redis(both: DifferentialClient, args: tuple[str, ...]) -> None:
+    both("SADD", "numbers", 1, 2, 3)
+    both("SSCAN", "numbers", 0, *args)
+    both("SSCAN", "missing", 0, *args)
 
 
 def test_the_reply_has_two_parts() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.base.version import REDIS_VERSION
-from tests.support import EngineClient, PyredisProcess, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, PyredisProcess, new_client
 
 
 def test_time_returns_seconds_and_microseconds(client: EngineClient) -> None:
@@ -28,8 +28,8 @@ def test_time_is_frozen_in_transactions_and_scripts(client: EngineClient) -> Non
     assert second < third == fourth < client("TIME")
 
 
-def test_role_matches_redis(twin: Twin) -> None:
-    twin("ROLE")
+def test_role_matches_redis(both: DifferentialClient) -> None:
+    both("ROLE")
 
 
 def test_lolwut_ends_with_the_version(client: EngineClient) -> None:
@@ -42,16 +42,16 @@ def test_lolwut_ends_with_the_version(client: EngineClient) -> None:
     assert text.startswith(b"txt:")
 
 
-def test_lolwut_error_matches_redis(twin: Twin) -> None:
-    twin("LOLWUT", "VERSION", "5x")
+def test_lolwut_error_matches_redis(both: DifferentialClient) -> None:
+    both("LOLWUT", "VERSION", "5x")
 
 
 @pytest.mark.parametrize(
     "words", ["nope", "NOSAVE SAVE", "ABORT NOW", "ABORT", "ABORT ABORT", "NOW FORCE nope"]
 )
-def test_shutdown_errors_match_redis(twin: Twin, words: str) -> None:
-    twin("SHUTDOWN", *words.split())
-    assert twin.ours.engine.exit_status is None
+def test_shutdown_errors_match_redis(both: DifferentialClient, words: str) -> None:
+    both("SHUTDOWN", *words.split())
+    assert both.ours.engine.exit_status is None
 
 
 @pytest.mark.parametrize("words", ["", "NOSAVE", "nosave now force"])
@@ -120,9 +120,9 @@ def test_slowlog_truncates_long_arguments(client: EngineClient) -> None:
     assert len(many[3]) == 32
 
 
-def test_slowlog_errors_match_redis(twin: Twin) -> None:
+def test_slowlog_errors_match_redis(both: DifferentialClient) -> None:
     for words in ("", "nope", "GET -2", "GET x", "GET 1 2", "LEN 1"):
-        twin("SLOWLOG", *words.split())
+        both("SLOWLOG", *words.split())
 
 
 def test_slowlog_help_lists_the_subcommands(client: EngineClient) -> None:

@@ -24,7 +24,7 @@ from pyredis.data.structures.sets import (
     is_integer,
     union,
 )
-from tests.support import EngineClient, Listener, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, Listener, new_client
 
 
 @dataclass
@@ -47,47 +47,47 @@ class SetModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.set = Set()
-        self.twin: set[bytes] = set()
+        self.model: set[bytes] = set()
         self.form = INTSET
         self.cursor = 0
         self.unscanned: set[bytes] = set()
 
     @rule(added=st.lists(integers, min_size=1, max_size=6) | members)
     def add(self, added: list[bytes]) -> None:
-        assert self.set.add(added, LIMITS) == len(set(added) - self.twin)
-        self.twin.update(added)
+        assert self.set.add(added, LIMITS) == len(set(added) - self.model)
+        self.model.update(added)
 
     @rule(member=integers | strings)
     def remove(self, member: bytes) -> None:
-        assert self.set.remove(member) == (member in self.twin)
+        assert self.set.remove(member) == (member in self.model)
         self.forget({member})
 
-    @precondition(lambda self: self.twin)
+    @precondition(lambda self: self.model)
     @rule(seed=seeds, count=st.integers(0, 9))
     def pop(self, seed: int, count: int) -> None:
         popped = self.set.pop_many(random.Random(seed), count)
-        assert len(set(popped)) == len(popped) == min(count, len(self.twin))
-        assert set(popped) <= self.twin
+        assert len(set(popped)) == len(popped) == min(count, len(self.model))
+        assert set(popped) <= self.model
         self.forget(set(popped))
 
-    @precondition(lambda self: self.twin)
+    @precondition(lambda self: self.model)
     @rule(seed=seeds, count=st.integers(0, 12))
     def sample(self, seed: int, count: int) -> None:
         rng = random.Random(seed)
-        assert self.set.sample(rng) in self.twin
+        assert self.set.sample(rng) in self.model
         picked = self.set.sample_many(rng, count)
         assert len(picked) == count
-        assert set(picked) <= self.twin
+        assert set(picked) <= self.model
         picked = self.set.sample_distinct(rng, count)
-        assert len(set(picked)) == len(picked) == min(count, len(self.twin))
-        assert set(picked) <= self.twin
+        assert len(set(picked)) == len(picked) == min(count, len(self.model))
+        assert set(picked) <= self.model
 
     @rule(count=st.integers(1, 4))
     def scan(self, count: int) -> None:
         if self.cursor == 0:
-            self.unscanned = set(self.twin)
+            self.unscanned = set(self.model)
         self.cursor, page = self.set.scan(self.cursor, count)
-        assert set(page) <= self.twin
+        assert set(page) <= self.model
         self.unscanned -= set(page)
         assert self.cursor or not self.unscanned, (
             "the scan missed a member that was present throughout"
@@ -100,22 +100,22 @@ class SetModel(RuleBasedStateMachine):
         self.cursor = 0
 
     def forget(self, gone: set[bytes]) -> None:
-        self.twin -= gone
+        self.model -= gone
         self.unscanned -= gone
 
     @invariant()
     def holds(self) -> None:
         self.set._check()
-        assert sorted(self.set.listing()) == sorted(self.twin)
-        assert len(self.set) == len(self.twin)
+        assert sorted(self.set.listing()) == sorted(self.model)
+        assert len(self.set) == len(self.model)
         assert self.set.form >= self.form, "the encoding only grows"
         self.form = self.set.form
         if self.form == INTSET:
-            assert self.set.listing() == sorted(self.twin, key=int)
-            assert len(self.twin) <= 8
+            assert self.set.listing() == sorted(self.model, key=int)
+            assert len(self.model) <= 8
         elif self.form == LISTPACK:
-            assert len(self.twin) <= 5
-            assert max(map(len, self.twin), default=0) <= 4
+            assert len(self.model) <= 5
+            assert max(map(len, self.model), default=0) <= 4
 
 
 SetModel.TestCase.settings = settings(
@@ -226,62 +226,62 @@ def feed(client: EngineClient) -> list[tuple[bytes, ...]]:
     return argvs
 
 
-def both_versions(twin: Twin) -> Iterator[int]:
+def both_versions(both: DifferentialClient) -> Iterator[int]:
     """Run the test twice, with both servers in RESP2 and then in RESP3."""
     yield 2
-    twin.real("HELLO", 3)
-    twin.ours.session.resp3 = True
+    both.real("HELLO", 3)
+    both.ours.session.resp3 = True
     yield 3
 
 
-def test_sadd_and_srem_match_redis(twin: Twin) -> None:
-    twin("SADD", "s", "a", "b", "a")
-    twin("SADD", "s", "b", "c")
-    twin("SCARD", "s")
-    twin("SISMEMBER", "s", "a")
-    twin("SISMEMBER", "s", "z")
-    twin("SMISMEMBER", "s", "a", "z", "c")
-    twin("SREM", "s", "a", "a", "z")
-    twin.unordered("SMEMBERS", "s")
-    twin("SREM", "s", "b", "c", "d")
-    twin("SMEMBERS", "s")
-    twin.ours("SCARD", "s")
-    assert twin.ours.session.db.peek(b"s") is None
+def test_sadd_and_srem_match_redis(both: DifferentialClient) -> None:
+    both("SADD", "s", "a", "b", "a")
+    both("SADD", "s", "b", "c")
+    both("SCARD", "s")
+    both("SISMEMBER", "s", "a")
+    both("SISMEMBER", "s", "z")
+    both("SMISMEMBER", "s", "a", "z", "c")
+    both("SREM", "s", "a", "a", "z")
+    both.unordered("SMEMBERS", "s")
+    both("SREM", "s", "b", "c", "d")
+    both("SMEMBERS", "s")
+    both.ours("SCARD", "s")
+    assert both.ours.session.db.peek(b"s") is None
 
 
-def test_an_intset_is_listed_in_numeric_order(twin: Twin) -> None:
-    twin("SADD", "numbers", 10, 9, -3, 2**63 - 1, -(2**63))
-    twin("SMEMBERS", "numbers")
-    twin("SSCAN", "numbers", 0)
-    twin("SSCAN", "numbers", 0, "MATCH", "*9*", "COUNT", 1)
-    twin("SRANDMEMBER", "numbers", 9)
-    twin("SUNION", "numbers", "missing")
-    twin("SDIFF", "numbers")
-    twin("SINTER", "numbers")
-    twin("SPOP", "numbers", 9)
+def test_an_intset_is_listed_in_numeric_order(both: DifferentialClient) -> None:
+    both("SADD", "numbers", 10, 9, -3, 2**63 - 1, -(2**63))
+    both("SMEMBERS", "numbers")
+    both("SSCAN", "numbers", 0)
+    both("SSCAN", "numbers", 0, "MATCH", "*9*", "COUNT", 1)
+    both("SRANDMEMBER", "numbers", 9)
+    both("SUNION", "numbers", "missing")
+    both("SDIFF", "numbers")
+    both("SINTER", "numbers")
+    both("SPOP", "numbers", 9)
 
 
-def test_missing_keys_and_empty_replies_match_redis(twin: Twin) -> None:
-    for version in both_versions(twin):
+def test_missing_keys_and_empty_replies_match_redis(both: DifferentialClient) -> None:
+    for version in both_versions(both):
         for name in ("SMEMBERS", "SCARD", "SPOP", "SRANDMEMBER", "SINTER", "SUNION", "SDIFF"):
-            twin(name, "missing")
+            both(name, "missing")
         for count in (0, 3, -3):
-            twin("SRANDMEMBER", "missing", count)
-        twin("SPOP", "missing", 0)
-        twin("SPOP", "missing", 3)
-        twin("SMISMEMBER", "missing", "a", "b")
-        twin("SREM", "missing", "a")
-        twin("SMOVE", "missing", "other", "a")
-        twin("SSCAN", "missing", 0)
+            both("SRANDMEMBER", "missing", count)
+        both("SPOP", "missing", 0)
+        both("SPOP", "missing", 3)
+        both("SMISMEMBER", "missing", "a", "b")
+        both("SREM", "missing", "a")
+        both("SMOVE", "missing", "other", "a")
+        both("SSCAN", "missing", 0)
         key = f"s{version}"
-        twin("SADD", key, "one")
-        twin("SPOP", key, 0)
-        twin("SRANDMEMBER", key, 0)
-        twin("SRANDMEMBER", key, -2)
-        twin("SRANDMEMBER", key, 5)
-        twin("SMEMBERS", key)
-        twin("SSCAN", key, 0, "MATCH", "o*")
-        twin("SPOP", key, 5)
+        both("SADD", key, "one")
+        both("SPOP", key, 0)
+        both("SRANDMEMBER", key, 0)
+        both("SRANDMEMBER", key, -2)
+        both("SRANDMEMBER", key, 5)
+        both("SMEMBERS", key)
+        both("SSCAN", key, 0, "MATCH", "o*")
+        both("SPOP", key, 5)
 
 
 ONE_KEY = [
@@ -313,10 +313,10 @@ ONE_KEY = [
 
 
 @pytest.mark.parametrize("request_", ONE_KEY, ids=lambda argv: " ".join(map(str, argv)))
-def test_wrong_type_errors_match_redis(twin: Twin, request_: tuple[Any, ...]) -> None:
-    twin("SET", "k", "text")
-    twin("SADD", "s", "a")
-    twin(*request_)
+def test_wrong_type_errors_match_redis(both: DifferentialClient, request_: tuple[Any, ...]) -> None:
+    both("SET", "k", "text")
+    both("SADD", "s", "a")
+    both(*request_)
 
 
 @pytest.mark.parametrize(
@@ -343,37 +343,37 @@ def test_wrong_type_errors_match_redis(twin: Twin, request_: tuple[Any, ...]) ->
     ],
     ids=lambda argv: " ".join(map(str, argv)),
 )
-def test_argument_errors_match_redis(twin: Twin, request_: tuple[Any, ...]) -> None:
-    twin("SADD", "s", "a", "b")
-    twin(*request_)
+def test_argument_errors_match_redis(both: DifferentialClient, request_: tuple[Any, ...]) -> None:
+    both("SADD", "s", "a", "b")
+    both(*request_)
 
 
-def test_smove_matches_redis(twin: Twin) -> None:
-    twin("SADD", "from", "a", "b")
-    twin("SADD", "to", "b")
+def test_smove_matches_redis(both: DifferentialClient) -> None:
+    both("SADD", "from", "a", "b")
+    both("SADD", "to", "b")
     for member in ("z", "a", "b", "a"):
-        twin("SMOVE", "from", "to", member)
-    twin.unordered("SMEMBERS", "to")
-    assert twin.ours.session.db.peek(b"from") is None
-    twin("SMOVE", "to", "to", "a")
-    twin("SMOVE", "to", "to", "z")
-    twin("SMOVE", "to", "new", "a")
-    twin("SMEMBERS", "new")
+        both("SMOVE", "from", "to", member)
+    both.unordered("SMEMBERS", "to")
+    assert both.ours.session.db.peek(b"from") is None
+    both("SMOVE", "to", "to", "a")
+    both("SMOVE", "to", "to", "z")
+    both("SMOVE", "to", "new", "a")
+    both("SMEMBERS", "new")
 
 
-def test_set_algebra_matches_redis(twin: Twin) -> None:
-    twin("SADD", "a", 1, 2, 3, 4, 5, 6)
-    twin("SADD", "b", 2, 4, 6, 8)
-    twin("SADD", "c", "x", 4, 6, "y")
-    for _ in both_versions(twin):
+def test_set_algebra_matches_redis(both: DifferentialClient) -> None:
+    both("SADD", "a", 1, 2, 3, 4, 5, 6)
+    both("SADD", "b", 2, 4, 6, 8)
+    both("SADD", "c", "x", 4, 6, "y")
+    for _ in both_versions(both):
         for keys in (["a"], ["a", "b"], ["c", "a", "b"], ["a", "missing"], ["c", "c"]):
             for name in ("SINTER", "SUNION", "SDIFF"):
-                twin.unordered(name, *keys)
-                twin(name + "STORE", "to", *keys)
-                twin.unordered("SMEMBERS", "to")
-            twin("SINTERCARD", len(keys), *keys)
+                both.unordered(name, *keys)
+                both(name + "STORE", "to", *keys)
+                both.unordered("SMEMBERS", "to")
+            both("SINTERCARD", len(keys), *keys)
             for limit in (0, 1, 9):
-                twin("SINTERCARD", len(keys), *keys, "limit", limit)
+                both("SINTERCARD", len(keys), *keys, "limit", limit)
 
 
 def test_stored_result_has_the_smallest_encoding_and_replaces_the_key(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support import EngineClient, Twin
+from tests.support import DifferentialClient, EngineClient
 from tests.support.observe import Observer
 
 OPTIONS = [
@@ -20,91 +20,91 @@ OPTIONS = [
 ]  # fmt: skip
 
 
-def _prepare(twin: Twin) -> None:
-    twin("MSET", "w_1", 30, "w_2", 10, "w_3", 20, "1", "one", "t_1", "b", "t_2", "a", "t_3", "c")
-    twin("HSET", "h_1", "f", 5)
-    twin("HSET", "h_2", "f", 6)
+def _prepare(both: DifferentialClient) -> None:
+    both("MSET", "w_1", 30, "w_2", 10, "w_3", 20, "1", "one", "t_1", "b", "t_2", "a", "t_3", "c")
+    both("HSET", "h_1", "f", 5)
+    both("HSET", "h_2", "f", 6)
 
 
 @pytest.mark.parametrize("options", OPTIONS)
-def test_sorting_a_list_matches_redis(twin: Twin, options: str) -> None:
-    _prepare(twin)
-    twin("RPUSH", "l", 3, 1, 2, 10)
-    twin("SET", "w_10", 15)
-    twin("SORT", "l", *options.split())
-    twin("SORT_RO", "l", *options.split())
-    twin("SORT", "nothing", *options.split())
-    twin("SORT", "l", *options.split(), "STORE", "out")
-    twin("TYPE", "out")
-    twin("SORT", "out", "BY", "nosort")
+def test_sorting_a_list_matches_redis(both: DifferentialClient, options: str) -> None:
+    _prepare(both)
+    both("RPUSH", "l", 3, 1, 2, 10)
+    both("SET", "w_10", 15)
+    both("SORT", "l", *options.split())
+    both("SORT_RO", "l", *options.split())
+    both("SORT", "nothing", *options.split())
+    both("SORT", "l", *options.split(), "STORE", "out")
+    both("TYPE", "out")
+    both("SORT", "out", "BY", "nosort")
 
 
 @pytest.mark.parametrize("options", [options for options in OPTIONS if "LIMIT" not in options])
-def test_sorting_a_set_matches_redis(twin: Twin, options: str) -> None:
-    _prepare(twin)
-    twin("SADD", "s", 3, 1, 2, 10)
-    twin.unordered("SORT", "s", *options.split())
-    twin("SORT", "s", *options.split(), "STORE", "out")
-    twin("SORT", "out", "BY", "nosort")
+def test_sorting_a_set_matches_redis(both: DifferentialClient, options: str) -> None:
+    _prepare(both)
+    both("SADD", "s", 3, 1, 2, 10)
+    both.unordered("SORT", "s", *options.split())
+    both("SORT", "s", *options.split(), "STORE", "out")
+    both("SORT", "out", "BY", "nosort")
 
 
 @pytest.mark.parametrize("options", ["'BY','_'", "'BY','_','DESC'", "'BY','_','LIMIT',1,2"])
-def test_a_script_gets_a_set_in_order(twin: Twin, options: str) -> None:
+def test_a_script_gets_a_set_in_order(both: DifferentialClient, options: str) -> None:
     for key, members in (("s", "qwertzx"), ("l", "qwerq")):
-        twin("SADD" if key == "s" else "RPUSH", key, *members)
-        twin("EVAL", f"return redis.call('SORT', '{key}', {options})", 0)
+        both("SADD" if key == "s" else "RPUSH", key, *members)
+        both("EVAL", f"return redis.call('SORT', '{key}', {options})", 0)
 
 
 @pytest.mark.parametrize("options", OPTIONS)
-def test_sorting_a_sorted_set_matches_redis(twin: Twin, options: str) -> None:
-    _prepare(twin)
-    twin("ZADD", "z", 3, 1, 2, 3, 1, 10, 4, 2)
-    twin("OBJECT", "ENCODING", "z")
-    twin("SORT", "z", *options.split())
-    twin("OBJECT", "ENCODING", "z")
+def test_sorting_a_sorted_set_matches_redis(both: DifferentialClient, options: str) -> None:
+    _prepare(both)
+    both("ZADD", "z", 3, 1, 2, 3, 1, 10, 4, 2)
+    both("OBJECT", "ENCODING", "z")
+    both("SORT", "z", *options.split())
+    both("OBJECT", "ENCODING", "z")
 
 
 @pytest.mark.parametrize(
     "number", [" 1", "1 ", "", "0x10", "inf", "-Infinity", "nan", "1e400", "1e-400", "1e3", "x",
                "-0", "1\x002", "+5", "  ", "1_0"],
 )  # fmt: skip
-def test_number_parsing_matches_redis(twin: Twin, number: str) -> None:
-    twin("RPUSH", "l", 2, number, 1, "-3", 100)
-    twin("SORT", "l")
-    twin("RPUSH", "m", "a", "b")
-    twin("MSET", "w_a", number, "w_b", 1)
-    twin("SORT", "m", "BY", "w_*")
+def test_number_parsing_matches_redis(both: DifferentialClient, number: str) -> None:
+    both("RPUSH", "l", 2, number, 1, "-3", 100)
+    both("SORT", "l")
+    both("RPUSH", "m", "a", "b")
+    both("MSET", "w_a", number, "w_b", 1)
+    both("SORT", "m", "BY", "w_*")
 
 
-def test_wrong_type_errors_match_redis(twin: Twin) -> None:
-    twin("SET", "text", 1)
-    twin("HSET", "hash", "f", 1)
+def test_wrong_type_errors_match_redis(both: DifferentialClient) -> None:
+    both("SET", "text", 1)
+    both("HSET", "hash", "f", 1)
     for key in ("text", "hash"):
-        twin("SORT", key)
-        twin("SORT", key, "WHAT")
-        twin("SORT_RO", key)
-    twin("SORT_RO", "nothing", "STORE", "out")
+        both("SORT", key)
+        both("SORT", key, "WHAT")
+        both("SORT_RO", key)
+    both("SORT_RO", "nothing", "STORE", "out")
 
 
-def test_sort_store_matches_redis(twin: Twin) -> None:
-    twin("RPUSH", "l", 2, 1)
-    twin("SET", "out", "text")
-    twin("EXPIRE", "out", 100)
-    twin("SORT", "l", "STORE", "out")
-    twin("TTL", "out")
-    twin("SORT", "l", "GET", "none*", "STORE", "out")
-    twin("LRANGE", "out", 0, -1)
-    twin("SORT", "nothing", "STORE", "out")
-    twin("EXISTS", "out")
-    twin("SORT", "l", "STORE", "l")
-    twin("LRANGE", "l", 0, -1)
+def test_sort_store_matches_redis(both: DifferentialClient) -> None:
+    both("RPUSH", "l", 2, 1)
+    both("SET", "out", "text")
+    both("EXPIRE", "out", 100)
+    both("SORT", "l", "STORE", "out")
+    both("TTL", "out")
+    both("SORT", "l", "GET", "none*", "STORE", "out")
+    both("LRANGE", "out", 0, -1)
+    both("SORT", "nothing", "STORE", "out")
+    both("EXISTS", "out")
+    both("SORT", "l", "STORE", "l")
+    both("LRANGE", "l", 0, -1)
 
 
-def test_equal_weights_are_ordered_by_element(twin: Twin) -> None:
-    twin("RPUSH", "l", "c", "a", "b", "d")
-    twin("MSET", "w_a", 1, "w_b", 1, "w_c", 1)
+def test_equal_weights_are_ordered_by_element(both: DifferentialClient) -> None:
+    both("RPUSH", "l", "c", "a", "b", "d")
+    both("MSET", "w_a", 1, "w_b", 1, "w_c", 1)
     for options in ("BY w_*", "BY w_* DESC", "BY x_* ALPHA", "BY w_* ALPHA DESC"):
-        twin("SORT", "l", *options.split())
+        both("SORT", "l", *options.split())
 
 
 def test_sort_emits_events_and_is_propagated(client: EngineClient) -> None:

@@ -6,39 +6,39 @@ from typing import Any
 
 import pytest
 
-from tests.support import EngineClient, Twin
+from tests.support import DifferentialClient, EngineClient
 from tests.support.observe import Observer
 
 LATER = "9" * 12  # longer than the idle time of any entry
 
 
 @pytest.fixture
-def group(twin: Twin) -> Twin:
+def group(both: DifferentialClient) -> DifferentialClient:
     """Create stream s with group g, whose consumers a and b each have four pending entries.
 
     Two of the pending entries have been deleted from the stream.
     """
     for number in range(1, 11):
-        twin("XADD", "s", f"{number}-0", "f", number)
-    twin("XGROUP", "CREATE", "s", "g", "0")
-    twin("XREADGROUP", "GROUP", "g", "a", "COUNT", 4, "STREAMS", "s", ">")
-    twin("XREADGROUP", "GROUP", "g", "b", "COUNT", 4, "STREAMS", "s", ">")
-    twin("XDEL", "s", "2-0", "7-0")
-    twin("SET", "str", 1)
-    return twin
+        both("XADD", "s", f"{number}-0", "f", number)
+    both("XGROUP", "CREATE", "s", "g", "0")
+    both("XREADGROUP", "GROUP", "g", "a", "COUNT", 4, "STREAMS", "s", ">")
+    both("XREADGROUP", "GROUP", "g", "b", "COUNT", 4, "STREAMS", "s", ">")
+    both("XDEL", "s", "2-0", "7-0")
+    both("SET", "str", 1)
+    return both
 
 
-def pending(twin: Twin, *interval: Any) -> Any:
+def pending(both: DifferentialClient, *interval: Any) -> Any:
     """The list of pending entries without idle times."""
     found = [
         [[entry[0], entry[1], entry[3]] for entry in one("XPENDING", "s", "g", *interval)]
-        for one in (twin.real, twin.ours)
+        for one in (both.real, both.ours)
     ]
     assert found[0] == found[1], interval
     return found[0]
 
 
-def test_xack_matches_redis(group: Twin) -> None:
+def test_xack_matches_redis(group: DifferentialClient) -> None:
     for line in (
         "s g 1-0", "s g 1-0", "s g 2 3-0 9-0 3", "s g 4-0 x", "s no 4-0", "no g 4-0", "str g 4-0",
         "no g x", "s g -", "s g", "s g 4 5 6 7 8",
@@ -48,7 +48,7 @@ def test_xack_matches_redis(group: Twin) -> None:
         pending(group, "-", "+", 99)
 
 
-def test_xpending_ranges_match_redis(group: Twin) -> None:
+def test_xpending_ranges_match_redis(group: DifferentialClient) -> None:
     for interval in (
         "- + 9", "- + 2", "- + 0", "- + -1", "2 5 9", "(2-0 (5-0 9", "5 2 9", "IDLE 0 - + 9",
         f"IDLE {LATER} - + 9", "IDLE -1 - + 9", "- + 9 a", "- + 9 no", "- + 1 b", "idle 0 6 + 9 b",
@@ -68,7 +68,7 @@ def test_xpending_ranges_match_redis(group: Twin) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_xclaim_matches_redis(group: Twin, protocol: int) -> None:
+def test_xclaim_matches_redis(group: DifferentialClient, protocol: int) -> None:
     group.real("HELLO", protocol)
     group.ours.session.resp3 = protocol == 3
     for line in (
@@ -89,7 +89,7 @@ def test_xclaim_matches_redis(group: Twin, protocol: int) -> None:
         group.ours.engine.ks.dbs[0].data[b"s"]._check()
 
 
-def test_idle_times_of_claimed_entries_match_redis(group: Twin) -> None:
+def test_idle_times_of_claimed_entries_match_redis(group: DifferentialClient) -> None:
     for options, idle, older in (
         ("IDLE 100000", 100_000, True), ("IDLE 100000", 200_000, False), ("TIME -1", 10**5, False),
         ("IDLE 100000 TIME 5000", 10**12, True), ("IDLE -1", 10**5, False),
@@ -101,7 +101,7 @@ def test_idle_times_of_claimed_entries_match_redis(group: Twin) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_xautoclaim_matches_redis(group: Twin, protocol: int) -> None:
+def test_xautoclaim_matches_redis(group: DifferentialClient, protocol: int) -> None:
     group.real("HELLO", protocol)
     group.ours.session.resp3 = protocol == 3
     for line in (
@@ -122,14 +122,14 @@ def test_xautoclaim_matches_redis(group: Twin, protocol: int) -> None:
     group("XPENDING", "s", "g")
 
 
-def test_autoclaim_scans_ten_entries_per_requested_entry(twin: Twin) -> None:
+def test_autoclaim_scans_ten_entries_per_requested_entry(both: DifferentialClient) -> None:
     for number in range(1, 31):
-        twin("XADD", "s", f"{number}-0", "f", number)
-    twin("XGROUP", "CREATE", "s", "g", "0")
-    twin("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")
-    twin("XCLAIM", "s", "g", "a", 0, "10-0", "21-0", "IDLE", 500_000, "JUSTID")
+        both("XADD", "s", f"{number}-0", "f", number)
+    both("XGROUP", "CREATE", "s", "g", "0")
+    both("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")
+    both("XCLAIM", "s", "g", "a", 0, "10-0", "21-0", "IDLE", 500_000, "JUSTID")
     for start in ("0", "11-0", "12-0", "21-0", "22-0"):
-        twin("XAUTOCLAIM", "s", "g", "a", 100_000, start, "COUNT", 1, "JUSTID")
+        both("XAUTOCLAIM", "s", "g", "a", 100_000, start, "COUNT", 1, "JUSTID")
 
 
 def test_claiming_creates_the_consumer_and_marks_it_active(client: EngineClient) -> None:

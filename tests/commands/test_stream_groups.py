@@ -14,7 +14,7 @@ from pyredis.data.structures import stream_groups as module
 from pyredis.data.structures.stream_groups import Consumer, ConsumerGroup, Nack, Pending
 from pyredis.data.structures.stream_ids import format_id
 from pyredis.data.structures.streams import Stream, StreamNode
-from tests.support import EngineClient, Twin
+from tests.support import DifferentialClient, EngineClient
 from tests.support.observe import Observer
 
 ids = st.integers(0, 60)
@@ -26,12 +26,12 @@ class PendingModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.pending = Pending()
-        self.twin: dict[int, Nack] = {}
+        self.model: dict[int, Nack] = {}
         self.top = 0
 
     @rule(entry_id=ids)
     def add(self, entry_id: int) -> None:
-        nack = self.twin[entry_id] = Nack(b"c", 0)
+        nack = self.model[entry_id] = Nack(b"c", 0)
         self.pending.add(entry_id, nack)
 
     @rule(count=st.integers(1, 12))
@@ -42,20 +42,20 @@ class PendingModel(RuleBasedStateMachine):
 
     @rule(data=st.data())
     def remove(self, data: Any) -> None:
-        if self.twin:
-            entry_id = data.draw(st.sampled_from(sorted(self.twin)))
+        if self.model:
+            entry_id = data.draw(st.sampled_from(sorted(self.model)))
             self.pending.remove(entry_id)
-            del self.twin[entry_id]
+            del self.model[entry_id]
 
     @rule(count=st.integers(1, 9))
     def remove_first(self, count: int) -> None:
-        for entry_id in sorted(self.twin)[:count]:
+        for entry_id in sorted(self.model)[:count]:
             self.pending.remove(entry_id)
-            del self.twin[entry_id]
+            del self.model[entry_id]
 
     @rule(start=st.integers(0, 90))
     def walk(self, start: int) -> None:
-        expected = [pair for pair in sorted(self.twin.items(), key=_id) if pair[0] >= start]
+        expected = [pair for pair in sorted(self.model.items(), key=_id) if pair[0] >= start]
         assert list(self.pending.items(start)) == expected
 
     @rule(start=st.integers(0, 90))
@@ -63,20 +63,20 @@ class PendingModel(RuleBasedStateMachine):
         for entry_id, _ in self.pending.items(start):
             if entry_id % 2:
                 self.pending.remove(entry_id)
-                del self.twin[entry_id]
+                del self.model[entry_id]
 
     @rule()
     def ends(self) -> None:
-        if self.twin:
-            assert self.pending.first() == min(self.twin)
-            assert self.pending.last() == max(self.twin)
+        if self.model:
+            assert self.pending.first() == min(self.model)
+            assert self.pending.last() == max(self.model)
 
     @invariant()
     def agrees(self) -> None:
         self.pending._check()
-        assert len(self.pending) == len(self.twin)
-        assert dict(self.pending.items()) == self.twin
-        assert all(self.pending.get(entry_id) is self.twin.get(entry_id) for entry_id in range(80))
+        assert len(self.pending) == len(self.model)
+        assert dict(self.pending.items()) == self.model
+        assert all(self.pending.get(entry_id) is self.model.get(entry_id) for entry_id in range(80))
 
 
 def _id(pair: tuple[int, Nack]) -> int:
@@ -102,7 +102,7 @@ def test_ids_cannot_be_made_to_collide(client: EngineClient) -> None:
     assert len(client("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")[0][1]) == len(ids)
     assert len(client("XCLAIM", "s", "g", "b", 0, *ids, "JUSTID")) == len(ids)
     payload = client("DUMP", "s")
-    assert client("RESTORE", "twin", 0, payload) == b"OK"
+    assert client("RESTORE", "copy", 0, payload) == b"OK"
     assert client("COPY", "s", "other") == 1
     assert client("XACK", "s", "g", *ids) == len(ids)
     assert client("XDEL", "s", *ids[::2]) == len(ids) / 2
@@ -131,10 +131,10 @@ def test_groups_are_freed_with_their_key(client: EngineClient) -> None:
 # Commands
 
 
-def test_xgroup_create_and_setid_match_redis(twin: Twin) -> None:
+def test_xgroup_create_and_setid_match_redis(both: DifferentialClient) -> None:
     for number in range(1, 6):
-        twin("XADD", "s", f"{number}-0", "f", "v")
-    twin("SET", "str", 1)
+        both("XADD", "s", f"{number}-0", "f", "v")
+    both("SET", "str", 1)
     for line in (
         "CREATE s a 0", "CREATE s a 0", "CREATE s b $", "create s c 3-0 entriesread 3",
         "CREATE s d 3", "CREATE s e -", "CREATE s e x", "CREATE s e > ",
@@ -152,18 +152,18 @@ def test_xgroup_create_and_setid_match_redis(twin: Twin) -> None:
         "SETID s a 0 ENTRIESREAD x", "SETID s a 0 ENTRIESREAD -3", "SETID s no x ENTRIESREAD -3",
         "SETID s a 0 ENTRIESREAD 1 ENTRIESREAD 2", "SETID s a", "SETID s a 1 entriesread -1",
     ):  # fmt: skip
-        twin("XGROUP", *line.split())
+        both("XGROUP", *line.split())
     for key in ("s", "no", "new"):
-        twin("XINFO", "GROUPS", key)
-        twin("EXISTS", key)
+        both("XINFO", "GROUPS", key)
+        both("EXISTS", key)
 
 
-def test_consumer_commands_and_destroy_match_redis(twin: Twin) -> None:
+def test_consumer_commands_and_destroy_match_redis(both: DifferentialClient) -> None:
     for number in range(1, 6):
-        twin("XADD", "s", f"{number}-0", "f", "v")
-    twin("SET", "str", 1)
-    twin("XGROUP", "CREATE", "s", "g", "0")
-    twin("XREADGROUP", "GROUP", "g", "b", "COUNT", 3, "STREAMS", "s", ">")
+        both("XADD", "s", f"{number}-0", "f", "v")
+    both("SET", "str", 1)
+    both("XGROUP", "CREATE", "s", "g", "0")
+    both("XREADGROUP", "GROUP", "g", "b", "COUNT", 3, "STREAMS", "s", ">")
     for line in (
         "CREATECONSUMER s g a", "CREATECONSUMER s g a", "CREATECONSUMER s g b",
         "CREATECONSUMER s no a", "CREATECONSUMER no g a", "CREATECONSUMER str g a",
@@ -172,12 +172,12 @@ def test_consumer_commands_and_destroy_match_redis(twin: Twin) -> None:
         "DELCONSUMER s g", "DESTROY s no", "DESTROY no g", "DESTROY str g", "DESTROY s g",
         "DESTROY s g", "DESTROY s",
     ):  # fmt: skip
-        twin("XGROUP", *line.split())
-        twin("XINFO", "GROUPS", "s")
-        if b"g" in twin.ours.engine.ks.dbs[0].data[b"s"].groups:
-            twin("XPENDING", "s", "g")
-    twin("XDEL", "s", *(f"{number}-0" for number in range(1, 6)))
-    twin("EXISTS", "s")
+        both("XGROUP", *line.split())
+        both("XINFO", "GROUPS", "s")
+        if b"g" in both.ours.engine.ks.dbs[0].data[b"s"].groups:
+            both("XPENDING", "s", "g")
+    both("XDEL", "s", *(f"{number}-0" for number in range(1, 6)))
+    both("EXISTS", "s")
 
 
 def test_xgroup_commands_emit_events_and_are_propagated(client: EngineClient) -> None:

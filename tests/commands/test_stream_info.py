@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.support import EngineClient, Twin
+from tests.support import DifferentialClient, EngineClient
 
 
 def mask(reply: Any) -> Any:
@@ -24,25 +24,25 @@ def mask(reply: Any) -> Any:
     return shown
 
 
-def both(twin: Twin, *request: Any) -> None:
+def compare(both: DifferentialClient, *request: Any) -> None:
     """Run a command on both servers, and compare the fields that depend on no time or version."""
-    assert mask(twin.ours(*request)) == mask(twin.real(*request))
+    assert mask(both.ours(*request)) == mask(both.real(*request))
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_xinfo_replies_match_redis(twin: Twin, protocol: int) -> None:
-    twin.real("HELLO", protocol)
-    twin.ours.session.resp3 = protocol == 3
-    twin("SET", "str", 1)
-    twin("XGROUP", "CREATE", "s", "zz", "$", "MKSTREAM")
+def test_xinfo_replies_match_redis(both: DifferentialClient, protocol: int) -> None:
+    both.real("HELLO", protocol)
+    both.ours.session.resp3 = protocol == 3
+    both("SET", "str", 1)
+    both("XGROUP", "CREATE", "s", "zz", "$", "MKSTREAM")
     for number in (0, 130):
         for count in range(1, number + 1):
-            twin("XADD", "s", f"{count}-0", "f", count)
+            both("XADD", "s", f"{count}-0", "f", count)
         if number:
-            twin("XGROUP", "CREATE", "s", "g", "0")
+            both("XGROUP", "CREATE", "s", "g", "0")
             for name in ("b", "a"):
-                twin("XREADGROUP", "GROUP", "g", name, "COUNT", 12, "STREAMS", "s", ">")
-            twin("XGROUP", "CREATECONSUMER", "s", "zz", "lazy")
+                both("XREADGROUP", "GROUP", "g", name, "COUNT", 12, "STREAMS", "s", ">")
+            both("XGROUP", "CREATECONSUMER", "s", "zz", "lazy")
         for line in (
             "STREAM s", "STREAM s FULL", "STREAM s full COUNT 3", "STREAM s FULL COUNT 0",
             "STREAM s FULL COUNT -5", "STREAM s FULL COUNT x", "STREAM s FULL COUNT",
@@ -51,7 +51,7 @@ def test_xinfo_replies_match_redis(twin: Twin, protocol: int) -> None:
             "GROUPS", "GROUPS s x", "CONSUMERS s g", "CONSUMERS s no", "CONSUMERS no g",
             "CONSUMERS str g", "CONSUMERS s", "FOO", "CONSUMERS s zz",
         ):  # fmt: skip
-            both(twin, "XINFO", *line.split())
+            compare(both, "XINFO", *line.split())
 
 
 def test_xinfo_reports_seen_and_active_times(client: EngineClient) -> None:

@@ -6,31 +6,31 @@ from typing import Any
 
 import pytest
 
-from tests.support import EngineClient, NullArray, ReplyError, Twin
+from tests.support import DifferentialClient, EngineClient, NullArray, ReplyError
 from tests.support.observe import Observer
 
 
-def fill(twin: Twin | EngineClient, count: int, key: str = "s") -> None:
+def fill(both: DifferentialClient | EngineClient, count: int, key: str = "s") -> None:
     """Add entries with the IDs 1-0, 2-0 and so on to a stream."""
     for number in range(1, count + 1):
-        twin("XADD", key, f"{number}-0", "field", number)
+        both("XADD", key, f"{number}-0", "field", number)
 
 
-def select_protocol(twin: Twin, protocol: int) -> None:
+def select_protocol(both: DifferentialClient, protocol: int) -> None:
     """Switch both servers to a version of the protocol."""
-    twin.real("HELLO", protocol)
-    twin.ours.session.resp3 = protocol == 3
+    both.real("HELLO", protocol)
+    both.ours.session.resp3 = protocol == 3
 
 
 # Non-blocking reads
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_xread_matches_redis(twin: Twin, protocol: int) -> None:
-    select_protocol(twin, protocol)
-    fill(twin, 120)
-    fill(twin, 2, "t")
-    twin("SET", "str", 1)
+def test_xread_matches_redis(both: DifferentialClient, protocol: int) -> None:
+    select_protocol(both, protocol)
+    fill(both, 120)
+    fill(both, 2, "t")
+    both("SET", "str", 1)
     top = "18446744073709551615-18446744073709551615"
     for line in (
         "STREAMS s 0", "COUNT 3 STREAMS s 0", "COUNT 3 STREAMS s t 99-0 0", "STREAMS s t 120-0 1",
@@ -43,13 +43,13 @@ def test_xread_matches_redis(twin: Twin, protocol: int) -> None:
         "STREAMS s s 119 118", "COUNT 1 COUNT 2 STREAMS s 117",
         "STREAMS s 118-18446744073709551615", "BLOCK 1 BLOCK", "COUNT",
     ):  # fmt: skip
-        twin("XREAD", *line.split())
-    twin("XDEL", "s", "120-0")
-    twin("XREAD", "STREAMS", "s", "119-0")
-    twin("XREAD", "STREAMS", "s", "118-0")
-    twin("MULTI")
-    twin("XREAD", "BLOCK", 0, "STREAMS", "s", "$")
-    twin("EXEC")
+        both("XREAD", *line.split())
+    both("XDEL", "s", "120-0")
+    both("XREAD", "STREAMS", "s", "119-0")
+    both("XREAD", "STREAMS", "s", "118-0")
+    both("MULTI")
+    both("XREAD", "BLOCK", 0, "STREAMS", "s", "$")
+    both("EXEC")
 
 
 def test_errors_follow_newer_redis_versions(client: EngineClient) -> None:
@@ -80,13 +80,13 @@ def test_dirty_counter_counts_changes(client: EngineClient) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_xreadgroup_matches_redis(twin: Twin, protocol: int) -> None:
-    select_protocol(twin, protocol)
-    fill(twin, 20)
-    fill(twin, 3, "t")
-    twin("SET", "str", 1)
+def test_xreadgroup_matches_redis(both: DifferentialClient, protocol: int) -> None:
+    select_protocol(both, protocol)
+    fill(both, 20)
+    fill(both, 3, "t")
+    both("SET", "str", 1)
     for key in ("s", "t"):
-        twin("XGROUP", "CREATE", key, "g", "0")
+        both("XGROUP", "CREATE", key, "g", "0")
     for line in (
         "GROUP g a COUNT 2 STREAMS s >", "GROUP g a COUNT 2 STREAMS s t > >",
         "GROUP g a STREAMS s 0", "GROUP g a STREAMS s 2", "COUNT 1 GROUP g a STREAMS s 1-5",
@@ -100,30 +100,30 @@ def test_xreadgroup_matches_redis(twin: Twin, protocol: int) -> None:
         "GROUP g b COUNT 0 STREAMS s >", "GROUP g b STREAMS s >", "GROUP g a STREAMS s t > 0",
         "GROUP g a BLOCK -1 STREAMS s >", "GROUP g a BLOCK 0 STREAMS s 3",
     ):  # fmt: skip
-        twin("XREADGROUP", *line.split())
-        twin("XINFO", "GROUPS", "s")
-        twin("XPENDING", "s", "g")
-    twin("XDEL", "s", "1-0", "20-0")
-    twin("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", "0")
-    twin("XGROUP", "SETID", "s", "g", "17-0")
-    twin("XREADGROUP", "GROUP", "g", "new", "STREAMS", "s", ">")
-    twin("XPENDING", "s", "g")
-    twin("MULTI")
-    twin("XREADGROUP", "GROUP", "g", "a", "BLOCK", 0, "STREAMS", "s", ">")
-    twin("EXEC")
-    twin.ours.engine.ks.dbs[0].data[b"s"]._check()
+        both("XREADGROUP", *line.split())
+        both("XINFO", "GROUPS", "s")
+        both("XPENDING", "s", "g")
+    both("XDEL", "s", "1-0", "20-0")
+    both("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", "0")
+    both("XGROUP", "SETID", "s", "g", "17-0")
+    both("XREADGROUP", "GROUP", "g", "new", "STREAMS", "s", ">")
+    both("XPENDING", "s", "g")
+    both("MULTI")
+    both("XREADGROUP", "GROUP", "g", "a", "BLOCK", 0, "STREAMS", "s", ">")
+    both("EXEC")
+    both.ours.engine.ks.dbs[0].data[b"s"]._check()
 
 
-def test_reading_history_counts_as_a_delivery(twin: Twin) -> None:
-    fill(twin, 2)
-    twin("XGROUP", "CREATE", "s", "g", "0")
-    twin("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")
-    twin("XDEL", "s", "2-0")
+def test_reading_history_counts_as_a_delivery(both: DifferentialClient) -> None:
+    fill(both, 2)
+    both("XGROUP", "CREATE", "s", "g", "0")
+    both("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")
+    both("XDEL", "s", "2-0")
     for count in (2, 3):
-        twin("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", "0")
+        both("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", "0")
         found = [
             [[entry[0], entry[3]] for entry in one("XPENDING", "s", "g", "-", "+", 9)]
-            for one in (twin.real, twin.ours)
+            for one in (both.real, both.ours)
         ]
         assert found == [[[b"1-0", count], [b"2-0", 1]]] * 2
 
@@ -289,15 +289,15 @@ def test_replica_ends_up_with_the_same_groups(client: EngineClient) -> None:
         assert replica(*question.split()) == client(*question.split())
 
 
-def test_statistics_count_both_lookups(twin: Twin) -> None:
-    fill(twin, 1)
-    twin("XGROUP", "CREATE", "s", "g", "0")
-    twin("XREAD", "STREAMS", "s", "no", "0", "0")
-    twin("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")
-    twin("XACK", "s", "g", "1-0")
+def test_statistics_count_both_lookups(both: DifferentialClient) -> None:
+    fill(both, 1)
+    both("XGROUP", "CREATE", "s", "g", "0")
+    both("XREAD", "STREAMS", "s", "no", "0", "0")
+    both("XREADGROUP", "GROUP", "g", "a", "STREAMS", "s", ">")
+    both("XACK", "s", "g", "1-0")
     lines = [
         [line for line in one("INFO", "stats").split(b"\r\n") if line.startswith(b"keyspace_")]
-        for one in (twin.real, twin.ours)
+        for one in (both.real, both.ours)
     ]
     assert lines[0] == lines[1]
 

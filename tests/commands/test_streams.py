@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_stat
 
 from pyredis.data.structures import streams
 from pyredis.data.structures.streams import Stream
-from tests.support import EngineClient, ReplyError, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, ReplyError, new_client
 from tests.support.observe import Observer
 
 UNUSUAL_IDS = [
@@ -33,43 +33,43 @@ class StreamModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.stream = Stream()
-        self.twin: dict[int, tuple[bytes, ...]] = {}
+        self.model: dict[int, tuple[bytes, ...]] = {}
 
     @rule(step=st.integers(1, 3), names=st.sampled_from([(b"a",), (b"b",), (b"a", b"b")]))
     def append(self, step: int, names: tuple[bytes, ...]) -> None:
         entry_id = self.stream.last_id + step
         content = tuple(part for name in names for part in (name, b"%d" % entry_id))
         self.stream.append(entry_id, content, 4, 0)
-        self.twin[entry_id] = content
+        self.model[entry_id] = content
 
     @rule(data=st.data())
     def delete(self, data: Any) -> None:
         entry_id = data.draw(st.integers(0, self.stream.last_id + 1))
-        assert self.stream.get(entry_id) == self.twin.get(entry_id)
-        assert self.stream.delete(entry_id) == (self.twin.pop(entry_id, None) is not None)
+        assert self.stream.get(entry_id) == self.model.get(entry_id)
+        assert self.stream.delete(entry_id) == (self.model.pop(entry_id, None) is not None)
 
     @rule(length=st.integers(0, 30))
     def trim_to_length(self, length: int) -> None:
-        gone = sorted(self.twin)[: max(0, len(self.twin) - length)]
+        gone = sorted(self.model)[: max(0, len(self.model) - length)]
         assert self.stream.trim_to_length(length) == len(gone)
         for entry_id in gone:
-            del self.twin[entry_id]
+            del self.model[entry_id]
 
     @rule(data=st.data(), whole_nodes=st.booleans(), limit=st.sampled_from([0, 3, 9]))
     def trim_below(self, data: Any, whole_nodes: bool, limit: int) -> None:
         min_id = data.draw(st.integers(0, self.stream.last_id + 1))
         removed = self.stream.trim_below(min_id, whole_nodes=whole_nodes, limit=limit)
-        gone = sorted(self.twin)[:removed]
+        gone = sorted(self.model)[:removed]
         assert all(entry_id < min_id for entry_id in gone)
         for entry_id in gone:
-            del self.twin[entry_id]
-        assert whole_nodes or limit or not self.twin or min(self.twin) >= min_id
+            del self.model[entry_id]
+        assert whole_nodes or limit or not self.model or min(self.model) >= min_id
 
     @rule(data=st.data(), count=st.integers(0, 9), reverse=st.booleans())
     def read(self, data: Any, count: int, reverse: bool) -> None:
         start = data.draw(st.integers(0, self.stream.last_id + 1))
         end = data.draw(st.integers(start, self.stream.last_id + 2))
-        found = [pair for pair in sorted(self.twin.items()) if start <= pair[0] <= end]
+        found = [pair for pair in sorted(self.model.items()) if start <= pair[0] <= end]
         found = found[::-1] if reverse else found
         assert self.stream.range(start, end, count, reverse=reverse) == found[: count or None]
 
@@ -80,10 +80,10 @@ class StreamModel(RuleBasedStateMachine):
     @invariant()
     def agrees(self) -> None:
         self.stream._check()
-        assert list(self.stream) == sorted(self.twin.items())
-        assert len(self.stream) == len(self.twin)
-        assert self.stream.first_id == min(self.twin, default=0)
-        assert self.stream.top_id == max(self.twin, default=0)
+        assert list(self.stream) == sorted(self.model.items())
+        assert len(self.stream) == len(self.model)
+        assert self.stream.first_id == min(self.model, default=0)
+        assert self.stream.top_id == max(self.model, default=0)
 
 
 def test_the_type_behaves_like_a_dict() -> None:
@@ -93,46 +93,46 @@ def test_the_type_behaves_like_a_dict() -> None:
 # Commands
 
 
-def fill(twin: Twin, count: int, key: str = "s", size: int = 3) -> None:
+def fill(both: DifferentialClient, count: int, key: str = "s", size: int = 3) -> None:
     """Add entries with the IDs 1-0, 2-0 and so on to a stream."""
     for number in range(1, count + 1):
-        twin("XADD", key, f"{number}-0", "field", "x" * size)
+        both("XADD", key, f"{number}-0", "field", "x" * size)
 
 
-def shape(twin: Twin, key: str = "s") -> Any:
+def shape(both: DifferentialClient, key: str = "s") -> Any:
     """Compare all time-independent state of a stream."""
-    return twin("XINFO", "STREAM", key, "FULL", "COUNT", 0)
+    return both("XINFO", "STREAM", key, "FULL", "COUNT", 0)
 
 
 # Adding
 
 
 @pytest.mark.parametrize("entry_id", UNUSUAL_IDS)
-def test_id_parsing_matches_redis(twin: Twin, entry_id: bytes) -> None:
+def test_id_parsing_matches_redis(both: DifferentialClient, entry_id: bytes) -> None:
 
     if entry_id != b"*":
-        twin("XADD", "new", entry_id, "a", "1")
-        twin("XADD", "s", "4-4", "a", "1")
-        twin("XADD", "s", entry_id, "a", "2")
-    fill(twin, 9, "r")
+        both("XADD", "new", entry_id, "a", "1")
+        both("XADD", "s", "4-4", "a", "1")
+        both("XADD", "s", entry_id, "a", "2")
+    fill(both, 9, "r")
     for args in (["XRANGE", "r", entry_id, "+"], ["XREVRANGE", "r", entry_id, "-"]):
-        twin(*args)
+        both(*args)
     for command in ("XDEL", "XSETID"):
-        twin(command, "r", entry_id)
-    twin("XTRIM", "r", "MINID", entry_id)
-    shape(twin, "r")
+        both(command, "r", entry_id)
+    both("XTRIM", "r", "MINID", entry_id)
+    shape(both, "r")
 
 
-def test_explicit_ids_match_redis(twin: Twin) -> None:
+def test_explicit_ids_match_redis(both: DifferentialClient) -> None:
     for entry_id in ("0-*", "0-*", "5-*", "5-*", "5-7", "5-*", "4-*", "5", "6", "6", "6-0", "7-1"):
-        twin("XADD", "s", entry_id, "a", "1")
-    twin("XADD", "s", "8-18446744073709551615", "a", "1")
-    twin("XADD", "s", "9-*", "a", "1")
-    twin("XADD", "s", "18446744073709551615-*", "a", "1")
-    twin("XADD", "s", "18446744073709551615-18446744073709551615", "a", "1")
+        both("XADD", "s", entry_id, "a", "1")
+    both("XADD", "s", "8-18446744073709551615", "a", "1")
+    both("XADD", "s", "9-*", "a", "1")
+    both("XADD", "s", "18446744073709551615-*", "a", "1")
+    both("XADD", "s", "18446744073709551615-18446744073709551615", "a", "1")
     for entry_id in ("*", "1-1", "18446744073709551615-*"):
-        twin("XADD", "s", entry_id, "a", "1")
-    shape(twin)
+        both("XADD", "s", entry_id, "a", "1")
+    shape(both)
 
 
 def test_automatic_ids_follow_the_clock_but_never_go_back(client: EngineClient) -> None:
@@ -147,8 +147,8 @@ def test_automatic_ids_follow_the_clock_but_never_go_back(client: EngineClient) 
     assert client("XADD", "s", "*", "a", 1) == b"%d-0" % (now_ms + 3)
 
 
-def test_xadd_argument_parsing_matches_redis(twin: Twin) -> None:
-    twin("SET", "str", 1)
+def test_xadd_argument_parsing_matches_redis(both: DifferentialClient) -> None:
+    both("SET", "str", 1)
     for args in (
         ["s", "1-1"], ["s", "1-1", "a"], ["s", "1-1", "a", "1", "b"], ["s", "*"],
         ["s", "NOMKSTREAM"], ["no", "NOMKSTREAM", "1-1", "a", 1], ["s", "1-1", "a", "1"],
@@ -172,8 +172,8 @@ def test_xadd_argument_parsing_matches_redis(twin: Twin) -> None:
         ["s", "MAXLEN", 0, "9-7", "a", 1], ["s", "9-8", "a", 1],
         ["s", "MAXLEN", 1, "LIMIT", 1, "10-1", "a"], ["s", "10-2", "MAXLEN", 0],
     ):  # fmt: skip
-        twin("XADD", *args)
-    shape(twin)
+        both("XADD", *args)
+    shape(both)
 
 
 # Nodes and trimming
@@ -195,9 +195,9 @@ def test_an_entry_larger_than_any_node_changes_nothing(
     ("limit", "value"),
     [("stream-node-max-entries", 7), ("stream-node-max-bytes", 300), ("stream-node-max-bytes", 1)],
 )
-def test_node_boundaries_match_redis(twin: Twin, limit: str, value: int) -> None:
-    default = twin("CONFIG", "GET", limit)[1]
-    twin("CONFIG", "SET", limit, value)
+def test_node_boundaries_match_redis(both: DifferentialClient, limit: str, value: int) -> None:
+    default = both("CONFIG", "GET", limit)[1]
+    both("CONFIG", "SET", limit, value)
     try:
         rng = random.Random(3)
         ms, seq = 1, 0
@@ -206,26 +206,26 @@ def test_node_boundaries_match_redis(twin: Twin, limit: str, value: int) -> None
             fields: list[Any] = ["f", rng.choice(["", 5, -900, 70_000, "x" * 40, "y" * 70])]
             if rng.random() < 0.2:
                 fields = rng.choice([["g", 1], [*fields, "second", 2**40], ["12", "f"]])
-            twin("XADD", "s", f"{ms}-{seq}", *fields)
+            both("XADD", "s", f"{ms}-{seq}", *fields)
             if rng.random() < 0.3:
-                first = twin("XRANGE", "s", f"{rng.randint(0, ms)}", "+", "COUNT", 1)
+                first = both("XRANGE", "s", f"{rng.randint(0, ms)}", "+", "COUNT", 1)
                 if first:
-                    twin("XDEL", "s", first[0][0])
+                    both("XDEL", "s", first[0][0])
             if step % 40 == 0:
-                twin("XTRIM", "s", "MAXLEN", "~", rng.randint(50, 150))
-                twin("XTRIM", "s", "MINID", "~", rng.randint(0, ms))
+                both("XTRIM", "s", "MAXLEN", "~", rng.randint(50, 150))
+                both("XTRIM", "s", "MINID", "~", rng.randint(0, ms))
             if step % 70 == 0:
-                twin("XTRIM", "s", "MAXLEN", rng.randint(100, 150))
-                twin("XTRIM", "s", "MINID", rng.randint(0, ms // 2))
-            shape(twin)
-        twin.ours.engine.ks.dbs[0].data[b"s"]._check()
+                both("XTRIM", "s", "MAXLEN", rng.randint(100, 150))
+                both("XTRIM", "s", "MINID", rng.randint(0, ms // 2))
+            shape(both)
+        both.ours.engine.ks.dbs[0].data[b"s"]._check()
     finally:
-        twin("CONFIG", "SET", limit, default)
+        both("CONFIG", "SET", limit, default)
 
 
-def test_xtrim_matches_redis(twin: Twin) -> None:
-    fill(twin, 250)
-    twin("SET", "str", 1)
+def test_xtrim_matches_redis(both: DifferentialClient) -> None:
+    fill(both, 250)
+    both("SET", "str", 1)
     for args in (
         ["s"], ["s", "MAXLEN"], ["s", "MAXLEN", 240], ["s", "MAXLEN", 240],
         ["s", "MAXLEN", "=", 239], ["s", "MAXLEN", "~", 200], ["s", "MAXLEN", "~", 140],
@@ -237,8 +237,8 @@ def test_xtrim_matches_redis(twin: Twin) -> None:
         ["no", "MAXLEN", -1], ["s", "MAXLEN", "~", 0, "LIMIT", 0], ["s", "MAXLEN", 2],
         ["s", "MINID", "+"],
     ):  # fmt: skip
-        twin("XTRIM", *args)
-        shape(twin)
+        both("XTRIM", *args)
+        shape(both)
 
 
 def test_approximate_trimming_has_a_limit_by_default() -> None:
@@ -252,28 +252,28 @@ def test_approximate_trimming_has_a_limit_by_default() -> None:
 # Deleting and setting IDs
 
 
-def test_xdel_matches_redis(twin: Twin) -> None:
-    fill(twin, 6)
-    twin("SET", "str", 1)
+def test_xdel_matches_redis(both: DifferentialClient) -> None:
+    fill(both, 6)
+    both("SET", "str", 1)
     for args in (
         ["s", "3-0"], ["s", "3-0"], ["s", "1", "6-0", "9-9"], ["s", "2-0", "x"], ["no", "1-1"],
         ["str", "1-1"], ["s", "2", "2"], ["s", "4-0", "5-0"], ["no", "x"], ["str", "x"],
         ["s", "7-0"],
     ):  # fmt: skip
-        twin("XDEL", *args)
-        shape(twin)
-    twin("XADD", "s", "6-0", "a", 1)
-    twin("XADD", "s", "6-1", "a", 1)
-    twin("XLEN", "s")
-    twin("EXISTS", "s")
+        both("XDEL", *args)
+        shape(both)
+    both("XADD", "s", "6-0", "a", 1)
+    both("XADD", "s", "6-1", "a", 1)
+    both("XLEN", "s")
+    both("EXISTS", "s")
 
 
-def test_xsetid_matches_redis(twin: Twin) -> None:
-    twin("SET", "str", 1)
-    twin("XSETID", "no", "1-1")
-    twin("XSETID", "str", "1-1")
-    fill(twin, 5)
-    twin("XDEL", "s", "2-0")
+def test_xsetid_matches_redis(both: DifferentialClient) -> None:
+    both("SET", "str", 1)
+    both("XSETID", "no", "1-1")
+    both("XSETID", "str", "1-1")
+    fill(both, 5)
+    both("XDEL", "s", "2-0")
     for args in (
         ["9-9"], ["4"], ["5-0"], ["3-0"], ["x"], ["-"], ["9-9", "ENTRIESADDED"], ["9-9", "FOO", 1],
         ["9-9", "ENTRIESADDED", 3], ["9-9", "ENTRIESADDED", -1], ["9-9", "ENTRIESADDED", "x"],
@@ -281,11 +281,11 @@ def test_xsetid_matches_redis(twin: Twin) -> None:
         ["9-9", "MAXDELETEDID", "0-0"], ["9-9", "MAXDELETEDID", "2-2"],
         ["8-8", "MAXDELETEDID", "x"], ["8-8", "ENTRIESADDED", 5, "ENTRIESADDED", 7],
     ):  # fmt: skip
-        twin("XSETID", "s", *args)
-        shape(twin)
-    twin("XTRIM", "s", "MAXLEN", 0)
-    twin("XSETID", "s", "3-3", "ENTRIESADDED", 1)
-    shape(twin)
+        both("XSETID", "s", *args)
+        shape(both)
+    both("XTRIM", "s", "MAXLEN", 0)
+    both("XSETID", "s", "3-3", "ENTRIESADDED", 1)
+    shape(both)
 
 
 def test_errors_follow_newer_redis_versions(client: EngineClient) -> None:
@@ -301,24 +301,24 @@ def test_errors_follow_newer_redis_versions(client: EngineClient) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_xrange_matches_redis(twin: Twin, protocol: int) -> None:
-    twin.real("HELLO", protocol)
-    twin.ours.session.resp3 = protocol == 3
-    fill(twin, 230)
-    twin("XADD", "s", "230-5", "a", 1, "b", "")
-    twin("XDEL", "s", "100-0", "101-0")
+def test_xrange_matches_redis(both: DifferentialClient, protocol: int) -> None:
+    both.real("HELLO", protocol)
+    both.ours.session.resp3 = protocol == 3
+    fill(both, 230)
+    both("XADD", "s", "230-5", "a", 1, "b", "")
+    both("XDEL", "s", "100-0", "101-0")
     bounds = "- + 0 1 100 101 (101 150-0 (150 230 (230 230-4 999"
     for start in bounds.split():
         for end in bounds.split():
             for count in ([], ["COUNT", 1], ["COUNT", 120]):
-                twin("XRANGE", "s", start, end, *count)
-                twin("XREVRANGE", "s", end, start, *count)
-    twin("XLEN", "s")
+                both("XRANGE", "s", start, end, *count)
+                both("XREVRANGE", "s", end, start, *count)
+    both("XLEN", "s")
 
 
-def test_xrange_argument_parsing_matches_redis(twin: Twin) -> None:
-    fill(twin, 3)
-    twin("SET", "str", 1)
+def test_xrange_argument_parsing_matches_redis(both: DifferentialClient) -> None:
+    fill(both, 3)
+    both("SET", "str", 1)
     top = "18446744073709551615-18446744073709551615"
     for key in ("s", "no", "str"):
         for args in (
@@ -328,32 +328,32 @@ def test_xrange_argument_parsing_matches_redis(twin: Twin) -> None:
             ["-", "(+"], [f"({top}", "+"], ["-", "(0-0"], ["-", "(0"], ["x", "y"], ["(x", "+"],
             ["-", "(x"], [f"({top}", "x"], ["x", "(0-0"], ["2", "1"], ["-"],
         ):  # fmt: skip
-            twin("XRANGE", key, *args)
-            twin("XREVRANGE", key, *args)
-        twin("XLEN", key)
-        twin("TYPE", key)
-        twin("OBJECT", "ENCODING", key)
+            both("XRANGE", key, *args)
+            both("XREVRANGE", key, *args)
+        both("XLEN", key)
+        both("TYPE", key)
+        both("OBJECT", "ENCODING", key)
 
 
-def test_copies_and_digests_match_redis(twin: Twin) -> None:
-    twin.ours.engine.config.enable_debug_command = "yes"
-    fill(twin, 150)
-    twin("XDEL", "s", "10-0", "11-0")
-    twin("XGROUP", "CREATE", "s", "g", "3-0")
-    twin("XREADGROUP", "GROUP", "g", "c", "COUNT", 3, "STREAMS", "s", ">")
-    twin("COPY", "s", "t")
-    twin("XACK", "s", "g", "4-0")
-    twin("XADD", "s", "999-0", "a", 1)
+def test_copies_and_digests_match_redis(both: DifferentialClient) -> None:
+    both.ours.engine.config.enable_debug_command = "yes"
+    fill(both, 150)
+    both("XDEL", "s", "10-0", "11-0")
+    both("XGROUP", "CREATE", "s", "g", "3-0")
+    both("XREADGROUP", "GROUP", "g", "c", "COUNT", 3, "STREAMS", "s", ">")
+    both("COPY", "s", "t")
+    both("XACK", "s", "g", "4-0")
+    both("XADD", "s", "999-0", "a", 1)
     for key in ("s", "t"):
-        twin("DEBUG", "DIGEST-VALUE", key)
-        twin("XINFO", "STREAM", key)
-        twin("XINFO", "GROUPS", key)
-        twin("XPENDING", key, "g")
-        twin.ours.engine.ks.dbs[0].data[key.encode()]._check()
-    twin("RENAME", "t", "u")
-    twin("XLEN", "u")
-    assert twin.ours("MEMORY", "USAGE", "s") > 150 * 40
-    twin("DEL", "s", "u")
+        both("DEBUG", "DIGEST-VALUE", key)
+        both("XINFO", "STREAM", key)
+        both("XINFO", "GROUPS", key)
+        both("XPENDING", key, "g")
+        both.ours.engine.ks.dbs[0].data[key.encode()]._check()
+    both("RENAME", "t", "u")
+    both("XLEN", "u")
+    assert both.ours("MEMORY", "USAGE", "s") > 150 * 40
+    both("DEL", "s", "u")
 
 
 def test_replicated_trim_may_combine_limit_with_an_exact_threshold(
@@ -396,9 +396,9 @@ def test_stream_commands_emit_events_and_are_propagated(client: EngineClient) ->
         )
 
 
-def test_watch_invalidation_matches_redis(twin: Twin) -> None:
-    other = twin.another()
-    twin("XADD", "s", "1-1", "a", 1)
+def test_watch_invalidation_matches_redis(both: DifferentialClient) -> None:
+    other = both.another()
+    both("XADD", "s", "1-1", "a", 1)
     for command in (
         "XADD s 2-1 a 1", "XADD s 3-1 a 1", "XDEL s 1-1", "XDEL s 1-1", "XTRIM s MAXLEN 1",
         "XTRIM s MAXLEN 1", "XSETID s 9-9", "XGROUP CREATE s g 0", "XGROUP SETID s g 0-1",
@@ -407,11 +407,11 @@ def test_watch_invalidation_matches_redis(twin: Twin) -> None:
         "XGROUP DELCONSUMER s g c", "XGROUP DESTROY s g", "DEL s", "XGROUP CREATE s g 0 MKSTREAM",
         "XREAD STREAMS s 0",
     ):  # fmt: skip
-        twin("WATCH", "s")
+        both("WATCH", "s")
         other(*command.split())
-        twin("MULTI")
-        twin("PING")
-        twin("EXEC")
+        both("MULTI")
+        both("PING")
+        both("EXEC")
 
 
 def test_a_star_that_belongs_to_an_option_is_not_the_id(client: EngineClient) -> None:

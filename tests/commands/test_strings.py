@@ -11,16 +11,16 @@ from hypothesis import strategies as st
 
 from pyredis.commands.args import integer
 from pyredis.protocol.resp import Error
-from tests.support import EngineClient, Listener, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, Listener, new_client
 
 FAR_S, FAR_MS = 99_999_999_999, 99_999_999_999_999
 
 
-def same_value(twin: Twin, *keys: str) -> None:
+def same_value(both: DifferentialClient, *keys: str) -> None:
     """Assert that both servers hold the same strings, and TTLs on the same keys."""
     for key in keys:
-        twin("GET", key)
-        assert (twin.real("PTTL", key) > 0) == (key.encode() in twin.ours.session.db.expires)
+        both("GET", key)
+        assert (both.real("PTTL", key) > 0) == (key.encode() in both.ours.session.db.expires)
 
 
 def propagated(client: EngineClient) -> list[tuple[bytes, ...]]:
@@ -44,45 +44,45 @@ def propagated(client: EngineClient) -> list[tuple[bytes, ...]]:
         f"EXAT {2**63 - 1}", "PXAT 1000", "EX 0 NX", "EX x GET",
     ],
 )  # fmt: skip
-def test_set_options_match_redis(twin: Twin, options: str) -> None:
-    twin("SET", "ttl", "old", "EX", 1000)
-    twin("RPUSH", "list", "x")
+def test_set_options_match_redis(both: DifferentialClient, options: str) -> None:
+    both("SET", "ttl", "old", "EX", 1000)
+    both("RPUSH", "list", "x")
     for key in ("missing", "ttl", "list"):
-        twin("SET", key, "new", *options.split())
-        if not (key == "list" and twin("TYPE", key) == b"list"):
-            same_value(twin, key)
+        both("SET", key, "new", *options.split())
+        if not (key == "list" and both("TYPE", key) == b"list"):
+            same_value(both, key)
 
 
-def test_set_overwrites_any_type_and_drops_the_ttl(twin: Twin) -> None:
-    twin("RPUSH", "k", "x")
-    twin("GET", "k")
-    twin("SET", "k", "v", "EX", 100)
-    twin("SET", "k", b"\r\n\0")
-    same_value(twin, "k")
+def test_set_overwrites_any_type_and_drops_the_ttl(both: DifferentialClient) -> None:
+    both("RPUSH", "k", "x")
+    both("GET", "k")
+    both("SET", "k", "v", "EX", 100)
+    both("SET", "k", b"\r\n\0")
+    same_value(both, "k")
 
 
 @pytest.mark.parametrize(
     ("name", "amount"),
     [(n, a) for n in ("SETEX", "PSETEX") for a in (100_000, 0, -1, "x", 2**63 - 1, "", "1.5")],
 )
-def test_setex_matches_redis(twin: Twin, name: str, amount: object) -> None:
-    twin(name, "k", amount, "v")
-    same_value(twin, "k")
+def test_setex_matches_redis(both: DifferentialClient, name: str, amount: object) -> None:
+    both(name, "k", amount, "v")
+    same_value(both, "k")
 
 
-def test_setnx_getset_and_getdel_match_redis(twin: Twin) -> None:
-    twin("RPUSH", "list", "x")
+def test_setnx_getset_and_getdel_match_redis(both: DifferentialClient) -> None:
+    both("RPUSH", "list", "x")
     for _ in range(2):
-        twin("SETNX", "a", "1")
-        twin("SETNX", "list", "1")
-        twin("GETSET", "b", "2")
-        twin("GETSET", "list", "2")
-        twin("EXPIRE", "b", 100)
-        same_value(twin, "a", "b")
+        both("SETNX", "a", "1")
+        both("SETNX", "list", "1")
+        both("GETSET", "b", "2")
+        both("GETSET", "list", "2")
+        both("EXPIRE", "b", 100)
+        same_value(both, "a", "b")
     for key in ("a", "a", "list"):
-        twin("GETDEL", key)
-    twin("GETSET", "b", "3")
-    same_value(twin, "a", "b")
+        both("GETDEL", key)
+    both("GETSET", "b", "3")
+    same_value(both, "a", "b")
 
 
 @pytest.mark.parametrize(
@@ -92,14 +92,14 @@ def test_setnx_getset_and_getdel_match_redis(twin: Twin) -> None:
         "PERSIST EX 10", "KEEPTTL", "NX", "GET", "EX", "EX 0", "EX x", "EX 1 EX 100", "EXAT -1",
     ],
 )  # fmt: skip
-def test_getex_matches_redis(twin: Twin, options: str) -> None:
-    twin("SET", "plain", "v")
-    twin("SET", "ttl", "5", "EX", 1000)
-    twin("INCR", "ttl")
-    twin("RPUSH", "list", "x")
+def test_getex_matches_redis(both: DifferentialClient, options: str) -> None:
+    both("SET", "plain", "v")
+    both("SET", "ttl", "5", "EX", 1000)
+    both("INCR", "ttl")
+    both("RPUSH", "list", "x")
     for key in ("plain", "ttl", "list", "missing"):
-        twin("GETEX", key, *options.split())
-    same_value(twin, "plain", "ttl")
+        both("GETEX", key, *options.split())
+    same_value(both, "plain", "ttl")
 
 
 def test_keys_expire_at_their_deadline(client: EngineClient) -> None:
@@ -116,20 +116,20 @@ def test_keys_expire_at_their_deadline(client: EngineClient) -> None:
     assert client("MGET", "a", "b") == [None, b"1"]
 
 
-def test_multi_key_commands_match_redis(twin: Twin) -> None:
-    twin("MSET", "a", "1", "b", "2", "a", "3")
-    twin("INCR", "a")
-    twin("APPEND", "b", "x")
-    twin("RPUSH", "list", "x")
-    twin("MGET", "a", "b", "list", "missing", "a")
-    twin("MGET", "a", "a")
-    twin("MSETNX", "c", "1", "a", "2")
-    twin("MSETNX", "c", "1", "d", "2", "c", "3")
-    twin("MSET", "list", "now a string", "c", "9")
-    twin("MGET", "a", "b", "c", "d", "list")
+def test_multi_key_commands_match_redis(both: DifferentialClient) -> None:
+    both("MSET", "a", "1", "b", "2", "a", "3")
+    both("INCR", "a")
+    both("APPEND", "b", "x")
+    both("RPUSH", "list", "x")
+    both("MGET", "a", "b", "list", "missing", "a")
+    both("MGET", "a", "a")
+    both("MSETNX", "c", "1", "a", "2")
+    both("MSETNX", "c", "1", "d", "2", "c", "3")
+    both("MSET", "list", "now a string", "c", "9")
+    both("MGET", "a", "b", "c", "d", "list")
     for name in ("MSET", "MSETNX"):
-        twin(name, "a")
-        twin(name, "a", "1", "b")
+        both(name, "a")
+        both(name, "a", "1", "b")
 
 
 def test_mset_clears_ttls_and_notifies_each_key(client: EngineClient) -> None:
@@ -144,46 +144,46 @@ def test_mset_clears_ttls_and_notifies_each_key(client: EngineClient) -> None:
 # Bytes by position
 
 
-def test_append_and_strlen_match_redis(twin: Twin) -> None:
-    twin("SET", "n", "10")
-    twin("INCR", "n")
-    twin("RPUSH", "list", "x")
+def test_append_and_strlen_match_redis(both: DifferentialClient) -> None:
+    both("SET", "n", "10")
+    both("INCR", "n")
+    both("RPUSH", "list", "x")
     for key in ("n", "new", "list", "empty"):
         for value in ("", "5", "", "xyz") if key != "empty" else ("",):
-            twin("APPEND", key, value)
-            twin("STRLEN", key)
-    twin("MGET", "n", "new", "empty")
-    twin("INCR", "n")
+            both("APPEND", key, value)
+            both("STRLEN", key)
+    both("MGET", "n", "new", "empty")
+    both("INCR", "n")
 
 
 @pytest.mark.parametrize("offset", [0, 1, 3, 10, -1, "x", 2**29 - 1, 2**62, 2**63])
-def test_setrange_matches_redis(twin: Twin, offset: object) -> None:
-    twin("MSET", "text", "hello", "n", "10")
-    twin("INCR", "n")
-    twin("RPUSH", "list", "x")
+def test_setrange_matches_redis(both: DifferentialClient, offset: object) -> None:
+    both("MSET", "text", "hello", "n", "10")
+    both("INCR", "n")
+    both("RPUSH", "list", "x")
     for key in ("text", "n", "missing", "list"):
         for value in ("", "ab"):
             if offset == 2**29 - 1 and not value:
                 continue
-            twin("SETRANGE", key, offset, value)
-    twin("MGET", "text", "n", "missing")
+            both("SETRANGE", key, offset, value)
+    both("MGET", "text", "n", "missing")
 
 
-def test_getrange_matches_redis_for_all_signs(twin: Twin) -> None:
-    twin("MSET", "text", "hello", "one", "x", "n", "12")
-    twin("INCR", "n")
-    twin("APPEND", "text", " you")
+def test_getrange_matches_redis_for_all_signs(both: DifferentialClient) -> None:
+    both("MSET", "text", "hello", "one", "x", "n", "12")
+    both("INCR", "n")
+    both("APPEND", "text", " you")
     positions = [0, 1, 4, 8, 9, 100, -1, -2, -9, -10, -100, 2**63 - 1, -(2**63)]
     for key in ("text", "one", "n", "missing"):
         for start in positions:
             for end in positions:
-                twin("GETRANGE", key, start, end)
-    twin("RPUSH", "list", "x")
-    twin("SUBSTR", "text", 1, 3)
-    twin("GETRANGE", "text", "x", "1")
-    twin("GETRANGE", "text", "1", "")
-    twin("GETRANGE", "list", 0, "x")
-    twin("GETRANGE", "list", 0, 1)
+                both("GETRANGE", key, start, end)
+    both("RPUSH", "list", "x")
+    both("SUBSTR", "text", 1, 3)
+    both("GETRANGE", "text", "x", "1")
+    both("GETRANGE", "text", "1", "")
+    both("GETRANGE", "list", 0, "x")
+    both("GETRANGE", "list", 0, 1)
 
 
 def test_lengths_are_limited() -> None:
@@ -217,35 +217,35 @@ def test_replies_are_safe_from_later_changes(client: EngineClient) -> None:
     ["10", "0", "-1", "-0", "+1", " 1", "1 ", "01", "", "x", "1.0", "1_0", 2**63 - 1, 2**63,
      -(2**63), -(2**63) - 1, "9" * 30],
 )  # fmt: skip
-def test_counters_match_redis(twin: Twin, value: object) -> None:
-    twin("RPUSH", "list", "x")
+def test_counters_match_redis(both: DifferentialClient, value: object) -> None:
+    both("RPUSH", "list", "x")
     for name in ("INCR", "DECR"):
-        twin("SET", "k", value)
-        twin("INCR", "list")
-        twin(name, "k")
-        twin(name, "k")
-        twin("GET", "k")
+        both("SET", "k", value)
+        both("INCR", "list")
+        both(name, "k")
+        both(name, "k")
+        both("GET", "k")
     for name in ("INCRBY", "DECRBY"):
-        twin("DEL", "k")
-        twin(name, "list", value)
-        twin(name, "k", value)
-        twin(name, "k", value)
-        twin(name, "k", -5)
-        twin("GET", "k")
+        both("DEL", "k")
+        both(name, "list", value)
+        both(name, "k", value)
+        both(name, "k", value)
+        both(name, "k", -5)
+        both("GET", "k")
 
 
-def test_a_counter_is_a_string_to_every_command(twin: Twin) -> None:
-    twin("SET", "n", "98", "EX", 1000)
-    twin("INCR", "n")
-    twin("INCR", "n")
-    same_value(twin, "n")
+def test_a_counter_is_a_string_to_every_command(both: DifferentialClient) -> None:
+    both("SET", "n", "98", "EX", 1000)
+    both("INCR", "n")
+    both("INCR", "n")
+    same_value(both, "n")
     for args in (
         "STRLEN n", "GETRANGE n 0 0", "GETBIT n 3", "BITCOUNT n", "BITPOS n 1", "LCS n n",
         "BITFIELD n GET u8 0", "GETEX n", "INCRBYFLOAT n 0.5", "SET n 7 GET", "INCRBY n 1",
         "SETRANGE n 1 x", "DEL n", "INCR n", "SETBIT n 7 0", "GET n", "INCR n", "APPEND n 5",
         "INCR n", "BITOP NOT m n", "MGET n m", "INCR n", "GETSET n 1", "INCR n", "GETDEL n",
     ):  # fmt: skip
-        twin(*args.split())
+        both(*args.split())
 
 
 @pytest.mark.parametrize(
@@ -253,15 +253,15 @@ def test_a_counter_is_a_string_to_every_command(twin: Twin) -> None:
     ["0.1", "-3.25", "1e5", "5.0e3", "0x10", "1e4000", "1e5000", "inf", "-inf", "nan", "x", "",
      " 1", "1 ", "3", "1e-17", "0"],
 )  # fmt: skip
-def test_incrbyfloat_matches_redis(twin: Twin, increment: str) -> None:
-    twin("RPUSH", "list", "x")
-    twin("SET", "ttl", "3.0e3", "EX", 1000)
-    twin("MSET", "text", "x", "long", "9" * 40)
-    twin("INCR", "n")
+def test_incrbyfloat_matches_redis(both: DifferentialClient, increment: str) -> None:
+    both("RPUSH", "list", "x")
+    both("SET", "ttl", "3.0e3", "EX", 1000)
+    both("MSET", "text", "x", "long", "9" * 40)
+    both("INCR", "n")
     for key in ("missing", "ttl", "text", "list", "n", "long"):
-        twin("INCRBYFLOAT", key, increment)
-        twin("INCRBYFLOAT", key, increment)
-    same_value(twin, "missing", "ttl", "text", "n", "long")
+        both("INCRBYFLOAT", key, increment)
+        both("INCRBYFLOAT", key, increment)
+    same_value(both, "missing", "ttl", "text", "n", "long")
 
 
 @given(st.one_of(st.integers(), st.floats(allow_nan=False), st.text(" +-_0123456789x", max_size=9)))
@@ -279,20 +279,20 @@ def test_only_canonical_integers_are_integers(number: object) -> None:
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_lcs_matches_redis(twin: Twin, protocol: int) -> None:
-    twin.real("HELLO", protocol)
-    twin.ours.session.resp3 = protocol == 3
-    twin("MSET", "a", "ohmytext", "b", "mynewtext", "empty", "", "n", "1")
-    twin("INCR", "n")
-    twin("APPEND", "b", "s")
-    twin("RPUSH", "list", "x")
+def test_lcs_matches_redis(both: DifferentialClient, protocol: int) -> None:
+    both.real("HELLO", protocol)
+    both.ours.session.resp3 = protocol == 3
+    both("MSET", "a", "ohmytext", "b", "mynewtext", "empty", "", "n", "1")
+    both("INCR", "n")
+    both("APPEND", "b", "s")
+    both("RPUSH", "list", "x")
     for options in (
         "", "LEN", "IDX", "IDX MINMATCHLEN 4", "idx withmatchlen", "IDX MINMATCHLEN 4 WITHMATCHLEN",
         "LEN WITHMATCHLEN", "IDX LEN", "MINMATCHLEN", "MINMATCHLEN x", "IDX MINMATCHLEN -4",
         "MINMATCHLEN 4", "foo", "IDX MINMATCHLEN 99",
     ):  # fmt: skip
         for keys in ("a b", "b a", "a missing", "empty a", "n n", "a list", "missing list"):
-            twin("LCS", *keys.split(), *options.split())
+            both("LCS", *keys.split(), *options.split())
 
 
 def test_lcs_rejects_inputs_that_exceed_the_memory_limit_of_redis() -> None:
@@ -372,10 +372,10 @@ def test_string_commands_emit_events() -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_random_string_commands_match_redis(twin: Twin, seed: int) -> None:
+def test_random_string_commands_match_redis(both: DifferentialClient, seed: int) -> None:
     rng = random.Random(seed)
     values = ["", "a", "10", "-5", "3.5", "x" * 30, " 1", str(2**63 - 1)]
-    twin("RPUSH", "list", "x")
+    both("RPUSH", "list", "x")
     for _ in range(250):
         key = rng.choice(["a", "b", "c", "list"])
         value = rng.choice(values)
@@ -392,10 +392,10 @@ def test_random_string_commands_match_redis(twin: Twin, seed: int) -> None:
         )  # fmt: skip
         if key == "list" and request[0] in ("SET", "MSETNX"):
             continue
-        twin(*request)
-        twin("MGET", "a", "b", "c")
-    twin.ours.session.db._check()
-    same_value(twin, "a", "b", "c")
+        both(*request)
+        both("MGET", "a", "b", "c")
+    both.ours.session.db._check()
+    same_value(both, "a", "b", "c")
 
 
 @pytest.mark.parametrize(
@@ -413,10 +413,10 @@ def test_random_string_commands_match_redis(twin: Twin, seed: int) -> None:
         *("INCRBYFLOAT k 5|SET k 6 GET", "INCRBYFLOAT k 5|GETDEL k", "INCRBYFLOAT k 5|PFADD k a"),
     ],
 )
-def test_encoding_after_incrbyfloat_matches_redis(twin: Twin, line: str) -> None:
+def test_encoding_after_incrbyfloat_matches_redis(both: DifferentialClient, line: str) -> None:
     for command in line.split("|"):
-        twin(*command.split())
-    twin("OBJECT", "ENCODING", "k")
+        both(*command.split())
+    both("OBJECT", "ENCODING", "k")
 
 
 @pytest.mark.parametrize("options", [(), ("EX", 100)])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.protocol.resp import encode_command
-from tests.support import EngineClient, Listener, NullArray, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, Listener, NullArray, new_client
 
 TRANSCRIPTS = {
     "empty": "MULTI / EXEC",
@@ -41,13 +41,13 @@ TRANSCRIPTS = {
 
 
 @pytest.mark.parametrize("name", TRANSCRIPTS)
-def test_transaction_transcript_matches_redis(twin: Twin, name: str) -> None:
+def test_transaction_transcript_matches_redis(both: DifferentialClient, name: str) -> None:
     for line in TRANSCRIPTS[name].split(" / "):
         if line.startswith("HELLO"):
-            twin.real(*line.split())
-            twin.ours(*line.split())  # not compared, because the replies contain versions
+            both.real(*line.split())
+            both.ours(*line.split())  # not compared, because the replies contain versions
         else:
-            twin(*line.split(" "))
+            both(*line.split(" "))
 
 
 @pytest.mark.parametrize(
@@ -62,11 +62,13 @@ def test_transaction_transcript_matches_redis(twin: Twin, name: str) -> None:
         "GET a, GET a, GET a, STRLEN a",
     ],
 )
-def test_a_transaction_that_repeats_one_command_matches_redis(twin: Twin, lines: str) -> None:
-    twin("MSET", "a", "x", "empty", "")
-    twin("RPUSH", "list", "x")
+def test_a_transaction_that_repeats_one_command_matches_redis(
+    both: DifferentialClient, lines: str
+) -> None:
+    both("MSET", "a", "x", "empty", "")
+    both("RPUSH", "list", "x")
     for line in ("MULTI", *lines.split(", "), "EXEC", "MGET a b c d list"):
-        twin(*line.split())
+        both(*line.split())
 
 
 @pytest.mark.parametrize(
@@ -101,22 +103,22 @@ def test_quit_inside_multi_closes_the_connection(client: EngineClient) -> None:
     assert client.session.closing
 
 
-def test_write_by_another_client_invalidates_watch(twin: Twin) -> None:
-    other = twin.another()
-    twin("SET", "a", "1")
-    twin("WATCH", "a")
+def test_write_by_another_client_invalidates_watch(both: DifferentialClient) -> None:
+    other = both.another()
+    both("SET", "a", "1")
+    both("WATCH", "a")
     other("SET", "a", "1")
-    twin("MULTI")
-    assert twin("EXEC") == NullArray()
+    both("MULTI")
+    assert both("EXEC") == NullArray()
 
 
-def test_watch_applies_to_one_database(twin: Twin) -> None:
-    other = twin.another()
-    twin("WATCH", "a")
+def test_watch_applies_to_one_database(both: DifferentialClient) -> None:
+    other = both.another()
+    both("WATCH", "a")
     other("SELECT", 1)
     other("SET", "a", "1")
-    twin("MULTI")
-    assert twin("EXEC") == []
+    both("MULTI")
+    assert both("EXEC") == []
 
 
 def test_hello_inside_changes_the_protocol_from_there_on(client: EngineClient) -> None:
@@ -127,13 +129,13 @@ def test_hello_inside_changes_the_protocol_from_there_on(client: EngineClient) -
     assert wire.endswith(b"_\r\n")
 
 
-def test_replies_reflect_the_state_when_each_command_ran(twin: Twin) -> None:
-    twin("SET", "a", "x")
-    twin("APPEND", "a", "y")
-    twin("MULTI")
-    twin("GET", "a")
-    twin("APPEND", "a", "z")
-    assert twin("EXEC") == [b"xy", 3]
+def test_replies_reflect_the_state_when_each_command_ran(both: DifferentialClient) -> None:
+    both("SET", "a", "x")
+    both("APPEND", "a", "y")
+    both("MULTI")
+    both("GET", "a")
+    both("APPEND", "a", "z")
+    assert both("EXEC") == [b"xy", 3]
 
 
 def expiring(client: EngineClient, key: str, after_ms: int) -> None:
@@ -204,22 +206,22 @@ def test_single_write_is_propagated_without_multi(client: EngineClient) -> None:
     assert units == [[(0, (b"SET", b"a", b"1"))]]
 
 
-def test_blocking_commands_do_not_block(twin: Twin) -> None:
-    twin("MULTI")
-    twin("BLPOP", "nokey", "0")
-    twin("SET", "a", "1")
-    assert twin("EXEC") == [NullArray(), b"OK"]
+def test_blocking_commands_do_not_block(both: DifferentialClient) -> None:
+    both("MULTI")
+    both("BLPOP", "nokey", "0")
+    both("SET", "a", "1")
+    assert both("EXEC") == [NullArray(), b"OK"]
 
 
-def test_waiting_clients_are_served_after_the_whole_unit(twin: Twin) -> None:
-    waiting = twin.another()
-    twin.block(waiting, "BLPOP", "l", "0")
-    twin("MULTI")
-    twin("LPUSH", "l", "a")
-    twin("LPUSH", "l", "b")
-    twin("EXEC")
+def test_waiting_clients_are_served_after_the_whole_unit(both: DifferentialClient) -> None:
+    waiting = both.another()
+    both.block(waiting, "BLPOP", "l", "0")
+    both("MULTI")
+    both("LPUSH", "l", "a")
+    both("LPUSH", "l", "b")
+    both("EXEC")
     assert waiting.messages(1) == [[b"l", b"b"]]
-    assert twin("LLEN", "l") == 1
+    assert both("LLEN", "l") == 1
 
 
 def test_aborted_transaction_releases_its_queue(client: EngineClient) -> None:

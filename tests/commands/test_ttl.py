@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.support import EngineClient, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, new_client
 from tests.support.observe import Observer
 
 SETTERS = ("EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT")
@@ -15,47 +15,49 @@ FAR = 33_177_117_420
 
 
 @pytest.mark.parametrize("name", SETTERS)
-def test_argument_parsing_matches_redis(twin: Twin, name: str) -> None:
-    twin("SET", "a", 1)
+def test_argument_parsing_matches_redis(both: DifferentialClient, name: str) -> None:
+    both("SET", "a", 1)
     for when in (
         "x", "", "1.5", 2**63, 2**63 - 1, -(2**63), 9223372036854775, 9223372036854776,
         -9223372036854775, -9223372036854776,
     ):  # fmt: skip
-        twin("SET", "a", 1)
-        twin(name, "a", when)
-        twin("EXISTS", "a")
+        both("SET", "a", 1)
+        both(name, "a", when)
+        both("EXISTS", "a")
     for options in ("NX XX", "NX GT", "LT NX", "GT LT", "XX GT", "xx lt", "WHAT", "NX what"):
-        twin(name, "nothing", "x", *options.split())
-        twin(name, "nothing", 1, *options.split())
-    twin(name, "a")
+        both(name, "nothing", "x", *options.split())
+        both(name, "nothing", 1, *options.split())
+    both(name, "a")
 
 
 @pytest.mark.parametrize("options", ["", "NX", "XX", "GT", "LT", "XX GT", "XX LT", "NX NX", "gt"])
 @pytest.mark.parametrize("before", [None, FAR])
-def test_expire_conditions_match_redis(twin: Twin, options: str, before: int | None) -> None:
+def test_expire_conditions_match_redis(
+    both: DifferentialClient, options: str, before: int | None
+) -> None:
     for now in (FAR - 1, FAR, FAR + 1):
-        twin("SET", "a", 1)
+        both("SET", "a", 1)
         if before is not None:
-            twin("EXPIREAT", "a", before)
-        twin("EXPIREAT", "a", now, *options.split())
-        twin("EXPIRETIME", "a")
-        twin("PEXPIRETIME", "a")
+            both("EXPIREAT", "a", before)
+        both("EXPIREAT", "a", now, *options.split())
+        both("EXPIRETIME", "a")
+        both("PEXPIRETIME", "a")
 
 
-def test_ttl_queries_match_redis(twin: Twin) -> None:
-    twin("SET", "a", 1)
+def test_ttl_queries_match_redis(both: DifferentialClient) -> None:
+    both("SET", "a", 1)
     for name in GETTERS:
-        twin(name)
-        twin(name, "a")
-        twin(name, "nothing")
-    twin("PEXPIREAT", "a", FAR * 1000 + 499)
-    twin("EXPIRETIME", "a")
-    twin("PEXPIREAT", "a", FAR * 1000 + 500)
-    twin("EXPIRETIME", "a")
-    twin("PERSIST", "a")
-    twin("PERSIST", "a")
-    twin("PERSIST", "nothing")
-    twin("TTL", "a")
+        both(name)
+        both(name, "a")
+        both(name, "nothing")
+    both("PEXPIREAT", "a", FAR * 1000 + 499)
+    both("EXPIRETIME", "a")
+    both("PEXPIREAT", "a", FAR * 1000 + 500)
+    both("EXPIRETIME", "a")
+    both("PERSIST", "a")
+    both("PERSIST", "a")
+    both("PERSIST", "nothing")
+    both("TTL", "a")
 
 
 @given(st.integers(1, 10_000), st.integers(0, 12_000))

@@ -7,7 +7,7 @@ import random
 import pytest
 
 from tests.commands.zsets import events, follow, select_protocol, zset_of
-from tests.support import EngineClient, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, new_client
 from tests.support.steps import at_most_lines
 
 INPUTS = [
@@ -35,22 +35,22 @@ OPTIONS = [
 
 
 @pytest.fixture
-def filled(twin: Twin) -> Twin:
+def filled(both: DifferentialClient) -> DifferentialClient:
     """Connections to redis-server and pyredis, both filled with sorted sets, sets and a string."""
-    twin("ZADD", "x", "1", "a", "2", "b", "3", "c", "5", "7")
-    twin("ZADD", "y", "10", "b", "-20", "c", "30", "d")
-    twin("ZADD", "big", *(part for number in range(200) for part in (number, number)))
-    twin("ZADD", "ends", "inf", "a", "-inf", "b", "0", "c")
-    twin("ZADD", "other", "-inf", "a", "inf", "b", "0", "c")
-    twin("SADD", "s", "b", "c", "e", "7")
-    twin("SADD", "numbers", "7", "8")
-    twin("SET", "text", "x")
-    return twin
+    both("ZADD", "x", "1", "a", "2", "b", "3", "c", "5", "7")
+    both("ZADD", "y", "10", "b", "-20", "c", "30", "d")
+    both("ZADD", "big", *(part for number in range(200) for part in (number, number)))
+    both("ZADD", "ends", "inf", "a", "-inf", "b", "0", "c")
+    both("ZADD", "other", "-inf", "a", "inf", "b", "0", "c")
+    both("SADD", "s", "b", "c", "e", "7")
+    both("SADD", "numbers", "7", "8")
+    both("SET", "text", "x")
+    return both
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("inputs", INPUTS)
-def test_results_match_redis(filled: Twin, inputs: str, protocol: int) -> None:
+def test_results_match_redis(filled: DifferentialClient, inputs: str, protocol: int) -> None:
     select_protocol(filled, protocol)
     for options in OPTIONS:
         filled("ZUNION", *inputs.split(), *options.split())
@@ -66,7 +66,9 @@ def test_results_match_redis(filled: Twin, inputs: str, protocol: int) -> None:
 @pytest.mark.parametrize(
     "weights", ["1 1", "2 -3", "0 0", "0 1", "1 0", "inf 1", "1 -inf", "inf inf", "0.5 0.25"]
 )
-def test_weights_and_infinities_match_redis(filled: Twin, weights: str, aggregate: str) -> None:
+def test_weights_and_infinities_match_redis(
+    filled: DifferentialClient, weights: str, aggregate: str
+) -> None:
     for keys in ("x y", "ends other", "other ends", "ends s", "s ends", "s numbers"):
         for name in ("ZUNION", "ZINTER"):
             tail = ("WEIGHTS", *weights.split(), "AGGREGATE", aggregate)
@@ -106,7 +108,7 @@ def test_weights_and_infinities_match_redis(filled: Twin, weights: str, aggregat
         "1 x WITHSCORES WEIGHTS 2",
     ],
 )
-def test_errors_match_redis(filled: Twin, arguments: str) -> None:
+def test_errors_match_redis(filled: DifferentialClient, arguments: str) -> None:
     for name in ("ZUNION", "ZINTER", "ZDIFF", "ZINTERCARD"):
         filled(name, *arguments.split())
     for name in ("ZUNIONSTORE", "ZINTERSTORE", "ZDIFFSTORE"):
@@ -115,7 +117,7 @@ def test_errors_match_redis(filled: Twin, arguments: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["ZUNIONSTORE", "ZINTERSTORE", "ZDIFFSTORE"])
-def test_stored_results_match_redis(filled: Twin, name: str) -> None:
+def test_stored_results_match_redis(filled: DifferentialClient, name: str) -> None:
     filled("SET", "dst", "x", "EX", 100)
     for inputs in INPUTS:
         filled(name, "dst", *inputs.split())
@@ -159,20 +161,20 @@ def test_store_commands_emit_events_and_are_propagated() -> None:
 
 
 @pytest.mark.parametrize("aggregate", ["SUM", "MIN", "MAX"])
-def test_repeated_sources_match_redis(twin: Twin, aggregate: str) -> None:
+def test_repeated_sources_match_redis(both: DifferentialClient, aggregate: str) -> None:
     rng = random.Random(aggregate)
     scores = ["1", "-2", "0.5", "3", "inf", "-inf", "0"]
     for key in ("a", "b", "c"):
-        twin("ZADD", key, *(word for each in "xyzuvw" for word in (rng.choice(scores), each)))
-    twin("SADD", "s", *"xyzu")
+        both("ZADD", key, *(word for each in "xyzuvw" for word in (rng.choice(scores), each)))
+    both("SADD", "s", *"xyzu")
     for _ in range(60):
         keys = rng.choices(["a", "b", "c", "s"], k=rng.randrange(1, 9))
         weights = rng.choices(["1", "1", "2", "-1", "0", "inf"], k=len(keys))
         request = [len(keys), *keys, "WEIGHTS", *weights, "AGGREGATE", aggregate]
         for name in ("ZINTERSTORE", "ZUNIONSTORE"):
-            twin(name, "d", *request)
-            twin("ZRANGE", "d", 0, -1, "WITHSCORES")
-        twin("ZINTERCARD", len(keys), *keys)
+            both(name, "d", *request)
+            both("ZRANGE", "d", 0, -1, "WITHSCORES")
+        both("ZINTERCARD", len(keys), *keys)
 
 
 @pytest.mark.parametrize(

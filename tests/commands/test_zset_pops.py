@@ -5,19 +5,21 @@ from __future__ import annotations
 import pytest
 
 from tests.commands.zsets import A_TO_D, events, follow, select_protocol
-from tests.support import EngineClient, NullArray, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, NullArray, new_client
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("name", ["ZPOPMIN", "ZPOPMAX"])
-def test_zpopmin_and_zpopmax_match_redis(twin: Twin, name: str, protocol: int) -> None:
-    select_protocol(twin, protocol)
-    twin("SET", "text", "x")
+def test_zpopmin_and_zpopmax_match_redis(
+    both: DifferentialClient, name: str, protocol: int
+) -> None:
+    select_protocol(both, protocol)
+    both("SET", "text", "x")
     for key in ("z", "missing", "text"):
-        twin("ZADD", key, *A_TO_D) if key == "z" else None
+        both("ZADD", key, *A_TO_D) if key == "z" else None
         for arguments in ("", "0", "1", "2", "-1", "x", "1 x", "9", "9"):
-            twin(name, key, *arguments.split())
-            twin("EXISTS", key)
+            both(name, key, *arguments.split())
+            both("EXISTS", key)
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
@@ -43,30 +45,32 @@ def test_zpopmin_and_zpopmax_match_redis(twin: Twin, name: str, protocol: int) -
         "9223372036854775807 z MIN",
     ],
 )
-def test_zmpop_matches_redis(twin: Twin, arguments: str, protocol: int) -> None:
-    twin("ZADD", "z", *A_TO_D)
-    twin("SET", "text", "x")
-    select_protocol(twin, protocol)
-    twin("ZMPOP", *arguments.split())
-    twin("ZADD", "z", *A_TO_D)
+def test_zmpop_matches_redis(both: DifferentialClient, arguments: str, protocol: int) -> None:
+    both("ZADD", "z", *A_TO_D)
+    both("SET", "text", "x")
+    select_protocol(both, protocol)
+    both("ZMPOP", *arguments.split())
+    both("ZADD", "z", *A_TO_D)
     if not arguments.startswith("1 missing"):
-        twin("BZMPOP", "0", *arguments.split())
-    twin("BZMPOP", "-1", *arguments.split())
-    twin("ZRANGE", "z", 0, -1)
+        both("BZMPOP", "0", *arguments.split())
+    both("BZMPOP", "-1", *arguments.split())
+    both("ZRANGE", "z", 0, -1)
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_blocking_pops_return_available_members_immediately(twin: Twin, protocol: int) -> None:
-    twin("ZADD", "z", *A_TO_D)
-    twin("SET", "text", "x")
-    select_protocol(twin, protocol)
+def test_blocking_pops_return_available_members_immediately(
+    both: DifferentialClient, protocol: int
+) -> None:
+    both("ZADD", "z", *A_TO_D)
+    both("SET", "text", "x")
+    select_protocol(both, protocol)
     for name in ("BZPOPMIN", "BZPOPMAX"):
-        twin(name, "missing", "z", "0")
-        twin(name, "text", "z", "0")
-        twin(name, "z", "text", "0")
+        both(name, "missing", "z", "0")
+        both(name, "text", "z", "0")
+        both(name, "z", "text", "0")
         for timeout in ("x", "-1", "nan"):
-            twin(name, "z", timeout)
-    twin("EXISTS", "z")
+            both(name, "z", timeout)
+    both("EXISTS", "z")
 
 
 def test_blocked_client_receives_a_new_member(client: EngineClient) -> None:

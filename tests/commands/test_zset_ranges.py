@@ -7,7 +7,7 @@ import random
 import pytest
 
 from tests.commands.zsets import events, follow, select_protocol, zset_of
-from tests.support import EngineClient, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, new_client
 
 SCORED = ("1", "a", "2", "b", "2", "c", "3", "d", "4", "e", "inf", "f", "-inf", "g")
 EQUAL = ("0", "a", "0", "aa", "0", "b", "0", "ba", "0", "c", "0", "")
@@ -49,19 +49,19 @@ LIMITS = ["0 2", "1 2", "0 0", "2 -1", "-1 2", "100 2", "1 -7", "1 9223372036854
 
 
 @pytest.fixture
-def filled(twin: Twin) -> Twin:
+def filled(both: DifferentialClient) -> DifferentialClient:
     """Connections to redis-server and pyredis, both with two sorted sets and a string.
 
     One sorted set has different scores, the other equal scores.
     """
-    twin("ZADD", "z", *SCORED)
-    twin("ZADD", "lex", *EQUAL)
-    twin("SET", "text", "x")
-    return twin
+    both("ZADD", "z", *SCORED)
+    both("ZADD", "lex", *EQUAL)
+    both("SET", "text", "x")
+    return both
 
 
 @pytest.mark.parametrize("ends", RANKS)
-def test_ranges_by_rank_match_redis(filled: Twin, ends: str) -> None:
+def test_ranges_by_rank_match_redis(filled: DifferentialClient, ends: str) -> None:
     for key in KEYS:
         for name in ("ZRANGE", "ZREVRANGE"):
             filled(name, key, *ends.split())
@@ -71,7 +71,7 @@ def test_ranges_by_rank_match_redis(filled: Twin, ends: str) -> None:
 
 
 @pytest.mark.parametrize("ends", SCORES)
-def test_ranges_by_score_match_redis(filled: Twin, ends: str) -> None:
+def test_ranges_by_score_match_redis(filled: DifferentialClient, ends: str) -> None:
     low, high = ends.split()
     for key in ("z", "missing", "text"):
         filled("ZCOUNT", key, low, high)
@@ -82,7 +82,7 @@ def test_ranges_by_score_match_redis(filled: Twin, ends: str) -> None:
 
 
 @pytest.mark.parametrize("ends", LEXES)
-def test_ranges_by_lex_match_redis(filled: Twin, ends: str) -> None:
+def test_ranges_by_lex_match_redis(filled: DifferentialClient, ends: str) -> None:
     low, high = ends.split()
     for key in ("lex", "missing", "text"):
         filled("ZLEXCOUNT", key, low, high)
@@ -92,7 +92,7 @@ def test_ranges_by_lex_match_redis(filled: Twin, ends: str) -> None:
         filled("ZRANGE", key, high, low, "BYLEX", "REV")
 
 
-def test_lex_ranges_with_different_scores_match_redis(filled: Twin) -> None:
+def test_lex_ranges_with_different_scores_match_redis(filled: DifferentialClient) -> None:
     """Lexicographical ranges work with different scores if score order and member order agree."""
     filled("ZADD", "mixed", 1, "a", 2, "b", 3, "c")
     for low, high in (("[b", "(c"), ("(a", "+"), ("-", "[b"), ("[bb", "[bc"), ("(c", "+")):
@@ -102,7 +102,7 @@ def test_lex_ranges_with_different_scores_match_redis(filled: Twin) -> None:
 
 
 @pytest.mark.parametrize("limit", LIMITS)
-def test_limit_option_matches_redis(filled: Twin, limit: str) -> None:
+def test_limit_option_matches_redis(filled: DifferentialClient, limit: str) -> None:
     tail = ("LIMIT", *limit.split())
     filled("ZRANGEBYSCORE", "z", "(1", "inf", *tail, "WITHSCORES")
     filled("ZREVRANGEBYSCORE", "z", "inf", "(1", "WITHSCORES", *tail)
@@ -132,7 +132,7 @@ def test_limit_option_matches_redis(filled: Twin, limit: str) -> None:
         "BYSCORE LIMIT 0 1 LIMIT 1 1",
     ],
 )
-def test_option_combinations_match_redis(filled: Twin, options: str) -> None:
+def test_option_combinations_match_redis(filled: DifferentialClient, options: str) -> None:
     for name in (
         "ZRANGE",
         "ZREVRANGE",
@@ -147,7 +147,7 @@ def test_option_combinations_match_redis(filled: Twin, options: str) -> None:
         filled(*name.split(), "text", *ends, *options.split())
 
 
-def test_resp3_scores_match_redis(filled: Twin) -> None:
+def test_resp3_scores_match_redis(filled: DifferentialClient) -> None:
     select_protocol(filled, 3)
     filled("ZRANGE", "z", 0, -1)
     filled("ZRANGE", "z", 0, -1, "WITHSCORES")
@@ -156,7 +156,7 @@ def test_resp3_scores_match_redis(filled: Twin) -> None:
     filled("ZRANGE", "missing", 0, -1, "WITHSCORES")
 
 
-def test_zrangestore_matches_redis(filled: Twin) -> None:
+def test_zrangestore_matches_redis(filled: DifferentialClient) -> None:
     for arguments in (
         "z 1 3",
         "z 0 1 REV",
@@ -193,7 +193,9 @@ def test_zrangestore_chooses_the_encoding_of_the_result() -> None:
     ("name", "key", "choices"),
     [("RANK", "z", RANKS), ("SCORE", "z", SCORES), ("LEX", "lex", LEXES)],
 )
-def test_range_removal_matches_redis(filled: Twin, name: str, key: str, choices: list[str]) -> None:
+def test_range_removal_matches_redis(
+    filled: DifferentialClient, name: str, key: str, choices: list[str]
+) -> None:
     for ends in choices:
         filled("ZADD", "z", *SCORED)
         filled("ZADD", "lex", *EQUAL)

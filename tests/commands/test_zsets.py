@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.commands.zsets import A_TO_D, events, follow, select_protocol, zset_of
-from tests.support import EngineClient, NullArray, ReplyError, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, NullArray, ReplyError, new_client
 
 # ZADD and ZINCRBY
 
@@ -37,13 +37,13 @@ from tests.support import EngineClient, NullArray, ReplyError, Twin, new_client
         "0x10 a 1e3 b +5 c",
     ],
 )
-def test_zadd_options_match_redis(twin: Twin, arguments: str) -> None:
-    twin("ZADD", "z", *A_TO_D)
+def test_zadd_options_match_redis(both: DifferentialClient, arguments: str) -> None:
+    both("ZADD", "z", *A_TO_D)
     for key in ("z", "missing"):
-        twin("ZADD", key, *arguments.split())
-        twin("ZRANGE", key, 0, -1, "WITHSCORES")
-        twin("EXISTS", key)
-    zset_of(twin.ours, b"z")
+        both("ZADD", key, *arguments.split())
+        both("ZRANGE", key, 0, -1, "WITHSCORES")
+        both("EXISTS", key)
+    zset_of(both.ours, b"z")
 
 
 @pytest.mark.parametrize(
@@ -69,27 +69,27 @@ def test_zadd_options_match_redis(twin: Twin, arguments: str) -> None:
         "1 a NX 2 b",
     ],
 )
-def test_zadd_errors_change_nothing(twin: Twin, arguments: str) -> None:
-    twin("ZADD", "z", "1", "a", "inf", "up")
-    twin("SET", "text", "x")
+def test_zadd_errors_change_nothing(both: DifferentialClient, arguments: str) -> None:
+    both("ZADD", "z", "1", "a", "inf", "up")
+    both("SET", "text", "x")
     for key in ("z", "text", "missing"):
-        twin("ZADD", key, *arguments.split())
-    twin("ZRANGE", "z", 0, -1, "WITHSCORES")
-    twin("EXISTS", "missing")
+        both("ZADD", key, *arguments.split())
+    both("ZRANGE", "z", 0, -1, "WITHSCORES")
+    both("EXISTS", "missing")
 
 
-def test_zadd_to_a_wrong_type_matches_redis(twin: Twin) -> None:
-    twin("SET", "text", "x")
-    twin("ZADD", "text", "1", "a")
-    twin("ZADD", "text", "NX", "1", "a")
-    twin("ZINCRBY", "text", "1", "a")
+def test_zadd_to_a_wrong_type_matches_redis(both: DifferentialClient) -> None:
+    both("SET", "text", "x")
+    both("ZADD", "text", "1", "a")
+    both("ZADD", "text", "NX", "1", "a")
+    both("ZINCRBY", "text", "1", "a")
 
 
-def test_zincrby_matches_redis(twin: Twin) -> None:
+def test_zincrby_matches_redis(both: DifferentialClient) -> None:
     for increment in ("1.5", "-3", "inf", "1e3", "-inf", "x", "NX", "INCR", "nan"):
-        twin("ZINCRBY", "z", increment, "a")
-        twin("ZSCORE", "z", "a")
-    twin("ZINCRBY", "z", "1", "b", "more")
+        both("ZINCRBY", "z", increment, "a")
+        both("ZSCORE", "z", "a")
+    both("ZINCRBY", "z", "1", "b", "more")
 
 
 def test_zero_keeps_its_sign_only_in_a_large_set(client: EngineClient) -> None:
@@ -172,12 +172,14 @@ READS = [
 
 @pytest.mark.parametrize("protocol", [2, 3])
 @pytest.mark.parametrize("read", READS, ids=" ".join)
-def test_read_commands_match_redis(twin: Twin, read: tuple[str, ...], protocol: int) -> None:
-    twin("ZADD", "z", *A_TO_D)
-    twin("SET", "text", "x")
-    select_protocol(twin, protocol)
+def test_read_commands_match_redis(
+    both: DifferentialClient, read: tuple[str, ...], protocol: int
+) -> None:
+    both("ZADD", "z", *A_TO_D)
+    both("SET", "text", "x")
+    select_protocol(both, protocol)
     for key in ("z", "missing", "text"):
-        twin(read[0], key, *read[1:])
+        both(read[0], key, *read[1:])
 
 
 def test_zrank_can_return_the_score(client: EngineClient) -> None:
@@ -235,15 +237,15 @@ def test_zscan_returns_all_members_of_a_large_set(client: EngineClient) -> None:
 # Removing
 
 
-def test_zrem_matches_redis(twin: Twin) -> None:
-    twin("ZADD", "z", *A_TO_D)
-    twin("SET", "text", "x")
-    twin("ZREM", "z", "a", "x", "a", "b")
-    twin("ZRANGE", "z", 0, -1)
-    twin("ZREM", "missing", "a")
-    twin("ZREM", "text", "a")
-    twin("ZREM", "z", "c", "d", "e")
-    twin("EXISTS", "z")
+def test_zrem_matches_redis(both: DifferentialClient) -> None:
+    both("ZADD", "z", *A_TO_D)
+    both("SET", "text", "x")
+    both("ZREM", "z", "a", "x", "a", "b")
+    both("ZRANGE", "z", 0, -1)
+    both("ZREM", "missing", "a")
+    both("ZREM", "text", "a")
+    both("ZREM", "z", "c", "d", "e")
+    both("EXISTS", "z")
 
 
 # Effects

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pyredis.data.structures.zset import ZSet
-from tests.support import EngineClient, Listener, Twin
+from tests.support import DifferentialClient, EngineClient, Listener
 
 A_TO_D = ("1", "a", "2", "b", "3", "c", "4", "d")
 
@@ -26,11 +26,11 @@ def follow(client: EngineClient) -> list[tuple[bytes, ...]]:
     return seen
 
 
-def select_protocol(twin: Twin, protocol: int) -> None:
+def select_protocol(both: DifferentialClient, protocol: int) -> None:
     """Switch both servers to a version of the protocol."""
     if protocol == 3:
-        twin.real("HELLO", 3)
-        twin.ours.session.resp3 = True
+        both.real("HELLO", 3)
+        both.ours.session.resp3 = True
 
 
 def events(client: EngineClient, *request: Any) -> list[bytes]:

@@ -34,7 +34,7 @@ from pyredis.protocol.specs.synopsis import arguments
 from pyredis.server.assembly import DataKind, Ports, StartError, build_node, load_config
 from pyredis.server.inmemory.children import InlineChildren
 from pyredis.server.inmemory.disk import SimDisk
-from tests.support import ServerProcess, Twin, new_client
+from tests.support import DifferentialClient, ServerProcess, new_client
 
 pytestmark = [pytest.mark.needs("micromamba"), pytest.mark.gate]
 
@@ -175,21 +175,21 @@ def test_digest_and_keyspace_follow_the_release(stack: ExitStack, release: str) 
         pytest.skip("the system's Redis is not 7.0")
     ours = new_client(announced_version=release)
     ours.engine.config.enable_debug_command = "yes"
-    twin, rng = Twin(theirs, ours), Random(1)
+    both, rng = DifferentialClient(theirs, ours), Random(1)
     scores = [rng.random() * 10.0 ** rng.randint(-300, 300) for _ in range(5000)]
     scores += [sign * 2.0**bits for bits in range(-1074, 1024) for sign in (1, -1)]
     scores += [0.1, 1e8, 1e23, 0, float("inf")]
-    twin("ZADD", "z", *[word for at, score in enumerate(scores) for word in (repr(score), at)])
-    twin("HSET", "h", "a", 1, "b", 2)
+    both("ZADD", "z", *[word for at, score in enumerate(scores) for word in (repr(score), at)])
+    both("HSET", "h", "a", 1, "b", 2)
     if release != "7.0":
-        twin("HEXPIRE", "h", 999, "FIELDS", 1, "a")
-    twin("INFO", "keyspace")
-    twin("DEBUG", "SET-ACTIVE-EXPIRE", 0)
-    twin("SET", "expired", 1, "PX", 1)
+        both("HEXPIRE", "h", 999, "FIELDS", 1, "a")
+    both("INFO", "keyspace")
+    both("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    both("SET", "expired", 1, "PX", 1)
     theirs("DEBUG", "SLEEP", 0.002)
     ours.tick(2)
-    twin("DEBUG", "DIGEST-VALUE", "z", "h", "expired")
-    twin("DEBUG", "DIGEST")
+    both("DEBUG", "DIGEST-VALUE", "z", "h", "expired")
+    both("DEBUG", "DIGEST")
 
 
 def test_the_counters_of_a_client_match(stack: ExitStack, reference_server: str) -> None:
@@ -381,11 +381,11 @@ def test_clients_learn_that_the_data_was_replaced(
     assert found[1] == found[0]
 
 
-def test_missing_debug_subcommands_are_listed(twin: Twin) -> None:
-    twin.ours.engine.config.enable_debug_command = "yes"
+def test_missing_debug_subcommands_are_listed(both: DifferentialClient) -> None:
+    both.ours.engine.config.enable_debug_command = "yes"
     theirs, ours = (
         {line.split()[0].decode() for line in each("DEBUG", "HELP")[1:] if line[:1] != b" "}
-        for each in (twin.real, twin.ours)
+        for each in (both.real, both.ours)
     )
     assert theirs - ours == {name for names in MISSING_DEBUG.values() for name in names.split()}
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.engine.latency import SAMPLES_MAX, LatencyMonitor, Series, graph, report
-from tests.support import EngineClient, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, new_client
 
 MS = 1_000_000
 
@@ -113,8 +113,8 @@ def test_latency_histogram_lists_the_requested_commands(client: EngineClient) ->
 @pytest.mark.parametrize(
     "words", ["", "nope", "GRAPH", "GRAPH command", "HISTORY", "HISTORY x", "RESET x", "LATEST"]
 )
-def test_latency_replies_match_redis(twin: Twin, words: str) -> None:
-    twin("LATENCY", *words.split())
+def test_latency_replies_match_redis(both: DifferentialClient, words: str) -> None:
+    both("LATENCY", *words.split())
 
 
 def test_latency_help_lists_the_subcommands(client: EngineClient) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.replication.helpers import READONLY
-from tests.support import EngineClient, RedisProcess, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, RedisProcess, new_client
 from tests.support.group import Group
 
 
@@ -112,10 +112,10 @@ def disconnected_redis(reference_server: str) -> Iterator[RedisProcess]:
 
 
 @pytest.fixture
-def disconnected_replicas(disconnected_redis: RedisProcess) -> Iterator[Twin]:
+def disconnected_replicas(disconnected_redis: RedisProcess) -> Iterator[DifferentialClient]:
     real, ours = disconnected_redis.client(), new_client()
     ours("REPLICAOF", "127.0.0.1", 1)
-    yield Twin(real, ours)
+    yield DifferentialClient(real, ours)
     real("CONFIG", "SET", "replica-serve-stale-data", "yes", "replica-read-only", "yes")
     real.close()
 
@@ -136,28 +136,28 @@ SCRIPTS = (
 @pytest.mark.parametrize("stale", ["yes", "no"])
 @pytest.mark.parametrize("read_only", ["yes", "no"])
 def test_disconnected_replica_rejects_the_same_commands_as_redis(
-    disconnected_replicas: Twin, stale: str, read_only: str
+    disconnected_replicas: DifferentialClient, stale: str, read_only: str
 ) -> None:
-    twin = disconnected_replicas
-    twin("CONFIG", "SET", "replica-serve-stale-data", stale, "replica-read-only", read_only)
+    both = disconnected_replicas
+    both("CONFIG", "SET", "replica-serve-stale-data", stale, "replica-read-only", read_only)
     for words in (
         "GET a", "SET a 1", "PING", "ECHO a", "PUBLISH a b", "WAIT 0 0", "FAILOVER", "LPOP l",
         "DBSIZE", "FLUSHALL", "PSYNC ? -1", "SYNC", "PSYNC x 1 FAILOVER", "REPLICAOF 127.0.0.1 1",
         "SUBSCRIBE", "DEL a", "EVAL_RO return(1) 0", "FCALL f 0", "FUNCTION FLUSH", "TOUCH a",
     ):  # fmt: skip
-        twin(*words.split())
+        both(*words.split())
     for script in SCRIPTS:
-        twin("EVAL", script, 0)
-    twin("MULTI")
-    twin("GET", "a")
-    twin("SET", "a", "1")
-    twin("PING")
-    twin("EXEC")
-    twin("MULTI")
-    twin("PUBLISH", "a", "b")
-    twin("EXEC")
-    twin("WATCH", "a")
-    twin("UNWATCH")
+        both("EVAL", script, 0)
+    both("MULTI")
+    both("GET", "a")
+    both("SET", "a", "1")
+    both("PING")
+    both("EXEC")
+    both("MULTI")
+    both("PUBLISH", "a", "b")
+    both("EXEC")
+    both("WATCH", "a")
+    both("UNWATCH")
 
 
 @pytest.mark.parametrize(("queued", "runs"), [("GET a", False), ("PING", False), ("INFO", True)])
@@ -176,18 +176,18 @@ def test_exec_on_a_stale_replica_depends_on_its_queued_commands(
         assert reply.startswith(b"EXECABORT Transaction discarded because of: MASTERDOWN Link")
 
 
-def test_scripts_without_enough_replicas_match_redis(twin: Twin) -> None:
-    twin("CONFIG", "SET", "min-replicas-to-write", 1)
+def test_scripts_without_enough_replicas_match_redis(both: DifferentialClient) -> None:
+    both("CONFIG", "SET", "min-replicas-to-write", 1)
     try:
         for script in SCRIPTS:
-            twin("EVAL", script, 0)
-        twin("SET", "a", 1)
-        twin("MULTI")
-        twin("SET", "a", 1)
-        twin("EXEC")
-        twin("PUBLISH", "a", "b")
+            both("EVAL", script, 0)
+        both("SET", "a", 1)
+        both("MULTI")
+        both("SET", "a", 1)
+        both("EXEC")
+        both("PUBLISH", "a", "b")
     finally:
-        twin("CONFIG", "SET", "min-replicas-to-write", 0)
+        both("CONFIG", "SET", "min-replicas-to-write", 0)
 
 
 def test_disconnected_client_is_no_longer_blocked(client: EngineClient) -> None:

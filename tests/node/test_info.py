@@ -11,7 +11,7 @@ from pyredis.base.version import REDIS_VERSION
 from pyredis.node.info import human_bytes, percentile_us
 from pyredis.node.rates import Rate
 from pyredis.protocol.resp import encode_command
-from tests.support import EngineClient, PyredisProcess, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, PyredisProcess, new_client
 
 
 def fields(text: bytes) -> dict[str, str]:
@@ -25,10 +25,10 @@ def fields(text: bytes) -> dict[str, str]:
     ["", "server foo", "foo", "keyspace SERVER", "all", "everything", "commandstats default",
      "modules", "module_list", "default", "latencystats cpu"],
 )  # fmt: skip
-def test_section_selection_matches_redis(twin: Twin, sections: str) -> None:
+def test_section_selection_matches_redis(both: DifferentialClient, sections: str) -> None:
     titles = [
         [name for name in fields(each("INFO", *sections.split())) if name.startswith("#")]
-        for each in (twin.real, twin.ours)
+        for each in (both.real, both.ours)
     ]
     assert [title for title in titles[0] if title != "# Keysizes"] == titles[1]
 

@@ -9,7 +9,7 @@ import pytest
 from pyredis.data.datatypes.registry import type_of
 from pyredis.persistence.aof.commands import write
 from pyredis.persistence.aof.syntax import AofReader
-from tests.support import EngineClient, ReplyError, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, ReplyError, new_client
 
 
 def requests(client: EngineClient, key: str) -> list[list[bytes]]:
@@ -71,7 +71,7 @@ STREAMS = {
 
 
 @pytest.mark.parametrize("commands", STREAMS.values(), ids=STREAMS.keys())
-def test_stream_round_trips(twin: Twin, commands: list[str]) -> None:
+def test_stream_round_trips(both: DifferentialClient, commands: list[str]) -> None:
     """A stream rewritten as commands is restored exactly, by pyredis and by Redis.
 
     This holds for any deletions and counter values.
@@ -84,10 +84,10 @@ def test_stream_round_trips(twin: Twin, commands: list[str]) -> None:
     client("DEL", "x")
     for argv in again:
         assert not isinstance(client(*argv), ReplyError), argv
-        assert not isinstance(twin.real(*argv), ReplyError), argv
+        assert not isinstance(both.real(*argv), ReplyError), argv
     expected = remembered(before)
     assert remembered(client("XINFO", "STREAM", "x", "FULL")) == expected
-    assert remembered(twin.real("XINFO", "STREAM", "x", "FULL")) == expected
+    assert remembered(both.real("XINFO", "STREAM", "x", "FULL")) == expected
 
 
 def remembered(reply: list[Any]) -> Any:

@@ -145,9 +145,9 @@ def after(disk: SimDisk, name: str, cuts: int = 200) -> set[bytes | None]:
 
     found: set[bytes | None] = set()
     for seed in range(cuts):
-        twin = copy.deepcopy(disk)
-        twin.power_cut(random.Random(seed))
-        found.add(twin.files().get(name))
+        clone = copy.deepcopy(disk)
+        clone.power_cut(random.Random(seed))
+        found.add(clone.files().get(name))
     return found
 
 

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from pyredis.data.codec.crc import crc64
 from pyredis.protocol.specs.releases import RELEASES
 from pyredis.server.inmemory.disk import SimDisk
-from tests.support import EngineClient, Listener, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, Listener, new_client
 from tests.support.processes import system_release
 from tests.support.samples import HASHES, SETS, STREAMS, STRINGS, VALUES, ZSETS
 from tests.support.simserver import SimServer
@@ -21,16 +21,16 @@ BAD = b"ERR Bad data format"
 NAMES = sorted(VALUES)
 
 
-def fill(twin: Twin, name: str) -> None:
+def fill(both: DifferentialClient, name: str) -> None:
     """Create the same value at ``k`` on both servers."""
-    twin.ours.engine.config.enable_debug_command = "yes"
-    twin.ours.engine.release = RELEASES[system_release()]  # for the digests
+    both.ours.engine.config.enable_debug_command = "yes"
+    both.ours.engine.release = RELEASES[system_release()]  # for the digests
     for command in VALUES[name]:
         if command[0] in ("XREADGROUP", "XCLAIM"):
-            twin.real(*command)
-            twin.ours(*command)
+            both.real(*command)
+            both.ours(*command)
         else:
-            twin(*command)
+            both(*command)
 
 
 def seal(content: bytes, version: int = 10) -> bytes:
@@ -40,30 +40,30 @@ def seal(content: bytes, version: int = 10) -> bytes:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_real_server_restores_our_dump(twin: Twin, name: str) -> None:
-    fill(twin, name)
-    payload = twin.ours("DUMP", "k")
-    assert twin.real("RESTORE", "copy", 0, payload) == b"OK"
-    assert twin.real("DEBUG", "DIGEST-VALUE", "copy") == twin("DEBUG", "DIGEST-VALUE", "k")
-    form = twin.real("OBJECT", "ENCODING", "copy")
+def test_real_server_restores_our_dump(both: DifferentialClient, name: str) -> None:
+    fill(both, name)
+    payload = both.ours("DUMP", "k")
+    assert both.real("RESTORE", "copy", 0, payload) == b"OK"
+    assert both.real("DEBUG", "DIGEST-VALUE", "copy") == both("DEBUG", "DIGEST-VALUE", "k")
+    form = both.real("OBJECT", "ENCODING", "copy")
     if name != "changed-in-place":
-        assert form == twin.real("OBJECT", "ENCODING", "k")
+        assert form == both.real("OBJECT", "ENCODING", "k")
     if name in STREAMS:
-        assert_same_stream(twin.real, twin.real, "copy", "k")
+        assert_same_stream(both.real, both.real, "copy", "k")
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_we_restore_the_dump_of_a_real_server(twin: Twin, name: str) -> None:
-    fill(twin, name)
-    payload = twin.real("DUMP", "k")
-    assert twin.ours("RESTORE", "copy", 0, payload) == b"OK"
-    assert twin.ours("DEBUG", "DIGEST-VALUE", "copy") == twin("DEBUG", "DIGEST-VALUE", "k")
+def test_we_restore_the_dump_of_a_real_server(both: DifferentialClient, name: str) -> None:
+    fill(both, name)
+    payload = both.real("DUMP", "k")
+    assert both.ours("RESTORE", "copy", 0, payload) == b"OK"
+    assert both.ours("DEBUG", "DIGEST-VALUE", "copy") == both("DEBUG", "DIGEST-VALUE", "k")
     if name != "changed-in-place":
-        assert twin.ours("OBJECT", "ENCODING", "copy") == twin.ours("OBJECT", "ENCODING", "k")
+        assert both.ours("OBJECT", "ENCODING", "copy") == both.ours("OBJECT", "ENCODING", "k")
     if name in STREAMS:
-        assert_same_stream(twin.ours, twin.ours, "copy", "k")
-    twin.ours.engine.ks._check()
-    value = twin.ours.engine.ks.dbs[0].data[b"copy"]
+        assert_same_stream(both.ours, both.ours, "copy", "k")
+    both.ours.engine.ks._check()
+    value = both.ours.engine.ks.dbs[0].data[b"copy"]
     if hasattr(value, "_check"):
         value._check()
 
@@ -100,38 +100,38 @@ SAME_BYTES = sorted(
 
 
 @pytest.mark.parametrize("name", SAME_BYTES)
-def test_payload_bytes_match_redis(twin: Twin, name: str) -> None:
-    twin("CONFIG", "SET", "rdbcompression", "no")
+def test_payload_bytes_match_redis(both: DifferentialClient, name: str) -> None:
+    both("CONFIG", "SET", "rdbcompression", "no")
     try:
-        fill(twin, name)
-        twin("DUMP", "k")
+        fill(both, name)
+        both("DUMP", "k")
     finally:
-        twin("CONFIG", "SET", "rdbcompression", "yes")
+        both("CONFIG", "SET", "rdbcompression", "yes")
 
 
 # Options and errors
 
 
-def test_dump_of_a_missing_key_matches_redis(twin: Twin) -> None:
-    twin("DUMP", "missing")
+def test_dump_of_a_missing_key_matches_redis(both: DifferentialClient) -> None:
+    both("DUMP", "missing")
 
 
-def test_restore_options_match_redis(twin: Twin) -> None:
-    twin("SET", "k", "v")
-    payload = twin("DUMP", "k")
-    twin("RESTORE", "k", 0, payload)
-    twin("RESTORE", "k", 0, payload, "replace")
-    twin("RESTORE", "t", 100000, payload)
-    assert 0 < twin.ours("PTTL", "t") <= 100000
-    twin("RESTORE", "a", 99999999999999, payload, "ABSTTL")
-    twin("PEXPIRETIME", "a")
-    twin("RESTORE", "past", 1, payload, "ABSTTL")
-    twin("EXISTS", "past")
-    twin("RESTORE", "k", 1, payload, "ABSTTL", "REPLACE")
-    twin("EXISTS", "k")
-    twin("RESTORE", "idle", 0, payload, "IDLETIME", 1000)
-    assert twin.ours("OBJECT", "IDLETIME", "idle") == 1000
-    twin("RESTORE", "f", 0, payload, "FREQ", 10)
+def test_restore_options_match_redis(both: DifferentialClient) -> None:
+    both("SET", "k", "v")
+    payload = both("DUMP", "k")
+    both("RESTORE", "k", 0, payload)
+    both("RESTORE", "k", 0, payload, "replace")
+    both("RESTORE", "t", 100000, payload)
+    assert 0 < both.ours("PTTL", "t") <= 100000
+    both("RESTORE", "a", 99999999999999, payload, "ABSTTL")
+    both("PEXPIRETIME", "a")
+    both("RESTORE", "past", 1, payload, "ABSTTL")
+    both("EXISTS", "past")
+    both("RESTORE", "k", 1, payload, "ABSTTL", "REPLACE")
+    both("EXISTS", "k")
+    both("RESTORE", "idle", 0, payload, "IDLETIME", 1000)
+    assert both.ours("OBJECT", "IDLETIME", "idle") == 1000
+    both("RESTORE", "f", 0, payload, "FREQ", 10)
 
 
 @pytest.mark.parametrize(
@@ -152,21 +152,21 @@ def test_restore_options_match_redis(twin: Twin) -> None:
         ("99999999999999999999", "?", "REPLACE"),
     ],
 )
-def test_restore_errors_match_redis(twin: Twin, args: tuple[str, ...]) -> None:
-    twin("SET", "old", "v")
-    twin("RESTORE", "new", *args)
-    twin("RESTORE", "old", *args)
-    twin("RESTORE", "new", args[0], seal(b"\0\1v"), *args[2:])
-    twin("GET", "new")
+def test_restore_errors_match_redis(both: DifferentialClient, args: tuple[str, ...]) -> None:
+    both("SET", "old", "v")
+    both("RESTORE", "new", *args)
+    both("RESTORE", "old", *args)
+    both("RESTORE", "new", args[0], seal(b"\0\1v"), *args[2:])
+    both("GET", "new")
 
 
-def test_bad_version_or_checksum_is_rejected(twin: Twin) -> None:
+def test_bad_version_or_checksum_is_rejected(both: DifferentialClient) -> None:
     good = seal(b"\0\1v")
     for payload in (b"", b"x", good[:9], good[:-1], good + b"x", good[:-1] + b"x"):
-        assert twin("RESTORE", "k", 0, payload) == BAD_FOOTER
-    assert twin("RESTORE", "k", 0, seal(b"\0\1v", 200)) == BAD_FOOTER
+        assert both("RESTORE", "k", 0, payload) == BAD_FOOTER
+    assert both("RESTORE", "k", 0, seal(b"\0\1v", 200)) == BAD_FOOTER
     for version in (1, 9, 10):
-        assert twin("RESTORE", "k", 0, seal(b"\0\1v", version), "REPLACE") == b"OK"
+        assert both("RESTORE", "k", 0, seal(b"\0\1v", version), "REPLACE") == b"OK"
 
 
 @pytest.mark.parametrize(
@@ -187,10 +187,10 @@ def test_bad_version_or_checksum_is_rejected(twin: Twin) -> None:
         b"\x02\x81" + b"\xff" * 8,
     ],
 )
-def test_malformed_body_is_rejected(twin: Twin, body: bytes) -> None:
-    twin("SET", "k", "old")
-    assert twin("RESTORE", "k", 0, seal(body), "REPLACE") == BAD
-    assert twin("GET", "k") == b"old"
+def test_malformed_body_is_rejected(both: DifferentialClient, body: bytes) -> None:
+    both("SET", "k", "old")
+    assert both("RESTORE", "k", 0, seal(body), "REPLACE") == BAD
+    assert both("GET", "k") == b"old"
 
 
 def test_unsupported_type_is_rejected(client: EngineClient) -> None:

@@ -36,11 +36,13 @@ def test_field_ttls_round_trip(fields: dict[bytes, bytes], times: list[int], lar
     value.hashtable = large
     for field, when_ms in zip(fields, times, strict=False):
         value.set_deadline(field, when_ms)
-    twin = read(*body(value))
-    assert twin is not None
-    twin._check()
-    assert twin.fields == fields
-    assert [twin.deadline(field) for field in fields] == [value.deadline(field) for field in fields]
+    loaded = read(*body(value))
+    assert loaded is not None
+    loaded._check()
+    assert loaded.fields == fields
+    assert [loaded.deadline(field) for field in fields] == [
+        value.deadline(field) for field in fields
+    ]
 
 
 def test_field_ttls_have_the_expected_encoding() -> None:

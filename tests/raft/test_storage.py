@@ -25,29 +25,29 @@ NOTES = Notes("group", is_recovered=True, commit_index=0)
 def test_the_log_is_a_list(seed: int) -> None:
     rng = Random(seed)
     log = Log()
-    twin = [Entry(0, b"")]
+    model = [Entry(0, b"")]
     saved = [Entry(0, b"")]
     for term in range(1, 100):
         index = rng.randint(log.snapshot_index + 1, log.last_index + 1)
         match rng.choice(["append", "append", "append", "delete", "save", "compact"]):
             case "append":
-                twin.append(Entry(term, bytes(rng.randrange(200))))
-                log.append(twin[-1])
+                model.append(Entry(term, bytes(rng.randrange(200))))
+                log.append(model[-1])
             case "delete":
                 log.delete_from(index)
-                del twin[index:]
+                del model[index:]
             case kind:
                 first_index, entries = log.take_changes()
                 saved[first_index:] = entries
-                assert saved == twin
+                assert saved == model
                 if kind == "compact":
-                    log.compact(index - 1, twin[index - 1].term)
+                    log.compact(index - 1, model[index - 1].term)
                     log.trim(rng.randint(0, log.last_index))
         index = rng.randint(log.base_index + 1, log.last_index + 1)
-        assert log.term_at(index - 1) == twin[index - 1].term
+        assert log.term_at(index - 1) == model[index - 1].term
         assert log.index_before_last(log.bytes_after(index - 1)) == index - 1
-        assert (log.last_index, log.last_term) == (len(twin) - 1, twin[-1].term)
-        rest, limit = twin[index:], rng.randrange(600)
+        assert (log.last_index, log.last_term) == (len(model) - 1, model[-1].term)
+        rest, limit = model[index:], rng.randrange(600)
         sizes = itertools.accumulate(len(entry.command) + 64 for entry in rest)
         fitting = max(1, sum(size <= limit for size in sizes))
         assert list(log.entries_from(index, limit)) == rest[:fitting]

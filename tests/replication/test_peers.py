@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.replication.primary import GETACK, PING
 from tests.replication.helpers import DISK, fill
-from tests.support import Twin
+from tests.support import DifferentialClient
 from tests.support.group import Group
 
 ANSWERED = (
@@ -127,18 +127,18 @@ def test_replies_and_the_stream_do_not_mix() -> None:
         "rdb-filter-only functions", "listening-port 1 foo bar",
     ],
 )  # fmt: skip
-def test_invalid_replconf_options_match_redis(twin: Twin, words: str) -> None:
-    twin("REPLCONF", *words.split())
+def test_invalid_replconf_options_match_redis(both: DifferentialClient, words: str) -> None:
+    both("REPLCONF", *words.split())
 
 
-def test_invalid_replconf_values_match_redis(twin: Twin) -> None:
-    twin("REPLCONF", "ip-address", "x" * 300)
-    twin("REPLCONF", "rdb-filter-only", "")
-    twin("REPLCONF", "rdb-filter-only", "functions foo")
-    twin("REPLCONF", "rdb-filter-only", "'functions")
-    twin = twin.another()
+def test_invalid_replconf_values_match_redis(both: DifferentialClient) -> None:
+    both("REPLCONF", "ip-address", "x" * 300)
+    both("REPLCONF", "rdb-filter-only", "")
+    both("REPLCONF", "rdb-filter-only", "functions foo")
+    both("REPLCONF", "rdb-filter-only", "'functions")
+    both = both.another()
     for args in (("x",), ("x", "y"), ("?", "x")):
-        twin("PSYNC", *args)
-    twin("MULTI")
-    twin("PSYNC", "?", "-1")
-    twin("EXEC")
+        both("PSYNC", *args)
+    both("MULTI")
+    both("PSYNC", "?", "-1")
+    both("EXEC")

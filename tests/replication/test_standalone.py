@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support import Twin
+from tests.support import DifferentialClient
 
 
 @pytest.mark.parametrize(
@@ -15,14 +15,14 @@ from tests.support import Twin
         "TO host 1 FORCE", "TO host 1 FORCE TIMEOUT 5", "TO a 1 TO b 2", "NONE",
     ],
 )  # fmt: skip
-def test_failover_without_replicas_matches_redis(twin: Twin, options: str) -> None:
-    twin("FAILOVER", *options.split())
+def test_failover_without_replicas_matches_redis(both: DifferentialClient, options: str) -> None:
+    both("FAILOVER", *options.split())
 
 
 @pytest.mark.parametrize("name", ["REPLICAOF", "SLAVEOF"])
-def test_replicaof_on_a_standalone_node_matches_redis(twin: Twin, name: str) -> None:
-    twin(name, "NO", "ONE")
-    twin(name, "no", "one")
-    twin(name, "host")
+def test_replicaof_on_a_standalone_node_matches_redis(both: DifferentialClient, name: str) -> None:
+    both(name, "NO", "ONE")
+    both(name, "no", "one")
+    both(name, "host")
     for port in ("x", "-1", "65536", "one"):
-        twin(name, "host", port)
+        both(name, "host", port)

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from pyredis.server.inmemory.disk import SimDisk
-from tests.support import EngineClient, Twin
+from tests.support import DifferentialClient, EngineClient
 from tests.support.group import Group
 from tests.support.simserver import SimServer
 
 
-def test_wait_replies_at_once(twin: Twin) -> None:
-    twin("WAIT", 0, 0)
-    twin("WAIT", -1, 0)
+def test_wait_replies_at_once(both: DifferentialClient) -> None:
+    both("WAIT", 0, 0)
+    both("WAIT", -1, 0)
     for args in (("x", 0), (1, "x"), (1, -1), (0, 2**63), (0,)):
-        twin("WAIT", *args)
+        both("WAIT", *args)
 
 
 def test_wait_returns_zero_after_its_timeout(client: EngineClient) -> None:

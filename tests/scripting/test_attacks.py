@@ -13,7 +13,7 @@ import pytest
 
 from pyredis.scripting.bytecode import NAMED_MAX
 from tests.scripting.helpers import BUSY, KILLED, slow_pair
-from tests.support import ROOT, EngineClient, Twin, new_client
+from tests.support import ROOT, DifferentialClient, EngineClient, new_client
 
 CHILD = """
 import ast, sys
@@ -111,10 +111,10 @@ def test_named_parameters_before_varargs_are_safe() -> None:
     assert new_client()("EVAL", old_style % ", ".join(map(str, range(52))), 0) == [50, 1, 51]
 
 
-def test_errors_name_the_right_variables_in_vararg_functions(twin: Twin) -> None:
+def test_errors_name_the_right_variables_in_vararg_functions(both: DifferentialClient) -> None:
     for parameters in ("a, ...", "a, b, c, d, e, ..."):
-        twin("EVAL", f"local f = function({parameters}) local x, y = ...\n y.z = 1 end f()", 0)
-        twin("EVAL", f"local f = function({parameters}) return a.x, ... end\n f()", 0)
+        both("EVAL", f"local f = function({parameters}) local x, y = ...\n y.z = 1 end f()", 0)
+        both("EVAL", f"local f = function({parameters}) return a.x, ... end\n f()", 0)
 
 
 def test_long_table_constructors_work(client: EngineClient) -> None:

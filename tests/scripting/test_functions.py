@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.scripting.helpers import KILLED, commands, slow_pair, watched
-from tests.support import EngineClient, RedisProcess, Twin
+from tests.support import DifferentialClient, EngineClient, RedisProcess
 
 LIBRARY = """#!lua name=lib
 local uses = 0
@@ -35,17 +35,17 @@ def one(name: str, *functions: str) -> str:
     return f"#!lua name={name}\n" + "\n".join(rows)
 
 
-def test_function_names_ignore_case_but_library_names_do_not(twin: Twin) -> None:
-    twin("FUNCTION", "FLUSH")
-    twin("FUNCTION", "LOAD", one("lib", "MyName"))
-    twin("FUNCTION", "LOAD", one("other", "mYnAME"))
-    twin("FUNCTION", "LOAD", one("LIB", "second"))
-    twin("FUNCTION", "LOAD", "REPLACE", one("LIB", "SECOND"))
+def test_function_names_ignore_case_but_library_names_do_not(both: DifferentialClient) -> None:
+    both("FUNCTION", "FLUSH")
+    both("FUNCTION", "LOAD", one("lib", "MyName"))
+    both("FUNCTION", "LOAD", one("other", "mYnAME"))
+    both("FUNCTION", "LOAD", one("LIB", "second"))
+    both("FUNCTION", "LOAD", "REPLACE", one("LIB", "SECOND"))
     for name in ("MyName", "myname", "MYNAME", "Second"):
-        twin("FCALL", name, 0)
-    twin("FUNCTION", "DELETE", "Lib")
-    twin("FUNCTION", "DELETE", "lib")
-    twin("FCALL", "MyName", 0)
+        both("FCALL", name, 0)
+    both("FUNCTION", "DELETE", "Lib")
+    both("FUNCTION", "DELETE", "lib")
+    both("FCALL", "MyName", 0)
 
 
 def test_one_library_may_have_names_that_differ_in_case(client: EngineClient) -> None:
@@ -65,17 +65,17 @@ def test_restore_can_move_a_function_to_another_library(client: EngineClient) ->
     assert client("FCALL", "moved", 0) == 1
 
 
-def test_fcall_matches_redis(twin: Twin) -> None:
-    twin("FUNCTION", "FLUSH")
-    twin("FUNCTION", "LOAD", LIBRARY)
-    twin("SET", "k", "v")
+def test_fcall_matches_redis(both: DifferentialClient) -> None:
+    both("FUNCTION", "FLUSH")
+    both("FUNCTION", "LOAD", LIBRARY)
+    both("SET", "k", "v")
     for args in (
         *(("count", 0), ("count", 0), ("COUNT", 0), ("echo", 1, "k", "a", "b"), ("read", 1, "k")),
         *(("cheat", 0), ("boo", 0), ("nope", 0), ("global", 0), ("keys", 0), ("late", 0)),
         *(("resp3", 0), ("none", 0), ("echo", "x"), ("echo", 3, "a"), ("echo", -1)),
     ):
-        twin("FCALL", *args)
-        twin("FCALL_RO", *args)
+        both("FCALL", *args)
+        both("FCALL_RO", *args)
 
 
 @pytest.mark.parametrize(
@@ -136,37 +136,37 @@ def test_fcall_matches_redis(twin: Twin) -> None:
         ),
     ],
 )
-def test_function_load_matches_redis(twin: Twin, code: str) -> None:
-    twin("FUNCTION", "FLUSH")
-    twin("FUNCTION", "LOAD", code)
-    twin("FUNCTION", "LIST", "WITHCODE")
+def test_function_load_matches_redis(both: DifferentialClient, code: str) -> None:
+    both("FUNCTION", "FLUSH")
+    both("FUNCTION", "LOAD", code)
+    both("FUNCTION", "LIST", "WITHCODE")
 
 
-def test_function_names_are_unique(twin: Twin) -> None:
-    twin("FUNCTION", "FLUSH")
-    twin("FUNCTION", "LOAD", one("a", "f"))
-    twin("FUNCTION", "LOAD", one("a", "g"))
-    twin("FUNCTION", "LOAD", one("b", "f"))
-    twin("FUNCTION", "LOAD", "REPLACE", one("b", "f"))
-    twin("FUNCTION", "LOAD", "replace", one("a", "g"))
-    twin("FCALL", "f", 0)
-    twin("FCALL", "g", 0)
-    twin("FUNCTION", "LOAD", "REPLACE", one("a", "f") + "\nboom()")
-    twin("FCALL", "g", 0)
-    twin("FUNCTION", "LOAD", "FOO", one("c", "f"))
-    twin("FUNCTION", "LOAD", "REPLACE")
-    twin("FUNCTION", "DELETE", "none")
-    twin("FUNCTION", "DELETE", "a")
-    twin("FCALL", "g", 0)
+def test_function_names_are_unique(both: DifferentialClient) -> None:
+    both("FUNCTION", "FLUSH")
+    both("FUNCTION", "LOAD", one("a", "f"))
+    both("FUNCTION", "LOAD", one("a", "g"))
+    both("FUNCTION", "LOAD", one("b", "f"))
+    both("FUNCTION", "LOAD", "REPLACE", one("b", "f"))
+    both("FUNCTION", "LOAD", "replace", one("a", "g"))
+    both("FCALL", "f", 0)
+    both("FCALL", "g", 0)
+    both("FUNCTION", "LOAD", "REPLACE", one("a", "f") + "\nboom()")
+    both("FCALL", "g", 0)
+    both("FUNCTION", "LOAD", "FOO", one("c", "f"))
+    both("FUNCTION", "LOAD", "REPLACE")
+    both("FUNCTION", "DELETE", "none")
+    both("FUNCTION", "DELETE", "a")
+    both("FCALL", "g", 0)
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_function_list_and_stats_match_redis(twin: Twin, protocol: int) -> None:
-    twin.real("HELLO", protocol)
-    twin.ours("HELLO", protocol)
-    twin("FUNCTION", "FLUSH")
+def test_function_list_and_stats_match_redis(both: DifferentialClient, protocol: int) -> None:
+    both.real("HELLO", protocol)
+    both.ours("HELLO", protocol)
+    both("FUNCTION", "FLUSH")
     flags = "flags = {'allow-oom', 'no-writes'}, description = 'd'"
-    twin(
+    both(
         "FUNCTION",
         "LOAD",
         "#!lua name=Lib\nredis.register_function{function_name = 'f', callback = function() end, "
@@ -178,37 +178,39 @@ def test_function_list_and_stats_match_redis(twin: Twin, protocol: int) -> None:
         *(("LIBRARYNAME",), ("FOO",), ("WITHCODE", "WITHCODE")),
         ("LIBRARYNAME", "a", "LIBRARYNAME", "b"),
     ):
-        twin("FUNCTION", "LIST", *args)
-    twin("FUNCTION", "STATS")
+        both("FUNCTION", "LIST", *args)
+    both("FUNCTION", "STATS")
 
 
-def test_flush_kill_and_argument_errors_match_redis(twin: Twin) -> None:
+def test_flush_kill_and_argument_errors_match_redis(both: DifferentialClient) -> None:
     for args in (
         *(("FLUSH", "X"), ("FLUSH", "SYNC", "x"), ("FLUSH", "ASYNC"), ("KILL",), ("FOO",), ()),
         *(("RESTORE", "foo"), ("RESTORE", "foo", "BAR"), ("restore", "foo", "FLUSH", "x")),
     ):
-        twin("FUNCTION", *args)
-    assert twin.ours("FUNCTION", "HELP")[0].startswith(b"FUNCTION <subcommand>")
+        both("FUNCTION", *args)
+    assert both.ours("FUNCTION", "HELP")[0].startswith(b"FUNCTION <subcommand>")
 
 
-def test_function_dump_and_restore_match_redis(twin: Twin, real_redis: RedisProcess) -> None:
-    twin("FUNCTION", "FLUSH")
-    assert len(twin.ours("FUNCTION", "DUMP")) == len(twin.real("FUNCTION", "DUMP"))
-    twin("FUNCTION", "LOAD", LIBRARY + "-- " + "x" * 500)
-    theirs, ours = twin.real("FUNCTION", "DUMP"), twin.ours("FUNCTION", "DUMP")
+def test_function_dump_and_restore_match_redis(
+    both: DifferentialClient, real_redis: RedisProcess
+) -> None:
+    both("FUNCTION", "FLUSH")
+    assert len(both.ours("FUNCTION", "DUMP")) == len(both.real("FUNCTION", "DUMP"))
+    both("FUNCTION", "LOAD", LIBRARY + "-- " + "x" * 500)
+    theirs, ours = both.real("FUNCTION", "DUMP"), both.ours("FUNCTION", "DUMP")
     for payload in (theirs, ours):
-        twin("FUNCTION", "RESTORE", payload)
-        twin("FUNCTION", "RESTORE", payload, "REPLACE")
-        twin("FUNCTION", "RESTORE", payload, "FLUSH")
-        twin("FUNCTION", "FLUSH")
-        twin("FUNCTION", "RESTORE", payload, "append")
-        twin("FCALL", "count", 0)
-    twin("FUNCTION", "FLUSH")
-    twin("FUNCTION", "LOAD", one("other", "count"))
-    twin("FUNCTION", "RESTORE", theirs)
-    twin("FUNCTION", "RESTORE", theirs, "REPLACE")
-    twin("FUNCTION", "RESTORE", theirs[:-1] + b"x")
-    twin("FUNCTION", "LIST")
+        both("FUNCTION", "RESTORE", payload)
+        both("FUNCTION", "RESTORE", payload, "REPLACE")
+        both("FUNCTION", "RESTORE", payload, "FLUSH")
+        both("FUNCTION", "FLUSH")
+        both("FUNCTION", "RESTORE", payload, "append")
+        both("FCALL", "count", 0)
+    both("FUNCTION", "FLUSH")
+    both("FUNCTION", "LOAD", one("other", "count"))
+    both("FUNCTION", "RESTORE", theirs)
+    both("FUNCTION", "RESTORE", theirs, "REPLACE")
+    both("FUNCTION", "RESTORE", theirs[:-1] + b"x")
+    both("FUNCTION", "LIST")
 
 
 def test_libraries_are_propagated() -> None:

@@ -13,15 +13,15 @@ from hypothesis import strategies as st
 
 from pyredis.scripting.arithmetic import RandomNumbers
 from tests.scripting.helpers import corpus
-from tests.support import EngineClient, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, new_client
 
 
 @pytest.mark.parametrize("name", ["cjson", "cmsgpack", "struct", "bit", "basics"])
 @pytest.mark.sample(1)
-def test_library_matches_redis(twin: Twin, name: str) -> None:
-    twin("SCRIPT", "FLUSH")
+def test_library_matches_redis(both: DifferentialClient, name: str) -> None:
+    both("SCRIPT", "FLUSH")
     for script in corpus(name):
-        twin("EVAL", script, 0)
+        both("EVAL", script, 0)
 
 
 def test_cjson_settings_persist_across_scripts_until_the_vm_is_reset(client: EngineClient) -> None:

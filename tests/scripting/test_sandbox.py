@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from pyredis.scripting import sandbox
 from pyredis.scripting.bytecode import HEADER, adapted
-from tests.support import EngineClient, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, new_client
 
 READONLY = b"Attempt to modify a readonly table"
 
@@ -285,9 +285,9 @@ TAILS = [
 
 
 @pytest.mark.parametrize("script", TAILS)
-def test_tail_calls_keep_their_caller(twin: Twin, script: str) -> None:
-    twin("EVAL", script, 0)
-    twin("EVAL", f"local x = 1\n\nlocal y = function() {script} end\nreturn y()", 0)
+def test_tail_calls_keep_their_caller(both: DifferentialClient, script: str) -> None:
+    both("EVAL", script, 0)
+    both("EVAL", f"local x = 1\n\nlocal y = function() {script} end\nreturn y()", 0)
 
 
 @settings(deadline=None, max_examples=200)

@@ -11,30 +11,30 @@ import pytest
 
 from pyredis.protocol.client.info import parse_info
 from tests.scripting.helpers import BUSY, KILLED, commands, corpus, slow_pair, watched
-from tests.support import EngineClient, Listener, PyredisProcess, Twin
+from tests.support import DifferentialClient, EngineClient, Listener, PyredisProcess
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_script_results_match_redis(twin: Twin, protocol: int) -> None:
-    twin.real("HELLO", protocol)
-    twin.ours("HELLO", protocol)
+def test_script_results_match_redis(both: DifferentialClient, protocol: int) -> None:
+    both.real("HELLO", protocol)
+    both.ours("HELLO", protocol)
     for script in corpus("results"):
-        twin("EVAL", script, 0)
+        both("EVAL", script, 0)
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_redis_call_matches_redis(twin: Twin, protocol: int) -> None:
-    twin.real("HELLO", protocol)
-    twin.ours("HELLO", protocol)
+def test_redis_call_matches_redis(both: DifferentialClient, protocol: int) -> None:
+    both.real("HELLO", protocol)
+    both.ours("HELLO", protocol)
     for script in corpus("calls"):
-        twin("EVAL", script, 0)
+        both("EVAL", script, 0)
 
 
-def test_errors_and_their_locations_match_redis(twin: Twin) -> None:
-    twin("HSET", "h", "a", 1)
+def test_errors_and_their_locations_match_redis(both: DifferentialClient) -> None:
+    both("HSET", "h", "a", 1)
     for script in corpus("errors"):
-        twin("EVAL", script, 0)
-        twin("EVAL", "\n\n" + script, 0)
+        both("EVAL", script, 0)
+        both("EVAL", "\n\n" + script, 0)
 
 
 def test_numeric_arguments_use_the_shortest_digits(client: EngineClient) -> None:
@@ -56,25 +56,25 @@ def test_reply_nesting_is_limited_by_the_stack(client: EngineClient) -> None:
     assert client.take() == b"*1\r\n" * 7995 + b"-ERR reached lua stack limit\r\n"
 
 
-def test_keys_and_arguments_match_redis(twin: Twin) -> None:
+def test_keys_and_arguments_match_redis(both: DifferentialClient) -> None:
     script = "return {KEYS, ARGV}"
-    twin("EVAL", script, 0)
-    twin("EVAL", script, 1, "a", "b", "c")
-    twin("EVAL", script, 2, "a", "b")
-    twin("EVAL", script, 40, *range(100))
-    twin("EVAL", "KEYS[1] = 'x' return KEYS", 1, "a")
+    both("EVAL", script, 0)
+    both("EVAL", script, 1, "a", "b", "c")
+    both("EVAL", script, 2, "a", "b")
+    both("EVAL", script, 40, *range(100))
+    both("EVAL", "KEYS[1] = 'x' return KEYS", 1, "a")
     for count in ("x", -1, 3, "1.5"):
-        twin("EVAL", script, count, "a")
-    twin("EVAL", script)
-    twin("EVALSHA", "a" * 40, "x")
+        both("EVAL", script, count, "a")
+    both("EVAL", script)
+    both("EVALSHA", "a" * 40, "x")
 
 
-def test_script_cache_matches_redis(twin: Twin) -> None:
-    sha = twin("SCRIPT", "LOAD", "return 1")
-    twin("SCRIPT", "EXISTS", sha, sha.upper(), "b" * 40, "x")
+def test_script_cache_matches_redis(both: DifferentialClient) -> None:
+    sha = both("SCRIPT", "LOAD", "return 1")
+    both("SCRIPT", "EXISTS", sha, sha.upper(), "b" * 40, "x")
     for name in (sha, sha.upper(), "b" * 40, "x"):
-        twin("EVALSHA", name, 0)
-        twin("EVALSHA_RO", name, 0)
+        both("EVALSHA", name, 0)
+        both("EVALSHA_RO", name, 0)
     for args in (
         ("LOAD", "return ="),
         ("FLUSH", "X"),
@@ -82,12 +82,12 @@ def test_script_cache_matches_redis(twin: Twin) -> None:
         ("nope",),
         ("KILL",),
     ):
-        twin("SCRIPT", *args)
+        both("SCRIPT", *args)
     for mode in ((), ("SYNC",), ("async",)):
-        twin("SCRIPT", "FLUSH", *mode)
-        twin("EVALSHA", sha, 0)
-    twin("EVAL", "return 1", 0)
-    twin("EVALSHA", sha, 0)
+        both("SCRIPT", "FLUSH", *mode)
+        both("EVALSHA", sha, 0)
+    both("EVAL", "return 1", 0)
+    both("EVALSHA", sha, 0)
 
 
 def test_script_debug_accepts_only_no(client: EngineClient) -> None:
@@ -119,19 +119,19 @@ def test_scripts_cached_by_eval_are_evicted(client: EngineClient) -> None:
         "#!lua flags=no-writes,allow-oom,allow-stale,no-cluster,allow-cross-slot-keys",
     ],
 )
-def test_shebang_flags_match_redis(twin: Twin, line: str) -> None:
+def test_shebang_flags_match_redis(both: DifferentialClient, line: str) -> None:
     for command in ("EVAL", "EVAL_RO"):
-        twin(command, line, 0)
-        twin(command, line + "\nreturn 1", 0)
-        twin(command, line + "\n\nerror('x')", 0)
-        twin(command, line + "\nreturn redis.call('SET', 'a', 'b')", 0)
+        both(command, line, 0)
+        both(command, line + "\nreturn 1", 0)
+        both(command, line + "\n\nerror('x')", 0)
+        both(command, line + "\nreturn redis.call('SET', 'a', 'b')", 0)
 
 
-def test_read_only_scripts_match_redis(twin: Twin) -> None:
-    twin("EVAL_RO", "return redis.call('GET', 'x')", 0)
-    twin("EVAL_RO", "return redis.call('SET', 'a', 'b')", 0)
-    twin("EVAL_RO", "return redis.pcall('SET', 'a', 'b')", 0)
-    twin("EVAL_RO", "return redis.call('PUBLISH', 'a', 'b')", 0)
+def test_read_only_scripts_match_redis(both: DifferentialClient) -> None:
+    both("EVAL_RO", "return redis.call('GET', 'x')", 0)
+    both("EVAL_RO", "return redis.call('SET', 'a', 'b')", 0)
+    both("EVAL_RO", "return redis.pcall('SET', 'a', 'b')", 0)
+    both("EVAL_RO", "return redis.call('PUBLISH', 'a', 'b')", 0)
 
 
 def test_blocking_commands_do_not_wait(client: EngineClient) -> None:
@@ -148,9 +148,9 @@ def test_database_and_protocol_are_local_to_a_script(client: EngineClient) -> No
     assert client("GET", "k") == b"v"
 
 
-def test_script_statistics_match_redis(twin: Twin) -> None:
-    twin("SET", "a", "b")
-    twin("CONFIG", "RESETSTAT")
+def test_script_statistics_match_redis(both: DifferentialClient) -> None:
+    both("SET", "a", "b")
+    both("CONFIG", "RESETSTAT")
     for script in (
         "redis.call('GET', 'a') redis.pcall('INCR', 'a') redis.pcall('nope') redis.pcall('GET')",
         "redis.call('INCR', 'a')",
@@ -158,8 +158,8 @@ def test_script_statistics_match_redis(twin: Twin) -> None:
         "return {err = 'FOO bar'}",
         "return {{err = 'FOO bar'}, redis.pcall('INCR', 'a')}",
     ):
-        twin("EVAL", script, 0)
-    assert _numbers(twin.ours) == _numbers(twin.real)
+        both("EVAL", script, 0)
+    assert _numbers(both.ours) == _numbers(both.real)
 
 
 def _numbers(client: Any) -> list[bytes]:
@@ -246,17 +246,17 @@ def test_waiters_are_served_after_the_script(client: EngineClient) -> None:
     assert other.replies() == [[b"l", b"1"]]
 
 
-def test_scripts_with_watch_and_transactions_match_redis(twin: Twin) -> None:
-    twin("WATCH", "k")
-    twin.another()("EVAL", "redis.call('SET', 'k', 1)", 0)
-    twin("MULTI")
-    twin("EVAL", "return 1", 0)
-    twin("EXEC")
-    twin("MULTI")
-    twin("EVAL", "return redis.call('INCR', 'k')", 0)
-    twin("EVAL", "error('x')", 0)
-    twin("EVAL", "return {1, {ok = 'x'}}", 0)
-    twin("EXEC")
+def test_scripts_with_watch_and_transactions_match_redis(both: DifferentialClient) -> None:
+    both("WATCH", "k")
+    both.another()("EVAL", "redis.call('SET', 'k', 1)", 0)
+    both("MULTI")
+    both("EVAL", "return 1", 0)
+    both("EXEC")
+    both("MULTI")
+    both("EVAL", "return redis.call('INCR', 'k')", 0)
+    both("EVAL", "error('x')", 0)
+    both("EVAL", "return {1, {ok = 'x'}}", 0)
+    both("EXEC")
 
 
 def test_script_has_the_permissions_of_its_caller(client: EngineClient) -> None:

@@ -11,7 +11,7 @@ import pytest
 from pyredis.local import free_port
 from pyredis.sentinel.model.actions import Resolved
 from tests.sentinel.groups import redis_sentinel
-from tests.support import EngineClient, NullArray, Twin
+from tests.support import DifferentialClient, EngineClient, NullArray
 from tests.support.sentinel_node import ID, NAME, new_sentinel
 
 
@@ -21,13 +21,13 @@ def client() -> EngineClient:
 
 
 @pytest.fixture
-def both(tmp_path: Path, reference_server: str) -> Iterator[Twin]:
+def both(tmp_path: Path, reference_server: str) -> Iterator[DifferentialClient]:
     """Send each command to both redis-sentinel and pyredis."""
     port = free_port()
     path = tmp_path / "sentinel.conf"
     path.write_text(f"port {port}\nsentinel myid {ID}\nsentinel monitor {NAME} 127.0.0.1 1 2\n")
     with redis_sentinel(path, port, reference_server) as real:
-        yield Twin(real, new_sentinel()[0])
+        yield DifferentialClient(real, new_sentinel()[0])
 
 
 REQUESTS = """
@@ -78,7 +78,7 @@ REQUESTS = """
 
 
 @pytest.mark.needs("redis-sentinel")
-def test_replies_are_those_of_redis_sentinel(both: Twin) -> None:
+def test_replies_are_those_of_redis_sentinel(both: DifferentialClient) -> None:
     for request in REQUESTS.replace("\n", "|").split("|"):
         if request.strip():
             both(*request.split())
@@ -118,7 +118,9 @@ WORDS = {
 
 @pytest.mark.needs("redis-sentinel")
 @pytest.mark.parametrize("seed", range(3))
-def test_random_requests_get_the_replies_of_redis_sentinel(both: Twin, seed: int) -> None:
+def test_random_requests_get_the_replies_of_redis_sentinel(
+    both: DifferentialClient, seed: int
+) -> None:
     rng = random.Random(seed)
     forms = [form.split() for form in GRAMMAR.replace("\n", "|").split("|") if form.strip()]
     different = []
@@ -147,7 +149,7 @@ VOLATILE = frozenset(
 
 
 @pytest.mark.needs("redis-sentinel")
-def test_member_fields_match_redis_sentinel(both: Twin) -> None:
+def test_member_fields_match_redis_sentinel(both: DifferentialClient) -> None:
     """Servers and Sentinels are described with redis-sentinel's fields, order and values.
 
     Elapsed times are not compared.
@@ -164,7 +166,7 @@ def test_member_fields_match_redis_sentinel(both: Twin) -> None:
 
 
 @pytest.mark.needs("redis-sentinel")
-def test_maps_in_resp3(both: Twin) -> None:
+def test_maps_in_resp3(both: DifferentialClient) -> None:
     real, ours = [side("HELLO", 3) for side in (both.real, both.ours)]
     assert [name for name, _ in ours[1]] == [name for name, _ in real[1]]
     both("SENTINEL", "DEBUG")
@@ -176,7 +178,7 @@ def test_maps_in_resp3(both: Twin) -> None:
 
 
 @pytest.mark.needs("redis-sentinel")
-def test_info_has_the_sections_of_a_sentinel(both: Twin) -> None:
+def test_info_has_the_sections_of_a_sentinel(both: DifferentialClient) -> None:
     for names in ((), ("all",), ("server",), ("memory",), ("sentinel", "cpu")):
         replies = [side("INFO", *names).split(b"\r\n") for side in (both.real, both.ours)]
         titles = [[line for line in reply if line[:1] == b"#"] for reply in replies]
@@ -188,7 +190,7 @@ def test_info_has_the_sections_of_a_sentinel(both: Twin) -> None:
 
 
 @pytest.mark.needs("redis-sentinel")
-def test_the_commands_are_those_of_a_sentinel(both: Twin) -> None:
+def test_the_commands_are_those_of_a_sentinel(both: DifferentialClient) -> None:
     real, ours = [set(side("COMMAND", "LIST")) for side in (both.real, both.ours)]
     added = {name.removeprefix(b"sentinel|") for name in ours - real}
     assert real <= ours
@@ -256,7 +258,7 @@ def test_help_has_all_subcommands(client: EngineClient) -> None:
     assert lines[-2] == b"HELP"
 
 
-def test_a_vote_request_waits_for_the_lookup_of_a_new_name(both: Twin) -> None:
+def test_a_vote_request_waits_for_the_lookup_of_a_new_name(both: DifferentialClient) -> None:
     both("SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes")
     request = "SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "LocalHost", 1, 3, "a" * 40
     ours = both.ours

@@ -56,10 +56,13 @@ def crash_before(node: SimSentinelNode, step: int, loses_power: bool) -> None:
 @pytest.mark.parametrize(("loses_power", "seeds"), [(False, 1), (True, 8)])
 def test_a_sent_vote_survives_a_crash_at_each_disk_operation(loses_power: bool, seeds: int) -> None:
     for seed in range(seeds):
-        twin = voter(seed)
-        old, before = twin.files.read(twin.path), twin.files.disk.actions
-        assert grants_vote(twin, b"one")
-        new, steps = twin.files.read(twin.path), twin.files.disk.actions - before
+        uninterrupted = voter(seed)
+        old, before = uninterrupted.files.read(uninterrupted.path), uninterrupted.files.disk.actions
+        assert grants_vote(uninterrupted, b"one")
+        new, steps = (
+            uninterrupted.files.read(uninterrupted.path),
+            uninterrupted.files.disk.actions - before,
+        )
         assert steps >= 5
         for step in range(steps + 1):
             node = voter(seed)

@@ -4,7 +4,7 @@ client = new_client()                # our engine, no sockets, a clock set by ha
 client("SET", "a", 1)                # Simple reply -> Status(b"OK"), bulk -> bytes, ...
 client.clock.advance(1500)
 
-twin("SET", "a", 1)                  # runs on both servers, asserts equality, returns reply
+both("SET", "a", 1)                  # runs on both servers, asserts equality, returns reply
 """
 
 from __future__ import annotations
@@ -188,7 +188,7 @@ class PyredisProcess(ServerProcess):
         return self.process.returncode
 
 
-class Twin:
+class DifferentialClient:
     """Sends each command to both redis-server and pyredis, and asserts that the replies
     are equal.
     """
@@ -204,9 +204,11 @@ class Twin:
         assert type(got) is type(expected), f"{args!r}: redis {expected!r}, ours {got!r}"
         return got
 
-    def another(self) -> Twin:
+    def another(self) -> DifferentialClient:
         """Return a second connection to each of the two servers."""
-        return Twin(WireClient(self.real.socket.getpeername()[1]), self.ours.another())
+        return DifferentialClient(
+            WireClient(self.real.socket.getpeername()[1]), self.ours.another()
+        )
 
     def messages(self, count: int, *args: Any) -> list[Any]:
         """Send a command, if one is given, then read and compare the given number of messages."""
@@ -218,7 +220,7 @@ class Twin:
         assert got == expected, f"{args!r}: redis {expected!r}, ours {got!r}"
         return got
 
-    def block(self, other: Twin, *args: Any) -> None:
+    def block(self, other: DifferentialClient, *args: Any) -> None:
         """Send a blocking command on another connection, and return once it has blocked."""
         client_id = other.real("CLIENT", "ID")
         other.messages(0, *args)

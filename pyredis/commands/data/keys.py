@@ -289,14 +289,14 @@ def copy(ctx: Context, source: bytes, destination: bytes, *options: bytes) -> Re
         if not replace:
             return 0
         _remove_overwritten(ctx, target, destination)
-    twin = type_of(value).copy(value)
-    target.put(destination, twin)
-    target.track_field_expiry(destination, twin)
+    clone = type_of(value).copy(value)
+    target.put(destination, clone)
+    target.track_field_expiry(destination, clone)
     if expiry_ms is not None:
         target.set_expiry(destination, expiry_ms)
     target.changed(destination, "copy_to")
     if old is not None:
-        target.overwritten(destination, old, twin)
+        target.overwritten(destination, old, clone)
     return 1
 
 

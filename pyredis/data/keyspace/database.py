@@ -490,17 +490,17 @@ class Database:
             if key in self.data:
                 self.signal(key)
 
-    def copy_to(self, twin: Database) -> None:
+    def copy_to(self, clone: Database) -> None:
         """Give an empty database a private copy of all that an RDB file records.
 
         O(keys + elements). Immutable strings and the elements of collections are shared.
         """
-        twin.data = self.data.copy()
+        clone.data = self.data.copy()
         for key, value in self.data.items():
             if type(value) not in IMMUTABLE_CLASSES:
-                twin.data[key] = type_of(value).copy(value)
-        twin.expires = self.expires.copy()
-        twin.access.records = self.access.records.copy()
+                clone.data[key] = type_of(value).copy(value)
+        clone.expires = self.expires.copy()
+        clone.access.records = self.access.records.copy()
 
     def exchange(self, other: Database) -> None:
         """Swap contents with ``other`` (SWAPDB). Watchers and blocked clients are not swapped."""

@@ -131,14 +131,14 @@ class Keyspace:
 
     def copy(self) -> Keyspace:
         """Return a copy of the data and its clocks, to be saved while this keyspace changes."""
-        twin = Keyspace(len(self.dbs), self.rng)
-        twin.set_time(self.now_ms, self.monotonic_ms)
-        twin.access_policy = self.access_policy
-        twin.lfu_decay_time = self.lfu_decay_time
-        twin.lru_since = self.lru_since
+        clone = Keyspace(len(self.dbs), self.rng)
+        clone.set_time(self.now_ms, self.monotonic_ms)
+        clone.access_policy = self.access_policy
+        clone.lfu_decay_time = self.lfu_decay_time
+        clone.lru_since = self.lru_since
         for db in self.dbs:
-            db.copy_to(twin.dbs[db.index])
-        return twin
+            db.copy_to(clone.dbs[db.index])
+        return clone
 
     def propagate(
         self, db_index: int, argv: Argv, *, implied: bool = False, only: str = ""

@@ -66,13 +66,13 @@ class Blocks:
 
     def copy(self) -> Blocks:
         """Return an independent copy. O(n)."""
-        twin = Blocks([], [], self.block_max)
-        twin.size = self.size
-        twin.scores = [block[:] for block in self.scores]
-        twin.members = [block[:] for block in self.members]
-        twin.last_scores = self.last_scores[:]
-        twin.last_members = self.last_members[:]
-        return twin
+        clone = Blocks([], [], self.block_max)
+        clone.size = self.size
+        clone.scores = [block[:] for block in self.scores]
+        clone.members = [block[:] for block in self.members]
+        clone.last_scores = self.last_scores[:]
+        clone.last_members = self.last_members[:]
+        return clone
 
     # Writing
 

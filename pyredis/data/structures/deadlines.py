@@ -37,10 +37,10 @@ class Deadlines(Generic[Name]):
 
     def copy(self) -> Deadlines[Name]:
         """Return an independent collection with the same deadlines. O(n)."""
-        twin: Deadlines[Name] = Deadlines()
-        twin.when = self.when.copy()
-        twin._compact()
-        return twin
+        clone: Deadlines[Name] = Deadlines()
+        clone.when = self.when.copy()
+        clone._compact()
+        return clone
 
     def set(self, name: Name, when_ms: int) -> None:
         """Set the deadline of a name, replacing any previous one. O(log n)."""

@@ -46,12 +46,12 @@ class Hash(Keyed):
 
     def copy(self) -> Hash:
         """Return an independent hash with the same fields, deadlines and encoding. O(n)."""
-        twin = Hash()
-        twin.fields = self.fields.copy()
-        twin.hashtable = self.hashtable
+        clone = Hash()
+        clone.fields = self.fields.copy()
+        clone.hashtable = self.hashtable
         if self.deadlines is not None:
-            twin.deadlines = self.deadlines.copy()
-        return twin
+            clone.deadlines = self.deadlines.copy()
+        return clone
 
     def encoding(self, limits: Limits) -> bytes:
         """Return the encoding name reported by OBJECT ENCODING."""

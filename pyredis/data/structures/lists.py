@@ -168,10 +168,10 @@ class List:
 
     def copy(self) -> List:
         """Return an independent list with the same entries and encoding. O(n)."""
-        twin = List()
-        twin.items = self.items.copy()
-        twin.size = self.size
-        return twin
+        clone = List()
+        clone.items = self.items.copy()
+        clone.size = self.size
+        return clone
 
     def __len__(self) -> int:
         return len(self.items)

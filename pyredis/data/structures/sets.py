@@ -84,10 +84,10 @@ class Set(Keyed):
 
     def copy(self) -> Set:
         """Return an independent set with the same members and encoding. O(n)."""
-        twin = Set()
-        twin.members = self.members.copy()
-        twin.form = self.form
-        return twin
+        clone = Set()
+        clone.members = self.members.copy()
+        clone.form = self.form
+        return clone
 
     def encoding(self, limits: Limits) -> bytes:
         """Return the encoding name reported by OBJECT ENCODING."""

@@ -199,18 +199,18 @@ class ConsumerGroup:
 
     def copy(self) -> ConsumerGroup:
         """Return an independent group with the same consumers and pending entries. O(n)."""
-        twin = ConsumerGroup(self.last_id, self.entries_read)
+        clone = ConsumerGroup(self.last_id, self.entries_read)
         for name, consumer in self.consumers.items():
-            other = twin.consumers[name] = Consumer(name, consumer.seen_ms)
+            other = clone.consumers[name] = Consumer(name, consumer.seen_ms)
             other.active_ms = consumer.active_ms
         for entry_id, nack in self.pending.items():
             if nack.consumer is not None:
                 copied = Nack(nack.consumer, nack.time_ms, nack.delivered)
-                twin.pending.add(entry_id, copied)
-                twin.consumers[nack.consumer].pending.add(entry_id, copied)
+                clone.pending.add(entry_id, copied)
+                clone.consumers[nack.consumer].pending.add(entry_id, copied)
         for nack, entry_id in self.released.items():
-            twin.release(entry_id, nack.delivered)
-        return twin
+            clone.release(entry_id, nack.delivered)
+        return clone
 
     def assign(self, entry_id: int, consumer: Consumer, now_ms: int) -> Nack:
         """Make an entry pending for a consumer, with delivery count 1, replacing any owner."""

@@ -105,9 +105,9 @@ class Producers:
 
     def copy(self) -> Producers:
         """Return an independent copy. O(records)."""
-        twin = Producers(self.duration_s, self.max_size)
+        clone = Producers(self.duration_s, self.max_size)
         for producer, name, entry_id in self:
-            twin.record(producer, name, entry_id)
-        twin.added = self.added
-        twin.duplicates = self.duplicates
-        return twin
+            clone.record(producer, name, entry_id)
+        clone.added = self.added
+        clone.duplicates = self.duplicates
+        return clone

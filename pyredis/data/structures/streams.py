@@ -231,18 +231,18 @@ class StreamNode:
 
     def copy(self) -> StreamNode:
         """Return an independent node with the same entries."""
-        twin = StreamNode(self.first_id, ())
-        twin._framing_bytes = self._framing_bytes
-        twin._margin_bytes = self._margin_bytes
-        twin.last_id = self.last_id
-        twin.fields = self.fields
-        twin.ids = self.ids.copy()
-        twin._entries = self._entries.copy()
-        twin.packed = self.packed
-        twin._unpack = self._unpack
-        twin.deleted = self.deleted
-        twin.body_bytes = self.body_bytes
-        return twin
+        clone = StreamNode(self.first_id, ())
+        clone._framing_bytes = self._framing_bytes
+        clone._margin_bytes = self._margin_bytes
+        clone.last_id = self.last_id
+        clone.fields = self.fields
+        clone.ids = self.ids.copy()
+        clone._entries = self._entries.copy()
+        clone.packed = self.packed
+        clone._unpack = self._unpack
+        clone.deleted = self.deleted
+        clone.body_bytes = self.body_bytes
+        return clone
 
 
 def _node_bytes(node: StreamNode) -> int:
@@ -296,15 +296,15 @@ class Stream:
 
     def copy(self) -> Stream:
         """Return an independent stream with the same entries and groups. O(n)."""
-        twin = Stream()
-        twin.nodes = [node.copy() for node in self.nodes]
-        twin.length = self.length
-        twin.last_id = self.last_id
-        twin.max_deleted_id = self.max_deleted_id
-        twin.entries_added = self.entries_added
-        twin.groups = {name: group.copy() for name, group in self.groups.items()}
-        twin.producers = None if self.producers is None else self.producers.copy()
-        return twin
+        clone = Stream()
+        clone.nodes = [node.copy() for node in self.nodes]
+        clone.length = self.length
+        clone.last_id = self.last_id
+        clone.max_deleted_id = self.max_deleted_id
+        clone.entries_added = self.entries_added
+        clone.groups = {name: group.copy() for name, group in self.groups.items()}
+        clone.producers = None if self.producers is None else self.producers.copy()
+        return clone
 
     # Writing
 

@@ -151,11 +151,11 @@ class ZSet:
 
     def copy(self) -> ZSet:
         """Return an independent set with the same entries and encoding. O(n)."""
-        twin = ZSet()
-        twin.scores = self.scores.copy()
-        twin.order = self.order.copy()
-        twin.skiplist = self.skiplist
-        return twin
+        clone = ZSet()
+        clone.scores = self.scores.copy()
+        clone.order = self.order.copy()
+        clone.skiplist = self.skiplist
+        return clone
 
     def encoding(self, limits: object) -> bytes:
         """Return the encoding name reported by OBJECT ENCODING. `limits` is unused."""

@@ -242,17 +242,17 @@ class Selector:
 
     def copy(self) -> Selector:
         """Return an independent copy of the selector."""
-        twin = Selector(self._vocabulary, all_channels=self.all_channels)
-        twin.exceptions = self.exceptions
-        twin.first_args = {name: dict(args) for name, args in self.first_args.items()}
-        twin.allows_by_default = self.allows_by_default
-        twin.rules = dict(self.rules)
-        twin._parts = {name: dict(parts) for name, parts in self._parts.items()}
-        twin.all_keys = self.all_keys
-        twin.keys = dict(self.keys)
-        twin.channels = dict(self.channels)
-        twin.databases = self.databases
-        return twin
+        clone = Selector(self._vocabulary, all_channels=self.all_channels)
+        clone.exceptions = self.exceptions
+        clone.first_args = {name: dict(args) for name, args in self.first_args.items()}
+        clone.allows_by_default = self.allows_by_default
+        clone.rules = dict(self.rules)
+        clone._parts = {name: dict(parts) for name, parts in self._parts.items()}
+        clone.all_keys = self.all_keys
+        clone.keys = dict(self.keys)
+        clone.channels = dict(self.channels)
+        clone.databases = self.databases
+        return clone
 
     # Rules
 

@@ -100,13 +100,13 @@ class User:
 
     def copy(self, *, all_channels: bool) -> User:
         """Return an independent copy; ``all_channels`` is the default for its new selectors."""
-        twin = User(self.name, self._vocabulary, all_channels=all_channels)
-        twin.enabled = self.enabled
-        twin.nopass = self.nopass
-        twin.passwords = dict(self.passwords)
-        twin.sanitize_payload = self.sanitize_payload
-        twin.selectors = [selector.copy() for selector in self.selectors]
-        return twin
+        clone = User(self.name, self._vocabulary, all_channels=all_channels)
+        clone.enabled = self.enabled
+        clone.nopass = self.nopass
+        clone.passwords = dict(self.passwords)
+        clone.sanitize_payload = self.sanitize_payload
+        clone.selectors = [selector.copy() for selector in self.selectors]
+        return clone
 
     # Rules
 

@@ -48,14 +48,14 @@ class SparseArray:
 
     def copy(self) -> SparseArray:
         """Return an independent copy."""
-        twin = SparseArray(self.slice_size)
-        twin.count = self.count
-        twin.payload = self.payload
-        twin.cursor = self.cursor
-        twin.slices.update(
+        clone = SparseArray(self.slice_size)
+        clone.count = self.count
+        clone.payload = self.payload
+        clone.cursor = self.cursor
+        clone.slices.update(
             {number: Slice(each.offsets[:], each.values[:]) for number, each in self.slices.items()}
         )
-        return twin
+        return clone
 
     def get(self, index: int) -> bytes | None:
         """Return the element at an index, or None."""

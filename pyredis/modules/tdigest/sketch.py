@@ -204,9 +204,9 @@ class TDigestType(OpaqueType[TDigest]):
         return value.count
 
     def copy(self, value: TDigest) -> TDigest:
-        twin = copy.copy(value)
-        twin.buffer = value.buffer[:]  # the other arrays are replaced, never changed
-        return twin
+        clone = copy.copy(value)
+        clone.buffer = value.buffer[:]  # the other arrays are replaced, never changed
+        return clone
 
     def memory_bytes(self, value: TDigest, samples: int = 0) -> int:
         return value.memory_bytes

@@ -231,10 +231,10 @@ class SeriesType(OpaqueType[Series]):
         return len(value.samples)
 
     def copy(self, value: Series) -> Series:
-        twin = copy(value)
-        twin.samples = value.samples.copy()
-        twin.rules = {name: rule.copy() for name, rule in value.rules.items()}
-        return twin
+        clone = copy(value)
+        clone.samples = value.samples.copy()
+        clone.rules = {name: rule.copy() for name, rule in value.rules.items()}
+        return clone
 
     def renamed(self, value: Series, old: bytes, new: bytes, lookup: Lookup) -> list[bytes]:
         destinations = value.destinations(old, lookup)

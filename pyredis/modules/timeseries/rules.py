@@ -61,9 +61,9 @@ class Rule:
 
     def copy(self) -> Rule:
         """Return an independent copy."""
-        twin = copy(self)
-        twin.summary = copy(self.summary)
-        return twin
+        clone = copy(self)
+        clone.summary = copy(self.summary)
+        return clone
 
     @property
     def has_samples(self) -> bool:

@@ -129,10 +129,10 @@ class Samples:
 
     def copy(self) -> Samples:
         """Return an independent copy."""
-        twin = copy(self)
-        twin.chunks = self.chunks[:]
-        twin.tail = self.tail.part(0)
-        return twin
+        clone = copy(self)
+        clone.chunks = self.chunks[:]
+        clone.tail = self.tail.part(0)
+        return clone
 
     def memory_bytes(self) -> int:
         """Return the memory of all samples. O(1)."""

@@ -188,11 +188,11 @@ class TopKType(OpaqueType[TopK]):
         return len(value.places)
 
     def copy(self, value: TopK) -> TopK:
-        twin = copy.copy(value)
-        twin.buckets = value.buckets[:]
-        twin.heap = value.heap[:]
-        twin.places = dict(value.places)
-        return twin
+        clone = copy.copy(value)
+        clone.buckets = value.buckets[:]
+        clone.heap = value.heap[:]
+        clone.places = dict(value.places)
+        return clone
 
     def memory_bytes(self, value: TopK, samples: int = 0) -> int:
         tables = BUCKET_BYTES * value.width * value.depth + _SLOT_BYTES * len(value.heap)

@@ -21,7 +21,7 @@ numbers = st.integers(0, 1)
 ways = st.sampled_from(["put", "replace"])
 
 
-class KeyspaceTwin(RuleBasedStateMachine):
+class KeyspaceMachine(RuleBasedStateMachine):
     """A Hypothesis state machine that compares the keyspace with a simple model.
 
     The model is one dict per database, from key to (value, expiry time or None).
@@ -32,13 +32,13 @@ class KeyspaceTwin(RuleBasedStateMachine):
         self.ks = Keyspace(2, random.Random(1))
         self.now_ms = 1_700_000_000_000
         self.ks.set_time(self.now_ms, 0)
-        self.twin: list[dict[bytes, tuple[bytes, int | None]]] = [{}, {}]
+        self.model: list[dict[bytes, tuple[bytes, int | None]]] = [{}, {}]
         self.count = 0
 
     def alive(self, number: int) -> dict[bytes, bytes]:
         return {
             key: value
-            for key, (value, when_ms) in self.twin[number].items()
+            for key, (value, when_ms) in self.model[number].items()
             if when_ms is None or when_ms >= self.now_ms
         }
 
@@ -47,9 +47,9 @@ class KeyspaceTwin(RuleBasedStateMachine):
         self.count += 1
         value = b"%d" % self.count
         db = self.ks.dbs[number]
-        when_ms = self.twin[number][key][1] if key in self.alive(number) and how == "put" else None
+        when_ms = self.model[number][key][1] if key in self.alive(number) and how == "put" else None
         getattr(db, how)(key, value)
-        self.twin[number][key] = value, when_ms
+        self.model[number][key] = value, when_ms
 
     @rule(observed=st.booleans())
     def watch(self, observed: bool) -> None:
@@ -60,21 +60,21 @@ class KeyspaceTwin(RuleBasedStateMachine):
         db = self.ks.dbs[number]
         if db.peek(key) is not None:
             assert db.remove(key) == self.alive(number)[key]
-        self.twin[number].pop(key, None)
+        self.model[number].pop(key, None)
 
     @rule(number=numbers, key=keys, ttl_ms=st.integers(1, 50))
     def expire(self, number: int, key: bytes, ttl_ms: int) -> None:
         if self.ks.dbs[number].write(key) is not None:
             self.ks.dbs[number].set_expiry(key, self.now_ms + ttl_ms)
-            self.twin[number][key] = self.twin[number][key][0], self.now_ms + ttl_ms
+            self.model[number][key] = self.model[number][key][0], self.now_ms + ttl_ms
 
     @rule(number=numbers, key=keys)
     def persist(self, number: int, key: bytes) -> None:
         db = self.ks.dbs[number]
         if db.write(key) is not None:
-            value, when_ms = self.twin[number][key]
+            value, when_ms = self.model[number][key]
             assert db.persist(key) == (when_ms is not None)
-            self.twin[number][key] = value, None
+            self.model[number][key] = value, None
 
     @rule(passed_ms=st.integers(1, 30))
     def wait(self, passed_ms: int) -> None:
@@ -89,7 +89,7 @@ class KeyspaceTwin(RuleBasedStateMachine):
         found = 2 * (expected is not None)
         assert (self.ks.hits, self.ks.misses) == (hits + found, misses + 2 - found)
         if expected is not None:
-            assert db.expiry(key) == self.twin[number][key][1]
+            assert db.expiry(key) == self.model[number][key][1]
 
     @rule(number=numbers, count=st.integers(1, 5))
     def scan(self, number: int, count: int) -> None:
@@ -118,12 +118,12 @@ class KeyspaceTwin(RuleBasedStateMachine):
         data, expires = self.ks.dbs[number].clear()
         assert data.keys() >= self.alive(number).keys()
         assert expires.keys() <= data.keys()
-        self.twin[number].clear()
+        self.model[number].clear()
 
     @rule()
     def exchange(self) -> None:
         self.ks.dbs[0].exchange(self.ks.dbs[1])
-        self.twin.reverse()
+        self.model.reverse()
 
     @precondition(lambda self: self.ks.may_expire)
     @rule(number=numbers)
@@ -144,8 +144,8 @@ class KeyspaceTwin(RuleBasedStateMachine):
             assert set(db.live_keys()) == set(self.alive(number))
 
 
-KeyspaceTwin.TestCase.settings = settings(max_examples=60, stateful_step_count=60, deadline=None)
-TestKeyspaceTwin = KeyspaceTwin.TestCase
+KeyspaceMachine.TestCase.settings = settings(max_examples=60, stateful_step_count=60, deadline=None)
+TestKeyspaceMachine = KeyspaceMachine.TestCase
 
 
 @pytest.fixture

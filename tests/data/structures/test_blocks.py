@@ -15,25 +15,25 @@ from pyredis.data.structures.blocks import Blocks, Entry
 def test_blocks_behave_like_a_sorted_list(block_max: int, different_scores: int) -> None:
     rng = random.Random(block_max * different_scores)
     blocks = Blocks([], [], block_max)
-    twin: list[Entry] = []
+    model: list[Entry] = []
     for step in range(1200):
         entry = (float(rng.randrange(different_scores)), rng.randbytes(8))
-        assert blocks.rank(*entry) == bisect_left(twin, entry)
-        start = rng.randrange(len(twin) or 1)
+        assert blocks.rank(*entry) == bisect_left(model, entry)
+        start = rng.randrange(len(model) or 1)
         stop = start + rng.randrange(rng.choice([3, 4 * block_max]))
-        assert blocks.entries(start, stop) == twin[start:stop]
+        assert blocks.entries(start, stop) == model[start:stop]
         growing = step % 400 < 250
-        if not twin or rng.random() < (0.9 if growing else 0.2):
+        if not model or rng.random() < (0.9 if growing else 0.2):
             blocks.add(*entry)
-            insort(twin, entry)
+            insort(model, entry)
         elif growing or rng.random() < 0.8:
-            assert blocks[start] == blocks[start - len(twin)] == twin[start]
-            assert blocks.remove(*blocks[start]) is twin.pop(start)[1]
+            assert blocks[start] == blocks[start - len(model)] == model[start]
+            assert blocks.remove(*blocks[start]) is model.pop(start)[1]
         else:
-            blocks.remove_range(start, min(stop, len(twin)))
-            del twin[start:stop]
+            blocks.remove_range(start, min(stop, len(model)))
+            del model[start:stop]
         blocks._check()
-        assert list(blocks) == twin
+        assert list(blocks) == model
 
 
 def _equal_scores(count: int) -> Blocks:

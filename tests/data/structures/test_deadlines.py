@@ -18,22 +18,22 @@ class DeadlinesModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.deadlines = Deadlines()
-        self.twin: dict[bytes, int] = {}
+        self.model: dict[bytes, int] = {}
 
     @rule(name=names, when_ms=times)
     def set(self, name: bytes, when_ms: int) -> None:
         self.deadlines.set(name, when_ms)
-        self.twin[name] = when_ms
+        self.model[name] = when_ms
 
     @rule(name=names)
     def discard(self, name: bytes) -> None:
-        assert self.deadlines.discard(name) == (self.twin.pop(name, None) is not None)
+        assert self.deadlines.discard(name) == (self.model.pop(name, None) is not None)
 
     @rule(now_ms=times, count=st.integers(0, 5))
     def due(self, now_ms: int, count: int) -> None:
         found = self.deadlines.due(now_ms, count)
-        gone = sorted(when_ms for when_ms in self.twin.values() if when_ms <= now_ms)
-        assert [self.twin.pop(name) for name in found] == gone[:count]
+        gone = sorted(when_ms for when_ms in self.model.values() if when_ms <= now_ms)
+        assert [self.model.pop(name) for name in found] == gone[:count]
 
     @rule()
     def copy(self) -> None:
@@ -43,9 +43,9 @@ class DeadlinesModel(RuleBasedStateMachine):
     @invariant()
     def holds(self) -> None:
         self.deadlines._check()
-        assert self.deadlines.when == self.twin
-        assert len(self.deadlines) == len(self.twin)
-        assert self.deadlines.next_ms() == min(self.twin.values(), default=None)
+        assert self.deadlines.when == self.model
+        assert len(self.deadlines) == len(self.model)
+        assert self.deadlines.next_ms() == min(self.model.values(), default=None)
 
 
 DeadlinesModel.TestCase.settings = settings(

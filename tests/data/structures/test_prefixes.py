@@ -12,21 +12,21 @@ words = st.binary(max_size=6).map(lambda data: bytes(byte % 3 for byte in data))
 
 @given(st.lists(words, max_size=30), st.lists(words, max_size=30))
 def test_prefixes_behave_like_a_list(offered: list[bytes], asked: list[bytes]) -> None:
-    prefixes, twin = Prefixes(), list[bytes]()
+    prefixes, model = Prefixes(), list[bytes]()
     for word in offered:
-        alike = sorted(each for each in twin if each.startswith(word) or word.startswith(each))
+        alike = sorted(each for each in model if each.startswith(word) or word.startswith(each))
         assert prefixes.overlap(word) == (alike[0] if alike else None)
         if not alike:
             prefixes.add(word)
-            twin.append(word)
+            model.append(word)
     prefixes._check()
-    assert list(prefixes) == sorted(twin)
-    assert len(prefixes) == len(twin)
+    assert list(prefixes) == sorted(model)
+    assert len(prefixes) == len(model)
     for word in asked:
-        assert prefixes.of(word) == next((each for each in twin if word.startswith(each)), None)
-    for word in twin[::2]:
+        assert prefixes.of(word) == next((each for each in model if word.startswith(each)), None)
+    for word in model[::2]:
         prefixes.remove(word)
-    assert list(prefixes) == sorted(twin[1::2])
+    assert list(prefixes) == sorted(model[1::2])
 
 
 def test_many_prefixes_behave_like_a_few() -> None:

@@ -40,23 +40,23 @@ class ZSetModel(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.zset = ZSet()
-        self.twin: dict[bytes, float] = {}
+        self.model: dict[bytes, float] = {}
 
     def ordered(self) -> list[Entry]:
-        return sorted((score, member) for member, score in self.twin.items())
+        return sorted((score, member) for member, score in self.model.items())
 
     def rank_at(self, part: int) -> int:
-        return len(self.twin) * part // 12
+        return len(self.model) * part // 12
 
     def drop(self, entries: list[Entry]) -> None:
         for _, member in entries:
-            del self.twin[member]
+            del self.model[member]
 
     @initialize(
         pairs=st.dictionaries(members, scores, max_size=50), block_max=st.sampled_from([4, 8, 0])
     )
     def build(self, pairs: dict[bytes, float], block_max: int) -> None:
-        self.zset, self.twin = ZSet.of(pairs, 12, 64), dict(pairs)
+        self.zset, self.model = ZSet.of(pairs, 12, 64), dict(pairs)
         assert self.zset.skiplist == (len(pairs) > 12)
         if block_max:
             self.zset.order = Blocks(*in_order(pairs.values(), pairs), block_max)
@@ -64,17 +64,17 @@ class ZSetModel(RuleBasedStateMachine):
     @rule(pairs=st.lists(st.tuples(members, scores), min_size=3, max_size=30))
     def add(self, pairs: list[tuple[bytes, float]]) -> None:
         for member, score in pairs:
-            old = self.twin.get(member)
+            old = self.model.get(member)
             if old is None:
                 self.zset.convert_for(member, 12, 64)
             expected = NEW if old is None else SAME if old == score else MOVED
             assert self.zset.add(bytes(bytearray(member)), score) == expected
-            self.twin[member] = score
+            self.model[member] = score
 
     @rule(doomed=st.lists(members, min_size=1, max_size=6))
     def remove(self, doomed: list[bytes]) -> None:
         for member in doomed:
-            assert self.zset.remove(member) == (self.twin.pop(member, None) is not None)
+            assert self.zset.remove(member) == (self.model.pop(member, None) is not None)
 
     @rule(count=parts)
     def pop_min(self, count: int) -> None:
@@ -105,7 +105,7 @@ class ZSetModel(RuleBasedStateMachine):
     @rule(low=scores, lowex=st.booleans(), high=scores, highex=st.booleans())
     def score_bounds(self, low: float, lowex: bool, high: float, highex: bool) -> None:
         start, stop = self.zset.score_bounds(low, lowex, high, highex)
-        assert 0 <= start <= stop <= len(self.twin)
+        assert 0 <= start <= stop <= len(self.model)
         assert self.zset.range_by_rank(start, stop) == [
             (score, member)
             for score, member in self.ordered()

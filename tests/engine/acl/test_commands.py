@@ -10,28 +10,28 @@ import pytest
 
 from pyredis.protocol.specs.families import FAMILIES
 from tests.engine.acl.helpers import MemoryFiles
-from tests.support import EngineClient, ReplyError, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, ReplyError, new_client
 
-NAME = "acl-twin"
+NAME = "acl"
 OTHER = "acl-other"
 
 
 @pytest.fixture
-def users(twin: Twin) -> Iterator[Twin]:
+def users(both: DifferentialClient) -> Iterator[DifferentialClient]:
     """Connections to redis-server and pyredis, both with only the default user."""
-    twin.real("ACL", "DELUSER", NAME, OTHER)
-    twin.real("ACL", "LOG", "RESET")
-    yield twin
-    twin.real("ACL", "DELUSER", NAME, OTHER)
+    both.real("ACL", "DELUSER", NAME, OTHER)
+    both.real("ACL", "LOG", "RESET")
+    yield both
+    both.real("ACL", "DELUSER", NAME, OTHER)
 
 
-def same_user(twin: Twin, name: str = NAME) -> None:
+def same_user(both: DifferentialClient, name: str = NAME) -> None:
     """Assert that the user is the same on both servers."""
-    twin("ACL", "GETUSER", name)
+    both("ACL", "GETUSER", name)
 
 
-def dry(twin: Twin, *request: Any) -> Any:
-    return twin("ACL", "DRYRUN", NAME, *request)
+def dry(both: DifferentialClient, *request: Any) -> Any:
+    return both("ACL", "DRYRUN", NAME, *request)
 
 
 def words(text: str) -> list[str]:
@@ -64,7 +64,7 @@ REQUESTS = [
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_rule_combinations_match_redis(users: Twin, seed: int) -> None:
+def test_rule_combinations_match_redis(users: DifferentialClient, seed: int) -> None:
     rng = random.Random(seed)
     for _ in range(60):
         rules = rng.choices(RULES, k=rng.randrange(1, 5))
@@ -78,13 +78,13 @@ def test_rule_combinations_match_redis(users: Twin, seed: int) -> None:
 
 
 @pytest.mark.parametrize("rule", RULES)
-def test_each_single_rule_matches_redis(users: Twin, rule: str) -> None:
+def test_each_single_rule_matches_redis(users: DifferentialClient, rule: str) -> None:
     users("ACL", "SETUSER", NAME, "on", rule)
     if users.real("ACL", "GETUSER", NAME) is not None:
         same_user(users)
 
 
-def test_categories_hold_the_same_commands(users: Twin) -> None:
+def test_categories_hold_the_same_commands(users: DifferentialClient) -> None:
     categories = users.real("ACL", "CAT")
     modules = [each.name.encode() for each in FAMILIES if each.name != "array"]
     assert users.ours("ACL", "CAT") == categories + modules
@@ -141,11 +141,11 @@ def test_categories_hold_the_same_commands(users: Twin) -> None:
         "ACL HELP x",
     ],
 )
-def test_acl_replies_match_redis(users: Twin, line: str) -> None:
+def test_acl_replies_match_redis(users: DifferentialClient, line: str) -> None:
     users(*line.split())
 
 
-def test_user_names_match_redis(users: Twin) -> None:
+def test_user_names_match_redis(users: DifferentialClient) -> None:
     users("ACL", "SETUSER", "a b")
     users("ACL", "SETUSER", b"a\0b")
     users("ACL", "SETUSER", NAME)
@@ -155,7 +155,7 @@ def test_user_names_match_redis(users: Twin) -> None:
     users("ACL", "USERS")
 
 
-def test_resp3_reply_types_match_redis(users: Twin) -> None:
+def test_resp3_reply_types_match_redis(users: DifferentialClient) -> None:
     for server in (users.real, users.ours):
         server("HELLO", 3)
     users("ACL", "GETUSER", "nobody")

@@ -12,7 +12,7 @@ from pyredis.base.interfaces.machine import Address
 from pyredis.engine.acl.users import AclError
 from pyredis.protocol.resp import encode_command
 from tests.engine.acl.helpers import MemoryFiles, become, log, logged
-from tests.support import EngineClient, PyredisProcess, Twin, WireClient, new_client
+from tests.support import DifferentialClient, EngineClient, PyredisProcess, WireClient, new_client
 
 NO_KEY = b"NOPERM No permissions to access a key"
 NO_CHANNEL = b"NOPERM No permissions to access a channel"
@@ -26,11 +26,11 @@ def no_command(name: str, user: str = "joe") -> bytes:
 
 
 @pytest.fixture
-def joe(twin: Twin) -> Iterator[Twin]:
+def joe(both: DifferentialClient) -> Iterator[DifferentialClient]:
     """Return connections to redis-server and pyredis, logged in as a user with these ``rules``."""
-    yield twin
-    twin.real("ACL", "DELUSER", "joe")
-    twin.real("ACL", "LOG", "RESET")
+    yield both
+    both.real("ACL", "DELUSER", "joe")
+    both.real("ACL", "LOG", "RESET")
 
 
 LINES = (
@@ -46,7 +46,7 @@ SORT a STORE r|SORT a GET # FOO|WATCH a|ACL WHOAMI|ACL LIST|PING|ECHO x|AUTH x y
 
 
 @pytest.mark.parametrize("line", [line for line in LINES if line])
-def test_permission_errors_match_redis(joe: Twin, line: str) -> None:
+def test_permission_errors_match_redis(joe: DifferentialClient, line: str) -> None:
     rules = (
         "on nopass +get +mget +set +sort +exists +publish +spublish +subscribe +psubscribe "
         "+client|id +acl|whoami +select|0 ~a* %R~r* &c*"
@@ -57,7 +57,7 @@ def test_permission_errors_match_redis(joe: Twin, line: str) -> None:
     other(*line.split())
 
 
-def test_permission_errors_in_transactions_match_redis(joe: Twin) -> None:
+def test_permission_errors_in_transactions_match_redis(joe: DifferentialClient) -> None:
     joe("ACL", "SETUSER", "joe", "on", "nopass", "+@all", "-del", "~a", "&c")
     other = joe.another()
     for line in (
@@ -77,7 +77,7 @@ def test_permission_errors_in_transactions_match_redis(joe: Twin) -> None:
     other("EXEC")
 
 
-def test_acl_log_matches_redis(joe: Twin) -> None:
+def test_acl_log_matches_redis(joe: DifferentialClient) -> None:
     joe("ACL", "SETUSER", "joe", "on", "nopass", "+@all", "-del", "-config|get", "~a", "&c")
     joe.another()("AUTH", "joe", "")
     other = joe.another()

@@ -13,7 +13,7 @@ from pyredis.data.structures.index import KeyIndex
 from pyredis.engine.gates import GateOrder
 from pyredis.engine.memory.eviction import Evictor, time_limit_ns
 from pyredis.protocol.resp import encode_command
-from tests.support import EngineClient, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, new_client
 from tests.support.clocks import TickingClock
 from tests.support.observe import Observer
 
@@ -312,14 +312,14 @@ def test_set_maxmemory_warns(client: EngineClient) -> None:
 
 
 @pytest.fixture
-def full(twin: Twin) -> Iterator[Twin]:
+def full(both: DifferentialClient) -> Iterator[DifferentialClient]:
     """Connections to redis-server and pyredis, both with some keys and no free memory."""
-    twin("MSET", "k", "v", "n", 1)
-    twin("RPUSH", "list", "a", "b")
-    twin("CONFIG", "SET", "maxmemory", 1)
-    yield twin
-    twin.real("RESET")
-    twin.real("CONFIG", "SET", "maxmemory", 0, "maxmemory-policy", "noeviction")
+    both("MSET", "k", "v", "n", 1)
+    both("RPUSH", "list", "a", "b")
+    both("CONFIG", "SET", "maxmemory", 1)
+    yield both
+    both.real("RESET")
+    both.real("CONFIG", "SET", "maxmemory", 0, "maxmemory-policy", "noeviction")
 
 
 COMMANDS = """
@@ -335,11 +335,11 @@ RESTORE r 0 x
 @pytest.mark.parametrize(
     "command", [each for line in COMMANDS.strip().split("\n") for each in line.split("|")]
 )
-def test_oom_rejections_match_redis(full: Twin, command: str) -> None:
+def test_oom_rejections_match_redis(full: DifferentialClient, command: str) -> None:
     full(*shlex.split(command))
 
 
-def test_oom_in_transactions_matches_redis(full: Twin) -> None:
+def test_oom_in_transactions_matches_redis(full: DifferentialClient) -> None:
     full("MULTI")
     full("GET", "k")
     full("EXEC")
@@ -362,7 +362,7 @@ def test_oom_in_transactions_matches_redis(full: Twin) -> None:
     full("EXEC")
 
 
-def test_oom_in_scripts_matches_redis(full: Twin) -> None:
+def test_oom_in_scripts_matches_redis(full: DifferentialClient) -> None:
     full("EVAL", "redis.call('del','k') return redis.pcall('set','k','new')", 0)
     full("GET", "k")
     full("EVAL", "#!lua\nreturn 1", 0)

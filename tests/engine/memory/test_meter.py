@@ -12,7 +12,7 @@ import pytest
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.structures.weight import string_bytes
 from pyredis.engine.host import Host, MemoryUse
-from tests.support import EngineClient, Twin
+from tests.support import DifferentialClient, EngineClient
 
 MB = 1 << 20
 
@@ -111,15 +111,15 @@ def test_memory_usage_reports_the_size_of_a_key(client: EngineClient) -> None:
     ["", "nope", "USAGE", "USAGE k SAMPLES", "USAGE k SAMPLES -1", "USAGE k SAMPLES x",
      "USAGE k FOO 1", "USAGE k FOO", "USAGE k", "STATS x", "PURGE"],
 )  # fmt: skip
-def test_memory_replies_match_redis(twin: Twin, words: str) -> None:
-    twin("MEMORY", *words.split())
+def test_memory_replies_match_redis(both: DifferentialClient, words: str) -> None:
+    both("MEMORY", *words.split())
 
 
-def test_stats_has_the_fields_of_redis(twin: Twin) -> None:
-    on_a_machine(twin.ours)
-    for client in (twin.real, twin.ours):
+def test_stats_has_the_fields_of_redis(both: DifferentialClient) -> None:
+    on_a_machine(both.ours)
+    for client in (both.real, both.ours):
         client("SET", "k", "v", "PX", 1000000)
-    theirs, ours = (each("MEMORY", "STATS") for each in (twin.real, twin.ours))
+    theirs, ours = (each("MEMORY", "STATS") for each in (both.real, both.ours))
     assert ours[::2] == theirs[::2]
     of_theirs, of_ours = (stats[stats.index(b"db.0") + 1][::2] for stats in (theirs, ours))
     assert of_ours == of_theirs

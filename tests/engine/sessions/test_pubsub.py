@@ -4,50 +4,54 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support import EngineClient, Listener, Push, Twin, new_client
+from tests.support import DifferentialClient, EngineClient, Listener, Push, new_client
 
 
-def select_protocol(twin: Twin, protocol: int) -> None:
+def select_protocol(both: DifferentialClient, protocol: int) -> None:
     """Select the protocol on both servers, ignoring the replies, whose versions differ."""
-    twin.real("HELLO", protocol)
-    twin.ours("HELLO", protocol)
+    both.real("HELLO", protocol)
+    both.ours("HELLO", protocol)
 
 
 @pytest.mark.parametrize(
     ("protocol", "word"),
     [(2, ""), (2, "P"), (2, "S"), (3, ""), (3, "P"), (3, "S")],
 )
-def test_subscribe_and_unsubscribe_match_redis(twin: Twin, protocol: int, word: str) -> None:
-    select_protocol(twin, protocol)
-    twin.messages(1, word + "UNSUBSCRIBE")
-    twin.messages(2, word + "UNSUBSCRIBE", "x", "y")
-    twin.messages(3, word + "SUBSCRIBE", "a", "b", "a")
-    twin.messages(1, "SUBSCRIBE", "c")
-    twin.messages(1, "PSUBSCRIBE", "c*")
-    twin.messages(1, "SSUBSCRIBE", "c")
-    twin.messages(2, word + "UNSUBSCRIBE", "a", "nosuch")
-    twin.real.send(word + "UNSUBSCRIBE")
-    twin.ours.send(word + "UNSUBSCRIBE")
-    ours = twin.ours.replies()
-    real = [twin.real.read() for _ in ours]
+def test_subscribe_and_unsubscribe_match_redis(
+    both: DifferentialClient, protocol: int, word: str
+) -> None:
+    select_protocol(both, protocol)
+    both.messages(1, word + "UNSUBSCRIBE")
+    both.messages(2, word + "UNSUBSCRIBE", "x", "y")
+    both.messages(3, word + "SUBSCRIBE", "a", "b", "a")
+    both.messages(1, "SUBSCRIBE", "c")
+    both.messages(1, "PSUBSCRIBE", "c*")
+    both.messages(1, "SSUBSCRIBE", "c")
+    both.messages(2, word + "UNSUBSCRIBE", "a", "nosuch")
+    both.real.send(word + "UNSUBSCRIBE")
+    both.ours.send(word + "UNSUBSCRIBE")
+    ours = both.ours.replies()
+    real = [both.real.read() for _ in ours]
     assert sorted(reply[2] for reply in ours) == sorted(reply[2] for reply in real)
     assert type(ours[0]) is type(real[0])
 
 
 @pytest.mark.parametrize("protocol", [2, 3])
-def test_messages_reach_channel_and_pattern_subscribers(twin: Twin, protocol: int) -> None:
-    sender = twin.another()
-    select_protocol(twin, protocol)
-    twin.messages(2, "SUBSCRIBE", "news", "old")
-    twin.messages(1, "PSUBSCRIBE", "n?ws")
+def test_messages_reach_channel_and_pattern_subscribers(
+    both: DifferentialClient, protocol: int
+) -> None:
+    sender = both.another()
+    select_protocol(both, protocol)
+    both.messages(2, "SUBSCRIBE", "news", "old")
+    both.messages(1, "PSUBSCRIBE", "n?ws")
     assert sender("PUBLISH", "news", "hi") == 2
-    assert len(twin.messages(2)) == 2
+    assert len(both.messages(2)) == 2
     assert sender("PUBLISH", "nobody", "hi") == 0
-    twin.messages(1, "SSUBSCRIBE", "news")
+    both.messages(1, "SSUBSCRIBE", "news")
     assert sender("SPUBLISH", "news", "hi") == 1
-    twin.messages(1)
+    both.messages(1)
     assert sender("PUBLISH", "old", b"\r\n\x00") == 1
-    twin.messages(1)
+    both.messages(1)
 
 
 @pytest.mark.parametrize(
@@ -68,12 +72,12 @@ def test_messages_reach_channel_and_pattern_subscribers(twin: Twin, protocol: in
         "PUBLISH a",
     ],
 )
-def test_pubsub_introspection_matches_redis(twin: Twin, line: str) -> None:
-    subscriber = twin.another()
+def test_pubsub_introspection_matches_redis(both: DifferentialClient, line: str) -> None:
+    subscriber = both.another()
     subscriber.messages(2, "SUBSCRIBE", "news", "other")
     subscriber.messages(2, "PSUBSCRIBE", "a*", "b*")
     subscriber.messages(1, "SSUBSCRIBE", "s")
-    twin(*line.split())
+    both(*line.split())
 
 
 def test_pubsub_channels_lists_all_channels(client: EngineClient) -> None:
@@ -121,25 +125,25 @@ def test_each_pipelined_message_follows_its_reply(client: EngineClient) -> None:
     assert wire == (b":1\r\n" + message) * 2 + b"+PONG\r\n"
 
 
-def test_subscribe_in_a_transaction_matches_redis(twin: Twin) -> None:
+def test_subscribe_in_a_transaction_matches_redis(both: DifferentialClient) -> None:
     for protocol in (2, 3):
-        select_protocol(twin, protocol)
-        twin("MULTI")
-        twin("SUBSCRIBE", "a")
-        twin("PING")
-        twin("UNSUBSCRIBE", "a")
-        twin("EXEC")
+        select_protocol(both, protocol)
+        both("MULTI")
+        both("SUBSCRIBE", "a")
+        both("PING")
+        both("UNSUBSCRIBE", "a")
+        both("EXEC")
 
 
-def test_resp2_subscriber_is_limited_to_pubsub_commands(twin: Twin) -> None:
-    twin("SUBSCRIBE", "a")
+def test_resp2_subscriber_is_limited_to_pubsub_commands(both: DifferentialClient) -> None:
+    both("SUBSCRIBE", "a")
     for line in ("GET a", "CLIENT ID", "MULTI", "EXEC", "HELLO 3", "GET", "NOSUCH"):
-        twin(*line.split())
-    twin.messages(1, "PSUBSCRIBE", "b")
-    twin.messages(1, "UNSUBSCRIBE", "a")
-    twin("GET", "a")
-    twin.messages(1, "PUNSUBSCRIBE", "b")
-    twin("GET", "a")
+        both(*line.split())
+    both.messages(1, "PSUBSCRIBE", "b")
+    both.messages(1, "UNSUBSCRIBE", "a")
+    both("GET", "a")
+    both.messages(1, "PUNSUBSCRIBE", "b")
+    both("GET", "a")
 
 
 def test_resp3_subscriber_may_run_any_command(client: EngineClient) -> None:
@@ -242,15 +246,15 @@ def test_expired_event_is_sent_when_the_expiry_is_noticed() -> None:
     assert observer.replies() == [[b"message", b"__keyevent@0__:expired", b"a"]]
 
 
-def test_inside_exec_events_and_messages_keep_their_order(twin: Twin) -> None:
-    twin.real("CONFIG", "SET", "notify-keyspace-events", "KEA")
-    twin.ours.engine.config.set([("notify-keyspace-events", "KEA")])
-    observer = twin.another()
+def test_inside_exec_events_and_messages_keep_their_order(both: DifferentialClient) -> None:
+    both.real("CONFIG", "SET", "notify-keyspace-events", "KEA")
+    both.ours.engine.config.set([("notify-keyspace-events", "KEA")])
+    observer = both.another()
     observer.messages(1, "SUBSCRIBE", "__keyevent@0__:set")
     observer.messages(1, "SUBSCRIBE", "news")
     try:
         for line in ("MULTI", "SET a 1", "PUBLISH news m", "SET b 2", "EXEC"):
-            twin(*line.split())
+            both(*line.split())
         observer.messages(3)
     finally:
-        twin.real("CONFIG", "SET", "notify-keyspace-events", "")
+        both.real("CONFIG", "SET", "notify-keyspace-events", "")

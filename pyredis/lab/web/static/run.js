@@ -345,8 +345,8 @@ export class Run {
   /** Return the first major event of this run that `other` does not have at the same time. */
   firstDifference(other) {
     return this.majorEvents.find((event, index) => {
-      const twin = other.majorEvents[index];
-      return twin?.time !== event.time || twin.node !== event.node || twin.rule !== event.rule;
+      const peer = other.majorEvents[index];
+      return peer?.time !== event.time || peer.node !== event.node || peer.rule !== event.rule;
     });
   }
 }

@@ -250,8 +250,10 @@ export class Stage {
       ),
       drawn.map(([from, to, delay]) => {
         // The two directions between members share an arc, and so can share a label.
-        const isTwin = ([a, b, other]) => a === to && b === from && a < b && other === delay;
-        if (layout.members && drawn.some(isTwin)) return arrow("link slow", layout.route(from, to));
+        const isReverse = ([a, b, other]) => a === to && b === from && a < b && other === delay;
+        if (layout.members && drawn.some(isReverse)) {
+          return arrow("link slow", layout.route(from, to));
+        }
         const [look, labelLook] = delay ? ["slow", "lag"] : ["broken", "held"];
         const link = this.#labelled(from, to, look, labelLook, fault(delay));
         if (link && !delay) link.dataset.part = "partition"; // One direction has no wall.
@@ -455,9 +457,9 @@ export class Stage {
       const { node } = chip.parentNode.dataset;
       const [inner, outer] = [chip, chip.parentNode].map((g) => g.transform.baseVal[0].matrix);
       const place = { key, node, x: inner.e + outer.e, y: inner.f + outer.f };
-      const twins = before.filter((each) => each.key === key);
-      const same = twins.find((each) => each.node === node);
-      const flight = same ? same.flight : twins[0] && { ...twins[0], start: performance.now() };
+      const copies = before.filter((each) => each.key === key);
+      const same = copies.find((each) => each.node === node);
+      const flight = same ? same.flight : copies[0] && { ...copies[0], start: performance.now() };
       const elapsed = performance.now() - flight?.start;
       if (elapsed < FLIGHT_MS && !isCalm) {
         const frames = { translate: [`${flight.x - place.x}px ${flight.y - place.y}px`, "0 0"] };
