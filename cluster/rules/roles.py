@@ -65,23 +65,38 @@ def apply_role(cluster: Cluster, node: KnownNode, header: Header) -> bool:
         set_primary_of(cluster, node, None)
         return True
     primary = cluster.nodes.get(header.primary_id)
-    if primary is None or primary is node:  # The node is a replica, but we do not know whose.
-        cluster.assign(node.slots, None)
-        if not node.is_replica or node.primary is not None:
-            node.is_replica = True
-            node.primary = None
-            cluster.changed()
+    if primary is None or primary is node:
+        _record_replica_of_unknown_primary(cluster, node)
         return True
     # If an owner of slots now follows a node of its own shard, that node has replaced it.
-    if node.slots and node.shares_shard_id(primary):
-        if header.config_epoch < node.config_epoch:
-            return False  # The header is from the time before the sender's own promotion.
-        if primary is not cluster.myself:
-            set_primary_of(cluster, primary, None)
-            epochs.observe_config_epoch(cluster, primary, header.config_epoch)
-            cluster.assign(node.slots, primary)
+    reports_failover = bool(node.slots) and node.shares_shard_id(primary)
+    if reports_failover and header.config_epoch < node.config_epoch:
+        return False  # The header is from the time before the sender's own promotion.
+    if reports_failover and primary is not cluster.myself:
+        _record_promotion(cluster, primary, node.slots, header.config_epoch)
+    _record_replica(cluster, node, primary)
+    return True
+
+
+def _record_promotion(cluster: Cluster, node: KnownNode, slots: int, config_epoch: int) -> None:
+    """Record that a failover has made another node the primary that owns ``slots``."""
+    set_primary_of(cluster, node, None)
+    epochs.observe_config_epoch(cluster, node, config_epoch)
+    cluster.assign(slots, node)
+
+
+def _record_replica(cluster: Cluster, node: KnownNode, primary: KnownNode) -> None:
+    """Record ``node`` as a replica without slots. If we follow it, follow its primary instead."""
     cluster.assign(node.slots, None)
     set_primary_of(cluster, node, primary)
     if node is cluster.myself.primary and primary is not cluster.myself:
         become_replica(cluster, primary, RoleReason.PRIMARY_DEMOTED)
-    return True
+
+
+def _record_replica_of_unknown_primary(cluster: Cluster, node: KnownNode) -> None:
+    """Record ``node`` as a replica without slots, whose primary we do not know yet."""
+    cluster.assign(node.slots, None)
+    if not node.is_replica or node.primary is not None:
+        node.is_replica = True
+        node.primary = None
+        cluster.changed()
