@@ -14,7 +14,14 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.persistence.functions import Policy
 from pyredis.persistence.rdb.dataset import NEVER, Dataset, Loader
-from pyredis.persistence.rdb.format import RdbError, UnreadableError
+from pyredis.persistence.rdb.format import (
+    ChecksumError,
+    RdbError,
+    SignatureError,
+    TruncatedError,
+    UnreadableError,
+    VersionError,
+)
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
@@ -280,20 +287,19 @@ def eta_s(elapsed_s: int, loaded_bytes: int, total_bytes: int) -> int:
 
 def _load_error(error: RdbError) -> LoadError:
     """Convert an RdbError to a LoadError, which begins as Redis' message does, if it has one."""
+    match error:
+        case TruncatedError():
+            phrase = "Short read or OOM loading DB. The snapshot cannot be used.\n"
+        case ChecksumError():
+            phrase = "RDB CRC error\n"
+        case VersionError():
+            phrase = f"Can't handle RDB format version {error.version}\n"
+        case SignatureError():
+            phrase = "Wrong signature trying to load DB from file\n"
+        case _:
+            phrase = ""
+    is_about_content = not isinstance(error, TruncatedError | ChecksumError)
     reason = error.reason
-    is_about_content = True
-    if "unexpected end" in reason:
-        phrase = "Short read or OOM loading DB. The snapshot cannot be used.\n"
-        is_about_content = False
-    elif "checksum" in reason:
-        phrase = "RDB CRC error\n"
-        is_about_content = False
-    elif "format version" in reason:
-        phrase = f"Can't handle RDB format version {reason.rpartition(' ')[2]}\n"
-    elif "signature" in reason:
-        phrase = "Wrong signature trying to load DB from file\n"
-    else:
-        phrase = ""
     at_key = "" if error.key is None else f", in key {_shown(error.key)}"
     return LoadError(
         f"{phrase}Internal error in RDB reading offset {error.offset}{at_key} -> {reason}",

@@ -14,6 +14,9 @@ import pytest
 from pyredis.base.interfaces.system import ChildEnd, Report
 from pyredis.base.system.linux import private_dirty_bytes
 from pyredis.base.version import REDIS_VERSION
+from pyredis.data.codec.codes import MODULE
+from pyredis.data.codec.encoding import encode_length
+from pyredis.data.codec.module_data import module_id_of
 from pyredis.persistence.loading import LoadError
 from pyredis.persistence.store import SYNC_INTERVAL_BYTES, StoreError, store
 from pyredis.server.inmemory.disk import SimDisk
@@ -456,6 +459,17 @@ def test_failed_load_changes_nothing(damage: Any, phrase: str) -> None:
     assert server.logged("Internal error in RDB reading offset")
     assert server("DEBUG", "DIGEST") == digest
     assert server("FCALL", "f", 0) == 1
+
+
+@pytest.mark.parametrize("module", ["checksums", "signature"])
+def test_name_in_the_file_does_not_change_the_kind_of_error(server: Server, module: str) -> None:
+    record = bytes([MODULE]) + b"\x01k" + encode_length(module_id_of(module, 1))
+    put(server.disk, "dump.rdb", b"REDIS0011" + record)
+    server.node.saver.begin_loading()
+    with pytest.raises(LoadError, match=r"^Internal error in RDB") as raised:
+        server.node.saver.load_slice()
+    assert module in raised.value.content_error
+    assert raised.value.is_permanent
 
 
 def test_invalid_function_library_fails_the_load() -> None:

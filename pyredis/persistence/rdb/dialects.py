@@ -17,7 +17,6 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from pyredis.data.codec.codes import VERSION_FIELD_TTLS
-from pyredis.data.codec.encoding import Unsupported
 from pyredis.data.datatypes.field_ttls import decode_valkey
 from pyredis.data.datatypes.registry import DECODERS
 from pyredis.persistence.rdb.format import (
@@ -27,6 +26,8 @@ from pyredis.persistence.rdb.format import (
     KEY_METADATA,
     MAGIC,
     MAGIC_VALKEY,
+    SignatureError,
+    VersionError,
 )
 from pyredis.persistence.rdb.values import (
     Decode,
@@ -92,24 +93,24 @@ _VALKEY: Final = Dialect(
 
 
 def dialect_of(version: int) -> Dialect:
-    """Return the dialect for an RDB version. Raises Unsupported if the version is unsupported."""
+    """Return the dialect for an RDB version. Raises VersionError if the version is unsupported."""
     if version in _VALKEY_VERSIONS:
         return _VALKEY
     if not 1 <= version <= _VERSION_MAX:
-        raise Unsupported(f"cannot read RDB format version {version}")
+        raise VersionError(version)
     return _REDIS if version >= VERSION_FIELD_TTLS else _EARLY
 
 
 def read_header(header: bytes) -> tuple[int, Dialect]:
     """Parse an RDB file header and return (version, dialect).
 
-    Raises ValueError if the signature is wrong, and Unsupported if the version is unsupported.
+    Raises SignatureError if the signature is wrong, and VersionError if the version is unsupported.
     """
     magic = MAGIC_VALKEY if header.startswith(MAGIC_VALKEY) else MAGIC
     digits = header[len(magic) : HEADER_BYTES]
     if not header.startswith(magic) or not digits.isdigit():
-        raise ValueError("wrong signature: not an RDB file")
+        raise SignatureError
     version = int(digits)
     if (magic == MAGIC_VALKEY) != (version in _VALKEY_VERSIONS):
-        raise Unsupported(f"cannot read RDB format version {version}")
+        raise VersionError(version)
     return version, dialect_of(version)

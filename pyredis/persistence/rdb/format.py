@@ -62,8 +62,37 @@ class RdbError(ValueError):
         super().__init__(f"{reason} at offset {offset}{at_key}")
 
 
+class TruncatedError(RdbError):
+    """The data ends before the EOF record is complete."""
+
+    def __init__(self, offset: int, key: bytes | None = None) -> None:
+        super().__init__("unexpected end of data", offset, key)
+
+
+class ChecksumError(RdbError):
+    """The checksum in the EOF record does not match the data."""
+
+    def __init__(self, offset: int) -> None:
+        super().__init__("wrong checksum", offset)
+
+
+class SignatureError(RdbError):
+    """The data does not begin with an RDB header."""
+
+    def __init__(self) -> None:
+        super().__init__("wrong signature: not an RDB file", offset=0)
+
+
 class UnreadableError(RdbError):
     """Intact RDB data with content that this server does not support. Retrying cannot help."""
+
+
+class VersionError(UnreadableError):
+    """The data has a format version that this server does not support."""
+
+    def __init__(self, version: int) -> None:
+        super().__init__(f"cannot read RDB format version {version}", offset=0)
+        self.version = version
 
 
 def to_rdb_error(cause: ValueError, offset: int, key: bytes | None = None) -> RdbError:

@@ -10,11 +10,16 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.data.codec.codes import VERSION_DEFAULT, version_of
 from pyredis.data.codec.crc import crc64
-from pyredis.data.codec.encoding import Encoder, Source, Truncated, Unsupported
+from pyredis.data.codec.encoding import Encoder, Source, Truncated
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.structures.limits import Limits
 from pyredis.persistence.rdb.dialects import dialect_of
-from pyredis.persistence.rdb.format import CHECKSUM_BYTES, RdbError, to_rdb_error
+from pyredis.persistence.rdb.format import (
+    CHECKSUM_BYTES,
+    TruncatedError,
+    VersionError,
+    to_rdb_error,
+)
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Value
@@ -43,7 +48,7 @@ def is_valid_payload(payload: bytes, *, checks: bool = True) -> bool:
         return False
     try:
         dialect_of(_version(payload))
-    except Unsupported:
+    except VersionError:
         return False
     return not checks or crc64(payload) == 0  # the CRC of any data followed by its CRC
 
@@ -56,8 +61,8 @@ def restore(payload: bytes, limits: Limits, *, strict: bool = True) -> Value | N
     source = Source(payload[: -_VERSION_BYTES - CHECKSUM_BYTES], strict=strict)
     try:
         return dialect_of(_version(payload)).decode(source.byte(), source, limits)
-    except Truncated as error:
-        raise RdbError(str(error), source.pos) from None
+    except Truncated:
+        raise TruncatedError(source.pos) from None
     except ValueError as error:
         raise to_rdb_error(error, source.pos) from None
 

@@ -45,6 +45,7 @@ from pyredis.persistence.rdb.format import (
     SELECT,
     SLOT_INFO,
     Aux,
+    ChecksumError,
     End,
     Event,
     FunctionCode,
@@ -56,6 +57,7 @@ from pyredis.persistence.rdb.format import (
     ResizeDb,
     SelectDb,
     SlotInfo,
+    TruncatedError,
     to_rdb_error,
 )
 
@@ -159,7 +161,7 @@ class Reader:
             raise self._failure
         events = [] if self.done else self._parse()
         if not self.done and self._failure is None:
-            self._failure = RdbError("unexpected end of data", self.offset, self._name)
+            self._failure = TruncatedError(self.offset, self._name)
         if self._failure is not None and not events:
             raise self._failure
         return events
@@ -182,7 +184,9 @@ class Reader:
         except Truncated as error:
             needed = error.needed - self._at
             if self.offset + error.needed > (self.total_bytes or _UNKNOWN_SIZE):
-                self._failure = RdbError(str(error), self.offset + self._at, self._name)
+                self._failure = TruncatedError(self.offset + self._at, self._name)
+        except RdbError as error:
+            self._failure = error
         except ValueError as error:
             self._failure = to_rdb_error(error, self.offset + self._at, self._name)
         self._flush()
@@ -490,7 +494,7 @@ class Reader:
         crc = crc64(memoryview(source.data)[: source.pos], self._crc) if self._checks else 0
         checksum = int.from_bytes(source.take(CHECKSUM_BYTES), "little")
         if checksum and self._checks and checksum != crc:
-            raise ValueError("wrong checksum")
+            raise ChecksumError(self.offset + self._at)
         return End(checksum)
 
 
