@@ -277,8 +277,8 @@ class Service(StateMachineComponent):
         if self.engine.role != "master":
             return
         for key in keys.delete(ks.dbs[0], action.slots):
-            ks.unit.mark += 1  # not a change by the running command, if there is one
-            ks.propagate(0, (b"UNLINK", key), implied=True)
+            ks.unit.dirty_at_start += 1  # not a change by the running command, if there is one
+            ks.propagate(0, (b"UNLINK", key), is_side_effect=True)
         if ks.work_pending and not ks.unit.depth:
             ks.unit.propagate_separately()  # a transaction must not span slots
             self.engine.close_unit()
@@ -288,7 +288,7 @@ class Service(StateMachineComponent):
         self.node.flush()  # a replica must not restart with an empty file and its old offset
         empty_databases(engine.ctx, engine.ks.dbs, lazy=True)
         self.node.saver.flushed()
-        engine.ks.propagate(0, (b"FLUSHALL",), implied=True)
+        engine.ks.propagate(0, (b"FLUSHALL",), is_side_effect=True)
         if not engine.ks.unit.depth:
             engine.close_unit()
 

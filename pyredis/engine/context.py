@@ -86,12 +86,12 @@ class Context:
             # The same, but without setting ``work_pending``: the hot path propagates a single
             # replacement itself (``Unit.take_replacement``).
             unit.commands.append((self.db.index, argv))
-            unit.explicit = True
+            unit.is_request_replaced = True
 
     def propagate_nothing(self) -> None:
         """Suppress the propagation of the current request, even though it counted as a change."""
         if self.ks.has_feeds:
-            self.ks.unit.explicit = True
+            self.ks.unit.is_request_replaced = True
             self.ks.work_pending = True  # so that ``explicit`` is reset after the command
 
 

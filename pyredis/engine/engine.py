@@ -519,7 +519,7 @@ class Engine(Hooks):
         """Recompute whether anything, such as WATCH or a replica, needs changes to be recorded."""
         ks = self.ks
         ks.has_feeds = bool(self.feeds)
-        ks.unit.mark = ks.dirty
+        ks.unit.dirty_at_start = ks.dirty
         ks.observed = bool(
             self.notify_flags or self.tracking.needs_changes or self.watches.sessions
         )

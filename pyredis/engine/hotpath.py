@@ -157,7 +157,7 @@ def serve(  # noqa: C901
                 # Run it. A call with ``*`` costs four times as much as the others.
                 session.last_command = entry
                 ctx.argv = argv
-                unit.mark = ks.dirty
+                unit.dirty_at_start = ks.dirty
                 handler = without_touch(entry.handler) if session.no_touch else entry.handler
                 try:
                     if count == 2:
@@ -215,11 +215,11 @@ def serve(  # noqa: C901
                     if unit.commands:
                         engine.propagate_raw(session.db.index, unit.take_replacement())
                         start_ns = clock_ns()
-                    elif ks.dirty != unit.mark:
+                    elif ks.dirty != unit.dirty_at_start:
                         wire = encode_command(argv) if is_pipeline or rest else data
                         engine.propagate_raw(session.db.index, wire)
                         start_ns = clock_ns()
-                    unit.mark = ks.dirty
+                    unit.dirty_at_start = ks.dirty
                 if ks.work_pending or session.tracker is not None:
                     general.record_effects(engine, session.db.index, entry, argv)
                     general.finish(engine, session, entry)

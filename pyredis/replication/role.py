@@ -649,7 +649,7 @@ class Replication(StateMachineComponent):
             return self.own_writes.exist() or self.divergence.is_detected
         ks, unit = self.engine.ks, self.engine.ks.unit
         running = self.engine.running is not None
-        return running and bool(unit.depth or unit.commands or ks.dirty != unit.mark)
+        return running and bool(unit.depth or unit.commands or ks.dirty != unit.dirty_at_start)
 
     def _restore(self, dataset: Dataset) -> None:
         """Restore the replication ID and offset from the file loaded at startup.
@@ -678,7 +678,7 @@ class Replication(StateMachineComponent):
         """Propagate the deletion of expired keys skipped during loading, as (db index, key)."""
         engine = self.engine
         for db_index, key in keys:
-            engine.ks.propagate(db_index, engine.ks.expire_argv(key), implied=True)
+            engine.ks.propagate(db_index, engine.ks.expire_argv(key), is_side_effect=True)
             if not engine.ks.unit.depth:
                 engine.close_unit()
 

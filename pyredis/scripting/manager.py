@@ -465,7 +465,7 @@ class Scripting:
 
     def limit_propagation(self, since: int, targets: int) -> None:
         """Restrict the propagation of the effects from index ``since`` on (redis.set_repl)."""
-        self.engine.ks.unit.limit(since, _FEED_KINDS[targets])
+        self.engine.ks.unit.restrict_to_feed(since, _FEED_KINDS[targets])
 
     def log(self, level: int, text: bytes) -> None:
         """Write a script's message to the server log (redis.log)."""

@@ -59,7 +59,7 @@ def deletes(name: str) -> Plant:
         def delete() -> None:
             for key in [key for key in ks.dbs[0].data if key.startswith(LEDGER)]:
                 ks.dbs[0].remove(key)
-                ks.propagate(0, (b"DEL", key), implied=True)
+                ks.propagate(0, (b"DEL", key), is_side_effect=True)
             node.engine.close_unit()
 
         node.later(delete)

@@ -389,7 +389,7 @@ class Database:
         ks.expired += 1
         self.notify(key, "expired")
         if ks.has_feeds:
-            ks.propagate(self.index, ks.expire_argv(key), implied=True)
+            ks.propagate(self.index, ks.expire_argv(key), is_side_effect=True)
 
     def track_field_expiry(self, key: bytes, value: Value) -> None:
         """Register a hash with the active expire cycle if any of its fields has a TTL.

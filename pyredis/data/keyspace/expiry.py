@@ -226,7 +226,7 @@ class ActiveExpire:
         fields = value.deadlines.due(passed_ms, PAGE_FIELDS)
         for field in fields:
             value.remove(field)
-            self.ks.propagate(db.index, (b"HDEL", key, field), implied=True)
+            self.ks.propagate(db.index, (b"HDEL", key, field), is_side_effect=True)
             self.close_unit()
         db.track_field_expiry(key, value)  # registers the hash again, for its remaining fields
         if fields:

@@ -97,7 +97,7 @@ def delete_expired(db: Database, key: bytes, value: Hash, fields: Sequence[bytes
     ks = db.ks
     for field in fields:
         value.remove(field)
-        ks.propagate(db.index, (b"HDEL", key, field), implied=True)
+        ks.propagate(db.index, (b"HDEL", key, field), is_side_effect=True)
     ks.expired_fields += len(fields)
     notify_expired(db, key, value, fields)
 

@@ -141,23 +141,23 @@ class Keyspace:
         return clone
 
     def propagate(
-        self, db_index: int, argv: Argv, *, implied: bool = False, only: str = ""
+        self, db_index: int, argv: Argv, *, is_side_effect: bool = False, only: str = ""
     ) -> None:
         """Record a command for the feeds (the AOF and the replicas), if there are any.
 
         By default it takes the place of the running request: EXPIRE becomes PEXPIREAT, for example.
-        With ``implied``, the feeds get both this command and the request, as for the DEL of an
-        expired or evicted key. ``only`` ("aof" or "replicas") restricts it to one kind of feed.
+        With ``is_side_effect``, the feeds get both this command and the request, as for the DEL of
+        an expired or evicted key. ``only`` ("aof" or "replicas") restricts it to one kind of feed.
         """
         if self.has_feeds:
             position = len(self.unit.commands)
             self.unit.commands.append((db_index, argv))
             if only:
-                self.unit.limit(position, only)
-            if implied:
-                self.unit.implied.add(position)
+                self.unit.restrict_to_feed(position, only)
+            if is_side_effect:
+                self.unit.side_effect_positions.add(position)
             else:
-                self.unit.explicit = True
+                self.unit.is_request_replaced = True
         self.work_pending = True
 
     def allocated(self, size_bytes: int) -> None:

@@ -100,37 +100,39 @@ class Unit:
         "changes",
         "commands",
         "depth",
-        "explicit",
-        "implied",
+        "dirty_at_start",
+        "feed_kind_by_position",
+        "is_request_replaced",
         "is_unwrapped",
-        "limits",
-        "mark",
+        "side_effect_positions",
         "time_us",
-    )  # fmt: skip
+    )
 
     def __init__(self) -> None:
         self.changes: list[tuple[Database, bytes, str, Subkeys]] = []
         self.commands: list[tuple[int, Argv]] = []
-        self.mark = 0  # the value of ``ks.dirty`` when the running command began
-        self.explicit = False  # the running command has specified what to propagate
+        self.dirty_at_start = 0  # the value of ``ks.dirty`` when the running command began
+        self.is_request_replaced = False  # the running command has specified what to propagate
         self.depth = 0  # above 0 inside EXEC and scripts, which hold the unit open
         self.time_us = 0  # the result of TIME within this unit; 0 until it is called
-        self.limits: dict[int, str] = {}  # command index -> the only kind of feed that gets it
-        self.implied: set[int] = set()  # indexes of commands caused by expiry; all feeds get them
+        # The positions in ``commands`` that only one kind of feed gets.
+        self.feed_kind_by_position: dict[int, str] = {}
+        # The positions of commands that no client asked for, such as the DEL of an expired key.
+        self.side_effect_positions: set[int] = set()
         self.is_unwrapped = False  # the commands are propagated without MULTI and EXEC
 
     def begin_command(self, dirty: int) -> None:
         """Start recording the effects of a command. ``dirty`` is the current change counter."""
-        self.mark = dirty
-        self.explicit = False
+        self.dirty_at_start = dirty
+        self.is_request_replaced = False
 
     def end_command(self, dirty: int, db_index: int, argv: Sequence[bytes]) -> None:
         """Finish a command: record it for propagation if it changed data and set no replacement."""
-        has_changed_data = dirty != self.mark
-        if has_changed_data and not self.explicit:
+        has_changed_data = dirty != self.dirty_at_start
+        if has_changed_data and not self.is_request_replaced:
             self.commands.append((db_index, tuple(argv)))
-        self.mark = dirty
-        self.explicit = False
+        self.dirty_at_start = dirty
+        self.is_request_replaced = False
 
     def take_replacement(self) -> bytes:
         """Finish a command whose only effect is one replacement; remove that and return it encoded.
@@ -138,17 +140,17 @@ class Unit:
         Only the hot path calls this method: when ``commands`` is not empty although
         ``ks.work_pending`` is False.
         """
-        self.explicit = False
+        self.is_request_replaced = False
         return encode_command(self.commands.pop()[1])
 
-    def limit(self, since: int, kind: str) -> None:
+    def restrict_to_feed(self, since: int, kind: str) -> None:
         """Propagate the commands from index ``since`` on only to the AOF, to replicas, or nowhere.
 
         Commands caused by expiry still go to all feeds.
         """
         for position in range(since, len(self.commands)):
-            if position not in self.implied:
-                self.limits[position] = kind
+            if position not in self.side_effect_positions:
+                self.feed_kind_by_position[position] = kind
 
     def propagate_separately(self) -> None:
         """Propagate the recorded commands individually, unless inside a transaction or script.
@@ -161,16 +163,16 @@ class Unit:
     def propagate_to(self, feeds: list[Feed]) -> None:
         """Send the recorded commands to the AOF and replicas, as one transaction if several."""
         encoded = [(db_index, encode_command(argv)) for db_index, argv in self.commands]
-        limits = self.limits
+        feed_kind_by_position = self.feed_kind_by_position
         is_unwrapped = self.is_unwrapped
         self.commands = []
-        self.limits = {}
+        self.feed_kind_by_position = {}
         self.is_unwrapped = False
-        self.implied.clear()
+        self.side_effect_positions.clear()
         for feed in feeds:
             wanted = []
             for position, command in enumerate(encoded):
-                if position not in limits or limits[position] == feed.kind:
+                if feed_kind_by_position.get(position, feed.kind) == feed.kind:
                     wanted.append(command)
             if len(wanted) > 1 and not is_unwrapped:
                 _send_transaction(feed, wanted)

@@ -276,7 +276,7 @@ class Evictor:
         if engine.role == "replica":
             engine.own_writes.found = True  # this replica now differs from its primary
         db.notify(key, "evicted")
-        engine.ks.propagate(db.index, (b"UNLINK" if is_lazy else b"DEL", key), implied=True)
+        engine.ks.propagate(db.index, (b"UNLINK" if is_lazy else b"DEL", key), is_side_effect=True)
         engine.close_unit()
 
     def _record_excess(self, excess: int) -> None:
