@@ -119,7 +119,7 @@ class Service(StateMachineComponent):
         engine.on_batch_start.append(self.catch_up)
         engine.before_reply.set(BeforeReplyOrder.CONFIG, self.persist, wanted=True)
         engine.cron_jobs.append(self._limit_links)
-        engine.on_exit.append(self._end)
+        engine.jobs.on_exit.append(self._end)
         engine.config.subscribe(SETTINGS, self._settings_changed)
 
     # Lifecycle
@@ -225,7 +225,7 @@ class Service(StateMachineComponent):
             self.engine.log(
                 "warning", f"Fatal: can't update cluster config file: {self.save_error}"
             )
-            self.engine.end(1, send_replies=False)
+            self.engine.jobs.end(1, send_replies=False)
             return
         self.engine.log(
             "warning",

@@ -37,17 +37,11 @@ from pyredis.engine.hooks import BeforeReplyOrder, Hooks
 from pyredis.engine.host import Host
 from pyredis.engine.jobs import JobRunner
 from pyredis.engine.latency import LatencyMonitor
-from pyredis.engine.limits import (
-    ATTACK_LOG_MS,
-    check_output,
-)
+from pyredis.engine.limits import check_output
 from pyredis.engine.sessions.blocked import Waiters
 from pyredis.engine.sessions.notifications import messages
 from pyredis.engine.sessions.pubsub import PubSub
-from pyredis.engine.sessions.session import (
-    Gate,
-    Session,
-)
+from pyredis.engine.sessions.session import Gate, Session
 from pyredis.engine.sessions.tracking import Tracking
 from pyredis.engine.sessions.watch import Watches
 from pyredis.engine.settings import apply_settings
@@ -61,6 +55,7 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Clock, Rng
     from pyredis.config.config import Config
     from pyredis.engine.hot_keys import HotKeys
+    from pyredis.protocol.resp import Error
 
 _COMPACT_STEPS: Final = 1000  # key index positions examined per cron run
 
@@ -81,46 +76,71 @@ class Engine(Hooks):
     ) -> None:
         """Create the engine. All of its state is declared here."""
         super().__init__()
+        # What the shell provides
         self.config = config
+        self.config_path: str | None = None
         self.clock = clock
+        self.clock_ns = clock.monotonic_ns
         self.rng = rng
+        self.random_bytes: Callable[[int], bytes] = rng.randbytes  # the shell sets a secure source
         self.table = table
-        self.release = table.release = RELEASES[config.announced_version]
         self.log = log
         self.host = host or Host()
-        self.stats = Stats(lambda level, text: self.log(level, text))
+
+        # The data
         if config.cluster_enabled:
             config.databases = 1
         self.ks = Keyspace(config.databases, rng)
         self.read_clocks()
-        self.started_ms = self.monotonic_ms
-        self.run_id = f"{rng.getrandbits(160):040x}"
-        self.mode = "cluster" if config.cluster_enabled else "standalone"
-        self.role = "master"  # or "replica"
-        self.loading = False  # the dataset is being loaded
-        self.busy = ""  # the error that other clients get while a long command (a script) runs
-        self.was_busy = False  # such a command has ended, and the clock has not been read since
-        self.needs_password = False  # new connections must authenticate
-        self.random_bytes: Callable[[int], bytes] = rng.randbytes  # the shell sets a secure source
-        self.sessions: dict[int, Session] = {}
-        self.next_id = 1
-        self.waiters = Waiters(self.ks)
-        self.unblocker = Unblocker(self)
-        self.pubsub = PubSub(self.push)
-        self.watches = Watches(self.update_observers)
-        self.tracking = Tracking(self.sessions, self.push, rng)
         self.expire = ActiveExpire(self.ks, clock, self.close_unit)
         self.lazyfree = LazyFree(clock)
         self.ks.free = self.lazyfree.add
+        self.own_writes = OwnWrites(self.ks)
+
+        # The server's identity
+        self.release = table.release = RELEASES[config.announced_version]
+        self.run_id = f"{rng.getrandbits(160):040x}"
+        self.started_ms = self.monotonic_ms
+        self.mode = "cluster" if config.cluster_enabled else "standalone"
+        self.role = "master"  # or "replica"
+
+        # The states in which gates refuse or defer commands
+        self.loading = False  # the dataset is being loaded
+        self.needs_password = False  # new connections must authenticate
+        self.pause = Pause()
+        self.busy_error: Error | None = None  # the reply to other clients while a slow script runs
+        self._was_busy = False  # such a script has ended, and the clock has not been read since
+
+        # The clients
+        self.sessions: dict[int, Session] = {}
+        self._next_id = 1
+        self.waiters = Waiters(self.ks)
+        self.unblocker = Unblocker(self)
+        self.pubsub = PubSub(self.push)
+        self._notify_flags: frozenset[str] = frozenset()
+        self.watches = Watches(self.update_observers)
+        self.tracking = Tracking(self.sessions, self.push, rng)
         self.client_memory = ClientMemory(self)
+        self.limits_normal_output = False  # the output of normal clients counts toward a limit
+
+        # The current request, and what the batch leaves for the shell
+        self.ctx = Context(self, config, self.ks, rng)
+        self.running: Session | None = None  # the client whose request is being run
+        self._deferred: list[tuple[Session, bytes]] = []  # messages that must follow its reply
+        self.with_output: list[Session] = []
+        self.to_close: list[Session] = []
+
+        # Diagnostics
+        self.stats = Stats(lambda level, text: self.log(level, text))
         self.latency = LatencyMonitor()
         self.logs = CommandLogs(config, table, self.ks)
+        self.slow_ns = 10_000_000  # a longer call concerns the slow log or the latency monitor
+        self.monitors: dict[Session, None] = {}
         self.hot_keys: HotKeys | None = None  # from HOTKEYS START until RESET
         self.switches = DebugSwitches()
-        self.pause = Pause()
-        self.own_writes = OwnWrites(self.ks)
-        self.monitors: dict[Session, None] = {}
-        self.to_close: list[Session] = []
+        self._warned_ms: dict[str, int] = {}  # by topic
+
+        # Fault isolation, and stopping the server
         defects = Defects(
             lambda text: self.log("warning", text),
             lambda: config.hide_user_data_from_log,
@@ -128,27 +148,13 @@ class Engine(Hooks):
         )
         self.jobs = JobRunner(defects, self._drop_failed, self._close_all)
         self.run = self.jobs.run
-        self.run_for_client = self.jobs.run_for_client
-        self.end = self.jobs.end
-        self.on_exit = self.jobs.on_exit
-        self.config_path: str | None = None
-        self.arguments: list[str] = []
-        self.ctx = Context(self, config, self.ks, rng)
-        self.slow_ns = self.slowlog_ns = 10_000_000  # slow_ns also covers the latency monitor
-        self.limits_normal_output = False  # the output of normal clients counts toward a limit
-        self.with_output: list[Session] = []
-        self.running: Session | None = None  # the client whose request is being run
-        self.deferred: list[tuple[Session, bytes]] = []  # messages that must follow its reply
-        self.clock_ns = clock.monotonic_ns
-        self.notify_flags: frozenset[str] = frozenset()
-        self.attack_logged_ms = self.disk_error_logged_ms = -ATTACK_LOG_MS
         apply_settings(self)
 
     # Interface for the shell
 
     @property
     def exit_status(self) -> int | None:
-        """The exit status of the process, or None until ``end`` is called."""
+        """The exit status of the process, or None until ``jobs.end`` is called."""
         return self.jobs.exit_status
 
     @property
@@ -167,8 +173,8 @@ class Engine(Hooks):
 
     def connect(self, address: Address) -> Session:
         """Create and register the session of a newly connected client."""
-        session = Session(self.next_id, self.ks.dbs[0], address, self.ks.monotonic_ms)
-        self.next_id += 1
+        session = Session(self._next_id, self.ks.dbs[0], address, self.ks.monotonic_ms)
+        self._next_id += 1
         self.sessions[session.id] = session
         self.stats.connections += 1
         for callback in self.on_connect:
@@ -203,13 +209,13 @@ class Engine(Hooks):
 
     def begin_batch(self) -> None:
         """Start an event loop iteration (a batch): cache the time, run hooks, resume pipelines."""
-        if self.busy:
+        if self.busy_error is not None:
             return  # time is frozen while a script runs
         ks = self.ks
         now_ms = self.clock.now_ms()
         monotonic_ms = self.clock.monotonic_ns() // 1_000_000
-        if self.was_busy:
-            self.was_busy = False
+        if self._was_busy:
+            self._was_busy = False
             for report in self.on_stall:
                 self.run(report, monotonic_ms - ks.monotonic_ms)
         if now_ms != ks.now_ms or monotonic_ms != ks.monotonic_ms:
@@ -342,7 +348,7 @@ class Engine(Hooks):
         if self.ks.unit.depth > 0:
             return  # a transaction or script is still running, and its unit stays open
         self.close_unit()
-        if self.deferred:
+        if self._deferred:
             self.flush_deferred()
         self.check_memory()
 
@@ -385,7 +391,7 @@ class Engine(Hooks):
         changes, self.ks.unit.changes = self.ks.unit.changes, []
         has_subscribers = bool(self.pubsub.channels or self.pubsub.patterns)
         is_tracking = self.tracking.needs_changes
-        flags = self.notify_flags
+        flags = self._notify_flags
         for db, key, event, subkeys in changes:
             if event not in UNWATCHED:
                 if key in db.watched:
@@ -402,7 +408,7 @@ class Engine(Hooks):
         """Send an out-of-band message. The current client receives it after its reply."""
         session.sees_data = True
         if session is self.running:
-            self.deferred.append((session, wire))
+            self._deferred.append((session, wire))
             self.ks.work_pending = True
         elif not session.closing:
             session.out.append(wire)
@@ -417,7 +423,7 @@ class Engine(Hooks):
 
     def flush_deferred(self) -> None:
         """Send the messages that ``push`` deferred until after the current client's reply."""
-        deferred, self.deferred = self.deferred, []
+        deferred, self._deferred = self._deferred, []
         for session, wire in deferred:
             if not session.closing:
                 session.out.append(wire)
@@ -428,6 +434,24 @@ class Engine(Hooks):
         """Add or remove a check that every command must pass; ``order`` is its place among them."""
         if self.gates.set(order, gate, wanted=wanted):
             self.refresh_all()
+
+    def begin_busy(self, error: Error) -> None:
+        """Refuse the commands of other clients with ``error``, because a slow script is running."""
+        self.busy_error = error
+        self.refresh_all()
+
+    def end_busy(self) -> None:
+        """Serve all clients again. The next batch reports the script's duration as a stall."""
+        self.busy_error = None
+        self._was_busy = True
+        self.refresh_all()
+
+    def warn_throttled(self, topic: str, interval_ms: int, text: str) -> None:
+        """Log a warning, unless one on the same topic was logged within ``interval_ms``."""
+        last_ms = self._warned_ms.get(topic)
+        if last_ms is None or self.monotonic_ms - last_ms >= interval_ms:
+            self._warned_ms[topic] = self.monotonic_ms
+            self.log("warning", text)
 
     @contextmanager
     def replacing_data(self) -> Iterator[None]:
@@ -474,8 +498,9 @@ class Engine(Hooks):
         event = "fast-command" if "fast" in entry.spec.flags else "command"
         self.latency.add(event, spent_ns, self.now_ms)
         limit = self.config.slowlog_max_len
-        if spent_ns >= self.slowlog_ns and limit > 0 and "skip_slowlog" not in entry.spec.flags:
-            spent_us = spent_ns // 1000
+        spent_us = spent_ns // 1000
+        is_slow = 0 <= self.config.slowlog_log_slower_than <= spent_us
+        if is_slow and limit > 0 and "skip_slowlog" not in entry.spec.flags:
             self.logs.slow.add(session, argv, spent_us, limit)
             entry.slow = entry.slow.including(spent_us)
 
@@ -515,17 +540,22 @@ class Engine(Hooks):
         )
         self.ks.request_memory_check()  # eviction depends on the same states
 
+    def set_notifications(self, flags: frozenset[str]) -> None:
+        """Select the keyspace notifications to publish, by the flags of notify-keyspace-events."""
+        self._notify_flags = flags
+        self.update_observers()
+
     def update_observers(self) -> None:
         """Recompute whether anything, such as WATCH or a replica, needs changes to be recorded."""
         ks = self.ks
         ks.has_feeds = bool(self.feeds)
         ks.unit.dirty_at_start = ks.dirty
         ks.observed = bool(
-            self.notify_flags or self.tracking.needs_changes or self.watches.sessions
+            self._notify_flags or self.tracking.needs_changes or self.watches.sessions
         )
         ks.tracked = self.tracking.keys
         ks.broadcast = self._queue_broadcast if self.tracking.prefixes else None
-        ks.ignored = ignored_events(self.notify_flags)
+        ks.ignored = ignored_events(self._notify_flags)
         self.before_reply.set(
             BeforeReplyOrder.TRACKING, self.tracking.end_batch, wanted=bool(self.tracking.clients)
         )

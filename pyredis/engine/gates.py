@@ -75,7 +75,7 @@ def forbid_in_multi(
 
 def script_busy(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
     """Reject commands without the ``allow_busy`` flag while a script is over its time limit."""
-    return None if "allow_busy" in entry.spec.flags else Error(engine.busy)
+    return None if "allow_busy" in entry.spec.flags else engine.busy_error
 
 
 def loading(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
@@ -149,15 +149,14 @@ def replica_disk_error(engine: Engine, session: Session, entry: Entry, argv: lis
     if "write" not in entry.spec.flags:
         return None
     if engine.config.replica_ignore_disk_write_errors:
-        if engine.monotonic_ms - engine.disk_error_logged_ms >= _DISK_LOG_MS:
-            engine.disk_error_logged_ms = engine.monotonic_ms
-            engine.log(
-                "warning",
-                "This replica cannot write to its disk, but keeps applying its primary's commands.",
-            )
+        engine.warn_throttled(
+            "disk error",
+            _DISK_LOG_MS,
+            "This replica cannot write to its disk, but keeps applying its primary's commands.",
+        )
         return None
     engine.log("warning", "Replica was unable to write command to disk.")
-    engine.end(1, send_replies=False)
+    engine.jobs.end(1, send_replies=False)
     return NO_REPLY
 
 
@@ -252,7 +251,7 @@ def _client_gates(engine: Engine, session: Session) -> tuple[Gate, ...]:
         found.append(subscribed_resp2)
     if engine.loading:
         found.append(loading)
-    if engine.busy:
+    if engine.busy_error is not None:
         found.append(script_busy)
     if (session.monitor or session.replica is not None) and session.receives_stream:
         found.append(replica_or_monitor)

@@ -18,7 +18,7 @@ WHOLE_PIPELINE_MAX: Final = 16
 read at once, and programs come to rely on that; on a busy host, any request can outlast a slice."""
 HTTP_COMMANDS: Final = (b"post", b"host:")
 """Words that start a line of an HTTP request, which indicates cross-protocol scripting."""
-ATTACK_LOG_MS: Final = 60_000
+_ATTACK_LOG_MS: Final = 60_000
 _UNAUTHENTICATED_MAX_BYTES: Final = 17 << 10
 """The output buffer limit of an unauthenticated client."""
 _ELEMENT_BYTES_MIN: Final = 6  # an empty string in a reply
@@ -136,13 +136,12 @@ def abort_replica(engine: Engine, session: Session, reply: object) -> None:
 
 def abort_attack(engine: Engine, session: Session) -> None:
     """Disconnect a client that sent HTTP (cross-protocol scripting); log at most once a minute."""
-    if engine.monotonic_ms - engine.attack_logged_ms >= ATTACK_LOG_MS:
-        engine.attack_logged_ms = engine.monotonic_ms
-        engine.log(
-            "warning",
-            f"Possible SECURITY ATTACK detected: {session.address.peer} sent an HTTP request "
-            "(POST or Host:), and is disconnected. A web page may be trying to reach this server "
-            "through a browser.",
-        )
+    engine.warn_throttled(
+        "attack",
+        _ATTACK_LOG_MS,
+        f"Possible SECURITY ATTACK detected: {session.address.peer} sent an HTTP request "
+        "(POST or Host:), and is disconnected. A web page may be trying to reach this server "
+        "through a browser.",
+    )
     session.out.clear()
     engine.close(session, "now")

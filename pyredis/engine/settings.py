@@ -20,14 +20,13 @@ def apply_settings(engine: Engine) -> None:
         limit_us = config.slowlog_log_slower_than
         limit_ms = config.latency_monitor_threshold
         engine.latency.threshold_ms = limit_ms
-        engine.slowlog_ns = limit_us * 1000 if limit_us >= 0 else _NEVER_NS
+        slowlog_ns = limit_us * 1000 if limit_us >= 0 else _NEVER_NS
         latency_ns = limit_ms * 1_000_000 if limit_ms else _NEVER_NS
-        engine.slow_ns = min(engine.slowlog_ns, latency_ns) - 1
+        engine.slow_ns = min(slowlog_ns, latency_ns) - 1
 
     def notify() -> None:
         flags = config.notify_keyspace_events
-        engine.notify_flags = flags if flags & CHANNEL_KINDS else frozenset()
-        engine.update_observers()
+        engine.set_notifications(flags if flags & CHANNEL_KINDS else frozenset())
 
     def touch() -> None:
         """Select LRU, LRM or LFU tracking."""

@@ -59,7 +59,7 @@ class Unblocker:
     def _run_buffered(self, session: Session) -> None:
         """Run a client's buffered requests, unless it is blocked or closing."""
         if not session.closing and session.blocked is None:
-            self._engine.run_for_client(session, general.drain, self._engine, session)
+            self._engine.jobs.run_for_client(session, general.drain, self._engine, session)
             self._engine.queue_output(session)
 
     # At the end of a batch
@@ -73,9 +73,9 @@ class Unblocker:
             self._run_lazyfree()
         for session in waiters.due_for_retry(monotonic_ms):
             if session.blocked is not None:
-                engine.run_for_client(session, self._retry, session)
+                engine.jobs.run_for_client(session, self._retry, session)
         for session in waiters.expired(monotonic_ms):
-            engine.run_for_client(session, self.unblock, session)
+            engine.jobs.run_for_client(session, self.unblock, session)
 
     def _run_lazyfree(self) -> None:
         """Run one slice of lazy freeing, and unblock the clients whose flush is complete."""
@@ -88,7 +88,7 @@ class Unblocker:
             if state is not None and state.block.freed > lazyfree.freed_databases:
                 lazyfree.awaited = True
             else:
-                engine.run_for_client(session, self.unblock, session)
+                engine.jobs.run_for_client(session, self.unblock, session)
 
     def serve_paused(self) -> None:
         """Expire pauses, and retry the postponed commands if a pause has ended."""
@@ -161,7 +161,7 @@ class Unblocker:
             # A key that was created already expired counts as missing but is not deleted here.
             value = None if db.is_expired(key) else unpacked(db.data.get(key))
             if waiters.may_serve(session, value):
-                engine.run_for_client(session, self._retry, session)
+                engine.jobs.run_for_client(session, self._retry, session)
             elif waiters.none_served_by(value):
                 break
 
@@ -198,8 +198,7 @@ class Unblocker:
             engine.queue_output(session)
         if engine.ks.work_pending:
             engine.close_unit()
-            if engine.deferred:
-                engine.flush_deferred()
+            engine.flush_deferred()
             engine.check_memory()
         engine.running = None
         if session.tracker is not None:
@@ -255,7 +254,7 @@ class Unblocker:
             state = engine.waiters.release(session)
             if state is not None:
                 session.postponed = False
-                engine.run_for_client(session, general.execute, engine, session, state.argv)
+                engine.jobs.run_for_client(session, general.execute, engine, session, state.argv)
                 self.resumed.append(session)
                 engine.queue_output(session)
         for job in engine.on_pause_end:
@@ -274,4 +273,4 @@ class Unblocker:
     def _retry_all(self, sessions: list[Session]) -> None:
         for session in sessions:
             if session.blocked is not None:  # an earlier retry may have released it
-                self._engine.run_for_client(session, self._retry, session)
+                self._engine.jobs.run_for_client(session, self._retry, session)

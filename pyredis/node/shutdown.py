@@ -42,7 +42,7 @@ class ShutdownOptions(NamedTuple):
 
 
 class Shutdown:
-    """The graceful shutdown procedure of a node, which finishes by calling ``engine.end``."""
+    """The graceful shutdown procedure of a node, which finishes by calling ``engine.jobs.end``."""
 
     def __init__(self, node: Node) -> None:
         self._node = node
@@ -142,4 +142,4 @@ class Shutdown:
                 "Errors trying to shut down, so the server keeps running. The lines above say why.",
             )
             raise
-        engine.end(status)
+        engine.jobs.end(status)

@@ -73,7 +73,7 @@ class Divergence:
                 "This replica panicked sending an error to its master after processing "
                 f"the command '{command}'",
             )
-            engine.end(1, send_replies=False)
+            engine.jobs.end(1, send_replies=False)
         if "repair" not in config.ha_extensions:
             return
         # A replica that accepts writes or evicts keys differs by configuration: WRONGTYPE or

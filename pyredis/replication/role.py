@@ -144,7 +144,7 @@ class Replication(StateMachineComponent):
         """Register for the events of the engine and of persistence."""
         engine, saver = self.engine, self.saver
         engine.config.subscribe(("replica-read-only", "replica-serve-stale-data"), self.apply_gates)
-        engine.on_exit.append(self._close_link_at_exit)
+        engine.jobs.on_exit.append(self._close_link_at_exit)
         engine.on_disconnect.append(self._on_disconnect)
         engine.on_pause_end.append(self._on_pause_end)
         engine.on_stall.append(self._extend_timeouts)

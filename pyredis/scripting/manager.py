@@ -274,7 +274,7 @@ class Scripting:
         unit = engine.ks.unit
         unit.depth -= 1
         unit.begin_command(engine.ks.dirty)  # the script itself is not propagated, its effects are
-        if engine.busy:
+        if engine.busy_error is not None:
             self._end_busy_state()
 
     def flags_of(self, entry: Entry, argv: list[bytes]) -> frozenset[str]:
@@ -396,8 +396,7 @@ class Scripting:
         if run is None:
             return False
         if engine.config.busy_reply_threshold > 0 and engine.exit_status is None:
-            if not engine.busy:
-                engine.busy = _busy_text(run)
+            if engine.busy_error is None:
                 kind = "FUNCTION" if run.script.is_function else "SCRIPT"
                 engine.log(
                     "warning",
@@ -405,7 +404,7 @@ class Scripting:
                     f"for {(now_ns - run.started_ns) // 1000000} ms. {kind} KILL stops it, unless "
                     "it has written.",
                 )
-                engine.refresh_all()
+                engine.begin_busy(Error(_busy_text(run)))
             with PreservedContext(engine):
                 engine.poll_clients()
             if engine.exit_status is not None:
@@ -417,9 +416,7 @@ class Scripting:
         return bool(self.kill_error)
 
     def _end_busy_state(self) -> None:
-        self.engine.busy = ""
-        self.engine.was_busy = True
-        self.engine.refresh_all()
+        self.engine.end_busy()
         self.engine.log("warning", "The slow script has ended.")
 
     def kill(self, *, function: bool) -> None:

@@ -146,7 +146,6 @@ def serve(
     except assembly.StartError as error:
         log("warning", str(error))
         return 1
-    server.engine.arguments = list(arguments)
     status = server.run(PROGRAM)
     if server.host.restart_delay_ms is not None:
         server.host.exec_restart()

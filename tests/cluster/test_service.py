@@ -136,7 +136,7 @@ def test_a_pending_write_of_nodes_conf_is_done_at_shutdown() -> None:
     service.finish()
     assert isinstance(service.shell, Shell)
     assert other.id not in service.shell.text
-    node.engine.end(0)
+    node.engine.jobs.end(0)
     assert other.id in service.shell.text
 
 
@@ -198,7 +198,7 @@ def test_an_unsynced_nodes_conf_is_synced_at_the_exit() -> None:
     client("CLUSTER", "SAVECONFIG")
     client("CLUSTER", "SETSLOT", 0, "IMPORTING", add_known_node(node, "a").id)
     assert not shell.is_synced
-    for ending in node.engine.on_exit:
+    for ending in node.engine.jobs.on_exit:
         ending()
     assert shell.is_synced
 

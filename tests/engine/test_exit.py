@@ -58,7 +58,7 @@ def by_a_log_that_fails_unexpectedly(server: SimServer) -> None:
 
 
 def by_a_load_that_failed(server: SimServer) -> None:
-    server.engine.end(1)
+    server.engine.jobs.end(1)
 
 
 @pytest.mark.parametrize(
@@ -118,8 +118,8 @@ def test_pending_replies_are_sent_on_a_graceful_exit() -> None:
 
 def test_first_exit_status_wins() -> None:
     server = SimServer(SimDisk())
-    server.engine.end(1, send_replies=False)
-    server.engine.end(0)
+    server.engine.jobs.end(1, send_replies=False)
+    server.engine.jobs.end(0)
     assert server.engine.exit_status == 1
 
 
@@ -149,7 +149,9 @@ def test_replica_sends_no_ack_after_exit(how: str) -> None:
     if how == "command":
         replica.client.send("SHUTDOWN", "NOSAVE")
     else:
-        replica.batch(lambda: replica.engine.end(int(how == "error"), send_replies=how == "signal"))
+        replica.batch(
+            lambda: replica.engine.jobs.end(int(how == "error"), send_replies=how == "signal")
+        )
     replica.deliver(Received(wire.link, encode_command([b"SET", b"a", b"2"])))
     replica.clock.advance(2000)
     replica.batch(replica.engine.cron)

@@ -184,7 +184,7 @@ def _restart(ctx: DataContext, delay: bytes = b"0") -> Reply:
         engine.log("warning", "Can't restart: error preparing for shutdown")
         raise Error("ERR failed to restart the server. Check server logs.") from error
     engine.host.restart(delay_ms, orderly=True)
-    engine.end(0)
+    engine.jobs.end(0)
     return NO_REPLY
 
 

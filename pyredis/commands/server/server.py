@@ -144,8 +144,8 @@ def shutdown(ctx: NodeContext, *options: bytes) -> Reply | Block:
         return OK
     if b"FAILOVER" in given and not ctx.engine.config.cluster_enabled:
         raise Error("ERR SHUTDOWN FAILOVER is only supported in cluster mode.")
-    if ctx.engine.busy and b"NOSAVE" not in given:
-        raise Error(ctx.engine.busy)
+    if ctx.engine.busy_error is not None and b"NOSAVE" not in given:
+        raise ctx.engine.busy_error
     wanted = ShutdownOptions.of(word.decode().lower() for word in given)
     if not ctx.node.shutdown.request(wanted):
         return Block((), 0, NO_REPLY)

@@ -340,7 +340,7 @@ class Evictor:
 
         This is a gate (``gates.py``): it returns None to let the command run.
         """
-        if engine.busy:
+        if engine.busy_error is not None:
             return None  # a script is running, so nothing may be evicted
         if self.full or engine.ks.headroom_bytes < 0:
             self.evict_to_fit()

@@ -149,7 +149,7 @@ class DataProgram(EngineProgram):
         for line in str(error).split("\n"):
             self.log("warning", line)
         self._exit_reason = "cannot load its data"
-        self.engine.end(1)
+        self.engine.jobs.end(1)
 
     def _ready(self) -> None:
         self.parts.start()

@@ -425,7 +425,7 @@ class AofManager:
 
     def _on_write_lost(self) -> None:
         """Exit without sending pending replies: a write under appendfsync always is not durable."""
-        self.engine.end(1, send_replies=False)
+        self.engine.jobs.end(1, send_replies=False)
 
     # Rewriting
 

@@ -85,4 +85,4 @@ def only_raft(engine: Engine, session: Session, entry: Entry, argv: list[bytes])
     """The gate of a peer's connection, which pauses, loading and size limits must not stop."""
     if entry.spec.name not in ("RAFT CALL", "RAFT ALIVE"):
         return Error("ERR this connection is a Raft peer's, and accepts only RAFT CALL")
-    return Error(engine.busy) if engine.busy else None
+    return engine.busy_error

@@ -214,7 +214,7 @@ class Dataset:
         """Exit, because this member cannot have the same data as the others."""
         self.failure = reason
         self._engine.log("warning", f"Raft: this member stops, as it {reason}. {advice}")
-        self._engine.end(1, send_replies=False)
+        self._engine.jobs.end(1, send_replies=False)
 
     # Snapshots
 

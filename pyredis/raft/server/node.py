@@ -146,7 +146,7 @@ class RaftNode(DataNode):
         if self.shutdown.waiting:
             return self.service.machine.transfer.is_active
         # While a script runs, no message is handled, and so no transfer could end.
-        return bool(status.followers(self.service)) and not self.engine.busy
+        return bool(status.followers(self.service)) and self.engine.busy_error is None
 
     def begin_shutdown(self) -> None:
         """Begin the transfer of leadership."""

@@ -128,7 +128,7 @@ class Service(StateMachineComponent):
         self.engine.on_batch_start.append(self._notice_stall)
         self.engine.cron_jobs.append(self._trim_tail)
         self.engine.cron_jobs.append(self.dataset.scrub)
-        self.engine.on_exit.append(self._on_exit)
+        self.engine.jobs.on_exit.append(self._on_exit)
 
     # Steps of the state machine
 

@@ -444,7 +444,7 @@ class Server:
             self._stop_listening()  # before any client sees its connection close
         for each in writable:
             if each.session.wire is each:
-                engine.run_for_client(each.session, self._send_rest, each)
+                engine.jobs.run_for_client(each.session, self._send_rest, each)
         # As in Redis, a killed connection is closed by the time CLIENT KILL replies.
         if engine.to_close:
             self._drop_killed(running)
@@ -473,7 +473,7 @@ class Server:
         """Close the clients that get no more output, except ``running``."""
         for session in self.engine.to_close.copy():
             if session.closing == "now" and session.wire is not None and session is not running:
-                self.engine.run_for_client(session, self._drop, session.wire)
+                self.engine.jobs.run_for_client(session, self._drop, session.wire)
 
     def _drop_closing(self, running: Session | None) -> None:
         """Close the marked clients that have nothing left to receive. ``running`` stays marked."""
@@ -483,7 +483,7 @@ class Server:
             if session is running:
                 engine.to_close.append(session)
             elif wire is not None and (session.closing == "now" or wire.drained):
-                engine.run_for_client(session, self._drop, wire)
+                engine.jobs.run_for_client(session, self._drop, wire)
 
     def _continue_batch(self) -> None:
         self._batch_scheduled = False
@@ -552,7 +552,7 @@ class Server:
         for _ in range(min(share, len(self._sweep))):
             session = self._sweep.pop().session
             if session.closing != "now":
-                self.engine.run_for_client(session, self._check_client, session)
+                self.engine.jobs.run_for_client(session, self._check_client, session)
 
     def _check_client(self, session: Session) -> None:
         """Close a client that exceeds its output buffer limit or the idle ``timeout``."""

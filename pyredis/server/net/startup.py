@@ -67,7 +67,7 @@ def load_data(
     def fail(error: Exception) -> None:
         """Log the error and exit: a server that cannot load its data must not start empty."""
         _log_failure(log, error, hides_data=engine.config.hide_user_data_from_log)
-        engine.end(1)
+        engine.jobs.end(1)
         server.wake()
 
     begin()  # not in a later turn of the loop, before which clients would find an empty server
