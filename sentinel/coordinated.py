@@ -13,6 +13,7 @@ from functools import partial
 from typing import ClassVar, Final
 
 from pyredis.base.timers import NEVER
+from pyredis.protocol.client import error_texts
 from pyredis.protocol.client.replies import Reply
 from pyredis.sentinel import toolkit
 from pyredis.sentinel.model.attachment import Delay, Extension
@@ -189,7 +190,8 @@ class CoordinatedFailover(PlannedSwitch):
         is_late = now_ms >= group.failover.state_ms + self._timeout_ms + MARGIN_MS
         if error := primary.command_error:
             self._is_handing_over = False
-            primary.writes_paused = "already in progress" not in error  # that one needs the pause
+            # A FAILOVER that is already running needs the pause, so we must not end it.
+            primary.writes_paused = error_texts.FAILOVER_IN_PROGRESS not in error
             group.abort(now_ms, AbortReason.HANDOVER_REJECTED, f"the primary replied: {error}")
         elif is_running and self._aborted_ms is None:
             if is_late or target.is_down:

@@ -10,13 +10,25 @@ An exception message may quote client data (``KeyError: b'name:of:a:key'``). Wit
 
 from __future__ import annotations
 
+import re
 import sys
 import traceback
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
+BUG_REPORT: Final = "=== BUG REPORT:"
+"""The marker of an unexpected exception in the log, by which other processes find it."""
+
+_FIRST_REPORT: Final = re.compile(rf"{BUG_REPORT} .*? failed.*?: (?P<exception>.*)")
 _REPEAT_INTERVAL_NS: Final = 60_000_000_000
+
+
+class Defect(NamedTuple):
+    """A bug or an inconsistency that a server has logged."""
+
+    summary: str  # the first line of the report
+    replicated_command: str  # the name of the primary's command that has failed here, or ""
 
 
 @dataclass(slots=True)
@@ -34,8 +46,8 @@ class Defects:
         self, log: Callable[[str], None], hides: Callable[[], bool], clock_ns: Callable[[], int]
     ) -> None:
         """``log`` writes a warning, and ``hides`` says whether to omit user data."""
-        self.observers: list[Callable[[str], None]] = []
-        """Callbacks that get the first line of each report. The simulator fails the run."""
+        self.observers: list[Callable[[Defect], None]] = []
+        """Callbacks that get each report. The simulator fails the run."""
         self._log = log
         self._hides = hides
         self._clock_ns = clock_ns
@@ -55,21 +67,28 @@ class Defects:
         if repeats is None:
             self._reported[key] = _Repeats(now_ns)
             lines = traceback_lines(self._hides(), error)
-            self.log(f"=== BUG REPORT: {what} failed{detail}: {lines[-1]}", *lines)
+            self.log_bug(f"{what} failed{detail}: {lines[-1]}", *lines)
             return
         repeats.count += 1
         if now_ns - repeats.logged_ns >= _REPEAT_INTERVAL_NS:
             self._reported[key] = _Repeats(now_ns)
-            self.log(
-                f"=== BUG REPORT: {what} failed again, {repeats.count} times since the last report"
-            )
+            self.log_bug(f"{what} failed again, {repeats.count} times since the last report")
 
-    def log(self, summary: str, *details: str) -> None:
+    def log_bug(self, summary: str, *details: str) -> None:
+        """Log a report of an unexpected exception without a rate limit, and notify observers."""
+        self.log(f"{BUG_REPORT} {summary}", *details)
+
+    def log(self, summary: str, *details: str, replicated_command: str = "") -> None:
         """Log a report of a bug or an inconsistency without a rate limit, and notify observers."""
         for line in (summary, *details):
             self._log(line)
         for observer in self.observers:
-            observer(summary)
+            observer(Defect(summary, replicated_command))
+
+
+def reported_exceptions(log: str) -> list[str]:
+    """Return the exceptions that ``Defects.report`` has written to the log of another process."""
+    return _FIRST_REPORT.findall(log)
 
 
 def name_of(job: Callable[..., object]) -> str:

@@ -32,6 +32,8 @@ MARKER: Final = Marker(
 PAUSE_FACTOR: Final = 4  # repairs take at most a fifth of the time, unless they are very long
 PAUSE_MIN_MS: Final = 5_000
 PAUSE_MAX_MS: Final = 600_000
+# The errors that do not depend on the data. Their texts are those of Redis, which has no codes for
+# most of them.
 _NOT_UNDERSTOOD: Final = ("ERR unknown", "ERR syntax", "ERR wrong number", "ERR DB", "EXECABORT")
 
 
@@ -66,6 +68,7 @@ class Divergence:
         engine.jobs.defects.log(
             "== CRITICAL == This replica is sending an error to its master: "
             f"'{error}' after processing the command '{command}'",
+            replicated_command=command,
         )
         if config.replica_read_only and config.propagation_error_behavior != "ignore":
             engine.log(

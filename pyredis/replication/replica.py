@@ -74,6 +74,7 @@ _CONTINUE: Final = re.compile(rb"\+CONTINUE ([0-9A-Za-z]{40})\Z")
 _CONNECTING: Final = "Connecting to MASTER {}:{}"
 _RECONNECTING: Final = "Reconnecting to MASTER {}:{}"
 _TRANSIENT_ERRORS: Final = (b"-NOMASTERLINK", b"-LOADING")
+# Old versions of Redis ask for a password with the last reply, which has no code of its own.
 _VALID_PING_REPLIES: Final = (b"+", b"-NOAUTH", b"-NOPERM", b"-ERR operation not permitted")
 
 
@@ -354,17 +355,17 @@ class Replica:
     def _time_out(self, now_ms: int) -> None:
         if self.state is State.CONNECTED:
             self._log("warning", "MASTER timeout: no data nor PING received...")
-            self._on_established_link_lost(now_ms, "timeout")
+            self._on_established_link_lost(now_ms, "timeout", is_timeout=True)
         elif self.state is State.TRANSFER:
             self._log(
                 "warning",
                 "Timeout receiving bulk data from MASTER... If this happens again, increase "
                 "'repl-timeout'.",
             )
-            self._fail("timeout")
+            self._fail("timeout", is_timeout=True)
         else:
             self._log("warning", "Timeout connecting to the MASTER...")
-            self._fail("timeout")
+            self._fail("timeout", is_timeout=True)
 
     # The link
 
@@ -407,16 +408,18 @@ class Replica:
             self._log("warning", "Master did not respond to command during SYNC handshake")
         self._fail(reason or "the link was lost")
 
-    def _on_established_link_lost(self, now_ms: int, reason: str) -> None:
+    def _on_established_link_lost(
+        self, now_ms: int, reason: str, *, is_timeout: bool = False
+    ) -> None:
         self._log("notice", "Connection with master lost.")
         self.attempts = 0
         self.down_since_ms = now_ms
-        self._fail(reason or "the link was lost")
+        self._fail(reason or "the link was lost", is_timeout=is_timeout)
         self._connect_message = _RECONNECTING
 
-    def _fail(self, reason: str) -> None:
+    def _fail(self, reason: str, *, is_timeout: bool = False) -> None:
         """Close the link, and wait for the next attempt."""
-        is_retry = reason == "timeout" or self.syncing  # Redis words its log line differently then.
+        is_retry = is_timeout or self.syncing  # Redis words its log line differently then.
         self._connect_message = f"{_RECONNECTING} after failure" if is_retry else _CONNECTING
         self._close_link(reason)
         self._set_state(State.CONNECT)

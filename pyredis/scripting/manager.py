@@ -471,8 +471,7 @@ class Scripting:
     def on_internal_error(self, where: str) -> Error:
         """Log the internal exception being handled, and return an error for the script."""
         hidden = self.engine.config.hide_user_data_from_log
-        summary = f"=== BUG REPORT: {where} failed in a script"
-        self.engine.jobs.defects.log(summary, *traceback_lines(hidden))
+        self.engine.jobs.defects.log_bug(f"{where} failed in a script", *traceback_lines(hidden))
         self.engine.stats.unexpected_errors += 1
         return Error("ERR internal error, see the server's log")
 

@@ -22,7 +22,7 @@ STATUS, ERROR, LIST, WAITING, END = range(1, 6)
 elements of a short list, a value that Lua must fetch, or a signal to terminate the script."""
 
 
-NO_MEMORY = b"not enough memory"
+NO_MEMORY = b"not enough memory"  # Lua's loadstring reports this failure only by its text
 
 HOOK_INTERVAL = 20_000
 """The number of Lua instructions between timeout checks: about 0.1 ms."""

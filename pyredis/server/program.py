@@ -14,6 +14,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from pyredis.base.defects import BUG_REPORT
 from pyredis.base.interfaces.system import Children, SystemClock
 from pyredis.base.system import CAN_FORK, linux, signals, sockets
 from pyredis.config.config import Config
@@ -272,4 +273,4 @@ class Program:
         if isinstance(error, Exception):
             self.engine.jobs.defects.report("an event loop callback", f": {message}", error)
         else:
-            self.log("warning", f"=== BUG REPORT: {message}")
+            self.log("warning", f"{BUG_REPORT} {message}")

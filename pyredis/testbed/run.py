@@ -21,6 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, cast
 
+from pyredis.base.defects import BUG_REPORT
 from pyredis.base.system import IS_LINUX
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import SimClient
@@ -387,7 +388,7 @@ class RealRun(Servers):
         for name, process in self.processes.items():
             if process.has_failed and name not in exempt:
                 self._report("down", f"{name} exited unexpectedly: {exit_reason(process)}")
-            defects = [line for line in process.read_log().splitlines() if "BUG REPORT:" in line]
+            defects = [line for line in process.read_log().splitlines() if BUG_REPORT in line]
             if defects:
                 self._report("defect", f"{name}: {defects[0]}")
 

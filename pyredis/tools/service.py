@@ -593,7 +593,7 @@ def _request_failover(settings: Settings, sentinels: Iterable[str], *options: st
                 client.call("SENTINEL", "FAILOVER", GROUP, *options)
         except ClientError as error:
             _log(str(error))
-            if "INPROG" not in str(error):
+            if not (isinstance(error, ResponseError) and error.reply.startswith("INPROG")):
                 continue
         return
 

@@ -19,6 +19,7 @@ from functools import partial
 from typing import Final
 
 from pyredis.base.timers import NEVER, next_retry_ms
+from pyredis.protocol.client import error_texts
 from pyredis.protocol.client.replies import Failure, Reply
 from pyredis.sentinel import toolkit
 from pyredis.sentinel.model.attachment import Delay, Extension
@@ -265,7 +266,7 @@ def is_idle(group: Group, reply: Reply) -> bool:
     config epoch newer than ours.
     """
     if isinstance(reply, Failure):
-        return "No such" in reply
+        return error_texts.UNKNOWN_GROUP in reply
     if not isinstance(reply, list) or not all(isinstance(each, bytes) for each in reply):
         return False
     fields = dict(zip(reply[::2], reply[1::2], strict=False))

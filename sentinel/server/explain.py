@@ -64,6 +64,12 @@ def seconds(duration_ms: int) -> str:
     return f"{duration_ms / 1000:.1f} s"
 
 
+def is_counting_down(group: Group) -> bool:
+    """Return whether the primary will count as down unless it answers a pending PING."""
+    at_ms, _ = down_at(group, group.primary)
+    return at_ms < NEVER and group.primary.link.ping_pending_since_ms is not None
+
+
 def first_unmet(group: Group, tilt: Tilt, now_ms: int) -> tuple[Requirement, str]:
     """Return the first requirement of a failover that is not met, and a sentence about it."""
     if group.shared.in_tilt and tilt.cause is not None:
@@ -78,8 +84,8 @@ def first_unmet(group: Group, tilt: Tilt, now_ms: int) -> tuple[Requirement, str
         return _progress(group, now_ms)
     primary, settings = group.primary, group.settings
     if not primary.is_down:
-        at_ms, _ = down_at(group, primary)
-        if at_ms < NEVER and primary.link.ping_pending_since_ms is not None:
+        if is_counting_down(group):
+            at_ms, _ = down_at(group, primary)
             silence = seconds(primary.link.silence_ms(now_ms))
             symptom = "given no valid reply" if primary.link.ping_error else "been silent"
             return Requirement.SDOWN, (

@@ -120,16 +120,8 @@ class Replacement:
         The servers' code then raises SubmissionError if a function fails. It relies on the rules,
         so it may also break after a wrong decision. That is not reported as a bug of the server.
         """
-        log = Defects.log
-
-        def log_defect(defects: Defects, summary: str, *details: str) -> None:
-            if "BUG REPORT" in summary:
-                log(defects, self.breakdown())
-            else:
-                log(defects, summary, *details)
-
         patches: list[Patch] = [
-            (Defects, "log", log_defect),
+            (Defects, "log_bug", lambda defects, *lines: defects.log(self.breakdown())),
             (simulated, "traceback_lines", lambda hidden: [self.breakdown()]),
         ]
         for rule in self.rules:

@@ -78,7 +78,6 @@ _DATA_CATEGORIES: Final = frozenset(("keyspace", "read", "write"))
 _DATABASES: Final = re.compile(rb"-?[0-9]{1,19}(,-?[0-9]{1,19})*")
 _SPACE: Final = re.compile(rb"[\0 \t-\r]")
 
-UNKNOWN_COMMAND: Final = "Unknown command or category name in ACL"
 SYNTAX: Final = "Syntax error"
 _FIRST_ARG_OF_SUBCOMMAND: Final = "Allowing first-arg of a subcommand is not supported"
 _AFTER_ALL: Final = (
@@ -91,6 +90,13 @@ _AFTER_ALL_CHANNELS: Final = _AFTER_ALL.format("allchannels", "resetchannels", "
 
 class RuleError(ValueError):
     """An invalid ACL rule. The message is the one that Redis gives."""
+
+
+class UnknownCommandError(RuleError):
+    """An ACL rule names a command or a category that does not exist."""
+
+    def __init__(self) -> None:
+        super().__init__("Unknown command or category name in ACL")
 
 
 class Denial(NamedTuple):
@@ -311,14 +317,14 @@ class Selector:
         if name[:1] == b"@":
             names = self._vocabulary.categories.get(name[1:])
             if names is None:
-                raise RuleError(UNKNOWN_COMMAND)
+                raise UnknownCommandError
             self._set(allow, names)
         elif name in self._vocabulary.by_name:
             self._set(allow, self._vocabulary.by_name[name])
         elif allow and b"|" in name:
             self._allow_first_arg(name)
         else:
-            raise RuleError(UNKNOWN_COMMAND)
+            raise UnknownCommandError
         self._note(b"+" if allow else b"-", name)
 
     def _set(self, allow: bool, names: Iterable[str]) -> None:
@@ -334,14 +340,14 @@ class Selector:
         """Apply a rule like ``+select|0``: allow a command only with this first argument."""
         name, _, argument = rule.rpartition(b"|")
         if name not in self._vocabulary.by_name:
-            raise RuleError(UNKNOWN_COMMAND)
+            raise UnknownCommandError
         command, *subcommands = self._vocabulary.by_name[name]
         if " " in command:
             raise RuleError(_FIRST_ARG_OF_SUBCOMMAND)
         if not argument or has_space(argument):  # it is written to files as one word
             raise RuleError(SYNTAX)
         if subcommands:
-            raise RuleError(UNKNOWN_COMMAND)
+            raise UnknownCommandError
         self.first_args.setdefault(command, {})[argument] = None
 
     def _note(self, sign: bytes, name: bytes) -> None:

@@ -20,7 +20,13 @@ from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from pyredis.config.kinds import ConfigError, decode, encode
-from pyredis.engine.acl.rules import UNKNOWN_COMMAND, RuleError, Vocabulary, has_space, quoted_word
+from pyredis.engine.acl.rules import (
+    RuleError,
+    UnknownCommandError,
+    Vocabulary,
+    has_space,
+    quoted_word,
+)
 from pyredis.engine.acl.user import UnmatchedParenthesis, User, merge_selectors
 
 if TYPE_CHECKING:
@@ -206,7 +212,7 @@ class Acl:
             try:
                 user.apply(rule)
             except RuleError as error:
-                if str(error) == UNKNOWN_COMMAND:
+                if isinstance(error, UnknownCommandError):
                     problems.append(
                         f"{place}: Error in applying operation '{decode(rule)}': {error}."
                     )
@@ -233,5 +239,5 @@ def _try_rule(user: User, rule: bytes) -> None:
     try:
         user.apply(rule)
     except RuleError as error:
-        if str(error) != UNKNOWN_COMMAND:
+        if not isinstance(error, UnknownCommandError):
             raise ConfigError(f"Error in user declaration '{decode(rule)}': {error}") from error

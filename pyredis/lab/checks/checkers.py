@@ -28,10 +28,9 @@ linearizability.)
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from pyredis.lab.checks.common import CommonCheckers
 from pyredis.lab.checks.loss_checker import Findings, LossChecker
@@ -56,12 +55,6 @@ if TYPE_CHECKING:
     from pyredis.lab.checks.failover_model import FailoverModel
 
 
-_STREAM_ERROR: Final = re.compile(
-    r"This replica is sending an error to its master.*'(?P<command>[^']*)'$", re.DOTALL
-)
-"""The log line of a replica that could not execute a command of the replication stream."""
-
-
 class Checkers(CommonCheckers):
     """The checker of all invariants in one simulated run with asynchronous replication."""
 
@@ -82,6 +75,7 @@ class Checkers(CommonCheckers):
             node.on_copy = self._restarts.on_copy
             node.on_batch = self._copies.observe
             node.on_request = self.on_command
+            node.may_fail_in_stream = self._may_fail_on_replicas
 
     # Events of the servers
 
@@ -100,12 +94,6 @@ class Checkers(CommonCheckers):
         self._full_syncs.on_end(node)
         self._equal_data.invalidate(node)
         self._same_stream.invalidate(node)
-
-    def _on_defect(self, text: str) -> None:
-        stream_error = _STREAM_ERROR.search(text)
-        if stream_error and self._may_fail_on_replicas(stream_error["command"]):
-            return
-        self.fail("defect", text)
 
     def _may_fail_on_replicas(self, command: str) -> bool:
         """Return whether a script that withholds writes from the replicas has used a command.

@@ -18,7 +18,9 @@ if TYPE_CHECKING:
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.world.network import Endpoint
 
-_BAD_AOF: Final = "Bad file format reading the append only file"
+_SCRIPT_HINT: Final = (
+    " Virtual time stands still during a script; to block a server, use DEBUG SLEEP"
+)
 _BAD_AOF_HINT: Final = (
     "; its AOF is damaged after a power cut, and with "
     "'set aof-load-corrupt-tail-max-size 65536' it would drop a damaged end (lesson 4)"
@@ -41,8 +43,8 @@ class CommonCheckers:
         self._report = report
         self._has_reported_loss = False
         for node in run.nodes.values():
-            node.on_defect = self._on_defect
-            node.on_endless_script = lambda text: self.fail("script", text)
+            node.on_defect = lambda text: self.fail("defect", text)
+            node.on_endless_script = lambda text: self.fail("script", text + _SCRIPT_HINT)
 
     def fail(self, kind: str, text: str) -> None:
         """Report a violation."""
@@ -53,9 +55,6 @@ class CommonCheckers:
     def count_of(self, check: str) -> int:
         """Return how often a check has had something to compare."""
         return self.checks_made.get(check, 0)
-
-    def _on_defect(self, text: str) -> None:
-        self.fail("defect", text)
 
     # For a subclass to implement
 
@@ -118,8 +117,7 @@ class CommonCheckers:
                 and node.name not in exempt
             ):
                 text = f"{node.name} exited unexpectedly at {seconds(node.ended_us)}: {node.end}"
-                is_torn = node.lost_power and any(_BAD_AOF in line for _, _, line in node.lines)
-                if is_torn:
+                if node.lost_power and node.has_rejected_aof:
                     text += _BAD_AOF_HINT
                 self.fail("down", text)
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.cluster.operator_context import send_to_all
 from pyredis.lab.scenario.procedure import Procedure, ProcedureError, Request
+from pyredis.protocol.client import error_texts
 from pyredis.protocol.client.replies import Reply, text
 
 if TYPE_CHECKING:
@@ -88,7 +89,7 @@ def _move_keys(
                 yield source, f"{migrate} KEYS {names}"
                 continue
             except ProcedureError as error:
-                if "BUSYKEY" not in str(error):
+                if error_texts.KEY_ON_TARGET not in error.reply:
                     raise
             yield from _compare_values(source, target, names)
         yield source, f"{migrate} REPLACE KEYS {names}"

@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from pyredis.base.defects import traceback_lines
+from pyredis.base.defects import Defect, traceback_lines
 from pyredis.config.config import encode
 from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.world.clock import SimClock
@@ -165,6 +165,8 @@ class SimNode:
         self.decisions: list[tuple[int, Decision]] = []  # time and typed event, over all restarts
 
         # Callbacks for the checks
+        # Whether the scenario lets this command of the primary fail here, so that it is no defect.
+        self.may_fail_in_stream: Callable[[str], bool] = lambda command: False
         self.on_defect: Callable[[str], None] = lambda text: None
         self.on_request: Callable[[SimNode, list[bytes]], None] | None = None  # before each command
         self.on_batch: Callable[[Any], None] | None = None  # after a batch, before its output
@@ -217,6 +219,12 @@ class SimNode:
     def is_same_process(self, incarnation: int) -> bool:
         """Return whether this incarnation of the process still exists."""
         return incarnation == self.incarnation and self.state is not _DOWN
+
+    def report_defect(self, defect: Defect) -> None:
+        """Pass on a defect that the program has logged, unless the scenario has caused it."""
+        command = defect.replicated_command
+        if not (command and self.may_fail_in_stream(command)):
+            self.on_defect(f"{self.name}: {defect.summary}")
 
     def _cannot_start(self, error: Exception) -> None:
         """Report as a defect that the program rejects the files it wrote before a restart."""

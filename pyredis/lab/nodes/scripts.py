@@ -57,7 +57,4 @@ class ScriptLimit:
     def _exceed(self, work: str) -> None:
         if not self._is_exceeded:
             self._is_exceeded = True
-            self._report(
-                f"a Lua script was still running after {work}: an endless loop? "
-                "Virtual time stands still during a script; to block a server, use DEBUG SLEEP"
-            )
+            self._report(f"a Lua script was still running after {work}: an endless loop?")

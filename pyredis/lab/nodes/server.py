@@ -21,6 +21,7 @@ from pyredis.lab.world.network import SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_S, World
 from pyredis.node.node import DataNode as Parts
+from pyredis.persistence.aof.loading import AofFormatError
 from pyredis.persistence.loading import LoadError
 from pyredis.server.assembly import DataKind, NodeKind
 
@@ -52,6 +53,7 @@ class SimDataNode(SimNode):
         self.script_divisor = 1  # of the work that ``ScriptLimit`` allows
         self.full_syncs = self.partial_syncs = 0  # granted, by earlier incarnations
         self.saved_all = False  # the last exit was a shutdown that saved all data
+        self.has_rejected_aof = False  # a start has failed because its AOF was damaged
         self.server: DataProgram
 
     def _run(self) -> DataProgram:
@@ -148,6 +150,7 @@ class DataProgram(EngineProgram):
     def _cannot_load(self, error: LoadError) -> None:
         for line in str(error).split("\n"):
             self.log("warning", line)
+        self._node.has_rejected_aof = isinstance(error, AofFormatError)
         self._exit_reason = "cannot load its data"
         self.engine.jobs.end(1)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
-from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, Protocol, TypedDict
+from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, NotRequired, Protocol, TypedDict
 
 from pyredis.base.timers import NEVER
 from pyredis.lab.world.world import US_PER_MS
@@ -60,6 +60,7 @@ class Answer(TypedDict):
     lines: list[str]
     unmet: str
     manual: bool
+    awaits_ping: NotRequired[bool]  # it only reports a pending PING; stories omit this key
 
 
 class Content(NamedTuple):

@@ -29,6 +29,10 @@ WAIT_MS: Final = 100
 class ProcedureError(Exception):
     """A procedure cannot continue. The text gives the reason."""
 
+    def __init__(self, reason: str, reply: str = "") -> None:
+        super().__init__(reason)
+        self.reply = reply  # the error reply of a server, if that is the reason
+
 
 class RunningProcedure:
     """An operator procedure in progress, which is advanced one request at a time."""
@@ -53,7 +57,7 @@ class RunningProcedure:
             if isinstance(reply, Failure):
                 node, *_, command = self._request
                 self._request = self._procedure.throw(
-                    ProcedureError(f"at {node}: {command}: {show(reply)}")
+                    ProcedureError(f"at {node}: {command}: {show(reply)}", reply)
                 )
             else:
                 self._request = self._procedure.send(reply)

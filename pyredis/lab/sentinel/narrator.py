@@ -202,11 +202,13 @@ class SentinelNarrator(Narrator):
         machine = node.service.machine
         now_ms = clock_ms(clock)
         for name, group in machine.groups.items():
+            unmet, _ = explain.first_unmet(group, machine.tilt, now_ms)
             yield Answer(
                 group=name,
                 lines=answer_lines(explain.why(group, machine.tilt, now_ms), names),
-                unmet=explain.first_unmet(group, machine.tilt, now_ms)[0].name,
+                unmet=unmet.name,
                 manual=group.failover.is_active and group.failover.mode is not Mode.AUTOMATIC,
+                awaits_ping=unmet is explain.Requirement.SDOWN and explain.is_counting_down(group),
             )
 
     def request(self, name: str, argv: list[Any], to: str, names: Names) -> Content | None:

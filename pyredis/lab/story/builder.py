@@ -172,12 +172,22 @@ class StoryBuilder:
         last = by_group.get(answer["group"], _Gist("", []))
         text = answer["lines"][0].removeprefix("failover: ")
         is_unchanged = last.unmet == answer["unmet"]
-        if is_unchanged and "not needed yet" in text and not self._states[name]["deadline"]:
+        if is_unchanged and answer.get("awaits_ping") and not self._states[name]["deadline"]:
             return  # A PING is outstanding, and its reply is not late.
         gist = _gist(answer)
         if gist != by_group.get(answer["group"]):
             by_group[answer["group"]] = gist
-            self._journal.add("why", name, text, self._last_event(name), major=False, **answer)
+            self._journal.add(
+                "why",
+                name,
+                text,
+                self._last_event(name),
+                major=False,
+                group=answer["group"],
+                lines=answer["lines"],
+                unmet=answer["unmet"],
+                manual=answer["manual"],
+            )
 
     def _retract_answer(self, name: str, group: str) -> None:
         """Replace a Sentinel's last answer on a group, which would otherwise stand forever."""

@@ -63,6 +63,10 @@ class AofError(LoadError):
     """An error in loading, opening or rewriting the AOF. The message is suitable for the log."""
 
 
+class AofFormatError(AofError):
+    """A file of the AOF has bytes that are not a valid command."""
+
+
 class AofLoading:
     """An AOF load in progress. Call ``step`` until it returns None."""
 
@@ -414,7 +418,7 @@ class _FileReplay:
             )
             self._truncate()
             return
-        raise AofError(
+        raise AofFormatError(
             f"Bad file format reading the append only file {name}. To cut off the damaged part, "
             "keep a copy and run: pyredis check-aof --fix <filename.manifest>\nFound "
             f"{error.reason} at offset {error.offset}; the file is valid up to offset "

@@ -10,7 +10,7 @@ import gc
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from pyredis.base.defects import traceback_lines
+from pyredis.base.defects import BUG_REPORT, traceback_lines
 from pyredis.persistence.aof.loading import AofError
 from pyredis.persistence.loading import LoadError
 
@@ -77,7 +77,7 @@ def _log_failure(log: LogFn, error: Exception, *, hides_data: bool) -> None:
     if isinstance(error, LoadError):
         lines = str(error).split("\n")
     else:
-        lines = ["=== BUG REPORT: loading failed", *traceback_lines(hides_data, error)]
+        lines = [f"{BUG_REPORT} loading failed", *traceback_lines(hides_data, error)]
     for line in lines:
         log("warning", line)
     if not isinstance(error, AofError):

@@ -26,7 +26,7 @@ import time
 from collections.abc import Callable
 from typing import Final, NoReturn
 
-from pyredis.base.defects import traceback_lines
+from pyredis.base.defects import BUG_REPORT, traceback_lines
 from pyredis.base.interfaces.system import ChildEnd, ChildReport, Job, Report, StreamJob, Write
 from pyredis.base.system import linux
 
@@ -35,6 +35,12 @@ _INTERVAL_S: Final = 1.0
 _MEMORY_SHARE: Final = 100  # at most a hundredth of the time goes into measuring memory
 _READ_BYTES: Final = 1 << 16
 _MEGABYTE: Final = 1 << 20
+# What Redis' log calls the work of a child with this process title.
+_WORK_BY_TITLE: Final = {
+    "redis-rdb-bgsave": "RDB",
+    "redis-rdb-to-slaves": "RDB",
+    "redis-aof-rewrite": "AOF rewrite",
+}
 _STREAM_BYTES: Final = 1 << 20  # the buffer size of the snapshot pipe, where it can be set
 
 Watch = Callable[[int, Callable[[], None] | None], None]
@@ -281,14 +287,14 @@ def _run(
         linux.lower_priority()
         on_child(title)
         if job(os.getpid(), reporter):
-            reporter.finish("RDB" if "rdb" in title else "AOF rewrite")
+            reporter.finish(_WORK_BY_TITLE.get(title, title))
             status = 0
     except ServerGone:
         log("warning", "The parent process has exited, exiting.")
     except PipeClosed:
         log("warning", "The parent process has closed the pipe, exiting.")
     except BaseException:
-        for line in ("=== BUG REPORT: a child process failed", *traceback_lines(hides)):
+        for line in (f"{BUG_REPORT} a child process failed", *traceback_lines(hides)):
             log("warning", line)
     finally:
         os._exit(status)

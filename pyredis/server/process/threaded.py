@@ -20,7 +20,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from pyredis.base.defects import traceback_lines
+from pyredis.base.defects import BUG_REPORT, traceback_lines
 from pyredis.base.interfaces.system import KILLED, ChildEnd, ChildReport, Job, StreamJob
 
 _SLICE_S: Final = 0.002
@@ -162,7 +162,7 @@ class ThreadedChildren:
                 end = KILLED
         except Exception:
             for line in (
-                "=== BUG REPORT: a background job failed",
+                f"{BUG_REPORT} a background job failed",
                 *traceback_lines(self._hides()),
             ):
                 self._log("warning", line)

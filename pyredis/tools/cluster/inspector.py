@@ -9,6 +9,7 @@ import contextlib
 from typing import Final
 
 from pyredis.local.cluster import is_served
+from pyredis.protocol.client import error_texts
 from pyredis.protocol.client.blocking import Client, ClientError, ResponseError, Target
 from pyredis.protocol.client.replies import Reply
 from pyredis.protocol.nodes import Line
@@ -115,7 +116,7 @@ class Inspector:
             name = client.target.name
             if reply == "OK":
                 raise ToolError(f"{name} has several databases: use valkey-cli.")
-            if "NOPERM" in str(reply) and "valkey_version" in client.info("server"):
+            if str(reply).startswith("NOPERM") and "valkey_version" in client.info("server"):
                 raise ToolError(f"Cannot tell if {name} has several databases: allow SELECT.")
         return [diagnose(slot, primaries, self.count(slot)) for slot in opened(primaries)]
 
@@ -126,7 +127,7 @@ class Inspector:
             try:
                 self._move(node, slot, target)
             except ResponseError as error:
-                if "Target instance replied" in str(error) and node.slots >> slot & 1:
+                if error_texts.REFUSED_BY_TARGET in error.reply and node.slots >> slot & 1:
                     raise ToolError(f"{error}\n{self._roll_back(node, slot, target)}") from error
                 raise
             return
@@ -136,7 +137,7 @@ class Inspector:
             # A node that has lost its last slot becomes a replica, and needs no more steps. At an
             # earlier step the error means a failover, and the keys are now on another node.
             is_cleanup = words[0] in ("NODE", "STABLE") and node.id not in words
-            if not (is_cleanup and "only with masters" in str(error)):
+            if not (is_cleanup and error_texts.SETSLOT_ON_REPLICA in error.reply):
                 raise
 
     def _roll_back(self, source: Line, slot: int, target: Line) -> str:
@@ -173,7 +174,7 @@ class Inspector:
             try:
                 client.call(*migrate, *keys)
             except ResponseError as error:
-                if "BUSYKEY" not in str(error):
+                if error_texts.KEY_ON_TARGET not in error.reply:
                     raise
                 for key in keys:
                     self._return_to_owner(client, migrate, key)
@@ -198,7 +199,7 @@ class Inspector:
         try:
             client.call(*migrate, key)
         except ResponseError as error:
-            if "BUSYKEY" not in str(error):
+            if error_texts.KEY_ON_TARGET not in error.reply:
                 raise
             client.call("ASKING")
             client.call("DEL", key)

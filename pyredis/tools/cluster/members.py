@@ -9,6 +9,7 @@ from collections.abc import Container
 from contextlib import closing
 
 from pyredis.local.cluster import is_synced
+from pyredis.protocol.client import error_texts
 from pyredis.protocol.client.blocking import Client, ResponseError, Target
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cluster.inspector import Inspector
@@ -210,5 +211,5 @@ def forget_everywhere(inspector: Inspector, line: Line) -> None:
             try:
                 inspector.call(view.myself, "CLUSTER", "FORGET", line.id)
             except ResponseError as error:
-                if "Unknown node" not in error.reply:  # gossip has been faster
+                if error_texts.UNKNOWN_NODE not in error.reply:  # gossip has been faster
                     raise

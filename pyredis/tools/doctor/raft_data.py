@@ -45,7 +45,7 @@ class _Comparison:
                 if digest := self._clients[member].call("RAFT", "DIGEST", self._check_id):
                     self.digests[member] = digest
             except ResponseError as refusal:
-                if "TRYAGAIN" not in str(refusal):
+                if not refusal.reply.startswith("TRYAGAIN"):
                     raise
                 self._skipped.add(member)  # Its one child process was writing a snapshot.
         # A member that is still hashing would have to skip the next check.

@@ -6,7 +6,6 @@ The main thread owns the group. The threads of requests only read its state and 
 from __future__ import annotations
 
 import contextlib
-import re
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -15,6 +14,7 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.base.defects import reported_exceptions
 from pyredis.base.starting import importing
 from pyredis.lab.scenario.actions.network import RouteChange
 from pyredis.lab.wording import counted, duration
@@ -42,7 +42,6 @@ _RULES_READY_S: Final = 5.0
 _KEPT_READY_S: Final = 20.0
 _LINKS_S: Final = 3.0  # several polls; a link that is still down by then is shown as it is
 _REPORT_S: Final = 0.3  # the time that a probe's report needs to become an event
-_DEFECT: Final = re.compile(r"BUG REPORT: .*? failed.*?: (.*)")
 _SCENARIO_KINDS: Final = {"node": "replication", "sentinel": "sentinels"}  # where the names differ
 _EVENT_OF_DECISION: Final = {"cluster": events.of_decision, "raft": events.of_raft}
 
@@ -312,7 +311,7 @@ class WatchedGroup(ObservedGroup):
             self.processes[name].log_path.open("rb") as log,
         ):
             log.seek(self._log_sizes[name])
-            for error in _DEFECT.findall(log.read().decode(errors="replace")):
+            for error in reported_exceptions(log.read().decode(errors="replace")):
                 hint = f"For the traceback: pyredis up logs {name}"
                 self.announce(Event(time.time(), name, f"raised {error}", details=(hint,)))
             self._log_sizes[name] = log.tell()

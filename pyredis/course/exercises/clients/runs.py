@@ -51,6 +51,7 @@ class ClientRun(Simulation):
         super().__init__(scenario, trial.seed, kind=KINDS[scenario.kind])
         for node in self.nodes.values():
             node.script_divisor = _SCRIPT_DIVISOR
+            node.on_endless_script = lambda text: self.session.end(Finding("scripts end", text))
             # The checks of the data take every key for one of the lab's own clients.
             node.on_stream_change = node.on_copy = node.on_ready = node.on_end = None
             node.on_batch = node.on_request = None
@@ -64,8 +65,6 @@ class ClientRun(Simulation):
 
     def report(self, violation: Violation) -> None:
         """Ignore the checks of the servers: a client can cause what they take for a bug."""
-        if violation.kind == "script":
-            self.session.end(Finding("scripts end", violation.text.partition(" Virtual")[0]))
 
     def schedule_comparisons(self) -> None:
         """Skip the comparisons of the servers' streams and data."""
