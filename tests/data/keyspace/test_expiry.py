@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.data.keyspace.expiry import ActiveExpire
+from pyredis.data.keyspace.expiry import PAGE_KEYS, ActiveExpire
 from tests.support import EngineClient
 from tests.support.clocks import TickingClock
 from tests.support.observe import Observer
@@ -31,21 +31,24 @@ def test_cron_deletes_expired_keys_that_are_never_accessed(client: EngineClient)
     client.engine.ks._check()
 
 
-def test_cycle_continues_while_over_a_tenth_of_keys_are_expired(client: EngineClient) -> None:
-    _fill(client, 400, 1_000_000, "alive")
-    client.tick(1)
-    engine = client.engine
-    engine.cron()
-    db = engine.ks.dbs[0]
-    first = db.expires_cursor
-    assert first == 400 - 20  # one page was enough
-    _fill(client, 100, 1, "dead")
+@pytest.mark.parametrize(
+    ("expired_by_page", "deleted"),
+    [
+        pytest.param([0, 20], 0, id="none"),
+        pytest.param([2, 20], 2, id="a tenth"),
+        pytest.param([3, 20], 23, id="over a tenth"),
+        pytest.param([20, 3, 2, 20], 25, id="a tenth on a later page"),
+    ],
+)
+def test_cycle_continues_while_over_a_tenth_of_keys_are_expired(
+    client: EngineClient, expired_by_page: list[int], deleted: int
+) -> None:
+    for page, expired in enumerate(reversed(expired_by_page)):  # The newest keys are checked first.
+        _fill(client, expired, 1, f"expired:{page}:")
+        _fill(client, PAGE_KEYS - expired, 1_000_000, f"live:{page}:")
     client.tick(2)
-    engine.cron()
-    engine.cron()
-    for _ in range(30):
-        engine.cron()
-    assert len(db.data) == 400
+    client.engine.cron()
+    assert client.engine.ks.expired == deleted
 
 
 def test_every_database_is_visited_when_time_is_short(client: EngineClient) -> None:

@@ -395,7 +395,8 @@ def test_blocked_clients_are_checked_when_they_resume() -> None:
     client("CONFIG", "SET", "maxmemory", 1)
     client("EXEC")
     client.tick(100)
-    assert client("EXISTS", "target") + client("EXISTS", "source") == 1
+    assert waiting.replies() == [OOM]
+    assert names(client) == {b"source"}
 
 
 def test_oom_gate_is_removed_when_memory_is_available(client: EngineClient) -> None:
