@@ -45,8 +45,11 @@ _INTEGER: Final = re.compile(rb"(?:0|-?[1-9][0-9]{0,18})\Z")
 
 
 def _parse_length(text: bytes) -> int | None:
-    """Parse a canonical decimal (no "+", spaces or leading zeros) as Redis does; else None."""
-    return int(text) if _INTEGER.match(text) else None
+    """Parse a signed 64-bit integer without "+", spaces or leading zeros; else return None."""
+    if not _INTEGER.match(text):
+        return None
+    length = int(text)
+    return length if -(2**63) <= length < 2**63 else None
 
 
 class RequestReader:
@@ -77,10 +80,10 @@ class RequestReader:
         self.accepts_inline = True  # whether inline commands are accepted
         self._buffer = bytearray()
         self._pos = 0
-        self._start = 0  # where the request being read begins, -1 once that was dropped
-        self._dropped = 0  # how many of its bytes were dropped
+        self._start = 0  # where the buffered part of the request being read begins
+        self._dropped = 0  # how many of its bytes are no longer in the buffer
         self._left = 0  # arguments still to come, 0 between requests
-        self._bulk = -1  # length of the argument being read, -1 before its header
+        self._bulk: int | None = None  # length of the argument being read, None before its header
         self._argv: list[bytes] = []
         self._argv_bytes = 0
 
@@ -97,7 +100,7 @@ class RequestReader:
     @property
     def unfinished_bytes(self) -> int:
         """The number of bytes received after the last request that ``next`` returned."""
-        return len(self._buffer) - max(self._start, 0) + self._dropped
+        return len(self._buffer) - self._start + self._dropped
 
     @property
     def free_bytes(self) -> int:
@@ -117,7 +120,7 @@ class RequestReader:
     @property
     def wanted_bytes(self) -> int:
         """The number of bytes still missing from the current argument, or 0 if unknown."""
-        if self._bulk < 0:
+        if self._bulk is None:
             return 0
         return max(0, self._bulk + 2 - (len(self._buffer) - self._pos))
 
@@ -125,11 +128,8 @@ class RequestReader:
         """Add bytes from the connection."""
         if self._pos > _KEEP_BYTES:
             # A long request: what was read of it is in _argv, so let go of the raw bytes.
-            if self._start == self._pos:
-                self._start = 0
-            else:
-                self._dropped += self._pos - max(self._start, 0)
-                self._start = -1
+            self._dropped += self._pos - self._start
+            self._start = 0
             del self._buffer[: self._pos]
             self._pos = 0
         self._buffer += data
@@ -139,12 +139,12 @@ class RequestReader:
 
         Returns None and changes nothing if they exceed ``limit_bytes`` or were partly discarded.
         """
-        if self._start < 0 or len(self._buffer) - self._start > limit_bytes:
+        if self._dropped or len(self._buffer) - self._start > limit_bytes:
             return None
         raw = bytes(self._buffer[self._start :])
         self._buffer.clear()
         self._pos = self._start = self._left = self._argv_bytes = 0
-        self._bulk = -1
+        self._bulk = None
         self._argv = []
         return raw
 
@@ -192,18 +192,20 @@ class RequestReader:
         self._start = self._pos
         self._dropped = 0
 
-    def _line_end(self, mark: bytes, what: str) -> int:
-        """Return where the line ends, or -1 if incomplete. Raises ProtocolError if too long."""
+    def _line_end(self, mark: bytes, what: str) -> int | None:
+        """Return where the line ends, or None if incomplete. Raises ProtocolError if too long."""
         end = self._buffer.find(mark, self._pos)
-        if mark == b"\n" and end >= 0 and self._buffer.find(0, self._pos, end) >= 0:
-            end = -1  # as in Redis, a NUL byte hides the end of an inline request
-        if (end if end >= 0 else len(self._buffer)) - self._pos > INLINE_MAX_BYTES:
+        is_complete = end >= 0
+        if is_complete and mark == b"\n" and self._buffer.find(0, self._pos, end) >= 0:
+            is_complete = False  # as in Redis, a NUL byte hides the end of an inline request
+        line_bytes = (end if is_complete else len(self._buffer)) - self._pos
+        if line_bytes > INLINE_MAX_BYTES:
             raise ProtocolError(f"too big {what}")
-        return end
+        return end if is_complete else None
 
     def _inline(self) -> list[bytes] | None:
         end = self._line_end(b"\n", "inline request")
-        if end < 0:
+        if end is None:
             return None
         line = bytes(self._buffer[self._pos : end])
         self._pos = end + 1
@@ -219,7 +221,7 @@ class RequestReader:
 
     def _count(self, authenticated: bool) -> int | None:
         end = self._line_end(b"\r", "mbulk count string")
-        if end < 0 or end + 1 >= len(self._buffer):
+        if end is None or end + 1 >= len(self._buffer):
             return None
         count = _parse_length(bytes(self._buffer[self._pos + 1 : end]))
         if count is None or count > MULTIBULK_MAX:
@@ -234,13 +236,13 @@ class RequestReader:
         buffer = self._buffer
         may_split = authenticated and bulk_max_bytes >= SMALL  # once, so that it stays one pass
         while self._left:
-            if self._bulk < 0:
+            if self._bulk is None:
                 if may_split and self._left >= _MANY:
                     may_split = False
                     self._short_arguments()
                     continue
                 end = self._line_end(b"\r", "bulk count string")
-                if end < 0 or end + 1 >= len(buffer):
+                if end is None or end + 1 >= len(buffer):
                     return False
                 if buffer[self._pos] != 0x24:  # "$"
                     raise ProtocolError(f"expected '$', got '{buffer[self._pos]:c}'")
@@ -261,7 +263,7 @@ class RequestReader:
             # Redis skips the two bytes after a value without looking at them.
             self._argv_bytes += self._bulk
             self._pos = end + 2
-            self._bulk = -1
+            self._bulk = None
             self._left -= 1
         return True
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import socket
 
 import pytest
 from hypothesis import given, settings
@@ -20,6 +19,7 @@ from pyredis.protocol.resp import (
     encode,
     encode_command,
 )
+from tests.protocol.wire import exchange
 from tests.soak import fuzz
 from tests.support import EngineClient, RedisProcess, ReplyError, new_client, new_node
 
@@ -217,36 +217,19 @@ GARBAGE = [
 ]  # fmt: skip
 
 
-def _from_real(real: RedisProcess, data: bytes) -> bytes:
-    """Send data to redis-server, half-close, and return everything it replies."""
-    with socket.create_connection(("127.0.0.1", real.port), timeout=10) as connection:
-        try:
-            connection.sendall(data)
-            connection.shutdown(socket.SHUT_WR)
-        except OSError:
-            pass  # closed by the server already
-        out = b""
-        try:
-            while piece := connection.recv(65536):
-                out += piece
-        except ConnectionResetError:
-            pass
-        return out
-
-
 @pytest.mark.parametrize("data", GARBAGE, ids=lambda data: repr(data[:20]))
 def test_protocol_errors_match_redis(real_redis: RedisProcess, data: bytes) -> None:
     engine = new_node()[0].engine
     out, _closing = fuzz.feed(engine, data, [])
-    assert out == _from_real(real_redis, data)
+    assert out == exchange(real_redis.port, data)
 
 
 def test_replies_to_mutated_requests_match_redis(real_redis: RedisProcess) -> None:
     for data in fuzz.mutants(seed=11, count=400):
-        _from_real(real_redis, b"FLUSHALL\r\n")
+        exchange(real_redis.port, b"FLUSHALL\r\n")
         engine = new_node()[0].engine
         out, _closing = fuzz.feed(engine, data, [])
-        assert out == _from_real(real_redis, data), data
+        assert out == exchange(real_redis.port, data), data
 
 
 @pytest.mark.slow
