@@ -221,6 +221,12 @@ def parse_range_double(text: bytes) -> float:
         return float("-inf" if number["sign"] == b"-" else "inf")
 
 
+def leading_double(text: bytes) -> float:
+    """Return the number at the start of a text, as strtod does; 0 for NaN and for no number."""
+    number = _NUMBER.match(text.lstrip())
+    return 0.0 if number is None else parse_range_double(number[0])
+
+
 # Long doubles
 
 _MANTISSA_BITS: Final = 64

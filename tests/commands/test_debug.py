@@ -289,6 +289,17 @@ def test_process_subcommands_call_the_host(client: EngineClient) -> None:
     assert client.replies() == []
 
 
+@pytest.mark.parametrize(
+    ("text", "duration_s"),
+    [("1_0", 1), ("0_1", 0), (" 0.5s", 0.5), ("0x.8", 0.5), ("nan", 0), ("inf", 0), ("1e30", 0)],
+)
+def test_sleep_reads_the_leading_number(client: EngineClient, text: str, duration_s: float) -> None:
+    host = client.engine.host
+    assert isinstance(host, Recorder)
+    assert client("DEBUG", "SLEEP", text) == b"OK"
+    assert host.calls == [duration_s]
+
+
 def test_process_subcommands_fail_without_a_process(client: EngineClient) -> None:
     client.engine.host = Host()
     assert client("DEBUG", "SLEEP", 1) == b"ERR this server does not run in its own process"

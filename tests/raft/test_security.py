@@ -2,6 +2,8 @@
 
 import pytest
 
+from pyredis.raft.messages import TimeoutNow
+from pyredis.raft.server.links import message_of
 from tests.raft.rig import Connection, Rig
 from tests.raft.simulation import TIMEOUT_US
 
@@ -84,3 +86,9 @@ def test_members_with_a_password_stay_connected_in_case_dns_fails() -> None:
     rig.leader.kill()
     rig.run(4 * TIMEOUT_US)
     assert rig.leader.service.is_serving
+
+
+@pytest.mark.parametrize("term", [b"1_0", b" 1", b"+1", b"-1", b"", b"%d" % 2**63])
+def test_a_number_in_a_message_has_only_digits_and_63_bits(term: bytes) -> None:
+    with pytest.raises(ValueError, match="not a number from 0"):
+        message_of(TimeoutNow, [term, PEER.encode()])

@@ -27,6 +27,7 @@ from pyredis.engine.context import Context
 from pyredis.engine.gates import LOADING
 from pyredis.node.context import DataContext
 from pyredis.node.reload import reload_aof, reload_snapshot
+from pyredis.protocol.doubles import leading_double
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.integers import leading_integer
 from pyredis.protocol.quoting import parse_memory, quote
@@ -125,10 +126,9 @@ def _help(ctx: Context) -> Reply:
 @_sub("SLEEP", 1, usage="<seconds>")
 def _sleep(ctx: Context, seconds: bytes) -> Reply:
     """Block the whole server for this many seconds; decimals are allowed."""
-    try:
-        duration_s = float(seconds)
-    except ValueError:
-        duration_s = 0.0  # as C's strtod returns for invalid input
+    duration_s = leading_double(seconds)
+    if duration_s * 1e9 >= 2**63:
+        duration_s = 0.0  # The system call cannot express so many nanoseconds.
     ctx.engine.host.sleep(duration_s)
     if not ctx.ks.unit.depth:  # time is frozen inside a transaction or script
         ctx.engine.read_clocks()

@@ -7,6 +7,7 @@ values, and each element of a selected array is a value of its own.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from enum import Enum, auto
 from typing import Final, TypeAlias
 
 from pyredis.data.structures.geohash import Position, on_map
@@ -29,6 +30,12 @@ _FIELD_STEPS: Final = 3
 _PATH_STEPS: Final = 4
 STEPS_PER_PATH_STEP: Final = 2
 _SERIALIZED_BYTES_PER_STEP: Final = 30
+
+
+class Missing(Enum):
+    """The result for a path that selects nothing. None would stand for JSON's null."""
+
+    VALUE = auto()
 
 
 class InvalidValue(Exception):
@@ -83,7 +90,8 @@ def as_number(value: Value) -> float:
 def as_position(value: Value) -> Position:
     """Convert the value of a GEO field. Raises InvalidValue."""
     try:
-        longitude, latitude = map(float, as_text(value).replace(",", " ", 1).split(maxsplit=1))
+        numbers = as_text(value).encode().replace(b",", b" ", 1).strip().split(maxsplit=1)
+        longitude, latitude = map(parse_double, numbers)
     except ValueError:
         raise InvalidValue("Invalid geo string") from None
     if not on_map(longitude, latitude):
@@ -109,27 +117,27 @@ def format_value(value: Value) -> bytes | None:
     return serialize(value)
 
 
-def load_first(content: Content, path: bytes, budget: Budget) -> list[bytes | None]:
-    """Return a list with the first value at a path, formatted; it is empty if there is none.
+def load_first(content: Content, path: bytes, budget: Budget) -> bytes | Missing | None:
+    """Return the first value at a path, formatted.
 
     As in Redis, an invalid path selects nothing. Raises Error if the budget is exhausted.
     """
     selected = first_at(content, path, budget)
-    if not selected:
-        return []
-    value = format_value(selected[0])
-    is_serialized = isinstance(selected[0], list | dict)
+    if selected is Missing.VALUE:
+        return Missing.VALUE
+    value = format_value(selected)
+    is_serialized = isinstance(selected, list | dict)
     bytes_per_step = _SERIALIZED_BYTES_PER_STEP if is_serialized else SENT_BYTES_PER_STEP
     budget.spend(len(value or b"") / bytes_per_step)
-    return [value]
+    return value
 
 
-def first_at(content: Content, path: bytes, budget: Budget) -> list[Value]:
+def first_at(content: Content, path: bytes, budget: Budget) -> Value | Missing:
     """Like ``load_first``, but leave the value unformatted."""
     if not isinstance(content, Document):
-        return [content[path]] if path in content else []
+        return content.get(path, Missing.VALUE)
     if not path.startswith(b"$"):
-        return []  # It is the name of a field that the schema does not have.
+        return Missing.VALUE  # It is the name of a field that the schema does not have.
     path_budget = PathBudget()
     try:
         matches = parse_path(path).select(content, path_budget)
@@ -138,7 +146,7 @@ def first_at(content: Content, path: bytes, budget: Budget) -> list[Value]:
             raise
         matches = []
     budget.spend(_PATH_STEPS + len(path) / 4 + STEPS_PER_PATH_STEP * path_budget.spent)
-    return [match.value for match in matches[:1]]
+    return matches[0].value if matches else Missing.VALUE
 
 
 def load_all(content: Content, budget: Budget) -> dict[bytes, bytes]:

@@ -69,11 +69,11 @@ def words_of(message: Request | Reply) -> list[bytes]:
     return words
 
 
-def _number(words: Iterator[bytes]) -> int:
-    number = int(next(words))
-    if not 0 <= number < 1 << 63:
-        raise ValueError(f"{number} is out of range")
-    return number
+def _number(words: Iterator[object]) -> int:
+    word = next(words)
+    if isinstance(word, bytes) and word.isdigit() and (number := int(word)) < 1 << 63:
+        return number
+    raise ValueError("a field is not a number from 0 to 2**63 - 1")
 
 
 _READERS: Final[dict[object, Callable[[Iterator[bytes]], object]]] = {

@@ -33,10 +33,10 @@ def read_properties(
     properties: dict[bytes, Value] = {}
     for name, source in sources.items():
         field = definition.field(source)
+        path = source if field is None else field.path
         if source == KEY:
             properties[name] = key
-        elif found := documents.first_at(content, source if field is None else field.path, budget):
-            [value] = found
+        elif (value := documents.first_at(content, path, budget)) is not documents.Missing.VALUE:
             if isinstance(value, int | float):
                 properties[name] = float(value)
             elif isinstance(value, bytes) and isinstance(field, NumericField):

@@ -116,12 +116,12 @@ class _Pager:
         field = self._definition.field(name)
         if field is None:
             raise Error(b"Property `%b` not loaded nor in schema" % name)
-        return {
-            hit.document: value
-            for hit in result.hits
-            for value in documents.load_first(self._content_of(hit), field.path, self._budget)
-            if value is not None
-        }
+        values = {}
+        for hit in result.hits:
+            value = documents.load_first(self._content_of(hit), field.path, self._budget)
+            if isinstance(value, bytes):
+                values[hit.document] = value
+        return values
 
     def _row(self, hit: Hit) -> _Row:
         request = self._request
@@ -180,7 +180,8 @@ class _Pager:
                     yield title, documents.format_value(number)
             else:
                 path = source if field is None else field.path
-                for value in documents.load_first(content, path, self._budget):
+                value = documents.load_first(content, path, self._budget)
+                if value is not documents.Missing.VALUE:
                     yield title, value
 
     def _content_of(self, hit: Hit) -> Content:
