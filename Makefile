@@ -130,7 +130,7 @@ check: style test  ## run style and test, as before a commit
 dist: $(VENV)/.release  ## build the sdist and the wheel, in dist, and check them; needs git
 	$(BIN)/python -m compat.release.dist
 
-bench: $(VENV)/.dev  ## measure speed beside redis-server
+bench: $(VENV)/.dev  ## measure speed compared with redis-server
 	$(BIN)/python -m bench $(ARGS)
 
 clean:  ## delete the virtual environment, caches, and the data of all nodes

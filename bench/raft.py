@@ -1,4 +1,4 @@
-"""`python -m bench.raft`: what a Raft group costs, beside the nearest that replication offers.
+"""`python -m bench.raft`: the cost of a Raft group, compared with replication and WAIT.
 
 That is a primary with two replicas and ``appendfsync always``, whose clients send WAIT 1 after each
 write, in the same packet. Its writes are on two disks too, but a failover can still lose them.
@@ -83,7 +83,9 @@ def throughput() -> Table:
             figures |= {f"÷ {n}": figures["Raft /s"] / figures[f"{n} /s"] for n in list(groups)[1:]}
             figures |= {f"{name} CPU µs": median(each) for name, each in costs_us.items()}
             lines.append(Line(f"{kind}, {clients} at a time", figures))
-    return Table("Raft beside a primary with two replicas, `appendfsync always` and WAIT 1", lines)
+    return Table(
+        "Raft compared with a primary with two replicas, `appendfsync always` and WAIT 1", lines
+    )
 
 
 def outages_ms(trials: int, fault: Callable[[local.Member], None]) -> Iterator[float]:

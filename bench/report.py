@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
-_PAGE_HEAD = """# Beside redis-server
+_PAGE_HEAD = """# Comparison with redis-server
 
 `bench/README.md` says how this is measured, and how to read the tables. Another machine gives other
 ratios: `make bench` prints yours.

@@ -1,4 +1,4 @@
-"""``python -m bench.testing``: ``pyredis.testing`` beside fakeredis.
+"""``python -m bench.testing``: ``pyredis.testing`` compared with fakeredis.
 
 Needs ``pip install 'fakeredis[lua,json,bf]'``. Times are CPU time: the median of several rounds in
 which the two libraries alternate. The times of groups, which fakeredis lacks, are wall time.

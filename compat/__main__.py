@@ -16,9 +16,9 @@ import time
 from random import Random
 
 from compat.differential.generate import Generator
-from compat.differential.judge import Difference, Judge
 from compat.differential.sequences import CORPUS, Step, corpus, text
 from compat.differential.shrink import shrink
+from compat.differential.tester import Difference, DifferentialTester
 from compat.servers import Follower, NoReplyError, RaftLeader
 from pyredis.commands.table import command_table
 from pyredis.tools.console import exit_on_signals
@@ -74,7 +74,7 @@ class Run:
         try:
             if not options.no_wire:
                 self.node = RaftLeader() if options.raft else Follower.node()
-            self.judge = Judge(options.seed, [self.reference])
+            self.tester = DifferentialTester(options.seed, [self.reference])
         except BaseException:
             self.close()
             raise
@@ -97,7 +97,7 @@ class Run:
             for source, steps in corpus(CORPUS):
                 for small in (False, True):
                     self.one(steps, small, f"corpus/{source}", wire=not options.no_wire)
-            print(f"corpus: {self.sequences} runs, {self.judge.commands} commands")
+            print(f"corpus: {self.sequences} runs, {self.tester.commands} commands")
         entries = command_table().all(with_families=True)
         generator = Generator(entries, options.only, options.skip)
         number = 0
@@ -122,7 +122,7 @@ class Run:
             print(f"\n# {origin}: the members of the Raft group have different data", flush=True)
             self.failures["the members' data"] = self.failures.get("the members' data", 0) + 1
         if fails_over:
-            self.judge.reconnect()
+            self.tester.reconnect()
 
     def done(self) -> bool:
         """Return whether the limit on time, commands or failures has been reached."""
@@ -130,18 +130,18 @@ class Run:
         if len(self.failures) >= options.failures:
             return True
         if options.commands is not None:
-            return bool(self.judge.commands >= options.commands)
+            return bool(self.tester.commands >= options.commands)
         return time.monotonic() - self.started >= (options.seconds or 60)
 
     def one(self, steps: list[Step], small: bool, origin: str, wire: bool) -> None:
         """Run one command sequence; if it shows a difference, minimize and print it."""
-        self.judge.followers = [self.reference]
+        self.tester.followers = [self.reference]
         if self.options.raft:
             steps = [step for step in steps if not _DIFFERS_IN_RAFT.search(text([step]))]
         if self.options.raft and "set_repl" in text(steps):
             wire = False  # A Raft group refuses that.
         if wire and self.node is not None:
-            self.judge.followers.append(self.node)
+            self.tester.followers.append(self.node)
         self.sequences += 1
         difference = self.attempt(steps, small)
         if difference is None:
@@ -168,24 +168,24 @@ class Run:
     def attempt(self, steps: list[Step], small: bool) -> Difference | None:
         """Run a sequence and return the first difference, or None."""
         try:
-            self.judge.run(steps, small, self.streams)
+            self.tester.run(steps, small, self.streams)
         except Difference as difference:
-            self.judge.reconnect()
+            self.tester.reconnect()
             return difference
         except NoReplyError as silence:
-            self.judge.reconnect()
+            self.tester.reconnect()
             return Difference("a follower", 0, [b"?"], f"no {silence}", "", "silence")
         return None
 
     def report(self) -> None:
         """Print the totals, and the counts of explained and unexplained differences."""
-        judge = self.judge
+        tester = self.tester
         spent_s = time.monotonic() - self.started
-        print(f"\n{judge.commands:,} commands compared in {self.sequences:,} sequences, and "
-              f"{judge.checks:,} state comparisons; {spent_s:.0f} s, "
-              f"{judge.commands / spent_s:,.0f} a second, seed {self.options.seed}")  # fmt: skip
+        print(f"\n{tester.commands:,} commands compared in {self.sequences:,} sequences, and "
+              f"{tester.checks:,} state comparisons; {spent_s:.0f} s, "
+              f"{tester.commands / spent_s:,.0f} a second, seed {self.options.seed}")  # fmt: skip
         print("explained differences:")
-        for title, count in judge.explained.most_common():
+        for title, count in tester.explained.most_common():
             print(f"  {count:>8,}  {title}")
         if self.transient:
             print(f"differences that could not be reproduced: {len(self.transient)}")

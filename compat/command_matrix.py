@@ -46,7 +46,7 @@ class Command:
     name: str
     since: str
     state: str
-    judge: str
+    checked_by: str
 
     @property
     def kind(self) -> str:
@@ -110,7 +110,7 @@ def page() -> str:
         title = "Only in Valkey 9.1" if version == "Valkey" else title
         lines += ["", f"## {title}", "", "| command | state | compared by |", "|---|---|---|"]
         lines += [
-            f"| {command.name} | {command.state} | {command.judge} |"
+            f"| {command.name} | {command.state} | {command.checked_by} |"
             for command in commands
             if command.since == version
         ]

@@ -1,4 +1,4 @@
-"""A workload whose history shows any lost write, stale read or dirty read, and its judge.
+"""A workload whose history shows any lost write, stale read or dirty read, and its checker.
 
 The simulator (``tests/raft/simulation/``) and ``compat.nemesis`` use it. An *object* is three
 keys and a list, which transactions and scripts change together:
@@ -7,10 +7,10 @@ keys and a list, which transactions and scripts change together:
     push    RPUSH                              pop     BLPOP, with a short timeout
     move    a script: LPOP into a              count   a script: INCR count, and PUBLISH the result
 
-The judge is the lab's checker of linearizability, with ``_apply`` as the specification. A message
-that a subscriber gets is a reply too: it proves that its ``count`` has taken effect, and with which
-result. Clients go on to a new object from time to time, because the checker's time is exponential
-in the number of operations without a reply. All objects are read once more at the end.
+The history goes to the lab's linearizability checker, with ``_apply`` as the specification. A
+message that a subscriber gets is a reply too: it proves that its ``count`` has taken effect, and
+with which result. Clients go on to a new object from time to time, because the checker's time is
+exponential in the number of operations without a reply. All objects are read once more at the end.
 """
 
 from __future__ import annotations

@@ -8,8 +8,8 @@ The first run installs conda-forge's CPython for Windows, the wheels that pyredi
 prefix into the cache of ``environments.py``. The tests run in a virtual environment, as on a user's
 machine. Every Windows process is killed at the end.
 
-Run nothing with ``nice`` meanwhile: beside such a process, a server under Wine takes more than ten
-times as long to start, and the tests time out.
+Run nothing with ``nice`` meanwhile: while such a process runs, a server under Wine takes more than
+ten times as long to start, and the tests time out.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Server CPU time per request beside redis-server, for typical requests under typical settings."""
+"""Compares the CPU time per request with redis-server's, for typical requests and settings."""

@@ -1,4 +1,4 @@
-"""`python -m bench.cpu`: server CPU time per request beside redis-server, for selected cases.
+"""`python -m bench.cpu`: compare the CPU time per request with redis-server's, case by case.
 
 Without a selection, it prints the tables of typical requests and of settings.
 

@@ -1,4 +1,4 @@
-"""Replays the recorded traffic of real programs beside redis-server.
+"""Replays the recorded traffic of real programs on pyredis and on redis-server.
 
 Twenty copies of a program run in step, each with its own key prefix and its own connections. The
 requests are grouped into writes as the program grouped them; most writes hold one request.

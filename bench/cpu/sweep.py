@@ -1,4 +1,4 @@
-"""Measures every case of ``commands.py`` beside redis-server, and sorts them by ratio."""
+"""Measures every case of ``commands.py`` on pyredis and Redis, and sorts the cases by ratio."""
 
 import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -56,7 +56,7 @@ def wrapped_true_ms(core: int) -> float:
 
 
 def wrapper_table(ours: Target, rounds: int, core: int) -> Table:
-    """Return the median time of ``pyredis up -- true`` beside that of a server's first PONG."""
+    """Return the median time of ``pyredis up -- true`` and that of a server's first PONG."""
     wrapped_true_ms(core)
     wrapped_ms = []
     bare_ms = []
@@ -68,7 +68,7 @@ def wrapper_table(ours: Target, rounds: int, core: int) -> Table:
         "first PONG ms": median(bare_ms),
         "ratio": median(wrapped / bare for wrapped, bare in zip(wrapped_ms, bare_ms, strict=True)),
     }
-    return Table("A command beside a server", [Line("pyredis up -- true", figures)])
+    return Table("A command with its own server", [Line("pyredis up -- true", figures)])
 
 
 def first_pong_cpu_s(target: Target, core: int) -> float:

@@ -1,1 +1,1 @@
-"""Programs with known bugs, as the judge of ``pyredis.testing``; see ``__main__.py``."""
+"""Programs with known bugs, which ``pyredis.testing`` must expose; see ``__main__.py``."""

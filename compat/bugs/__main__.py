@@ -7,7 +7,7 @@
 
 A verdict is "passes", or the class of the exception that fails the test. A fixture must give Redis'
 verdict in every run; for a race, it must fail at least half as often as Redis. On Redis itself each
-bug must show, and each twin must pass.
+bug must show, and each corrected version must pass.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from compat.bugs.catalog import PROGRAMS
 from compat.bugs.fixtures import Fixture
 from compat.bugs.libraries import LIBRARIES, PACKAGES
 from compat.bugs.program import SINGLE, Program
-from compat.bugs.reference import Aim, RedisCluster, RedisSentinels, RedisServer
+from compat.bugs.reference import PlannedFault, RedisCluster, RedisSentinels, RedisServer
 from compat.environments import ROOT, own_requirements, python_environment
 
 PASSES: Final = "passes"
@@ -75,7 +75,7 @@ def compare(programs: Sequence[Program], runs: int) -> bool:
                     if own and not agrees(program, fixed, reference, own):
                         notes.append(f"DIFFERS on {kind}: {dict(own)}")
                         is_equal = False
-                name = "  its twin" if fixed else program.name
+                name = "  corrected" if fixed else program.name
                 print(f"{name:25}", *(f"{each:>8}" for each in cells), "", *notes, flush=True)
     return is_equal
 
@@ -111,7 +111,7 @@ def _search(test: str, names: Sequence[str]) -> dict[str, str]:
 
 
 def search_programs(programs: Sequence[Program]) -> bool:
-    """Print what the fault search finds. Return whether that is enough, with no alarm on a twin.
+    """Print what the fault search finds. Return whether it finds enough, with no false alarm.
 
     A program in which the usual faults show no bug is also tried with late replies.
     """
@@ -122,14 +122,14 @@ def search_programs(programs: Sequence[Program]) -> bool:
             messages[name] = messages[name] or message
     found = alarms = 0
     for program in programs:
-        bug, twin = (messages[f"{program.name}-{each}"] for each in ("bug", "twin"))
+        bug, fixed = (messages[f"{program.name}-{each}"] for each in ("bug", "fixed"))
         found += "--pyredis-fault=" in bug
-        alarms += bool(twin)
+        alarms += bool(fixed)
         finding = bug.partition("\n")[0] if "--pyredis-fault=" in bug else "shows without a fault"
         print(f"{program.name:25}", finding if bug else "not found")
-        if twin:
-            print(f"  FALSE ALARM on its twin: {twin}")
-    print(f"{found} of {len(programs)} bugs found with a fault; {alarms} alarms on twins")
+        if fixed:
+            print(f"  FALSE ALARM on its corrected version: {fixed}")
+    print(f"{found} of {len(programs)} bugs found with a fault; {alarms} false alarms")
     return not alarms and (found >= FINDINGS_MIN or len(programs) < len(PROGRAMS))
 
 
@@ -143,7 +143,7 @@ def search_libraries() -> bool:
             program = next(each for each in LIBRARIES if name.startswith(f"{each.name}-"))
             if case := re.search(r"--pyredis-fault=(\S+):(\S+):(\d+)", message):
                 normal = verdict(site, program, False)
-                site.proxy.aim = Aim(case[1], case[2], int(case[3]))
+                site.proxy.planned_fault = PlannedFault(case[1], case[2], int(case[3]))
                 result, sentence = verdict(site, program, False), message.partition("\n")[0]
                 is_confirmed &= normal == PASSES and f"({result}" in sentence
                 print(f"{program.name}: {sentence}\n  on Redis: {result}; without it: {normal}")

@@ -1,7 +1,7 @@
 """The programs. Each has one bug, which its docstring names, and loses it if ``fixed`` is true.
 
-A call such as ``site.lose_reply`` is the fault that somebody who knows the bug would aim. Without
-these calls, each function is a test of the normal case.
+A call such as ``site.lose_reply`` is the fault that somebody who knows the bug would inject.
+Without these calls, each function is a test of the normal case.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Tests of the normal case for code of other projects. They aim no fault; the fault search does.
+"""Tests of the normal case for code of other projects. Only the fault search injects faults.
 
 Each uses a client with redis-py's defaults, as ``redis.Redis(host, port)`` has them.
 """

@@ -14,15 +14,15 @@ _OF_ONE_SERVER = ("lost-reply", "dropped-connection", "restart")
 
 @pytest.fixture
 def site(request: pytest.FixtureRequest, program: Program) -> Site:
-    """The program's simplest fixture, with no fault aimed at it."""
+    """The program's simplest fixture, without injected faults."""
     return Site(url_of(request.getfixturevalue(f"pyredis_{program.home}")))
 
 
 @pytest.mark.pyredis_fault_search
-@pytest.mark.parametrize("fixed", [False, True], ids=["bug", "twin"])
+@pytest.mark.parametrize("fixed", [False, True], ids=["bug", "fixed"])
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda each: each.name)
 def test_program(site: Site, program: Program, fixed: bool) -> None:
-    """Run the fault search on a program or its twin."""
+    """Run the fault search on a program or its corrected version."""
     program.run(site, fixed)
 
 
@@ -33,7 +33,7 @@ def test_program(site: Site, program: Program, fixed: bool) -> None:
         for each in (0.15, 1.1)  # just over the programs' timeout, and over what they tolerate
     ],
 )
-@pytest.mark.parametrize("fixed", [False, True], ids=["bug", "twin"])
+@pytest.mark.parametrize("fixed", [False, True], ids=["bug", "fixed"])
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda each: each.name)
 def test_late_reply(site: Site, program: Program, fixed: bool, delay: float) -> None:
     """Run the fault search with late replies, which have to be asked for."""

@@ -24,7 +24,7 @@ NEITHER: Final = NO_FAKE[:-1]
 
 
 class Site:
-    """A server or a group at ``url``, and the faults that a program's test aims at it.
+    """A server or a group at ``url``, and the faults that a program's test injects.
 
     In this class all faults do nothing, which leaves a test of the normal case: that is what the
     search gets. The scheme of ``url`` is ``redis``, ``fake``, ``sentinel`` or ``cluster``.
@@ -125,7 +125,7 @@ def _connect(package: str, url: str, options: dict[str, Any]) -> Any:
 
 
 class Program(NamedTuple):
-    """A program and its test in one function. Its argument ``fixed`` selects the corrected twin."""
+    """A program and its test in one function. ``fixed`` selects the corrected version."""
 
     function: Callable[[Site, bool], Any]
     fixtures: tuple[str, ...]

@@ -21,7 +21,7 @@ _READ_BYTES: Final = 1 << 16
 _ENDS_OF_MULTI: Final = (b"EXEC", b"DISCARD")
 
 
-class Aim(NamedTuple):
+class PlannedFault(NamedTuple):
     """A fault, by its name in the fault search, at the ``nth`` command of a name."""
 
     fault: str
@@ -38,7 +38,7 @@ class _Proxy:
 
     def __init__(self, site: RedisServer) -> None:
         self.socket = socket.create_server((local.HOST, 0))
-        self.aim: Aim | None = None  # until the fault fires
+        self.planned_fault: PlannedFault | None = None  # until the fault fires
         self.commands: list[str] = []  # the names of those that it has seen
         self.missed_scripts: set[bytes] = set()  # the digests that have got NOSCRIPT
         self._is_bypassed = False
@@ -120,11 +120,11 @@ class _Proxy:
                 self.missed_scripts.add(argv[1])
                 return None
             self.commands.append(name)
-            if self.aim is None or name != self.aim.command:
+            if self.planned_fault is None or name != self.planned_fault.command:
                 return None
-            fault, command, nth = self.aim
-            self.aim = Aim(fault, command, nth - 1) if nth > 1 else None
-            return None if self.aim else fault
+            fault, command, nth = self.planned_fault
+            self.planned_fault = PlannedFault(fault, command, nth - 1) if nth > 1 else None
+            return None if self.planned_fault else fault
 
 
 class RedisServer(Site):
@@ -144,14 +144,14 @@ class RedisServer(Site):
         self.proxy.commands.clear()
         self.proxy.missed_scripts.clear()
         yield self
-        if self.proxy.aim is not None:
-            raise RuntimeError(f"the proxy has missed {self.proxy.aim}")
+        if self.proxy.planned_fault is not None:
+            raise RuntimeError(f"the proxy has missed {self.proxy.planned_fault}")
 
     def lose_reply(self, command: str) -> None:
-        self.proxy.aim = Aim("lost-reply", command)
+        self.proxy.planned_fault = PlannedFault("lost-reply", command)
 
     def drop_before(self, command: str) -> None:
-        self.proxy.aim = Aim("dropped-connection", command)
+        self.proxy.planned_fault = PlannedFault("dropped-connection", command)
 
     def restart(self) -> None:
         self.server.call("SAVE")

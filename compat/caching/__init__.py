@@ -1,1 +1,1 @@
-"""``pyredis.caching`` inside web applications under faults, and beside other libraries."""
+"""``pyredis.caching`` inside web applications under faults, and compared with other libraries."""

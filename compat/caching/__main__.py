@@ -2,7 +2,7 @@
 
     python -m compat.caching                      both applications on all three deployments
     python -m compat.caching --application django --deployment sentinel --redis
-    python -m compat.caching --libraries          a table beside cashews and dogpile.cache
+    python -m compat.caching --libraries          a comparison with cashews and dogpile.cache
 
 An application (see ``applications/``) has three worker processes, redis-py's clients with their
 default options, and a database in SQLite. Its users read items and increment their versions. They

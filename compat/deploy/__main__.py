@@ -198,7 +198,7 @@ def main() -> int:
         "--engine",
         default="",
         metavar="COMMAND",
-        help="a wrapper that runs its arguments beside a Docker engine, for a host that has none",
+        help="a wrapper that runs its arguments with a Docker engine, for a host that has none",
     )
     parser.add_argument("--image", type=Path, help="keep and reuse the pods' image here")
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)

@@ -1,4 +1,4 @@
-"""Test Sentinel, cluster and Raft with real processes under random faults, beside Redis 8.8.
+"""Test Sentinel, cluster and Raft processes under random faults, and compare with Redis 8.8.
 
     python -m compat.nemesis                             one seed of each kind, on both
     python -m compat.nemesis --seeds 1..10 --jobs 4      the table in the manual

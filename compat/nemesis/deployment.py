@@ -83,7 +83,7 @@ class Server(local.Member):
 
 
 class Roles(NamedTuple):
-    """The processes at which a fault is aimed."""
+    """The processes that a fault targets."""
 
     primary: Server
     replica: Server

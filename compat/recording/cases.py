@@ -7,8 +7,8 @@ from random import Random
 from typing import Final
 
 from compat.differential.generate import Generator
-from compat.differential.judge import Judge
 from compat.differential.sequences import CORPUS, Argv, Step, corpus, text
+from compat.differential.tester import DifferentialTester
 from compat.omissions import NOT_IN_REDIS
 from compat.recording.reach import PROBE, choose
 from compat.recording.tape import Case
@@ -82,15 +82,15 @@ def _cost(case: Case) -> int:
 
 
 def _reach(case: Case) -> set[Hashable]:
-    judge = Judge(1, [])
+    tester = DifferentialTester(1, [])
     PROBE.features, PROBE.distant = set(), {}
-    PROBE.request = lambda: judge.leader.request
-    judge.run(*case)
+    PROBE.request = lambda: tester.leader.request
+    tester.run(*case)
     return PROBE.features
 
 
 def _at_limits(case: Case, varied: set[Hashable]) -> Iterator[Case]:
-    """Yield variants of the case that has just run, with an argument at a limit and beside it.
+    """Yield variants of the case that has just run, with an argument at or next to a limit.
 
     A limit is a number with which the product compared the value or the length of the argument.
     ``varied`` has the pairs of a comparison and a command that already got their variant.

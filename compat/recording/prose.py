@@ -1,6 +1,6 @@
 """Removes Redis' documentation from its recorded replies.
 
-The judge compares only the facts in COMMAND DOCS, COMMAND INFO and HELP (``compat/specs.py``). The
+The tester compares only the facts in COMMAND DOCS, COMMAND INFO and HELP (``compat/specs.py``). The
 sentences around them belong to Redis' authors, so the recording does not keep them.
 """
 

@@ -1,6 +1,6 @@
 """What Redis answered to a sequence, and a follower that answers the same again.
 
-The judge cannot tell a ``Playback`` from a process, so a replay compares all that a run does.
+The tester cannot tell a ``Playback`` from a process, so a replay compares all that a run does.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from compat.differential.judge import Difference, Judge
 from compat.differential.propagation import Propagated
 from compat.differential.sequences import Argv, Step, read, text
+from compat.differential.tester import Difference, DifferentialTester
 from compat.recording.prose import without_prose
 from compat.servers import CLOSED, Follower, NoReplyError, Wire, real_time_ms
 
@@ -24,7 +24,7 @@ _ATTEMPTS: Final = 2  # on a busy machine, a key may expire too early
 
 
 class Case(NamedTuple):
-    """A sequence, with the other arguments of ``Judge.run``."""
+    """A sequence, with the other arguments of ``DifferentialTester.run``."""
 
     steps: list[Step]
     small: bool = False
@@ -81,15 +81,15 @@ def _reconfigures(case: Case) -> bool:
 def _record(case: Case, redis: Follower) -> Tape:
     redis.connect()
     wires, time_ms = redis.wires, real_time_ms()
-    Judge(_SEED, [redis]).run(*case)
+    DifferentialTester(_SEED, [redis]).run(*case)
     received = [without_prose(bytes(wire.received)).decode("latin-1") for wire in wires]
     stream = [(db, [word.decode("latin-1") for word in argv]) for db, argv in redis.propagated]
     return Tape(text(case.steps), case.small, case.streams, time_ms, received, redis.counts, stream)
 
 
 def replay(tape: Tape) -> None:
-    """Run a recorded case on a new engine, at the recorded time. Raises as ``Judge.run`` does."""
-    Judge(_SEED, [Playback(tape)], lambda: tape.time_ms).run(*tape.case)
+    """Run a recorded case on a new engine, at the recorded time. Raises as a live run does."""
+    DifferentialTester(_SEED, [Playback(tape)], lambda: tape.time_ms).run(*tape.case)
 
 
 def save(parts: dict[str, list[Tape]]) -> None:
@@ -142,7 +142,7 @@ class Playback(Follower):
         pass
 
     def await_blocked(self, wire: Wire) -> bool:
-        return True  # if Redis replied instead, the judge meets that reply next
+        return True  # if Redis replied instead, the tester meets that reply next
 
     def read_counts(self) -> None:
         pass

@@ -1,1 +1,1 @@
-"""The outside judges of search: recorded replies of Redis, and the suites of client libraries."""
+"""Checks search against recorded replies of Redis and the suites of client libraries."""

@@ -5,7 +5,7 @@
     python -m compat.tcl --suite sentinel --jobs 4
     python -m compat.tcl --file unit/wait --file 02-failover
     python -m compat.tcl --suite cluster --extensions none
-    python -m compat.tcl --source redis-8.6.3         the tests of that tree, beside Redis 8.8
+    python -m compat.tcl --source redis-8.6.3         that tree's tests, compared with Redis 8.8
 
 A test that passes on redis-server must pass on pyredis or have a row in ``known.py``. The exit
 status is 0 if that holds, 1 if it does not, and 2 if the tests could not be run.

@@ -59,14 +59,14 @@ class Choice(TypedDict):
 
     text: str
     condition: str
-    why: str  # why it is tempting, and why it is wrong; "" for the right choice
+    why: str  # why it seems plausible, and why it is wrong; "" for the right choice
 
 
 class Mistake(TypedDict):
     """A wrong number to which a misconception leads."""
 
     value: float
-    why: str  # why it is tempting, and why it is wrong
+    why: str  # why it seems plausible, and why it is wrong
 
 
 class Prediction(TypedDict):

@@ -14,7 +14,7 @@ class Snapshot(NamedTuple):
     """The data, function libraries, index definitions and AUX fields (such as the offset).
 
     It refers to the live data, which is enough for a forked child or a synchronous save. A job that
-    runs beside the server needs a ``copy``.
+    runs alongside the server needs a ``copy``.
     """
 
     keyspace: Keyspace

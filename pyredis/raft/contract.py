@@ -49,7 +49,7 @@ class ContractError(Exception):
 
 
 class Variables(NamedTuple):
-    """The variables that a driver reads, beside the log."""
+    """The variables that a driver reads, besides the log."""
 
     role: Role
     current_term: int

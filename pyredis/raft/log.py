@@ -7,7 +7,7 @@ from typing import Final
 from pyredis.raft.messages import Entry
 
 MESSAGE_MAX_BYTES: Final = 256 << 10
-_ENTRY_BYTES: Final = 64  # what an entry counts beside its command, so that tiny ones count too
+_ENTRY_BYTES: Final = 64  # what an entry counts besides its command, so that tiny ones count too
 
 
 class Log:

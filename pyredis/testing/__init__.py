@@ -51,9 +51,9 @@ if TYPE_CHECKING:
     from pyredis.testing.fakes.valkey_clients import FakeValkey as FakeValkey
     from pyredis.testing.fault_search.marks import no_faults as no_faults
     from pyredis.testing.fault_search.marks import retried as retried
-    from pyredis.testing.faults import Aim as Aim
     from pyredis.testing.faults import Fault as Fault
     from pyredis.testing.faults import Faults as Faults
+    from pyredis.testing.faults import Trigger as Trigger
     from pyredis.testing.groups.cluster import Cluster as Cluster
     from pyredis.testing.groups.cluster import SlotMove as SlotMove
     from pyredis.testing.groups.group import GroupNode as GroupNode
@@ -71,7 +71,7 @@ _NAMES_BY_MODULE = {
     "containers.container": "RedisContainer AsyncRedisContainer",
     "errors": "MissedFault UsageError",
     "fakes.server": "FakeServer TcpFakeServer",
-    "faults": "Aim Fault Faults",
+    "faults": "Fault Faults Trigger",
     "groups.group": "GroupNode",
     "recorder": "Call Command",
     "fakes.redis_clients": "FakeRedis FakeStrictRedis FakeAsyncRedis FakeConnection "

@@ -98,7 +98,7 @@ class _ProcessClock:
             if not isinstance(time.time, _MovedMock):
                 time.time = _MovedMock(time.time)
             return time.time.shift
-        # A clock of our own beside the test's would break the order of time-machine's stack.
+        # A clock of our own besides the test's would break the order of time-machine's stack.
         travellers = _travellers()
         if not travellers:
             self._travel = require("time_machine", "Moving time").travel(_real_time(), tick=True)

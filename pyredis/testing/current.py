@@ -18,17 +18,17 @@ seed: int | None = None
 """The seed of the running test, or None if there is none."""
 
 shuffled: list[object] = []
-"""The orders that have used that seed. Each adds its index, so that two servers differ."""
+"""The reply orders that use that seed. Each adds its index to it, so that two servers differ."""
 
 cleanups: list[Callable[[], object]] = []
-"""What undoes the faults and the moved time of the running test, whose servers may outlive it."""
+"""Functions that undo the running test's faults and clock changes; its servers may outlive it."""
 
 log: Final[deque[str]] = deque(maxlen=40)
 """The last lines that the servers of this process have logged during the running test."""
 
 actions: Final[dict[Thread, object]] = {}
-"""The threads that watch running actions of faults, with their runtimes. Each ends with its action,
-or gives it up."""
+"""The threads that watch running actions of faults, with their runtimes. A thread ends when its
+action ends or times out."""
 
 actors: Final[list[int]] = []
 """The identifiers of the threads that are running an action of a fault."""

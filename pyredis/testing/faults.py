@@ -1,8 +1,8 @@
 """Faults that a test injects: errors, lost replies, broken connections, delays, no memory.
 
 Faults are applied inside the node, so they affect every client in the same way, in any language.
-Connections from other nodes of a group are exempt. This module says which faults exist and what
-they aim at; ``proxy.py`` applies them to the commands of a connection.
+Connections from other nodes of a group are exempt. This module says which faults exist and which
+commands trigger them; ``proxy.py`` applies them to the commands of a connection.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Effect(NamedTuple):
     action: Callable[[], object] | None = None  # of BEFORE and AFTER
 
 
-class Aim(TypedDict, total=False):
+class Trigger(TypedDict, total=False):
     """The keywords that choose the commands which a fault hits. A command must satisfy them all.
 
     Commands that client libraries send on their own never match, unless ``command`` names them:
@@ -94,7 +94,7 @@ class Fault:
 
     def __init__(self, end: Callable[[Fault], None]) -> None:
         self._end = end
-        self._is_protected = False  # by the fault search, so that a test cannot end it
+        self._is_protected = False  # A test cannot end a fault of the fault search.
         self._has_fired = False
         self._hits: list[Call] = []
 
@@ -103,13 +103,13 @@ class Fault:
 
     @property
     def fired(self) -> bool:
-        """Whether it is known to have affected a client."""
+        """Whether the fault is known to have affected a client."""
         self._update()
         return self._has_fired
 
     @property
     def hits(self) -> list[Call]:
-        """The commands that it has hit, oldest first."""
+        """The commands that the fault has hit, oldest first."""
         self._update()
         return self._hits
 
@@ -142,14 +142,14 @@ class CheckedFault(Fault):
         super().__init__(end)
         self.owner = owner  # the runtime, or the session's server
         self.miss_message = miss_message
-        self.failure: BaseException | None = None  # of ``where`` or of the action
+        self.failure: BaseException | None = None  # raised by ``where`` or by the action
         current.at_end(self.end)
         if not optional:
             UNCHECKED[self] = None
 
     @property
     def is_pending(self) -> bool:
-        """Whether it may still fail the test."""
+        """Whether the fault may still fail the test."""
         return self in UNCHECKED
 
     def fire(self) -> None:
@@ -172,7 +172,7 @@ class CheckedFault(Fault):
         return self.failure or MissedFault(self.miss_message)
 
     def error_to_raise(self, *, ignore_missed: bool) -> BaseException | None:
-        """Return the current ``problem``; with ``ignore_missed``, only one of the test's code."""
+        """Return ``problem()``, or with ``ignore_missed`` only an error in the test's own code."""
         self._update()
         return self.failure if ignore_missed else self.problem()
 
@@ -180,22 +180,22 @@ class CheckedFault(Fault):
 class NodeFault(CheckedFault):
     """A fault that a method of ``Faults`` has armed on one or more nodes."""
 
-    def __init__(self, faults: Faults, kind: Kind, effect: Effect, aim: Aim) -> None:
-        super().__init__(faults._end, faults._owner, optional=aim.get("optional", False))
+    def __init__(self, faults: Faults, kind: Kind, effect: Effect, trigger: Trigger) -> None:
+        super().__init__(faults._end, faults._owner, optional=trigger.get("optional", False))
         self.nodes = faults._nodes
         self.kind = kind
         self.effect = effect
-        self.aim = aim
+        self.trigger = trigger
         self.has_ended = False
         self.is_acting = False  # its action is running, and may wait for another thread's commands
         self.seen: deque[Call] = deque(maxlen=_LISTED_COMMANDS + 1)
         self.last_setup: Call | None = None  # such commands are not in ``seen``
-        self.to_skip = aim.get("nth", 1) - 1
+        self.to_skip = trigger.get("nth", 1) - 1
 
     def takes(self, call: Call) -> bool:
-        """Return whether the fault hits ``call``, and count that."""
+        """Return whether the fault hits ``call``, and count the hit."""
         try:
-            if self.is_acting or self.failure or not self._aims_at(call):
+            if self.is_acting or self.failure or not self._matches(call):
                 return False
         except Exception as error:
             self.fail(error)
@@ -204,15 +204,15 @@ class NodeFault(CheckedFault):
             self.to_skip -= 1
             return False
         self.hit(call)
-        if len(self.hits) == self.aim.get("times", 1):
+        if len(self.hits) == self.trigger.get("times", 1):
             for node in self.nodes:
                 node.armed.remove(self)
         return True
 
-    def _aims_at(self, call: Call) -> bool:
-        command = self.aim.get("command")
-        key = self.aim.get("key")
-        where = self.aim.get("where")
+    def _matches(self, call: Call) -> bool:
+        command = self.trigger.get("command")
+        key = self.trigger.get("key")
+        where = self.trigger.get("where")
         if current.actors and command is None and key is None and where is None:
             return False
         parts = (call,) if self.kind is Kind.ERROR else (call, *call.queued)
@@ -237,7 +237,7 @@ class NodeFault(CheckedFault):
         """Note that the fault has affected a command."""
         self._has_fired = True
         self.hits.append(call)
-        if len(self.hits) >= (self.aim.get("times") or 1):
+        if len(self.hits) >= (self.trigger.get("times") or 1):
             self.fire()
 
     def problem(self) -> BaseException | None:
@@ -258,9 +258,9 @@ class NodeFault(CheckedFault):
             why = "the server saw no command"
         options = ", ".join(
             f"{name}={'...' if name == 'where' else repr(value)}"
-            for name, value in self.aim.items()
+            for name, value in self.trigger.items()
         )
-        count = f"fired {len(self.hits)} of {self.aim.get('times')} times"
+        count = f"fired {len(self.hits)} of {self.trigger.get('times')} times"
         outcome = count if self.hits else "never fired"
         return MissedFault(f"The fault {self.kind.value}({options}) {outcome}; {why}.")
 
@@ -306,8 +306,9 @@ class Faults:
     unless it is ``optional``. That is checked at the end of its ``with`` block, of a pytest test
     and of the server, and by ``check``.
 
-    The methods with ``next`` in their name take the keywords of ``Aim``. To all but ``fail_next``,
-    a transaction is one command, EXEC, which also has the names and keys of the queued commands.
+    The methods with ``next`` in their name take the keywords of ``Trigger``. Except for
+    ``fail_next``, they treat a transaction as the single command EXEC, which also matches the names
+    and keys of the queued commands.
 
     redis-py 6 and later retry after connection errors by default, so a program may see no error,
     only a command that ran twice. Pass ``retry=None`` to ``client()`` to see each error.
@@ -320,7 +321,7 @@ class Faults:
 
     # Faults that come before a command runs
 
-    def fail_next(self, error: str = "ERR injected failure", **aim: Unpack[Aim]) -> Fault:
+    def fail_next(self, error: str = "ERR injected failure", **trigger: Unpack[Trigger]) -> Fault:
         """Reject the next command with an error reply, without executing it.
 
         As in Redis, a command that is rejected inside a transaction makes EXEC fail. Examples::
@@ -331,52 +332,53 @@ class Faults:
         Args:
             error: The reply as Redis would send it. Its first word is the error code, from which a
                 client chooses the exception.
-            **aim: The keywords of ``Aim``, which choose the command.
+            **trigger: The keywords of ``Trigger``, which choose the command.
 
         Raises:
-            UsageError: ``error`` is empty or not a string, a keyword of ``Aim`` is unknown or
+            UsageError: ``error`` is empty or not a string, a keyword of ``Trigger`` is unknown or
                 invalid, or the server has been closed.
         """
         if not isinstance(error, str) or not error.strip():
             raise UsageError("The error must be the text of a reply, such as 'ERR out of luck'.")
-        return self._add(Kind.ERROR, Effect(error=error.removeprefix("-")), aim)
+        return self._add(Kind.ERROR, Effect(error=error.removeprefix("-")), trigger)
 
-    def drop_next(self, *, reset: bool = False, **aim: Unpack[Aim]) -> Fault:
-        """Close the connection of the next command, without executing that or any later one.
+    def drop_next(self, *, reset: bool = False, **trigger: Unpack[Trigger]) -> Fault:
+        """Close the connection of the next command, without executing it or later commands.
 
         Args:
             reset: Give the client ECONNRESET instead of the end of the stream.
-            **aim: The keywords of ``Aim``, which choose the command.
+            **trigger: The keywords of ``Trigger``, which choose the command.
 
         Raises:
-            UsageError: A keyword of ``Aim`` is unknown or invalid, or the server has been closed.
+            UsageError: A keyword of ``Trigger`` is invalid, or the server has been closed.
         """
-        return self._add(Kind.DROP, Effect(resets=reset), aim)
+        return self._add(Kind.DROP, Effect(resets=reset), trigger)
 
-    def before_next(self, action: Callable[[], object], **aim: Unpack[Aim]) -> Fault:
-        """Call ``action()`` when the next command has arrived, and only then execute that.
+    def before_next(self, action: Callable[[], object], **trigger: Unpack[Trigger]) -> Fault:
+        """Call ``action()`` when the next command has arrived, but before the server executes it.
 
         The action runs in a thread of its own. It may restart the server or use other clients::
 
             server.faults.before_next(lambda: rival.set("lock", "theirs"), command="SET")
 
-        If it raises an exception, the test fails with that. The command's client waits meanwhile,
-        so the action must not need its connection, or a lock that its caller holds. The test fails
-        if the action waits for 15 seconds, or for 3 seconds and until that client gives up.
+        If the action raises an exception, the test fails with that exception. The command's client
+        waits for the action, so the action must not need that client's connection, or a lock that
+        the client's caller holds. The test fails if the action blocks for 15 seconds, or if it
+        blocks for at least 3 seconds and until the client gives up.
 
         Args:
             action: A function without arguments. A coroutine or a generator fails the test.
-            **aim: The keywords of ``Aim``, which choose the command.
+            **trigger: The keywords of ``Trigger``, which choose the command.
 
         Raises:
-            UsageError: ``action`` is not callable, a keyword of ``Aim`` is unknown or invalid, or
-                the server has been closed.
+            UsageError: ``action`` is not callable, a keyword of ``Trigger`` is unknown or invalid,
+                or the server has been closed.
         """
-        return self._add(Kind.BEFORE, Effect(action=action), aim)
+        return self._add(Kind.BEFORE, Effect(action=action), trigger)
 
-    # Faults that come after it
+    # Faults that come after a command has run
 
-    def lose_next_reply(self, **aim: Unpack[Aim]) -> Fault:
+    def lose_next_reply(self, **trigger: Unpack[Trigger]) -> Fault:
         """Execute the next write, then close its connection instead of replying.
 
         The client cannot tell whether the command ran. If it retries, the command runs twice::
@@ -388,15 +390,15 @@ class Faults:
         ``where``, any command can be hit. The rest of a pipeline is executed, too.
 
         Args:
-            **aim: The keywords of ``Aim``, which choose the command.
+            **trigger: The keywords of ``Trigger``, which choose the command.
 
         Raises:
-            UsageError: A keyword of ``Aim`` is unknown or invalid, or the server has been closed.
+            UsageError: A keyword of ``Trigger`` is invalid, or the server has been closed.
         """
-        return self._add(Kind.LOST_REPLY, Effect(), aim)
+        return self._add(Kind.LOST_REPLY, Effect(), trigger)
 
     def delay_next_reply(
-        self, seconds: datetime.timedelta | float | None = None, **aim: Unpack[Aim]
+        self, seconds: datetime.timedelta | float | None = None, **trigger: Unpack[Trigger]
     ) -> Fault:
         """Execute the next write, and hold its reply back; by default until the fault ends.
 
@@ -404,16 +406,16 @@ class Faults:
 
         Args:
             seconds: The delay, as a number of seconds or a ``timedelta``.
-            **aim: The keywords of ``Aim``, which choose the command.
+            **trigger: The keywords of ``Trigger``, which choose the command.
 
         Raises:
-            UsageError: The delay is invalid or rounds to 0 milliseconds, a keyword of ``Aim`` is
-                unknown or invalid, or the server has been closed.
+            UsageError: The delay is invalid or rounds to 0 milliseconds, a keyword of ``Trigger``
+                is unknown or invalid, or the server has been closed.
         """
         delay_ms = sys.maxsize if seconds is None else _delay_ms(seconds, {})
-        return self._add(Kind.LATE_REPLY, Effect(delay_ms=delay_ms), aim)
+        return self._add(Kind.LATE_REPLY, Effect(delay_ms=delay_ms), trigger)
 
-    def after_next(self, action: Callable[[], object], **aim: Unpack[Aim]) -> Fault:
+    def after_next(self, action: Callable[[], object], **trigger: Unpack[Trigger]) -> Fault:
         """Execute the next write, and call ``action()`` while its reply is on the way.
 
         The reply arrives after the action, even if that has killed the server::
@@ -424,25 +426,25 @@ class Faults:
 
         Args:
             action: A function without arguments, as for ``before_next``.
-            **aim: The keywords of ``Aim``, which choose the command.
+            **trigger: The keywords of ``Trigger``, which choose the command.
 
         Raises:
-            UsageError: ``action`` is not callable, a keyword of ``Aim`` is unknown or invalid, or
-                the server has been closed.
+            UsageError: ``action`` is not callable, a keyword of ``Trigger`` is unknown or invalid,
+                or the server has been closed.
         """
-        return self._add(Kind.AFTER, Effect(action=action), aim)
+        return self._add(Kind.AFTER, Effect(action=action), trigger)
 
-    def record(self, **aim: Unpack[Aim]) -> Fault:
+    def record(self, **trigger: Unpack[Trigger]) -> Fault:
         """Disturb nothing, but collect all matching commands in ``hits`` as they complete.
 
         Args:
-            **aim: The keywords of ``Aim``. Here, ``times`` defaults to None and ``optional`` to
-                True.
+            **trigger: The keywords of ``Trigger``. Here, ``times`` defaults to None and
+                ``optional`` to True.
 
         Raises:
-            UsageError: A keyword of ``Aim`` is unknown or invalid, or the server has been closed.
+            UsageError: A keyword of ``Trigger`` is invalid, or the server has been closed.
         """
-        return self._add(Kind.RECORD, Effect(), {"times": None, "optional": True, **aim})
+        return self._add(Kind.RECORD, Effect(), {"times": None, "optional": True, **trigger})
 
     # Faults of the whole server
 
@@ -478,7 +480,7 @@ class Faults:
     def ignore_connections(self, *, optional: bool = False) -> Fault:
         """Let attempts to connect time out, as behind a firewall; see ``refuse_connections``.
 
-        This fills the port's queue of connections. Windows then refuses further ones instead.
+        This fills the port's queue of connections. Windows then refuses further attempts instead.
 
         Args:
             optional: Do not fail the test if no client tries to connect.
@@ -538,7 +540,7 @@ class Faults:
         return self._add_server_wide(Kind.NO_MEMORY, Effect(), optional=optional)
 
     def clear(self) -> None:
-        """End all faults. One that has not fired still fails the test."""
+        """End all faults. A fault that has not fired still fails the test."""
         with self._runtime.lock:
             for fault in [each for node in self._nodes for each in node.armed]:
                 fault.end()
@@ -551,54 +553,54 @@ class Faults:
 
         Raises:
             MissedFault: A fault has never fired. If a fault's action or ``where`` has raised an
-                exception, that is raised instead.
+                exception, it is raised instead.
         """
         check_faults(self._owner)
 
     def _add_server_wide(self, kind: Kind, effect: Effect, *, optional: bool) -> CheckedFault:
         return self._add(kind, effect, {"optional": True} if optional else {})
 
-    def _add(self, kind: Kind, effect: Effect, aim: Aim) -> CheckedFault:
+    def _add(self, kind: Kind, effect: Effect, trigger: Trigger) -> CheckedFault:
         if kind in (Kind.BEFORE, Kind.AFTER):
             effect = Effect(action=_checked_action(effect.action))
-        return self._arm(kind, effect, self._checked_aim(aim))
+        return self._arm(kind, effect, self._checked_trigger(trigger))
 
-    def _arm(self, kind: Kind, effect: Effect, aim: Aim) -> CheckedFault:
+    def _arm(self, kind: Kind, effect: Effect, trigger: Trigger) -> CheckedFault:
         with self._changing():
-            if (name := aim.get("command")) is not None:
+            if (name := trigger.get("command")) is not None:
                 # The entries are created lazily, those of built-in commands first.
                 entries = self._nodes[0].engine.table.all(with_families=True)
                 if not any(entry.spec.name == name for entry in entries):
                     raise UsageError(f"There is no command {name!r}.")
             if kind is Kind.PAUSE and not all(node.is_up for node in self._nodes):
                 raise UsageError("The server is not running, so it cannot hang.")
-            fault = NodeFault(self, kind, effect, aim)
+            fault = NodeFault(self, kind, effect, trigger)
             for node in self._nodes:
                 node.armed.append(fault)
                 if kind is Kind.DROP_ALL and node.drop_clients(reset=effect.resets):
                     fault.fire()
         return fault
 
-    def _checked_aim(self, aim: Aim) -> Aim:
-        for name, value in aim.items():
-            if name not in Aim.__annotations__:
-                known = ", ".join(Aim.__annotations__)
+    def _checked_trigger(self, trigger: Trigger) -> Trigger:
+        for name, value in trigger.items():
+            if name not in Trigger.__annotations__:
+                known = ", ".join(Trigger.__annotations__)
                 raise UsageError(f"A fault has no option {name!r}; its options are {known}.")
             is_count = name == "nth" or (name == "times" and value is not None)
             if is_count and (type(value) is not int or value < 1):
                 raise UsageError(f"The option {name} must be a positive integer, not {value!r}.")
-        if not isinstance(key := aim.get("key"), str | bytes | None):
+        if not isinstance(key := trigger.get("key"), str | bytes | None):
             raise UsageError(f"The option key must be one key, as str or bytes, not {key!r}.")
         if isinstance(key, str):
-            aim["key"] = key.encode()
-        if (where := aim.get("where")) is not None and not callable(where):
+            trigger["key"] = key.encode()
+        if (where := trigger.get("where")) is not None and not callable(where):
             raise UsageError(f"The option where must be a function, not {where!r}.")
         # A time limit costs a thread for each call, and the fault search needs none.
         if where is not None and not _is_own(where):
-            aim["where"] = _with_time_limit(where)
-        if (command := aim.get("command")) is not None:
-            aim["command"] = " ".join(as_text(command).upper().replace("|", " ").split())
-        return aim
+            trigger["where"] = _with_time_limit(where)
+        if (command := trigger.get("command")) is not None:
+            trigger["command"] = " ".join(as_text(command).upper().replace("|", " ").split())
+        return trigger
 
     @contextmanager
     def _changing(self) -> Iterator[None]:

@@ -63,7 +63,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     group.addoption(
         "--pyredis-url",
         metavar="URL",
-        help="use the Redis server at this URL instead of one of pyredis; "
+        help="use the Redis server at this URL instead of pyredis; "
         "all its databases are flushed after each test",
     )
     group.addoption(

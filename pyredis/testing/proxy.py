@@ -1,4 +1,4 @@
-"""What lies between a client and the engine: it records commands, and applies faults to them.
+"""The proxy between a client and the engine: it records commands, and applies faults to them.
 
 While no fault is armed, input goes to the engine as it arrives. Otherwise the proxy passes on one
 command at a time, so that it can act before and after each, and see what each has done.
@@ -257,7 +257,7 @@ class Proxy:
         return self._start_actions(Kind.AFTER, call)
 
     def _first_to_take(self, call: Call, *kinds: Kind) -> NodeFault | None:
-        # Those that wait for their nth command count this one, even if another fault takes it.
+        # Faults that wait for their nth command count this one, even if another fault hits it.
         faults = sorted(self._node.armed_of(*kinds), key=lambda each: not each.to_skip)
         return next((each for each in faults if each.takes(call)), None)
 
@@ -276,7 +276,7 @@ class _Actions:
         self._proxy = proxy
         self._faults = faults
         self._runtime = proxy._node.runtime
-        self._ticks = 0  # for which they have run
+        self._ticks = 0  # how long the actions have run
         self._is_released = False
 
     def start(self) -> None:

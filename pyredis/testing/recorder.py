@@ -50,7 +50,7 @@ class Call(Command):
         keys: The keys among its arguments.
         port: The port of the server that received it.
         queued: For EXEC, the transaction's commands from MULTI on.
-        is_setup: Whether it is of a kind that client libraries send on their own; see ``Aim``.
+        is_setup: Whether it is of a kind that client libraries send on their own; see ``Trigger``.
         assumes_script: Whether it is an EVALSHA of a script for which no client has got NOSCRIPT
             or has sent SCRIPT EXISTS.
         changed_data: Whether it has changed data or published a message. False until it has run.

@@ -49,7 +49,7 @@ COMMANDS: Final = {
         "pyredis.tools.backup", "fetch a snapshot from each primary of a node, group or cluster"
     ),
     "restore": Command(
-        "pyredis.tools.restore", "found a Raft group from an RDB file, or from one member's folder"
+        "pyredis.tools.restore", "create a Raft group from an RDB file, or from one member's folder"
     ),
     "cluster": Command(
         "pyredis.tools.cluster.command", "create, check, repair and reshard a cluster"

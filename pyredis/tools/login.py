@@ -47,9 +47,26 @@ def add_server(parser: argparse.ArgumentParser) -> None:
 def add_login(parser: argparse.ArgumentParser) -> None:
     """Add the options that ``target_at`` reads. They are those of redis-cli."""
     add = parser.add_argument_group("connection", conflict_handler="resolve").add_argument
-    add("-u", dest="url", default="", metavar="SERVER", help="the server, as an option")
-    add("-h", "--host", nargs="?", action=_HostOrHelp, help="without a value, show this help")
-    add("-p", "--port", type=_port, help="with a node's name, selects a group of 'pyredis up'")
+    add(
+        "-u",
+        dest="url",
+        default="",
+        metavar="SERVER",
+        help="the server, in the same form as SERVER",
+    )
+    add(
+        "-h",
+        "--host",
+        nargs="?",
+        action=_HostOrHelp,
+        help="the server's host; without a value, show this help",
+    )
+    add(
+        "-p",
+        "--port",
+        type=_port,
+        help="the server's port; with a node's name, it selects a group of 'pyredis up'",
+    )
     add("-s", "--socket", default="", help="path of a Unix socket, in place of host and port")
     add("--user", default="", help="ACL user")
     add("-a", "--pass", dest="password", help="password; safer in the variable REDISCLI_AUTH")
@@ -58,7 +75,7 @@ def add_login(parser: argparse.ArgumentParser) -> None:
     add("--tls", action="store_true", help="connect with TLS, as rediss:// does")
     add("--cacert", default="", metavar="FILE", help="the certificate authority to trust")
     add("--cert", default="", metavar="FILE", help="this client's certificate")
-    add("--key", default="", metavar="FILE", help="its private key")
+    add("--key", default="", metavar="FILE", help="the private key of that certificate")
     add("--insecure", action="store_true", help="do not verify the server's certificate")
 
 

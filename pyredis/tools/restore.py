@@ -1,6 +1,6 @@
 """``pyredis restore``: creates the folders of a new Raft group from an RDB file or from one member.
 
-``raft/server/founding.py`` has the method. The source is only read.
+``raft/server/bootstrap.py`` has the method. The source is only read.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from pyredis.config.kinds import Members
 from pyredis.persistence.loading import LoadError
 from pyredis.persistence.saver import RAFT_FOLDER
 from pyredis.persistence.store import StoreError
-from pyredis.raft.server import founding
+from pyredis.raft.server import bootstrap
 from pyredis.raft.server.links import host_and_port
 from pyredis.raft.server.storage import LOCK, LOG, FolderError, Storage
 from pyredis.server.process.disk import Directory, FileInput
 from pyredis.tools.console import Arguments, ToolError, exit_on_signals, new_folder, reason
 
 _DESCRIPTION: Final = """\
-Found a new Raft group from data: to restore a backup, to recover from the loss of a majority,
+Create a new Raft group from data: to restore a backup, to recover from the loss of a majority,
 or to change the members. FOLDER must not exist yet, and gets a subfolder for each member.
 
   pyredis restore dump.rdb --to new --raft-nodes a:6379 b:6379 c:6379
@@ -42,7 +42,7 @@ _GROUP_ID_BYTES: Final = 6
 class Origin(NamedTuple):
     """Loaded data, with sentences about the writes that it may lack."""
 
-    source: founding.Source
+    source: bootstrap.Source
     caveats: list[str]
 
 
@@ -65,7 +65,7 @@ def _read(path: Path, config: Config) -> Origin:
 
 def _read_file(path: Path, config: Config) -> Origin:
     with contextlib.closing(FileInput(str(path))) as file:
-        source = founding.load_rdb(file, config, SystemClock())
+        source = bootstrap.load_rdb(file, config, SystemClock())
     when = ""
     if source.written_s is not None:
         with contextlib.suppress(ValueError, OverflowError, OSError):  # A file can name any time.
@@ -84,7 +84,7 @@ def _read_member(folder: Path, config: Config) -> Origin:
     storage = Storage.of_any_member(Directory(str(folder)))
     if not storage.log.last_index:
         raise FolderError("its member has never received any data")
-    source = founding.load_member(storage, config, SystemClock())
+    source = bootstrap.load_member(storage, config, SystemClock())
     return Origin(source, list(_caveats(storage)))
 
 
@@ -113,7 +113,7 @@ def _caveats(storage: Storage) -> Iterator[str]:
         yield f"Included: the writes after entry {commit_index}, whose clients may have no reply."
 
 
-def _write(source: founding.Source, folder: str, members: dict[str, str]) -> None:
+def _write(source: bootstrap.Source, folder: str, members: dict[str, str]) -> None:
     """Create the group's folder. ``members`` has the addresses by the name of the subfolder."""
     group_id = secrets.token_hex(_GROUP_ID_BYTES)
     addresses = tuple(sorted(members.values()))
@@ -122,7 +122,7 @@ def _write(source: founding.Source, folder: str, members: dict[str, str]) -> Non
         for name, address in members.items():
             path = Path(temporary, name, RAFT_FOLDER)
             path.mkdir(parents=True)
-            founding.write_member(Directory(str(path)), address, addresses, group_id, snapshot)
+            bootstrap.write_member(Directory(str(path)), address, addresses, group_id, snapshot)
             files.sync_directory(str(path.parent))
 
 
@@ -147,7 +147,9 @@ def _parse(arguments: list[str], program: str) -> argparse.Namespace:
     parser.add_argument(
         "--raft-nodes", metavar="HOST:PORT", nargs="+", required=True, help="the new members"
     )
-    parser.add_argument("--databases", metavar="N", default="16", help="their number (default: 16)")
+    parser.add_argument(
+        "--databases", metavar="N", default="16", help="the number of databases (default: 16)"
+    )
     parser.add_argument(
         "--raft-ignore-errors-until",
         metavar="INDEX",

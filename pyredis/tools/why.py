@@ -69,7 +69,7 @@ def question_for_group(group: control.Description) -> Question:
     )
     if group["kind"] == "node":
         raise ToolError("A standalone node has no failover; try: pyredis up sentinel")
-    # Beside Sentinels, which have IDs, the data servers take no decisions.
+    # In a group with Sentinels, which have IDs, the data servers take no decisions.
     asked = [name for name, _, _, node_id in nodes if node_id] or list(group["targets"])
     targets = [Target(*group["targets"][name]) for name in asked]
     title, words = _QUESTIONS[group["kind"]]

@@ -1,7 +1,7 @@
 """Every operation is cancelled, or loses Redis, at each of its steps in turn.
 
 A *step* is whatever the logic yields to its driver: a command, a wait, a loader or a writer. The
-fault strikes before the step or after its effect. Afterwards no lease may be left, another process
+fault occurs before the step or after its effect. Afterwards no lease may be left, another process
 must read what the database has, and the application's own keys must be as they were.
 """
 
@@ -55,7 +55,7 @@ def operations(database):
     }
 
 
-def faulty(steps, number, fault, is_late, struck):
+def faulty(steps, number, fault, is_late, hits):
     """Pass steps on to their driver, but let the one with this number raise ``fault``."""
     resume, outcome = steps.send, None
     for count in itertools.count():
@@ -64,14 +64,14 @@ def faulty(steps, number, fault, is_late, struck):
         except StopIteration as end:
             return end.value
 
-        def strike(step=step):
-            struck.append(step)
+        def inject(step=step):
+            hits.append(step)
             if is_late:
                 step()
             raise fault
 
         try:
-            resume, outcome = steps.send, (yield strike if count == number else step)
+            resume, outcome = steps.send, (yield inject if count == number else step)
         except (Exception, asyncio.CancelledError, Interruption) as error:
             resume, outcome = steps.throw, error
 
@@ -97,14 +97,14 @@ def delay_commands(driver):
 
 def interrupt(cache, driver, number, fault, is_late):
     """Make the next operation fail. Return a list that is not empty once that has happened."""
-    struck = []
+    hits = []
     if isinstance(fault, redis.RedisError):  # only a command fails in this way
         counts, execute = itertools.count(), cache._client.execute_command
 
         def fail(*command, **options):
             if next(counts) != number:
                 return execute(*command, **options)
-            struck.append(command)
+            hits.append(command)
             if is_late:
                 with contextlib.suppress(redis.ResponseError):
                     execute(*command, **options)
@@ -116,10 +116,10 @@ def interrupt(cache, driver, number, fault, is_late):
 
         def run(steps):
             del driver.run
-            return driver.run(faulty(steps, number, fault, is_late, struck))
+            return driver.run(faulty(steps, number, fault, is_late, hits))
 
         driver.run = run
-    return struck
+    return hits
 
 
 @pytest.mark.parametrize("is_late", [False, True], ids=["before", "after"])
@@ -139,10 +139,10 @@ def test_a_fault_at_any_step_leaves_nothing_behind(manual, stored, name, fault, 
         other.get("row", lambda: "old", tags=["t"])
         operation = operations(database)[name]
         act = operation(cache) if name == "drain" else lambda: operation(cache)  # noqa: B023
-        struck = interrupt(cache, driver, number, fault, is_late)
+        hits = interrupt(cache, driver, number, fault, is_late)
         with contextlib.suppress(type(fault), UnavailableError):
             act()
-        if not struck:
+        if not hits:
             break
         driver.advance(0.1)
         other.drain(lambda key, value, _: database.update({key: value}))  # noqa: B023

@@ -27,11 +27,11 @@ def failure(text: str, **defects: Callable[[Cluster], object]) -> str:
     """Inject defects into the named nodes at 3.5 s, and return the resulting violation."""
     simulation = Simulation(parse_demanding(f"{CLUSTER}{text}end 30s\n"), 1, kind=CLUSTERS)
 
-    def strike() -> None:
+    def inject_fault() -> None:
         for name, defect in defects.items():
             defect(cast(SimClusterNode, simulation.nodes[name]).cluster)
 
-    simulation.world.at(7 * US_PER_S // 2, strike)
+    simulation.world.at(7 * US_PER_S // 2, inject_fault)
     (violation,) = simulation.run().violations
     return f"{violation.kind}: {violation.text}"
 

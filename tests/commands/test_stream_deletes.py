@@ -233,18 +233,18 @@ def test_trim_some_matches_trim(node: int) -> None:
     """If every entry may be deleted, the result equals that of plain trimming."""
     for length in range(12):
         for limit in (0, 3, 7):
-            twins = Stream(), Stream()
-            for stream in twins:
+            pair = Stream(), Stream()
+            for stream in pair:
                 for number in range(1, 11):
                     stream.append(number, (b"f", b"v"), node, 0)
                 stream.delete(4)
-            removed = twins[0].trim_some(lambda _: True, length, 99, limit)
-            assert len(removed) == twins[1].trim_to_length(length, whole_nodes=False, limit=limit)
-            assert list(twins[0]) == list(twins[1])
-            removed = twins[0].trim_some(lambda _: True, 0, length, limit)
-            assert len(removed) == twins[1].trim_below(length, whole_nodes=False, limit=limit)
-            assert list(twins[0]) == list(twins[1])
-            assert twins[0].length == len(list(twins[0]))
+            removed = pair[0].trim_some(lambda _: True, length, 99, limit)
+            assert len(removed) == pair[1].trim_to_length(length, whole_nodes=False, limit=limit)
+            assert list(pair[0]) == list(pair[1])
+            removed = pair[0].trim_some(lambda _: True, 0, length, limit)
+            assert len(removed) == pair[1].trim_below(length, whole_nodes=False, limit=limit)
+            assert list(pair[0]) == list(pair[1])
+            assert pair[0].length == len(list(pair[0]))
 
 
 @pytest.mark.parametrize("policy", ["KEEPREF", "DELREF", "ACKED"])

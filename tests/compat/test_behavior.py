@@ -19,8 +19,8 @@ import pytest
 
 from compat import omissions
 from compat.differential.generate import Generator, Template
-from compat.differential.judge import Difference, Judge
 from compat.differential.sequences import Argv, Step
+from compat.differential.tester import Difference, DifferentialTester
 from compat.differential.values import ALL_KEYS
 from compat.omissions import MISSING_DEBUG, MISSING_FIELDS, MISSING_GLOBALS, own_tokens
 from compat.servers import Follower
@@ -454,7 +454,7 @@ def test_misplaced_options_and_extreme_numbers(
     generator = Generator(command_table().all(with_families=True))
     generator.near[:] = ALL_KEYS
     listed = [each for group in generator.templates.values() for _, each in group]
-    judge = Judge(1, [stack.enter_context(closing(Follower.reference()))])
+    tester = DifferentialTester(1, [stack.enter_context(closing(Follower.reference()))])
     differences, compared = [], 0
     for template in [*listed, *generator.blocking]:
         if not isinstance(template, Template) or template.group not in VALUES:
@@ -465,9 +465,9 @@ def test_misplaced_options_and_extreme_numbers(
             steps.append(Step(0, [[b"MULTI"], argv, [b"EXEC"]] if template.blocks else [argv]))
             compared += 1
         try:
-            judge.run(steps, small=False)
+            tester.run(steps, small=False)
         except Difference as difference:
             differences.append(str(difference))
-            judge.reconnect()
+            tester.reconnect()
     assert not differences, "\n".join(differences)
     assert compared > 1500

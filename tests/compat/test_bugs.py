@@ -19,7 +19,7 @@ from tests.support import ROOT
 BY_NAME = {each.name: each for each in PROGRAMS}
 
 
-def test_the_judge_rejects_other_verdicts() -> None:
+def test_the_check_rejects_other_verdicts() -> None:
     def verdicts(failures: int, error: str = "AssertionError") -> Counter[str]:
         return +Counter({error: failures, PASSES: 20 - failures})
 
@@ -34,7 +34,7 @@ def test_the_judge_rejects_other_verdicts() -> None:
     assert not agrees(race, True, verdicts(0), verdicts(1))
 
 
-def test_the_judge_of_the_search_rejects_wrong_and_useless_verdicts() -> None:
+def test_the_check_of_the_search_rejects_wrong_and_useless_verdicts() -> None:
     program = next(each for each in map(Program.draw, range(100)) if each.has_retries)
     right = [Result(program, Truth.UNHARMED, Verdict.PASSED)] * 9
     undecided = Result(program, Truth.UNHARMED, Verdict.INCONCLUSIVE)
@@ -61,7 +61,7 @@ def test_fixtures_give_the_verdicts_of_redis() -> None:
 
 
 @pytest.mark.slow
-def test_the_search_finds_bugs_and_spares_their_twins() -> None:
+def test_the_search_finds_bugs_and_passes_the_corrected_versions() -> None:
     names = [each.name for each in PROGRAMS if each.home == "server"]
     output = run("--search", *(f"--only={each}" for each in [*names, "fixed_node"]))
     assert output.count("The test fails if ") >= 19

@@ -14,10 +14,10 @@ import pytest
 
 from compat.differential import differences, undefined
 from compat.differential.generate import Generator
-from compat.differential.judge import Difference, Judge
 from compat.differential.recipes import CALL, SEVERAL, inside
 from compat.differential.sequences import CORPUS, Step, corpus, read, text
 from compat.differential.shrink import shrink
+from compat.differential.tester import Difference, DifferentialTester
 from compat.replies import parse_all
 from compat.servers import Follower
 from pyredis.commands.table import command_table
@@ -28,60 +28,60 @@ SEQUENCES = 60
 
 
 @pytest.fixture(scope="module")
-def judge(reference_server: str) -> Iterator[Judge]:
+def tester(reference_server: str) -> Iterator[DifferentialTester]:
     reference = Follower.reference()
-    yield Judge(1, [reference])
+    yield DifferentialTester(1, [reference])
     reference.close()
 
 
-def run_with_retry(judge: Judge, steps: list[Step], small: bool) -> None:
+def run_with_retry(tester: DifferentialTester, steps: list[Step], small: bool) -> None:
     """Run a sequence, retrying once, because a loaded machine can miss a deadline."""
     try:
-        judge.run(steps, small)
+        tester.run(steps, small)
     except Difference:
-        judge.reconnect()
-        judge.run(steps, small)
+        tester.reconnect()
+        tester.run(steps, small)
 
 
 @pytest.mark.slow
-def test_corpus_sequences_match_redis(judge: Judge) -> None:
+def test_corpus_sequences_match_redis(tester: DifferentialTester) -> None:
     for _source, steps in corpus(CORPUS):
         for small in (False, True):
-            run_with_retry(judge, steps, small)
+            run_with_retry(tester, steps, small)
 
 
-def test_generated_sequences_match_redis(judge: Judge) -> None:
+def test_generated_sequences_match_redis(tester: DifferentialTester) -> None:
     generator = Generator(command_table().all())
     for number in range(SEQUENCES):
         rng = Random(f"tests.{number}")
-        run_with_retry(judge, generator.sequence(rng), number % 2 == 0)
-    assert judge.commands > SEQUENCES * 10
+        run_with_retry(tester, generator.sequence(rng), number % 2 == 0)
+    assert tester.commands > SEQUENCES * 10
 
 
-def test_a_difference_is_found(judge: Judge) -> None:
+def test_a_difference_is_found(tester: DifferentialTester) -> None:
     steps = read("SET a 1\nGET a")[0]
-    judge.run(steps, small=False)
-    entry = judge.leader.engine.table.entries["GET"]
+    tester.run(steps, small=False)
+    entry = tester.leader.engine.table.entries["GET"]
     honest = entry.handler
     entry.handler = lambda ctx, key: b"2"
     with pytest.raises(Difference) as found:
-        judge.run(steps, small=False)
+        tester.run(steps, small=False)
     entry.handler = honest
-    judge.reconnect()
+    tester.reconnect()
     assert found.value.argv == [b"GET", b"a"]
     assert (found.value.expected, found.value.got) == (b"1", b"2")
 
 
-def test_wrong_propagated_command_is_detected(judge: Judge) -> None:
+def test_wrong_propagated_command_is_detected(tester: DifferentialTester) -> None:
     steps = read("SET a 1")[0]
-    judge.run(steps, small=False)
-    tap = judge.leader.tap
+    tester.run(steps, small=False)
+    tap = tester.leader.tap
     honest = tap.take
     tap.take = lambda db_index, *wires: honest(db_index + 1, *wires)  # type: ignore[method-assign]
     with pytest.raises(Difference) as found:
-        judge.run(steps, small=False)
+        tester.run(steps, small=False)
     del tap.take
-    judge.reconnect()
+    tester.reconnect()
     assert found.value.where == "stream"
 
 

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from compat.differential.generate import Generator
-from compat.differential.judge import Difference, Judge
+from compat.differential.tester import Difference, DifferentialTester
 from compat.servers import Follower
 from pyredis.commands.data import sorting
 from pyredis.commands.table import command_table
@@ -92,20 +92,20 @@ MUTANTS = [
 
 
 @pytest.fixture(scope="module")
-def judge(reference_server: str) -> Iterator[Judge]:
+def tester(reference_server: str) -> Iterator[DifferentialTester]:
     reference = Follower.reference()
-    yield Judge(1, [reference])
+    yield DifferentialTester(1, [reference])
     reference.close()
 
 
-def is_found(judge: Judge, commands: list[str]) -> bool:
+def is_found(tester: DifferentialTester, commands: list[str]) -> bool:
     """Return whether random sequences of these commands show a difference."""
     generator = Generator(command_table().all(), commands)
     for number in range(SEQUENCES):
         try:
-            judge.run(generator.sequence(Random(f"mutant {number}")), number % 2 == 0)
+            tester.run(generator.sequence(Random(f"mutant {number}")), number % 2 == 0)
         except Difference:
-            judge.reconnect()
+            tester.reconnect()
             return True
     return False
 
@@ -113,27 +113,29 @@ def is_found(judge: Judge, commands: list[str]) -> bool:
 @pytest.mark.parametrize(
     ("name", "maker", "lie"), MUTANTS, ids=[f"{row[0]}-{row[2].__name__}" for row in MUTANTS]
 )
-def test_mutated_command_is_detected(judge: Judge, name: str, maker: str, lie: Lie) -> None:
-    table = judge.leader.engine.table
+def test_mutated_command_is_detected(
+    tester: DifferentialTester, name: str, maker: str, lie: Lie
+) -> None:
+    table = tester.leader.engine.table
     entry = table.find(name.encode().split())
     assert entry is not None
     honest = entry.handler
     entry.handler = lambda *arguments: lie(honest(*arguments))
     try:
-        assert is_found(judge, [name, maker])
+        assert is_found(tester, [name, maker])
     finally:
         entry.handler = honest
 
 
 def test_sort_that_accepts_any_text_as_a_number_is_detected(
-    judge: Judge, monkeypatch: pytest.MonkeyPatch
+    tester: DifferentialTester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sorting, "_numbers", lambda texts: [0.0] * len(texts))
-    assert is_found(judge, ["SORT", "RPUSH", "SADD"])
+    assert is_found(tester, ["SORT", "RPUSH", "SADD"])
 
 
 @pytest.mark.slow
-def test_correct_commands_pass(judge: Judge) -> None:
+def test_correct_commands_pass(tester: DifferentialTester) -> None:
     """Unmodified commands show no difference, so the other tests fail only for the injected bug."""
     names = sorted({word for row in MUTANTS for word in row[:2]})
-    assert not is_found(judge, names)
+    assert not is_found(tester, names)

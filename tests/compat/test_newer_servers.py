@@ -1,4 +1,4 @@
-"""pyredis beside Redis 8.8.0 and Valkey 9.1.0, which micromamba installs on first use."""
+"""pyredis compared with Redis 8.8.0 and Valkey 9.1.0, which micromamba installs on first use."""
 
 from __future__ import annotations
 

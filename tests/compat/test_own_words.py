@@ -128,7 +128,7 @@ def assert_own_words(texts: Iterable[Text], their_passages: set[str]) -> None:
 
 @pytest.mark.gate
 @pytest.mark.needs("micromamba")
-class TestBesideRedisAndValkey:
+class TestAgainstRedisAndValkey:
     @pytest.mark.parametrize("mode", MODES)
     def test_each_mode(
         self, mode: str, their_passages: set[str], tmp_path_factory: pytest.TempPathFactory

@@ -9,8 +9,8 @@ from collections.abc import Hashable
 
 import pytest
 
-from compat.differential.judge import Difference
 from compat.differential.sequences import read
+from compat.differential.tester import Difference
 from compat.recording import reach, tape
 from compat.recording.tape import Case, Tape
 from compat.servers import NoReplyError

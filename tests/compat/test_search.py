@@ -1,4 +1,4 @@
-"""The judges of search accept what is right, and notice what is wrong."""
+"""The checks of search accept what is right, and notice what is wrong."""
 
 from __future__ import annotations
 

@@ -58,7 +58,7 @@ def test_each_lesson_has_all_parts() -> None:
             assert f"## {heading}" in prose, lesson["name"]
 
 
-def test_only_the_end_of_a_lesson_uses_extensions_and_shows_them_beside_redis() -> None:
+def test_only_the_end_of_a_lesson_uses_extensions_and_compares_them_with_redis() -> None:
     for document in LESSONS + PITFALLS:
         extended = [
             name

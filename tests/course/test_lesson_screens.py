@@ -67,7 +67,7 @@ def five_logs(browser: Any) -> Iterator[Any]:
         (".summary", "style.height = '900px'", "the text does not fit the screen"),
     ],
 )
-def test_the_judge_finds_a_damaged_screen(
+def test_the_check_finds_a_damaged_screen(
     five_logs: Any, selector: str, damage: str, expected: str
 ) -> None:
     five_logs.eval_on_selector(selector, f"(element) => element.{damage}")

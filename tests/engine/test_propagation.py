@@ -1,6 +1,6 @@
 """The replication stream, compared with that of redis-server, and with fixed expectations.
 
-The command sequences are in ``compat/corpus/propagation.txt``; ``compat/differential/judge.py``
+The command sequences are in ``compat/corpus/propagation.txt``; ``compat/differential/tester.py``
 runs them on both servers.
 """
 
@@ -10,7 +10,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from compat.differential.judge import Judge
 from compat.differential.propagation import (
     NO_DATABASE,
     FeedTap,
@@ -19,6 +18,7 @@ from compat.differential.propagation import (
     propagated,
 )
 from compat.differential.sequences import CORPUS, Step, read
+from compat.differential.tester import DifferentialTester
 from compat.servers import Follower
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient
@@ -27,15 +27,15 @@ SEQUENCES = read((CORPUS / "propagation.txt").read_text("latin-1"))
 
 
 @pytest.fixture(scope="module")
-def judge(reference_server: str) -> Iterator[Judge]:
+def tester(reference_server: str) -> Iterator[DifferentialTester]:
     reference = Follower.reference()
-    yield Judge(1, [reference])
+    yield DifferentialTester(1, [reference])
     reference.close()
 
 
 @pytest.mark.parametrize("steps", SEQUENCES, ids=lambda steps: steps[0].commands[0][0].decode())
-def test_stream_matches_redis(judge: Judge, steps: list[Step]) -> None:
-    judge.run(steps, small=False)
+def test_stream_matches_redis(tester: DifferentialTester, steps: list[Step]) -> None:
+    tester.run(steps, small=False)
 
 
 def test_example_sequence_produces_the_expected_stream(client: EngineClient) -> None:

@@ -71,18 +71,18 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 def test_command_line_puts_a_saved_story_beside_the_run(run: list[str]) -> None:
     assert main([*run, "--seed", "7", "--story", "saved.json"]) == 0
-    assert main([*run, "--html", "page.html", "--beside", "saved.json"]) == 0
+    assert main([*run, "--html", "page.html", "--compare", "saved.json"]) == 0
     assert [each["seed"] for each in embedded(Path("page.html").read_text("utf-8"))] == [1, 7]
 
 
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ("--beside damaged.json", "--beside requires --html"),
-        ("--html page.html --beside damaged.json", "damaged.json"),
-        ("--html page.html --beside missing.json", "cannot read missing.json"),
+        ("--compare damaged.json", "--compare requires --html"),
+        ("--html page.html --compare damaged.json", "damaged.json"),
+        ("--html page.html --compare missing.json", "cannot read missing.json"),
         ("--html missing/page.html", f"cannot write {Path('missing/page.html')}"),
-        ("--html page.html --beside", "--beside"),
+        ("--html page.html --compare", "--compare"),
     ],
 )
 def test_wrong_options_get_one_line(

@@ -71,7 +71,7 @@ def test_slow_motion_plays_at_a_twentieth_of_the_real_speed(show: Open) -> None:
     assert float(page.inner_text(".clock").split()[0]) == pytest.approx(2.05, abs=0.002)
 
 
-def test_beside_sentinel_each_run_has_its_history_and_its_own_terms(show: Open) -> None:
+def test_next_to_sentinel_each_run_has_its_history_and_its_own_terms(show: Open) -> None:
     page = show(story("raft", "sentinel"), story("raft", "raft"), inspector=False)
     verdicts = page.locator(".verdicts strong").all_inner_texts()
     assert [each.split(".")[0] for each in verdicts] == ["linearizable: no", "linearizable: yes"]

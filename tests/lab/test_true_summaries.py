@@ -1,4 +1,4 @@
-"""Each sentence of a summary is true, by the judge of ``python -m tests.soak summaries``."""
+"""Each sentence of a summary is true, by the checker of ``python -m tests.soak summaries``."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.soak.summaries.judge import Case, Judge, Told, problems, tell
+from tests.soak.summaries.checker import Case, SummaryChecker, Told, problems, tell
 from tests.soak.summaries.scenarios import random_text
 
 PAIR = 'nodes n1 n2; config n2: replicaof {n1}; config *: save ""; set repl-diskless-sync-delay 0; '
@@ -87,15 +87,17 @@ LOSSY = case(f"{GROUP}at 2s n2: PING; at 4s partition n1 from {{n2,n3}}; at 4500
 
 
 @pytest.fixture(scope="module")
-def lossy() -> tuple[Judge, Told]:
-    return Judge(LOSSY), tell(LOSSY)
+def lossy() -> tuple[SummaryChecker, Told]:
+    return SummaryChecker(LOSSY), tell(LOSSY)
 
 
 @pytest.mark.slow
-def test_the_judge_notices_each_changed_number_and_node(lossy: tuple[Judge, Told]) -> None:
-    judge, told = lossy
+def test_the_checker_notices_each_changed_number_and_node(
+    lossy: tuple[SummaryChecker, Told],
+) -> None:
+    checker, told = lossy
     summary = [re.sub(r"[,;] (lost )?because of .*", "", line) for line in told.summary]
-    assert [*judge.check(summary)] == []
+    assert [*checker.check(summary)] == []
     changes = 0
     for at, line in enumerate(summary):
         for found in re.finditer(r"\b[ns]\d\b|\b\d[\d.]*", line):
@@ -103,7 +105,7 @@ def test_the_judge_notices_each_changed_number_and_node(lossy: tuple[Judge, Told
             # A number grows by at least a second, which no rounding hides.
             wrong = "w1" if word[0] in "ns" else f"{word}000" if word.isdigit() else f"1{word}"
             changed = line[: found.start()] + wrong + line[found.end() :]
-            assert [*judge.check([*summary[:at], changed, *summary[at + 1 :]])], changed
+            assert [*checker.check([*summary[:at], changed, *summary[at + 1 :]])], changed
             changes += 1
     assert changes > 50
 
@@ -121,8 +123,8 @@ def test_the_judge_notices_each_changed_number_and_node(lossy: tuple[Judge, Told
         (r"What happened", "It was probably the network", "no known form"),
     ],
 )
-def test_the_judge_notices_a_false_statement(
-    lossy: tuple[Judge, Told], old: str, new: str, problem: str
+def test_the_checker_notices_a_false_statement(
+    lossy: tuple[SummaryChecker, Told], old: str, new: str, problem: str
 ) -> None:
-    judge, told = lossy
-    assert problem in "".join(judge.check([re.sub(old, new, line) for line in told.summary]))
+    checker, told = lossy
+    assert problem in "".join(checker.check([re.sub(old, new, line) for line in told.summary]))

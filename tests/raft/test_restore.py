@@ -1,4 +1,4 @@
-"""``pyredis restore``: founding a group from an RDB file, or from one member's folder."""
+"""``pyredis restore``: creating a group from an RDB file, or from one member's folder."""
 
 import shutil
 from collections.abc import Sequence

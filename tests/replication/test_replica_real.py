@@ -63,13 +63,13 @@ class Follower:
         self.perform(self.machine.follow(self.now_ms, "127.0.0.1", self._port, failover=failover))
         return self
 
-    def until(self, met: Callable[[], object], *beside: socket.socket) -> None:
+    def until(self, met: Callable[[], object], *others: socket.socket) -> None:
         """Serve the link until a condition holds; fail after ten seconds."""
         turns = 0
         while not met():
             assert self.sockets, f"there is no link\n{self.logs}"
             ((link, sock),) = self.sockets.items()
-            ready, _, _ = select.select([sock, *beside], [], [], 0.05)
+            ready, _, _ = select.select([sock, *others], [], [], 0.05)
             if sock not in ready:
                 turns += 1
                 assert turns < 200, self.logs

@@ -27,7 +27,7 @@ from tests.support.browser import chromium, serve_sandbox, watched_page
 SIZES = {"laptop": {"width": 1366, "height": 768}, "phone": {"width": 390, "height": 844}}
 FIRST_WORDS_MAX = 80
 _AXE = "axe-core@4.14.1"
-_JUDGE = Path(__file__).with_suffix(".js").read_text(encoding="utf-8")
+_CHECKER = Path(__file__).with_suffix(".js").read_text(encoding="utf-8")
 _STEPS = 'async (item) => (await import("./course/steps.js")).stepsOf(item)'
 
 
@@ -80,7 +80,7 @@ def screens(page: Any, address: str) -> Iterator[Screen]:
 
 def layout_problems(page: Any, subjects: list[Json]) -> list[str]:
     """Return what is wrong with the screen, whose caption has these subjects."""
-    return list(page.evaluate(_JUDGE, subjects))
+    return list(page.evaluate(_CHECKER, subjects))
 
 
 def _subjects(item: Json, step: Json) -> list[Json]:

@@ -89,7 +89,7 @@ def main() -> None:
     )
     parser.add_argument("names", nargs="*", default=list(checks), metavar="CHECK")
     parser.add_argument("--seeds", type=int, default=3, help="random functions for each exercise")
-    parser.add_argument("--load", type=int, default=16, help="busy processes beside the grader")
+    parser.add_argument("--load", type=int, default=16, help="busy processes alongside the grader")
     options = parser.parse_args()
     with reduced_gc():
         for name in options.names:

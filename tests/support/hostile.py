@@ -416,15 +416,15 @@ class _Writer:
 
     def _value(self, argument: Argument) -> bytes:
         rng, kind, name = self.rng, argument.type, argument.name
-        aims = rng.random() < self.heavy and self.room > 1000
+        is_heavy = rng.random() < self.heavy and self.room > 1000
         if self.is_large and self.is_plausible and (self.is_repeating or kind != "string"):
-            aims = False  # the room is for many arguments
-        size = rng.choice((100, 4000, self.room - 200)) if aims else 0
+            is_heavy = False  # the room is for many arguments
+        size = rng.choice((100, 4000, self.room - 200)) if is_heavy else 0
         if self.argv[0].startswith(b"FT.") and name in hostile_search.POOLS and rng.random() < 0.9:
             return rng.choice(hostile_search.POOLS[name])
         if self.is_plausible and (pool := self._expected(argument)):
             return rng.choice(pool)
-        if kind == "key" and not (aims and rng.random() < 0.05):
+        if kind == "key" and not (is_heavy and rng.random() < 0.05):
             return rng.choice(self.keys if rng.random() < 0.95 else _ALL_KEYS)
         if name == "expression":
             before, after = rng.choice(_FILTERS)
@@ -437,7 +437,11 @@ class _Writer:
         if self.argv[0] == b"ARGREP" and name in ("start", "end"):
             return rng.choice((b"-", b"+"))
         if kind == "pattern" or name == "pattern":
-            return _long_glob(rng, size) if aims else rng.choice((b"*", b"m*1*", b"?*", b"#", b"x"))
+            return (
+                _long_glob(rng, size)
+                if is_heavy
+                else rng.choice((b"*", b"m*1*", b"?*", b"#", b"x"))
+            )
         if self.is_json and name in ("path", "value"):
             # Hostile texts are mostly refused early, so well-formed small ones must be common.
             size = size if rng.random() < 0.4 else 0
@@ -446,7 +450,7 @@ class _Writer:
             return mutant(rng)
         if name in _OWN_POOLS and rng.random() < 0.8:
             return rng.choice(_OWN_POOLS[name])
-        if aims and rng.random() < 0.7:
+        if is_heavy and rng.random() < 0.7:
             return _long_number(rng, size) if kind != "string" else _run(rng, size)
         if kind == "integer":
             return rng.choice(_INTEGERS if rng.random() < 0.85 else _EXTREMES)

@@ -1,4 +1,4 @@
-"""Faults hit what they aim at, and fail a test that they miss; the server hides no bug."""
+"""Faults hit their targets, and fail a test that they miss; the server hides no bug."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def eval_after_noscript(client: redis.Redis) -> None:
 
 
 @pytest.mark.parametrize(
-    ("aim", "count", "hit"),
+    ("trigger", "count", "hit"),
     [
         ({}, lambda c: (c.info(), c.get("n"), c.incr("n")), "INCRBY"),
         ({}, lambda c: c.register_script(INCREMENT)(["n"]), "EVALSHA"),
@@ -58,9 +58,9 @@ def eval_after_noscript(client: redis.Redis) -> None:
     ],
 )
 def test_a_lost_reply_counts_twice(
-    server: Server, client: redis.Redis, aim: dict, count: Callable, hit: str
+    server: Server, client: redis.Redis, trigger: dict, count: Callable, hit: str
 ) -> None:
-    with server.faults.lose_next_reply(**aim) as fault:
+    with server.faults.lose_next_reply(**trigger) as fault:
         count(client)
     assert (client.get("n"), [each.name for each in fault.hits]) == (b"2", [hit])
     assert fault.command is fault.hits[0]
@@ -286,11 +286,11 @@ def test_the_reply_arrives_although_the_action_kills_the_server(server: Server) 
     assert client.get("key") is None
 
 
-@pytest.mark.parametrize("aim", [{}, {"where": lambda call: {}["failed"]}])
+@pytest.mark.parametrize("trigger", [{}, {"where": lambda call: {}["failed"]}])
 def test_an_exception_of_an_action_fails_the_test(
-    server: Server, client: redis.Redis, aim: dict
+    server: Server, client: redis.Redis, trigger: dict
 ) -> None:
-    with pytest.raises(KeyError), server.faults.after_next(lambda: {}["failed"], **aim):
+    with pytest.raises(KeyError), server.faults.after_next(lambda: {}["failed"], **trigger):
         client.set("key", 1)
 
 
@@ -392,7 +392,7 @@ def test_a_reply_is_lost_with_tls() -> None:
         lambda faults: faults.delay_next_reply(0),
     ],
 )
-def test_a_bad_aim_is_refused(server: Server, inject: Callable) -> None:
+def test_a_bad_trigger_is_refused(server: Server, inject: Callable) -> None:
     with pytest.raises(UsageError):
         inject(server.faults)
 
@@ -547,7 +547,7 @@ def test_a_reset_that_keeps_connections_restarts_the_uptime(server: Server) -> N
     assert server.client().info("server")["uptime_in_days"] == 0
 
 
-def test_an_aimed_fault_hits_while_an_action_runs(server: Server) -> None:
+def test_a_targeted_fault_hits_while_an_action_runs(server: Server) -> None:
     shared, both = server.client(), threading.Barrier(2, timeout=10)
     server.faults.before_next(lambda: (shared.incr("rival"), both.wait(), both.wait()))
     other = threading.Thread(target=server.client().get, args=["key"])

@@ -212,8 +212,8 @@ def test_it_ignores_a_frozen_clock_and_follows_advance(server: SessionServer) ->
 
 def test_the_functions_of_a_fault_run_in_the_test(server: SessionServer) -> None:
     client, rival = server.client(), server.client()
-    aim = {"where": lambda call: call.queued and call.queued[1].keys == (b"n",)}
-    with server.faults.before_next(lambda: rival.set("n", 10), **aim) as fault:
+    trigger = {"where": lambda call: call.queued and call.queued[1].keys == (b"n",)}
+    with server.faults.before_next(lambda: rival.set("n", 10), **trigger) as fault:
         assert not fault.fired
         assert client.pipeline().incr("n").execute() == [11]
     assert (fault.fired, str(fault.command)) == (True, "EXEC")

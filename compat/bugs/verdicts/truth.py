@@ -12,7 +12,7 @@ from unittest import mock
 
 import redis
 
-from compat.bugs.reference import Aim, RedisServer
+from compat.bugs.reference import PlannedFault, RedisServer
 from compat.bugs.verdicts.programs import (
     Assertions,
     Deployment,
@@ -45,22 +45,22 @@ def truth_of(program: Program, deployment: Deployment, site: RedisServer) -> Tru
     for steps in program.orders:
         if _run(program, steps, site) is not Truth.UNHARMED:
             raise RuntimeError(f"this program fails without a fault: {program}")
-        for aim in list(_aims(_FAULTS[deployment], site.proxy.commands)):
-            site.proxy.aim = aim
+        for planned_fault in list(_possible_faults(_FAULTS[deployment], site.proxy.commands)):
+            site.proxy.planned_fault = planned_fault
             worst = max(worst, _run(program, steps, site))
             if worst is Truth.BROKEN:
                 return worst
     return worst
 
 
-def _aims(faults: Sequence[str], commands: Sequence[str]) -> Iterator[Aim]:
+def _possible_faults(faults: Sequence[str], commands: Sequence[str]) -> Iterator[PlannedFault]:
     counts = Counter(name for name in commands if name not in _SETUP_COMMANDS)
     for fault in faults:
         for name, count in counts.items():
             if fault == "script-flush" and name != "EVALSHA":
                 continue
             for nth in range(1, count + 1):
-                yield Aim(fault, name, nth)
+                yield PlannedFault(fault, name, nth)
 
 
 def _run(program: Program, steps: Sequence[Step], site: RedisServer) -> Truth:

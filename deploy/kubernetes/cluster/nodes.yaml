@@ -44,7 +44,7 @@ spec:
       affinity:
         podAntiAffinity:
           # Six hosts are needed. The scheduler does not know which pods form a shard, so on
-          # three hosts it could put a replica beside its primary.
+          # three hosts it could put a replica on its primary's host.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:

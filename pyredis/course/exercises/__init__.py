@@ -4,16 +4,16 @@
     library.py        finding and reading these files
     marks.py          the mark sheet and the verdict
     grading.py        the grader; it uses no processes, threads, clocks or terminal
-    functions.py      its part for the exercises in which students write a rule
+    functions.py      the grader of the exercises in which students write a rule
     specification.py  the comparison of such a function on all small arguments
     rules.py          the protocol rules that a student's function can replace
     submission.py     loading and calling a student's code
-    isolation.py      that code in a confined process of its own, with limits
+    isolation.py      running that code in a confined process of its own, with limits
     batch.py          a folder of submissions, and the results as JSON and CSV
     gradescope.py     an autograder for Gradescope
     server.py         a real server with a student's functions
     clients/          the exercises in which students write a client
-    algorithms/       those in which they write a failover monitor, or Raft
+    algorithms/       the exercises in which they write a failover monitor, or Raft
 
 docs/exercises.md is the guide for students, and docs/lecturers.md for lecturers.
 """

@@ -23,7 +23,7 @@ from pyredis.course.exercises.submission import Module, SubmissionError
 from pyredis.lab.simulator import map_seeds
 
 SIZE_MAX: Final = 64 * 1024  # bytes of a submission
-_SERVERS_CPU_S: Final = 20  # for one run of a client, which normally takes less than a second
+_SERVERS_CPU_S: Final = 20  # the limit for one run of a client; a normal run takes under 1 s
 _SERVERS_MEMORY_MB: Final = 1024
 _COLUMNS: Final = (
     "student",
@@ -57,7 +57,7 @@ def read_submission(path: Path) -> str:
             raise SubmissionError(f"{path.name} is larger than {SIZE_MAX // 1024} kB")
         if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # as PowerShell writes
             return data.decode("utf-16")
-        if path.suffix == ".txt":  # the accents of a comment must not cost the marks
+        if path.suffix == ".txt":  # a wrongly encoded comment must not cost marks
             return data.decode("utf-8-sig", "replace")
         return decode_source(data)
     except OSError as error:
@@ -78,7 +78,7 @@ class Submission(NamedTuple):
 def read(path: Path, student: str, folder: Path | None = None) -> Submission:
     """Read a student's file. Below ``folder``, no symbolic link is followed."""
     if folder is not None:
-        # It could point to another student's file, or to the secret.
+        # A link could point to another student's file, or to the secret.
         places = [each for each in (path, *path.parents) if folder in each.parents]
         if any(map(Path.is_symlink, places)):
             return Submission(student, path.name, problem=f"{path.name} is behind a symbolic link")
@@ -128,14 +128,14 @@ class FileGrader(NamedTuple):
         with isolated("", "", limits=Limits()) as module:
             return module.is_confined
 
-    def first_look(self, submission: Submission) -> str:
-        """Return a mistake that is found long before the marks are complete, or ""."""
+    def quick_check(self, submission: Submission) -> str:
+        """Return a mistake that a few quick runs find before the full grading, or ""."""
         if submission.problem or not isinstance(self.exercise, OwnRaft):
             return ""
         load = partial(isolated, submission.text, submission.filename, limits=self.limits)
         try:
             with self.exercise.loaded(load) as modules:
-                return printable(self.exercise.first_look(self.secret, modules))
+                return printable(self.exercise.quick_check(self.secret, modules))
         except SubmissionError:
             return ""  # The grade reports at once that the file cannot be loaded.
 
@@ -193,7 +193,7 @@ class FileGrader(NamedTuple):
                     seed=check["seed"],
                 )
                 on_check(check)
-        if graded.grade["message"]:  # Only the verdict has one.
+        if graded.grade["message"]:  # Only the final verdict has a message.
             return graded
         problem = (
             f"The run was stopped: its commands took more than {_SERVERS_CPU_S} s of CPU time, or "

@@ -22,8 +22,8 @@ from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 
-# The events of all runs that shrink one failure. An aimed scenario is nearly minimal already.
-_SHRINK_AIMED_EVENTS: Final = 15_000
+# Event budgets for shrinking one failure. A targeted scenario is nearly minimal already.
+_SHRINK_TARGETED_EVENTS: Final = 15_000
 _SHRINK_RANDOM_EVENTS: Final = 40_000
 _SHRINK_RUNS_MAX: Final = 40
 
@@ -96,7 +96,7 @@ def _run_case(
     if outcome.succeeded:
         return outcome
     if case.random:
-        # A random seed may ask for the impossible, and then the run counts as passed.
+        # A random seed may draw faults that no rule survives. Such a run counts as passed.
         if exercise.variant:  # There is no reference run, so only the specification can tell.
             is_impossible = exercise.is_specified and not is_wrong
         else:
@@ -117,11 +117,11 @@ def _built_in_passes(scenario: Scenario, seed: int) -> bool:
 def _explain(
     exercise: Write, case: Case, outcome: Outcome, own: Replacement, sheet: Sheet, mistake: str
 ) -> None:
-    """Report a failed run, shrunk and beside the run with the built-in rule if possible."""
+    """Report a failed run, if possible shrunk and compared with a run of the built-in rule."""
     scenario = outcome.scenario
     seed = outcome.seed
     if sheet.explains and not exercise.variant:
-        budget = _SHRINK_RANDOM_EVENTS if case.random else _SHRINK_AIMED_EVENTS
+        budget = _SHRINK_RANDOM_EVENTS if case.random else _SHRINK_TARGETED_EVENTS
         scenario = _shrink(own, outcome, budget)
     if sheet.explains:
         outcome = _run_with(own, scenario, seed)
@@ -156,7 +156,7 @@ def _shrink(own: Replacement, failed: Outcome, events_max: int) -> Scenario:
         if scenario == failed.scenario:
             return failed
         if events < events_max:
-            # The verdict is known, so a candidate that cannot run is only a step not taken.
+            # The verdict is known, so a candidate that cannot run is simply skipped.
             with suppress(SubmissionError, Exception):
                 outcome = _run_with(own, scenario, seed)
                 runs = 1 if outcome.succeeded else 2  # A failure needs the reference run too.

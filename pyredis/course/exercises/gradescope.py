@@ -51,7 +51,7 @@ exec venv/bin/python -m pyredis.course.exercises.gradescope ..
 def as_results(grade: Grade) -> str:
     """Return a verdict as the text of ``results.json``, with a test for each check.
 
-    Students see all of it, so it has no seed. With one, they could repeat a secret run at home.
+    Students see the whole text, so it omits the seeds, which would let them repeat a secret run.
     """
     tests = [
         {

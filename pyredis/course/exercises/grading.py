@@ -1,4 +1,4 @@
-"""The grader: an exercise and the text of a submission in, a verdict that is plain JSON out.
+"""The grader: it takes an exercise and the text of a submission, and returns a JSON verdict.
 
     grade(find_exercise("vote-rule"), source)["points"]
 
@@ -7,7 +7,7 @@ by counts of events, so a verdict does not depend on the speed of the machine. B
 student's code runs in this process; ``load`` selects another place, such as ``isolation.py``.
 
 Each kind of exercise has a *marker*: a generator that enters the result of each check into a
-``Sheet``, and yields after it. Those of the kinds whose answers are text are in this module.
+``Sheet``, and yields after each check. This module has the markers of exercises with text answers.
 """
 
 from __future__ import annotations
@@ -167,7 +167,7 @@ class _Attempt(NamedTuple):
 
     seed: int
     harm: str = ""  # a sentence if the attack has succeeded
-    milestones: int = 0  # otherwise, how many it has reached before the first that it has missed
+    milestones: int = 0  # for a failed attack, the milestones reached before the first missed one
     other_violation: str = ""  # a sentence if a check has failed that was not the target
 
 

@@ -5,7 +5,7 @@ each call and can send back only a return value, so it cannot forge a verdict or
 It starts without environment variables and ``site-packages``, in an empty directory. On Linux it
 is also confined: it can compute and read the standard library, and nothing else.
 
-No limit counts real time where the system allows that, so a busy machine fails nobody.
+Where the system allows it, the limits do not count real time, so a busy machine fails nobody.
 docs/lecturers.md says what the isolation does not stop.
 """
 
@@ -33,8 +33,8 @@ T = TypeVar("T")
 _REPLY_MAX: Final = 1 << 21  # bytes
 _VARIABLES: Final = ("SYSTEMROOT", "LD_LIBRARY_PATH")  # some interpreters need them to start
 _POLL_S: Final = 0.1
-_ASLEEP_POLLS: Final = 30  # in a row, after which the code is taken to wait forever
-_WALL_FACTOR: Final = 5  # if the state of a process is unknown: real time for each second of CPU
+_ASLEEP_POLLS: Final = 30  # Code that sleeps for this many polls in a row counts as stuck.
+_WALL_FACTOR: Final = 5  # real seconds allowed per CPU second, if a process's state is unknown
 
 
 class Limits(NamedTuple):
@@ -56,8 +56,8 @@ class IsolatedModule:
         self._filename = filename
         self._limits = limits
         self._wall_s = _WALL_FACTOR * limits.cpu_s
-        self._number = 0  # of the last request
-        self._polls = 0  # that found no reply, in all requests
+        self._number = 0  # the number of the last request
+        self._polls = 0  # how many polls found no reply, in all requests
         self._failure = ""  # why the process cannot be used any more
         assert process.stdin is not None
         assert process.stdout is not None
@@ -198,7 +198,7 @@ def limited_steps(work: Callable[[], Iterator[T]], limits: Limits) -> Iterator[T
 
 
 def _send_steps() -> None:
-    """Be the child of ``limited_steps``. The last thing that it sends is an exception."""
+    """Run the child process of ``limited_steps``. The last thing that it sends is an exception."""
     items = os.fdopen(os.dup(1), "wb")
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)  # nothing that is printed may be unpickled
     with contextlib.suppress(KeyboardInterrupt, BrokenPipeError), items:  # the parent ends, too

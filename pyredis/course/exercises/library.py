@@ -75,7 +75,7 @@ def _convert(key: str, value: Any, kind: Any) -> Any:
 
 
 def _paths() -> dict[str, Path]:
-    """Return the files of all exercises by name. A course's own replace built-in ones."""
+    """Return the files of all exercises by name. A course's exercises replace built-in ones."""
     folders = [CATALOG]
     if course := os.environ.get(COURSE_VARIABLE):
         require(Path(course).is_dir(), f"{COURSE_VARIABLE}: {course} is not a folder")

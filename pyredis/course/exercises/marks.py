@@ -1,7 +1,7 @@
 """The mark sheet, which the grader of each kind of exercise fills in, and its result.
 
 An exercise plans its checks, each with its points. A submission gets the points of the checks that
-it passes, whatever happens in the others. A check that consists of rules can earn a part of them.
+it passes, whatever happens in the others. A check that consists of rules can earn partial credit.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ class Check(TypedDict):
     """The result of one run, of one question, or of the comparison with a specification."""
 
     name: str
-    seed: int  # 0 if the check is no run
+    seed: int  # 0 if the check is not a run
     passed: bool
     points: float
     max_points: float
-    calls: int  # of the student's function
+    calls: int  # how often the student's function was called
     message: str  # what went wrong
     hint: str  # where to look for the mistake
     note: str  # a measurement, to be shown beside the name
@@ -46,7 +46,7 @@ class Grade(TypedDict):
     """The verdict on one submission. Its messages and notes have no control characters."""
 
     exercise: str
-    passed: bool  # all checks
+    passed: bool  # whether all checks have passed
     points: float
     max_points: float
     message: str  # what went wrong first, or a summary
@@ -160,7 +160,7 @@ class Sheet:
         self._on_check(check)
 
     def conclude(self, message: str, hint: str = "") -> None:
-        """Set the verdict's message and hint. The default is those of the first failed check."""
+        """Set the verdict's message and hint. They default to those of the first failed check."""
         self._conclusion = Feedback(message, hint)
 
     def set_scenario(self, scenario: Scenario, seed: int) -> None:

@@ -52,8 +52,8 @@ def derived_seed(*words: str) -> int:
 def run_seed(secret: str, *words: str) -> int:
     """Return the seed of the run that ``words`` name.
 
-    With a secret it has 52 bits, since a report tells enough about a run to recognize its seed
-    among a few billion. A page's JavaScript can still hold such a number exactly.
+    With a secret, the seed has 52 bits, since a student could use a run's report to find a 32-bit
+    seed by brute force. A page's JavaScript can still hold such a number exactly.
     """
     seed = derived_seed(secret, *words)
     if not secret:
@@ -71,13 +71,13 @@ class Planned(NamedTuple):
     """A check that the grader will make."""
 
     name: str
-    seed: int  # 0 if it is no single run
+    seed: int  # 0 if the check is not a single run
     points: float
 
 
 @dataclass(frozen=True, kw_only=True)
 class Exercise:
-    """What exercises of all kinds have."""
+    """The fields and methods that all kinds of exercise share."""
 
     kind: ClassVar[str]
     suffix: ClassVar[str] = ".txt"  # of a submission
@@ -115,7 +115,7 @@ class Exercise:
         raise NotImplementedError
 
     def validate(self) -> None:
-        """Check what the types do not. Raises ExerciseError or ScenarioError."""
+        """Check what the field types cannot express. Raises ExerciseError or ScenarioError."""
         raise NotImplementedError
 
     def plan(self, secret: str) -> list[Planned]:
@@ -135,7 +135,7 @@ class Case:
     scenario: str  # follows the exercise's ``setup``; a comment after an expectation is its hint
     hint: str  # for any other failure
     seeds: tuple[int, ...] = (1,)
-    random: int = 0  # instead of ``seeds``: this many, derived from the secret
+    random: int = 0  # instead of ``seeds``: the number of seeds to derive from the secret
     points: float = 1  # for each seed
 
 
@@ -151,9 +151,9 @@ class CaseExercise(Exercise):
         return f"{self.setup.strip()}\n{case.scenario.strip()}\n".lstrip()
 
     def runs(self, secret: str) -> list[tuple[Case, int]]:
-        """Return each case with each of its seeds: first the aimed cases, then the random ones."""
-        aimed = [(case, seed) for case in self.case if not case.random for seed in case.seeds]
-        return aimed + [
+        """Return all pairs of a case and a seed: first the targeted cases, then the random ones."""
+        targeted = [(case, seed) for case in self.case if not case.random for seed in case.seeds]
+        return targeted + [
             (case, run_seed(secret, self.name, case.name, str(number)))
             for case in self.case
             for number in range(case.random)
@@ -257,10 +257,10 @@ class Configure(CaseExercise):
 
     kind = "configure"
 
-    settings: tuple[str, ...]  # "NAME VALUE" for each that may be changed, with its first value
+    settings: tuple[str, ...]  # "NAME VALUE" for each adjustable setting, with its initial value
 
     def template(self) -> str:
-        """Return the settings with their first values."""
+        """Return the settings with their initial values."""
         return "\n".join([f"# {self.title}: one NAME VALUE on each line", *self.settings, ""])
 
     def validate(self) -> None:
@@ -291,9 +291,9 @@ class Attack(Exercise):
 
     scenario: str
     without: tuple[str, ...] = ()  # disabled safeguards
-    actions: tuple[str, ...]  # that a submission may use
-    faults: int = 3  # how many steps it may have; one on a set of nodes counts for each of them
-    nodes: int = 0  # how many different nodes they may name; 0 for any number
+    actions: tuple[str, ...]  # the actions that a submission may use
+    faults: int = 3  # the most steps allowed; a step on a set of nodes counts once per node
+    nodes: int = 0  # how many different nodes the steps may name; 0 for any number
     after: int = 0  # the earliest time of a step, in seconds
     violation: str = ""  # the check that must fail, or
     goal: str = ""  # the condition that must hold at the end

@@ -203,7 +203,7 @@ def defined_rules(module: Module, filename: str) -> list[Rule]:
 
 
 # Adapters. A student's function gives only a decision. Where the server also needs a reason for its
-# log, the adapter takes that of the built-in rule, or a plausible one if the two disagree.
+# log, the adapter takes the built-in rule's reason, or a plausible reason if the decisions differ.
 
 
 def _partial_resync(function: Function) -> Sequence[Patch]:
@@ -466,7 +466,7 @@ _ALL_RULES: Final = (
                 "claim_epoch", "int", "The config epoch of the primary that claims the slot."
             ),
             Parameter(
-                "owner_epoch", "int | None", "That of the slot's owner; None if it has none."
+                "owner_epoch", "int | None", "The owner's config epoch; None without an owner."
             ),
             Parameter("is_released", "bool", "Whether the owner has stopped claiming the slot."),
         ],

@@ -4,9 +4,10 @@ For each function there is a list of arguments: all possible ones up to a small 
 first, and then a fixed sample of large ones. It has no arguments that a server cannot pass, since
 correct functions may differ on those.
 
-The specification of a plain exercise is a function in this module. That of a variant is a table of
-results, recorded from a solution, so that the solution itself need not be installed. Such a table
-is valid only for the very same arguments, so a change to a generator here invalidates it.
+The specification of a plain exercise is a function in this module. The specification of a variant
+is a table of results, recorded from a solution, so that the solution itself need not be installed.
+Such a table is valid only for the very same arguments, so a change to a generator here invalidates
+it.
 
 ``rules.py`` documents the parameters of each function.
 """

@@ -27,8 +27,8 @@ CAUGHT_MAX: Final = 50_000  # exceptions caught in that time, which are much slo
 OUTPUT_MAX: Final = 100_000  # characters printed in that time
 TEXT_MAX: Final = 1000  # characters of a message or of printed output that are kept
 VALUE_MAX: Final = 100_000  # items and characters of a result
-LENGTH_BYTES: Final = 4  # of the length that precedes a request to the other process
-_DEPTH_MAX: Final = 20  # of the containers in a result
+LENGTH_BYTES: Final = 4  # the size of the length prefix of a request to the other process
+_DEPTH_MAX: Final = 20  # how deeply containers may be nested in a result
 _JSON_DEPTH_MAX: Final = 4 * _DEPTH_MAX  # ample, since ``to_json`` nests a dict's items in pairs
 _INT_BITS_MAX: Final = 4096  # of a number in a result
 _SEQUENCES: Final = (tuple, list)
@@ -60,7 +60,7 @@ class Module(Protocol):
     """The functions that it defines."""
 
     def call(self, name: str, arguments: tuple[object, ...]) -> Answer:
-        """Call one of its functions, or as ``lab.NAME`` one of its library's.
+        """Call a function of the file, or a function of its library if ``name`` is ``lab.NAME``.
 
         Raises SubmissionError.
         """
@@ -106,7 +106,7 @@ def _remove_log_handlers() -> None:
 
 
 def _plain(result: object) -> Any:
-    """Return a result by value, in built-in types only. Raises _Rejected if it has none."""
+    """Return a copy of a result in built-in types. Raises _Rejected if that is impossible."""
     size = 0
 
     def convert(value: Any, depth: int) -> Any:
@@ -140,7 +140,7 @@ def _plain(result: object) -> Any:
 
 
 def to_json(value: Any) -> Any:
-    """Return a plain value in JSON's types. The others become objects with one key, the type."""
+    """Convert a plain value for JSON. Other types become objects whose only key names the type."""
     if isinstance(value, bytes):
         return {"bytes": value.hex()}
     if isinstance(value, dict):
@@ -256,7 +256,7 @@ class LocalModule:
         return namespace
 
     def _new_module(self, name: str, names: dict[str, Any]) -> dict[str, Any]:
-        """Create a module with these globals, and return all of them. Dataclasses look it up."""
+        """Create a module with these globals, and return its namespace. Dataclasses need one."""
         module = types.ModuleType(name)
         self._modules[name] = module
         sys.modules[name] = module

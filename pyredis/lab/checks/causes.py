@@ -289,7 +289,7 @@ class LossAnalysis:
     def _was_second_primary(
         self, owner: PrimaryPeriod, source: PrimaryPeriod, lacking: list[PrimaryPeriod]
     ) -> bool:
-        """Return whether the write's owner ran beside ``source``, or beside its predecessor."""
+        """Return whether the write's owner ran concurrently with ``source`` or its predecessor."""
         chosen = source.before_restarts().start
         if any(each.node == source.node for each in owner.lineage()):
             return True  # The source was a primary before the owner.

@@ -1,4 +1,4 @@
-"""The checks of a Raft group in a scenario, beside those of ``properties.py``.
+"""The checks of a Raft group in a scenario, besides those of ``properties.py``.
 
 equal-data   Members that have applied the same committed entries have the same data.
 wait         WAIT never counts more followers than have the client's last write in their logs.

@@ -29,7 +29,7 @@ _CLOCK_MAX_S: Final = 3600
 _SLOW_MAX_US: Final = 300_000
 
 
-class _Episode(NamedTuple):
+class _FaultPeriod(NamedTuple):
     """When and where one fault happens."""
 
     start_us: int
@@ -37,7 +37,7 @@ class _Episode(NamedTuple):
     nodes: tuple[str, ...]  # in random order; a fault of one node takes the first
 
     def steps(self, fault: Action, repair: Action) -> list[Step]:
-        """Return the steps of a fault that lasts for the whole episode."""
+        """Return the steps of a fault that lasts for the whole period."""
         return [Step(self.start_us, fault), Step(self.end_us, repair)]
 
 
@@ -60,39 +60,42 @@ def _steps(block: RandomFaults, rng: Random) -> Iterator[Step]:
             return
         nodes = list(block.nodes)
         rng.shuffle(nodes)
-        episode = _Episode(time_us, min(until_us, block.end_us), tuple(nodes))
-        yield from FAULT_KINDS[kind](episode, rng)
+        period = _FaultPeriod(time_us, min(until_us, block.end_us), tuple(nodes))
+        yield from FAULT_KINDS[kind](period, rng)
 
 
-def _cut(episode: _Episode, rng: Random) -> list[Step]:
-    return [Step(episode.start_us, Cut(*episode.nodes[:2]))]
+def _cut(period: _FaultPeriod, rng: Random) -> list[Step]:
+    return [Step(period.start_us, Cut(*period.nodes[:2]))]
 
 
-def _partition(episode: _Episode, rng: Random, *, is_one_way: bool) -> list[Step]:
-    nodes = episode.nodes
+def _partition(period: _FaultPeriod, rng: Random, *, is_one_way: bool) -> list[Step]:
+    nodes = period.nodes
     size = 1 + rng.randrange(len(nodes) - 1)
-    return episode.steps(Partition(nodes[:size], nodes[size:], is_one_way=is_one_way), Heal())
+    return period.steps(Partition(nodes[:size], nodes[size:], is_one_way=is_one_way), Heal())
 
 
 def _outage(
-    fault: Callable[[str], Action], repair: Callable[[str], Action], episode: _Episode, rng: Random
+    fault: Callable[[str], Action],
+    repair: Callable[[str], Action],
+    period: _FaultPeriod,
+    rng: Random,
 ) -> list[Step]:
-    node = episode.nodes[0]
-    return episode.steps(fault(node), repair(node))
+    node = period.nodes[0]
+    return period.steps(fault(node), repair(node))
 
 
-def _clock_jump(episode: _Episode, rng: Random) -> list[Step]:
+def _clock_jump(period: _FaultPeriod, rng: Random) -> list[Step]:
     offset_s = rng.randrange(-_CLOCK_MAX_S, _CLOCK_MAX_S + 1)
-    return [Step(episode.start_us, ClockJump(episode.nodes[0], offset_s * US_PER_S))]
+    return [Step(period.start_us, ClockJump(period.nodes[0], offset_s * US_PER_S))]
 
 
-def _slow_disk(episode: _Episode, rng: Random) -> list[Step]:
-    node = episode.nodes[0]
-    return episode.steps(SlowDisk(node, rng.randrange(US_PER_MS, _SLOW_MAX_US)), SlowDisk(node, 0))
+def _slow_disk(period: _FaultPeriod, rng: Random) -> list[Step]:
+    node = period.nodes[0]
+    return period.steps(SlowDisk(node, rng.randrange(US_PER_MS, _SLOW_MAX_US)), SlowDisk(node, 0))
 
 
-def _promote(episode: _Episode, rng: Random) -> list[Step]:
-    return [Step(episode.start_us, each) for each in promotion(episode.nodes[0], episode.nodes)]
+def _promote(period: _FaultPeriod, rng: Random) -> list[Step]:
+    return [Step(period.start_us, each) for each in promotion(period.nodes[0], period.nodes)]
 
 
 def promotion(primary: str, nodes: Iterable[str]) -> list[Command]:
@@ -101,7 +104,7 @@ def promotion(primary: str, nodes: Iterable[str]) -> list[Command]:
     return [Command(primary, ("REPLICAOF", "NO", "ONE")), *redirections]
 
 
-FAULT_KINDS: Final[dict[str, Callable[[_Episode, Random], list[Step]]]] = {
+FAULT_KINDS: Final[dict[str, Callable[[_FaultPeriod, Random], list[Step]]]] = {
     "cut": _cut,
     "partition": partial(_partition, is_one_way=False),
     "one-way": partial(_partition, is_one_way=True),

@@ -56,7 +56,7 @@ _LOG_LEVELS: Final[dict[type[net.Decision], str]] = {
 }
 _FORK_ADVICE: Final = (
     "Probably some member has had an earlier copy of its folder, or a cut log. This member's files "
-    "are kept, and may hold acknowledged writes that the group has lost; 'pyredis restore' founds "
+    "are kept, and may hold acknowledged writes that the group has lost; 'pyredis restore' creates "
     "a separate group from them. To rejoin, move them away and start this member with an empty dir."
 )
 

@@ -54,7 +54,7 @@ class FolderError(Exception):
 
 
 class Notes(NamedTuple):
-    """What each record holds beside the rules' state."""
+    """What each record holds besides the rules' state."""
 
     group_id: str = ""  # tells this group from an earlier one with the same addresses
     is_recovered: bool = False  # see ``extensions/recovery.py``

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from pyredis.server.metrics.samples import Sample, Source
     from pyredis.server.net.server import Server
 
-MAX_CONNECTIONS: Final = 16  # these count against the file descriptors reserved beside maxclients
+MAX_CONNECTIONS: Final = 16  # these count against the file descriptors reserved beyond maxclients
 MAX_REQUEST_BYTES: Final = 16 * 1024
 TIMEOUT_S: Final = 10.0
 _CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"

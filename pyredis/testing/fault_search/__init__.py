@@ -7,5 +7,5 @@ In reading order:
 * ``run.py``: records the commands of one run, or injects one fault into it.
 * ``plugin.py``: repeats the test inside pytest, and reports the verdict.
 * ``background.py``: the exceptions of threads and tasks, which do not reach the test.
-* ``options.py`` and ``marks.py``: what a test says about the search and about its own parts.
+* ``options.py`` and ``marks.py``: the marker's options, and ``no_faults`` and ``retried``.
 """

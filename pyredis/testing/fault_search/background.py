@@ -1,6 +1,7 @@
 """The exceptions that end a test's threads and tasks without reaching the test.
 
-pytest lets such a test pass. But the exception may be a failed assertion, or have prevented one.
+pytest lets such a test pass. But the exception may be a failed assertion, or may have kept an
+assertion from running.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ class BackgroundErrors:
             yield self._uncaught.popleft()
         while self._ended_tasks:
             task = self._ended_tasks.popleft()
-            # By this flag asyncio logs an unread exception, but only when the task is collected.
+            # This flag makes asyncio log an unread exception, but only when the task is collected.
             if task._log_traceback and (error := task.exception()) is not None:
                 yield error
         for future in list(self._unread_futures):
@@ -41,7 +42,7 @@ class BackgroundErrors:
 
     @contextlib.contextmanager
     def watching(self, is_handled: Callable[[BaseException], bool]) -> Iterator[None]:
-        """Collect exceptions in a block. pytest still warns of a thread's unless ``is_handled``."""
+        """Collect exceptions in a block. pytest still warns of unhandled ones in threads."""
         warn = threading.excepthook
 
         def on_thread_error(info: threading.ExceptHookArgs) -> None:
@@ -61,7 +62,7 @@ class BackgroundErrors:
 
     def _watch_tasks(self, patches: pytest.MonkeyPatch) -> None:
         def on_end(task: asyncio.Future[Any]) -> None:
-            # Tests usually cancel their workers at last. That does nothing to one that has died,
+            # Tests usually cancel their workers at the end. That does nothing to a dead worker,
             # except that its exception would count as read.
             task.cancel = lambda msg=None: False  # type: ignore[method-assign]
             self._ended_tasks.append(task)

@@ -1,9 +1,9 @@
 """The cases of a fault search. A *case* is one command of the test with one fault.
 
 A run without a fault records the commands, and each later run has to find one of them again. The
-arguments do not identify it, since they may be random. Nor does the position: if two threads take
-other turns, "the first SET" and "the second SET" can be the same command, and the other one would
-never be tried. So each command is paired with the recorded one that it resembles most.
+arguments do not identify it, since they may be random. Nor does the position: if two threads
+interleave differently, "the first SET" and "the second SET" can be the same command, and the other
+one would never be tried. So each command is paired with the recorded one that it resembles most.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ FAULTS: Final = {
 }
 """The faults that can be tried, by name, and the clause that describes each."""
 
-_AIMED_AFTER_EXECUTION: Final = ("lost-reply", "restart", "late-reply")
-_SHOWN_MAX: Final = 100  # characters of a transaction; of a longer one only the names are shown
+_INJECTED_AFTER_EXECUTION: Final = ("lost-reply", "restart", "late-reply")
+_SHOWN_MAX: Final = 100  # A transaction with more characters is shown as its command names.
 
 
 class Case(NamedTuple):
@@ -76,7 +76,7 @@ class SentCommand:
 
     Attributes:
         position: Its number among all commands of the run, from 1.
-        nth: Its number among those of its name, from 1.
+        nth: Its number among the commands with the same name, from 1.
         plain_name: Its name, with EVALSHA in place of EVAL.
         key_words: The parts of its keys that have only letters, and so are unlikely to be IDs.
     """
@@ -97,7 +97,7 @@ class SentCommand:
 
     @property
     def assumes_script(self) -> bool:
-        """Whether it calls a script whose absence the program has neither met nor tested for."""
+        """Whether it calls a script without an earlier NOSCRIPT or SCRIPT EXISTS for it."""
         return any(each.assumes_script for each in self._calls)
 
     def case(self, fault: str) -> Case:
@@ -125,7 +125,7 @@ class Recording:
 
     Attributes:
         commands: The commands, in their order.
-        repetitions: For each case, the number of earlier ones with the same fault and a command
+        repetitions: For each case, the number of earlier cases with the same fault and a command
             that differs only in values and IDs, as those of a loop do.
         exempt_count: The number of commands during ``no_faults`` or the action of a fault.
     """
@@ -163,13 +163,13 @@ class Pairing:
         self._wanted = recording.command_of(case)
         name = self._wanted.plain_name
         self._recorded = [each for each in recording.commands if each.plain_name == name]
-        self._knows_effects = case.fault in _AIMED_AFTER_EXECUTION
+        self._knows_effects = case.fault in _INJECTED_AFTER_EXECUTION
         self._paired: set[SentCommand] = set()
 
     def is_wanted(self, command: SentCommand) -> bool:
-        """Pair the run's next command, and return whether its partner is that of the case.
+        """Pair the run's next command, and return whether its partner is the case's command.
 
-        The partner is a recorded command of the same name that has none yet, and that
+        The partner is an unpaired recorded command of the same name that
 
         1. has as many key words in common with it as any recorded command has,
         2. has changed data if and only if this one has, as far as that is known, so that a poll of

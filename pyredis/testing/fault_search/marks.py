@@ -1,4 +1,4 @@
-"""How a test marks its parts for the fault search, and which errors are no bug."""
+"""How a test marks its parts for the fault search, and which errors are not bugs."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def no_faults() -> _Exemption:
 def retried(operation: Callable[P, T], /, *args: P.args, **options: P.kwargs) -> T:
     """Return ``operation(*args, **options)``, and call it again after a connection error.
 
-    That is what a caller does who gets such an error: a user clicks again, or a queue delivers a
+    This models how callers react to such an error: a user clicks again, or a queue delivers a
     job again. Under ``pyredis_fault_search``, the test's assertions then show whether the operation
     can be repeated safely::
 
@@ -96,12 +96,12 @@ def retried(operation: Callable[P, T], /, *args: P.args, **options: P.kwargs) ->
 
 
 def is_connection_error(error: object) -> bool:
-    """Return whether an error reports a broken connection or a timeout, directly or in other words.
+    """Return whether an error is a connection error or a timeout, or wraps one.
 
-    An exception is such a translation if it was raised ``from`` a connection error, or if it is of
-    a program's own class and was raised while one was handled or lists some, as after a failed
-    quorum. A failed assertion never is, nor is an error reply, an exhausted pool or a refused
-    login.
+    An exception wraps a connection error if it was raised ``from`` one. An exception of a program's
+    own class also wraps one if it was raised while handling a connection error, or if it holds a
+    list of connection errors, as after a failed quorum. Failed assertions, error replies, exhausted
+    pools and refused logins never count.
     """
     if not isinstance(error, Exception) or _stems_from_assertion(error):
         return False

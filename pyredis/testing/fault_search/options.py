@@ -13,7 +13,7 @@ from pyredis.testing.errors import MissedFault, UsageError
 from pyredis.testing.fault_search.cases import FAULTS
 from pyredis.testing.fault_search.marks import is_connection_error
 
-_TIMEOUT_S: Final = 15.0  # for a run, plus a multiple of the duration without a fault
+_TIMEOUT_S: Final = 15.0  # A run may take this long, plus a multiple of its normal duration.
 _TIMEOUT_FACTOR: Final = 5
 _ASSERTIONS: Final = (AssertionError, pytest.fail.Exception)
 _SKIPS: Final = (pytest.skip.Exception, pytest.xfail.Exception, SkipTest)
@@ -56,7 +56,7 @@ class Options:
                 raise UsageError(f"The option {name} must be a positive number of seconds.")
 
     def timeout_for(self, normal_s: float) -> float:
-        """Return the seconds that a run may take, given those of the run without a fault."""
+        """Return the seconds that a run may take, given the duration of the run without a fault."""
         return self.timeout or _TIMEOUT_S + _TIMEOUT_FACTOR * normal_s
 
     def has_failed_assertion(self, error: BaseException) -> bool:

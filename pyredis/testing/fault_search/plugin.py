@@ -29,7 +29,7 @@ from pyredis.testing.fault_search.options import Options
 from pyredis.testing.fault_search.run import Run
 from pyredis.testing.fault_search.verdict import OVER_MAX_RUNS, Attempt, Findings, Obstacle
 
-_ATTEMPTS_MAX: Final = 3  # for a case whose fault does not fire
+_ATTEMPTS_MAX: Final = 3  # how often to try a case whose fault does not fire
 
 
 class FaultSearch:
@@ -41,7 +41,7 @@ class FaultSearch:
         self._findings = Findings()
         self._misuse = ""  # why there has been no fault search
         self._is_last_run = False
-        self._is_in_test = False  # a report is then that of a subtest
+        self._is_in_test = False  # while the test runs, any report comes from a subtest
         self._background = BackgroundErrors()
         self._patches = contextlib.ExitStack()  # from the setup of a run until its teardown
         self._timeout_settings: object = None
@@ -185,7 +185,7 @@ class FaultSearch:
             return
         if not self._is_last_run:
             # The marker xfail is about the verdict, not about each run. It has been left in force
-            # during the setup, where it can forbid to run the test at all.
+            # during the setup, where it can prevent the test from running at all.
             item.config.option.runxfail = True
         if (instance := getattr(item, "_testcase", None)) is not None:  # the fixtures of unittest
             for name in ("_callSetUp", "_callTearDown", "_callCleanup"):
@@ -250,10 +250,10 @@ class FaultSearch:
     def _set_aside_interruptions(
         self, attempt: Attempt, item: pytest.Item, call: pytest.CallInfo[None]
     ) -> None:
-        """Note the exceptions of a phase that are no bug, and keep pytest from reporting them."""
+        """Note the exceptions of a phase that are not bugs, and hide them from pytest."""
 
         def is_set_aside(error: BaseException) -> bool:
-            # A client that outlives the runs may notice a fault only in the last one.
+            # A client that outlives the runs may notice a fault only in the last run.
             is_aftereffect = self._findings.case_count > 0 and is_connection_error(error)
             if not (self._options.accepts(error) and (attempt.run.case or is_aftereffect)):
                 return False

@@ -4,8 +4,8 @@ One rule decides. A case is *checked* if its fault has fired, the run has reache
 test, and pytest has reported every part of it as passed. The verdict is *bug* if a run fails,
 *passed* if every case is checked, and otherwise *inconclusive*.
 
-A connection error is the right answer of a client without retries. So it does not fail a run, but
-*interrupts* it: the assertions that follow have not been made.
+A connection error is the expected result for a client without retries. So it does not fail a run,
+but *interrupts* it: the assertions that follow have not run.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ class Attempt:
     run: Run
     timeout_s: float | None = None
     reports: list[pytest.TestReport] = field(default_factory=list)  # of its phases and subtests
-    error: BaseException | None = None  # the first exception that has failed it
+    error: BaseException | None = None  # the first exception that has failed the run
     interruption: Obstacle | None = None
     hang: BaseException | None = None  # what the time limit has raised, until it is reported
 
@@ -74,7 +74,7 @@ class Attempt:
 
     @property
     def obstacle(self) -> Obstacle | None:
-        """Why a run that has not failed leaves its case unchecked, or None if that is checked."""
+        """Why a run that has not failed leaves its case unchecked; None for a checked case."""
         if self.run.has_client_left:
             return CLIENT_LEFT
         if self.interruption is not None:
@@ -92,7 +92,7 @@ class Findings:
     usual_endings: set[type] = field(default_factory=set)  # workers' exceptions without a fault
     case_count: int = 0
     checked_count: int = 0
-    left_out_count: int = 0  # of repetitions, which need not be checked
+    left_out_count: int = 0  # the number of skipped repetitions, which need not be checked
     unchecked: dict[Case, Obstacle] = field(default_factory=dict)
     doubt: str = ""  # a clause that makes the search inconclusive, but concerns no single case
     failure: str = ""  # the message that fails the test

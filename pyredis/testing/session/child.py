@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from pyredis.testing.directives import parse_lines
 from pyredis.testing.errors import MissedFault, UsageError
-from pyredis.testing.faults import Aim, CheckedFault, Effect, Kind
+from pyredis.testing.faults import CheckedFault, Effect, Kind, Trigger
 from pyredis.testing.node import HOST
 from pyredis.testing.originals import Thread
 from pyredis.testing.recorder import Call
@@ -62,14 +62,14 @@ class Child(Server):
 
     # Faults
 
-    def add_fault(self, number: int, kind: str, effect: dict[str, Any], aim: Aim) -> None:
+    def add_fault(self, number: int, kind: str, effect: dict[str, Any], trigger: Trigger) -> None:
         """Add a fault. Its ``where`` and its action run in the parent, through ``callbacks``."""
         if where := self.callbacks.pop((number, "where"), None):
             where.sock.settimeout(_WHERE_LIMIT_S)  # all clients wait meanwhile
-            aim["where"] = _Callback(where)
+            trigger["where"] = _Callback(where)
         if action := self.callbacks.pop((number, "action"), None):
             effect["action"] = _Callback(action)
-        self._faults[number] = self.faults._add(Kind(kind), Effect(**effect), aim)
+        self._faults[number] = self.faults._add(Kind(kind), Effect(**effect), trigger)
 
     def fault_state(self, number: int, *, ends: bool) -> FaultState:
         """Return the state of a fault. With ``ends``, end the fault first, and then forget it."""

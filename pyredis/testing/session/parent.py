@@ -20,7 +20,7 @@ from pyredis.testing.clock import MovableClock, Time, milliseconds
 from pyredis.testing.connections import Closing, Endpoint
 from pyredis.testing.directives import check_seed, config_text, settings_of
 from pyredis.testing.errors import MissedFault, UsageError
-from pyredis.testing.faults import Aim, CheckedFault, Effect, Fault, Faults, Kind
+from pyredis.testing.faults import CheckedFault, Effect, Fault, Faults, Kind, Trigger
 from pyredis.testing.originals import Thread, uses_gevent
 from pyredis.testing.recorder import Command
 from pyredis.testing.runtime import Lock
@@ -277,9 +277,9 @@ class _RemoteFaults(Faults):
         self._numbers = itertools.count()
         self._active: dict[Fault, None] = {}
 
-    def _arm(self, kind: Kind, effect: Effect, aim: Aim) -> CheckedFault:
+    def _arm(self, kind: Kind, effect: Effect, trigger: Trigger) -> CheckedFault:
         fault = _RemoteFault(self, next(self._numbers))
-        plain: dict[str, Any] = dict(aim)
+        plain: dict[str, Any] = dict(trigger)
         if where := plain.get("where"):
             fault.offer("where", where)
             plain["where"] = None

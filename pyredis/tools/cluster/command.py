@@ -27,7 +27,7 @@ Create, check and change a cluster of pyredis or Redis nodes.
   pyredis cluster replicate d:6379 b:6379
   pyredis cluster forget d:6379 a:6379
 """
-_PRIMARY_HELP: Final = "a primary: as SERVER, or its ID"
+_PRIMARY_HELP: Final = "a primary, by its address or its ID"
 
 
 def _parser(program: str) -> argparse.ArgumentParser:
@@ -40,7 +40,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
     creating.add_argument("addresses", nargs="+", metavar="SERVER", help="URL or HOST:PORT")
     add_login(creating)
     creating.add_argument(
-        "--replicas", type=_number, default=0, metavar="N", help="per primary (default: 0)"
+        "--replicas", type=_number, default=0, metavar="N", help="replicas per primary (default: 0)"
     )
 
     checking = commands.add_parser(
@@ -54,26 +54,34 @@ def _parser(program: str) -> argparse.ArgumentParser:
         "--repair", action="store_true", help="complete or roll back interrupted migrations"
     )
 
-    moving = commands.add_parser("reshard", help="move slots and their keys, without a stop")
+    moving = commands.add_parser("reshard", help="move slots and their keys, without downtime")
     add_server(moving)
     what = moving.add_mutually_exclusive_group(required=True)
-    what.add_argument("--slots", type=_slots, default=0, help="these slots, such as 0-99,200")
-    what.add_argument("--count", type=_number, metavar="N", help="any N slots")
+    what.add_argument("--slots", type=_slots, default=0, help="move these slots, such as 0-99,200")
+    what.add_argument("--count", type=_number, metavar="N", help="move any N slots")
     what.add_argument(
-        "--balance", action="store_true", help="equal shares for all primaries, also empty ones"
+        "--balance",
+        action="store_true",
+        help="spread the slots evenly over all primaries, including empty ones",
     )
     moving.add_argument("--to", default="", metavar="NODE", help=_PRIMARY_HELP)
     moving.add_argument(
-        "--from", dest="source", default="", metavar="NODE", help="take slots only from this one"
+        "--from",
+        dest="source",
+        default="",
+        metavar="NODE",
+        help="take slots only from this primary",
     )
 
     adding = commands.add_parser("add-node", help="add an empty node, or one that lost its files")
     adding.description = "By default it becomes a replica of the shard that has the fewest."
-    adding.add_argument("node", metavar="NEW", help="the new node, named as SERVER is")
+    adding.add_argument("node", metavar="NEW", help="the new node, in the same form as SERVER")
     add_server(adding)
     role = adding.add_mutually_exclusive_group()
     role.add_argument("--replica-of", default="", metavar="NODE", help=_PRIMARY_HELP)
-    role.add_argument("--primary", action="store_true", help="a primary, for reshard to fill")
+    role.add_argument(
+        "--primary", action="store_true", help="add the node as a primary without slots"
+    )
 
     following = commands.add_parser("replicate", help="make a member a replica of a primary")
     following.add_argument("node", metavar="SERVER", help="a member without slots")
@@ -82,7 +90,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
 
     forgetting = commands.add_parser("forget", help="remove a node from all members")
     forgetting.add_argument(
-        "node", metavar="NODE", help="a member without slots: as SERVER, or its ID"
+        "node", metavar="NODE", help="a member without slots, by its address or its ID"
     )
     add_server(forgetting)
 

@@ -33,10 +33,10 @@ KINDS: Final[tuple[Kind, ...]] = (cluster, raft, sentinel)
 """The first that recognizes the named server examines it."""
 
 _DESCRIPTION: Final = """\
-Would this Sentinel group, cluster or Raft group survive the loss of a primary, and with its data?
+Would this Sentinel group, cluster or Raft group survive the loss of a primary, and keep its data?
 All nodes and Sentinels, of pyredis or Redis, are found from the one you name. Nothing is changed.
 
-The exit status is 0 for yes, also with warnings. It is 1 for no, or if something was not checked.
+The exit status is 0 for yes, even with warnings. It is 1 for no, or if something was not checked.
 """
 _VERDICTS: Final = {
     "yes": "Yes, it would survive the loss of a primary, with all replicated writes.",

@@ -76,5 +76,5 @@ def examine(survey: Survey, leader: Server, followers: list[Server]) -> Iterator
             f"The members' data differs at one index of the log: one version is on {versions}.",
             "A failover can change what clients read.",
             "SAVE on each member writes its version. If a majority has the right one, give the "
-            "other members empty folders. Otherwise found a new group with pyredis restore.",
+            "other members empty folders. Otherwise create a new group with pyredis restore.",
         )

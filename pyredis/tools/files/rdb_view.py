@@ -174,10 +174,16 @@ def main(arguments: list[str], program: str = "pyredis rdb") -> int:
     add = parser.add_argument
     add("file")
     add("--json", action="store_true", help="print all data, one line of JSON per key")
-    add("--base64", action="store_true", help="with --json: strings in base64")
+    add("--base64", action="store_true", help="with --json: print strings in base64")
     add("--db", type=_database, action="append", help="list only this database; repeatable")
     add("--match", metavar="GLOB", help="list only the keys that match this glob pattern")
-    add("--type", action="append", metavar="TYPE", choices=TYPES, help="only this type; repeatable")
+    add(
+        "--type",
+        action="append",
+        metavar="TYPE",
+        choices=TYPES,
+        help="list only keys of this type; repeatable",
+    )
     options = parser.parse_args(arguments)
     if options.base64 and not options.json:
         parser.error("--base64 requires --json")

@@ -19,15 +19,17 @@ from pyredis.tools.lab.files import write_file
 
 def add_commands(commands: Commands) -> None:
     """Add the command of this module to the parser."""
-    lesson = commands.add_parser("lesson", help="take a lesson, or see a mistake beside its cure")
+    lesson = commands.add_parser("lesson", help="take a lesson, or see a mistake and its fix")
     lesson.set_defaults(run=_lesson)
     lesson.add_argument(
         "name", help="a number or name from 'list lessons', pitfall/NAME, or a file NAME.md"
     )
     lesson.add_argument(
-        "--text", action="store_true", help="print it with its answers, as without a browser"
+        "--text", action="store_true", help="print the lesson and its answers in the terminal"
     )
-    lesson.add_argument("--seed", type=seed_number, help="print it with another random seed than 1")
+    lesson.add_argument(
+        "--seed", type=seed_number, help="print the lesson with this random seed instead of 1"
+    )
     lesson.add_argument(
         "--check", action="store_true", help="for authors: test all claims against the runs"
     )

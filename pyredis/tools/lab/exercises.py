@@ -40,7 +40,7 @@ def add_commands(commands: Commands) -> None:
     grade.set_defaults(run=_grade)
     grade.add_argument("name", help=_NAME_HELP)
     grade.add_argument(
-        "file", type=Path, nargs="?", help="a file, or a folder with one for each student"
+        "file", type=Path, nargs="?", help="a file, or a folder with a file for each student"
     )
     grade.add_argument("--json", type=Path, metavar="OUT", help="write the results as JSON")
     grade.add_argument("--csv", type=Path, metavar="OUT", help="write the results as CSV")
@@ -48,7 +48,7 @@ def add_commands(commands: Commands) -> None:
         "--pages",
         type=Path,
         metavar="DIR",
-        help="where to write the pages of the runs (default: beside a file; none for a folder)",
+        help="where to write the pages of the runs (default: the file's folder; none for a folder)",
     )
     grade.add_argument(
         "--gradescope", type=Path, metavar="OUT", help="write a file's results.json for Gradescope"
@@ -69,7 +69,7 @@ def add_commands(commands: Commands) -> None:
     grade.add_argument(
         "--specify",
         action="store_true",
-        help="for your own exercise: record the results of the file as the right ones",
+        help="for your own exercise: record the file's results as the expected results",
     )
     _add_run_options(grade.add_argument_group("runs of your choice, without marks"))
 
@@ -98,13 +98,15 @@ def _add_run_options(group: argparse._ArgumentGroup) -> None:
         metavar="N|A..B",
         help="run these seeds; the file then runs with all your rights",
     )
-    group.add_argument("--level", type=positive_int, help="only this level (default: all)")
+    group.add_argument("--level", type=positive_int, help="run only this level (default: all)")
     group.add_argument("--verbose", action="store_true", help="print every call or event")
     group.add_argument(
         "--html", type=Path, metavar="OUT", help="write the page of the failure, or of the last run"
     )
     group.add_argument("--real", action="store_true", help="use real processes, in real time")
-    group.add_argument("--server", metavar="PROGRAM", help="with --real: such as redis-server")
+    group.add_argument(
+        "--server", metavar="PROGRAM", help="with --real: the server program, such as redis-server"
+    )
 
 
 @contextmanager

@@ -66,7 +66,7 @@ def add_commands(commands: Commands) -> None:
         "--faults",
         type=_fault_kinds,
         metavar="KIND,KIND",
-        help=f"some of {', '.join(FAULTS)} (default: {','.join(DEFAULT_FAULTS)})",
+        help=f"kinds of fault: some of {', '.join(FAULTS)} (default: {','.join(DEFAULT_FAULTS)})",
     )
     hunt.add_argument(
         "--depth", type=int, choices=(1, 2), help="the most faults in a run (default: 2)"
@@ -82,7 +82,7 @@ def add_commands(commands: Commands) -> None:
     hunt.add_argument(
         "--seeds", type=seed_count_or_range, metavar="N|A..B", help="add no faults; try these seeds"
     )
-    hunt.add_argument("--jobs", type=positive_int, help="with --seeds: worker processes")
+    hunt.add_argument("--jobs", type=positive_int, help="with --seeds: number of worker processes")
     hunt.add_argument(
         "--shrink",
         type=positive_int,
@@ -95,7 +95,10 @@ def add_commands(commands: Commands) -> None:
         "-o", dest="output", type=Path, metavar="OUT", help="save the failing scenario"
     )
     hunt.add_argument(
-        "--html", type=Path, metavar="OUT", help="write its page (default on a terminal: hunt.html)"
+        "--html",
+        type=Path,
+        metavar="OUT",
+        help="write the failing run's page (default on a terminal: hunt.html)",
     )
     hunt.add_argument("--no-browser", action="store_true", help="do not open the page")
 

@@ -102,7 +102,7 @@ def _grade_file(grader: FileGrader, path: Path, pages: Path) -> Grade:
     """Grade one submission, and print the verdict for its author."""
     print(escaped(grader.exercise.title), flush=True)
     submission = batch.read(path, path.stem)
-    if mistake := grader.first_look(submission):
+    if mistake := grader.quick_check(submission):
         print(f"\n{_wrapped(mistake)}\nThe marks and the whole report follow.\n", flush=True)
     grade, warnings = grader.grade(submission, _print_check)
     for warning in warnings:

@@ -42,7 +42,7 @@ from pyredis.tools.lab.files import (
 from pyredis.tools.lab.own_rules import own_functions, server_command
 
 _PATIENCE_S = 2.0
-_BESIDE_SIMULATION = ""  # the value of --beside if it names no story
+_COMPARE_WITH_SIMULATION = ""  # the value of --compare if it names no story
 _EXPLAIN_WORK_MAX = 10 * WORK_MAX
 
 
@@ -68,9 +68,9 @@ def _add_run(run: argparse.ArgumentParser) -> None:
     run.add_argument("--story", type=Path, metavar="OUT", help="write the story to this JSON file")
     run.add_argument("--html", type=Path, metavar="OUT", help="write an interactive page")
     run.add_argument(
-        "--beside",
+        "--compare",
         nargs="?",
-        const=_BESIDE_SIMULATION,
+        const=_COMPARE_WITH_SIMULATION,
         metavar="STORY",
         help="with --html: also show this saved story or, with --real, the simulator's run",
     )
@@ -133,16 +133,16 @@ def _check_options(options: argparse.Namespace) -> None:
         raise LabError("--trust requires --real")
     if options.real and options.without:
         raise LabError("--without cannot be combined with --real")
-    if options.beside is not None and not options.html:
-        raise LabError("--beside requires --html")
-    if options.beside == _BESIDE_SIMULATION and not options.real:
-        raise LabError("--beside requires a saved story, or --real")
+    if options.compare is not None and not options.html:
+        raise LabError("--compare requires --html")
+    if options.compare == _COMPARE_WITH_SIMULATION and not options.real:
+        raise LabError("--compare requires a saved story, or --real")
 
 
 def _run_scenario(options: argparse.Namespace) -> int:
     """Run a scenario in the simulator or on real processes, and print the result."""
     _check_options(options)
-    beside = [load_story(Path(options.beside))] if options.beside else []
+    other_stories = [load_story(Path(options.compare))] if options.compare else []
     _, scenario = read_scenario(options.file, options.set)
     runner = make_runner(scenario.kind, options.without)
     programs = _parse_programs(options.server, scenario)
@@ -153,15 +153,15 @@ def _run_scenario(options: argparse.Namespace) -> int:
     records: list[Record] = []
     if options.real:
         outcome, story = _run_real(options, scenario, programs)
-        if options.beside == _BESIDE_SIMULATION:
-            beside = [_simulated(scenario, options.seed, runner)]
+        if options.compare == _COMPARE_WITH_SIMULATION:
+            other_stories = [_simulated(scenario, options.seed, runner)]
     else:
         trace = Trace(records.append if options.verbose else None)
         outcome, story = _run_simulated(options, scenario, runner, trace)
     if story is not None and options.story is not None:
         write_file(options.story, dumps(story).encode())
     if story is not None and options.html is not None:
-        write_file(options.html, render_page([story, *beside]).encode())
+        write_file(options.html, render_page([story, *other_stories]).encode())
     for _, line in readable(records):
         echo(line)
     if not (options.quiet and outcome.succeeded):
@@ -249,7 +249,7 @@ def _run_real(
             check_harmless(scenario)
         with nullcontext() if options.quiet or options.verbose else status_line() as on_progress:
             setup = Setup(
-                programs, options.keep, patience_s, on_progress, options.beside is not None
+                programs, options.keep, patience_s, on_progress, options.compare is not None
             )
             if options.story or options.html or not options.quiet:
                 return record_real(scenario, options.seed, setup, trace)

@@ -39,7 +39,7 @@ def add_commands(commands: Commands) -> None:
         nargs="?",
         choices=("scenarios", "lessons", "pitfalls", "exercises"),
         default="scenarios",
-        help="(default: the built-in scenarios, and the safeguards)",
+        help="what to list (default: the built-in scenarios, and the safeguards)",
     )
 
     new = commands.add_parser("new", help="copy a scenario, to edit it")
@@ -47,7 +47,11 @@ def add_commands(commands: Commands) -> None:
     new.add_argument("name", help="the file to create; .txt is added")
     new.add_argument("--from", dest="file", default="first-failover", metavar="SCENARIO")
 
-    _add_compare(commands.add_parser("compare", help="compare outages and losses of settings"))
+    _add_compare(
+        commands.add_parser(
+            "compare", help="compare outages and lost writes under different settings"
+        )
+    )
 
 
 def _add_compare(parser: argparse.ArgumentParser) -> None:
@@ -59,7 +63,7 @@ def _add_compare(parser: argparse.ArgumentParser) -> None:
         type=seed_count_or_range,
         default="20",
         metavar="N|A..B",
-        help="for each value (default: 20)",
+        help="the seeds to run for each value (default: 20)",
     )
     parser.add_argument("--jobs", type=positive_int, default=1, help="number of worker processes")
     add_changes(parser)

@@ -33,7 +33,7 @@ def add_commands(commands: Commands) -> None:
     serve.set_defaults(run=_serve)
     _add_experiment(serve)
     serve.add_argument(
-        "--port", type=_port, help=f"on 127.0.0.1 (default: {_USUAL_PORT} if it is free)"
+        "--port", type=_port, help=f"the port on 127.0.0.1 (default: {_USUAL_PORT} if it is free)"
     )
     serve.add_argument("--no-browser", action="store_true", help="only print the address")
 
@@ -45,7 +45,7 @@ def add_commands(commands: Commands) -> None:
         "--pyodide",
         type=Path,
         metavar="FILE",
-        help="a copy of the npm package; else npm fetches it",
+        help="a copy of Pyodide's npm package (default: fetch it with npm)",
     )
 
 

@@ -37,24 +37,35 @@ def _parser(program: str, command: str) -> argparse.ArgumentParser:
         default=is_confirmed,
         help="do not ask for confirmation",
     )
-    add("-c", action="store_true", help="implied")
+    add("-c", action="store_true", help="ignored, since --cluster implies it")
     add("node", metavar="HOST:PORT")
     match command:
         case "create":
             add("others", nargs="+", metavar="HOST:PORT")
-            add("--cluster-replicas", type=_count, default=0, metavar="N", help="per primary")
+            add(
+                "--cluster-replicas",
+                type=_count,
+                default=0,
+                metavar="N",
+                help="replicas per primary",
+            )
         case "call":
             add("words", nargs="+", metavar="WORD", help="a command for all nodes")
             add("--cluster-only-masters", action="store_true")
             add("--cluster-only-replicas", action="store_true")
         case "add-node":
             add("member", metavar="MEMBER", help="the address of a node of the cluster")
-            add("--cluster-slave", action="store_true", help="add it as a replica")
+            add("--cluster-slave", action="store_true", help="add the node as a replica")
             add("--cluster-master-id", default="", metavar="ID", help="the replica's primary")
         case "del-node":
             add("id", metavar="ID")
         case "reshard":
-            add("--cluster-from", required=True, metavar="ID", help="one primary, or all")
+            add(
+                "--cluster-from",
+                required=True,
+                metavar="ID",
+                help="the primary to take slots from, or all",
+            )
             add("--cluster-to", required=True, metavar="ID")
             add("--cluster-slots", required=True, type=_count, metavar="N")
         case "rebalance":

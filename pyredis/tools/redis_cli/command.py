@@ -58,7 +58,7 @@ def _parser(program: str) -> argparse.ArgumentParser:
         metavar="SECONDS",
         type=_seconds,
         default=0,
-        help="with -r: the pause",
+        help="with -r: the pause between repetitions",
     )
     add("-t", dest="connect_s", metavar="SECONDS", type=_seconds, help="the timeout for connecting")
     for name, show, text in (

@@ -5,7 +5,7 @@ Sentinels. ``pyredis.testbed`` runs and observes them, and carries out the actio
 
     layout.py      the addresses of the nodes; ``pyredis.local`` configures them
     production.py  adds TLS, users and limits, for ``--production``
-    companions.py  runs Prometheus and HAProxy beside such a group
+    companions.py  runs Prometheus and HAProxy alongside such a group
     watch.py       polls the nodes, and subscribes to Sentinel events
     load.py        clients that write all the time, and notice outages and lost writes
     events.py      turns Sentinel messages, decisions and state changes into events for display
@@ -16,7 +16,7 @@ Sentinels. ``pyredis.testbed`` runs and observes them, and carries out the actio
     control.py     sends requests to a group from a second terminal
     session.py     starts and ends a group, and answers those requests
     terminal.py    the main loop that displays a group
-    wrapper.py     the main loop that runs a command beside it: ``pyredis up -- COMMAND``
+    wrapper.py     the main loop that runs a command against it: ``pyredis up -- COMMAND``
     programs.py    redis-server, redis-sentinel and redis-cli for that command
     options.py     the options that describe a group
     command.py     the command line

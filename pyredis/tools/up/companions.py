@@ -1,4 +1,4 @@
-"""The programs that ``--production`` runs beside a group: Prometheus and HAProxy.
+"""The programs that ``--production`` runs alongside a group: Prometheus and HAProxy.
 
 Both are configured from the files in ``deploy/``. Their ports, and those of the metrics, move with
 the group's ``--port``; one that is in use is replaced by a free one.

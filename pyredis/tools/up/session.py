@@ -32,7 +32,7 @@ _EVENTS_KEPT: Final = 10_000
 
 
 class Plan(NamedTuple):
-    """A group, and what runs beside it."""
+    """A group, and what runs alongside it."""
 
     layout: Layout
     home: Path  # the control directory, which is removed at the end

@@ -1,4 +1,4 @@
-"""``pyredis up -- COMMAND``: runs a command beside a fresh group, which ends with it.
+"""``pyredis up -- COMMAND``: runs a command against a fresh group, which ends with it.
 
 The command has the terminal, and its exit status becomes ours. Standard output is left to it.
 """

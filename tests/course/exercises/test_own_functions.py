@@ -1,4 +1,4 @@
-"""``lab run --with``, and a student's function in real processes beside Redis."""
+"""``lab run --with``, and a student's function in real processes together with Redis."""
 
 from __future__ import annotations
 

@@ -232,7 +232,7 @@ def two_primaries(
 
 
 class TestTwoPrimariesNeedAReason:
-    # Its first start made a a primary beside the one that the failover replaced.
+    # Its first start made a a primary alongside the one that the failover replaced.
 
     def test_the_owner_booted_as_a_second_primary(self, run: PeriodTree) -> None:
         assert two_primaries(run) == SECOND_PRIMARY

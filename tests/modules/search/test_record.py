@@ -17,7 +17,7 @@ from pyredis.modules.search.schema_syntax import parse_definition
 from pyredis.persistence.rdb.format import ModuleAux, RdbError
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.persistence.rdb.writer import Options, write
-from pyredis.raft.server import founding
+from pyredis.raft.server import bootstrap
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support import ROOT, new_client
 from tests.support.simserver import SimServer
@@ -114,9 +114,9 @@ def test_what_is_loaded_from_a_damaged_record_can_be_saved_again() -> None:
         client("FLUSHALL")
 
 
-def test_a_raft_group_that_is_founded_from_a_file_has_its_indexes() -> None:
+def test_a_raft_group_that_is_created_from_a_file_has_its_indexes() -> None:
     file = server_with(file_of(record_of("SCHEMA t TEXT"))).node.saver.place().open()
-    snapshot = b"".join(founding.load_rdb(file, Config(), ManualClock()).chunks())
+    snapshot = b"".join(bootstrap.load_rdb(file, Config(), ManualClock()).chunks())
     assert server_with(snapshot)("FT.SEARCH", "alias", "*") == [0]
 
 

@@ -42,7 +42,7 @@ class Faults:
         return self._rng.sample(kinds, self._rng.choice([2, 3, 5, len(kinds)]))
 
     def inflict(self) -> None:
-        """Begin a fault, aimed at the leader half of the time, and schedule its end."""
+        """Begin a fault, which targets the leader half of the time, and schedule its end."""
         rng, group = self._rng, self._group
         leaders = group.leaders()
         target = leaders[-1] if leaders and rng.random() < 0.5 else rng.choice(group.nodes)

@@ -1,6 +1,6 @@
 """One run: random faults, their repair, and the checks of what follows.
 
-The seed selects one of three themes; see ``Theme``. Beside those of ``group.py``, the checks are:
+The seed selects one of three themes; see ``Theme``. Besides those of ``group.py``, the checks are:
 
     liveness            Writes resume soon after the last repair, and after the loss of the leader.
     catch-up            Every member catches up while the writes go on.

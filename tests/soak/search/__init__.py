@@ -1,1 +1,1 @@
-"""A dumb twin of search, and random runs that compare it with groups of servers."""
+"""A brute-force reference of search, and random runs that compare it with groups of servers."""

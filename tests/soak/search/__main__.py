@@ -1,4 +1,4 @@
-"""Compare search with a dumb twin, on random writes and queries, restarts and failovers.
+"""Compare search with a brute-force reference, on random commands, restarts and failovers.
 
     python -m tests.soak search                       # 100,000 steps
     python -m tests.soak search --seed 7 --runs 1     # repeat one run
@@ -28,7 +28,7 @@ def main() -> None:
         print(f"seed {seed}, {kind}: agrees", flush=True)
     for name, count in counts.most_common():
         print(f"{count:>8} {name}")
-    print(f"The twin agrees over {options.runs * options.steps} steps.")
+    print(f"The reference agrees over {options.runs * options.steps} steps.")
 
 
 if __name__ == "__main__":

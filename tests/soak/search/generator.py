@@ -7,15 +7,15 @@ import struct
 from random import Random
 from typing import Any, Final
 
-from tests.soak.search import twin
+from tests.soak.search import reference
 
 Request = list[Any]
 
 PREFIXES: Final = ("a:", "b:", "c:")
 KEYS: Final = [f"{prefix}{number}" for prefix in PREFIXES for number in range(6)]
-_WORDS: Final = list(twin.STEMS)
+_WORDS: Final = list(reference.STEMS)
 _TAGS: Final = ("red", "Red", "green", "sky-blue")
-_FIELDS: Final = (*twin.TEXT_FIELDS, "tags", "price", "place", "vector")
+_FIELDS: Final = (*reference.TEXT_FIELDS, "tags", "price", "place", "vector")
 _BAD_VALUE_CHANCE: Final = 0.05
 
 
@@ -24,7 +24,7 @@ def packed(vector: list[int]) -> bytes:
     return struct.pack(f"<{len(vector)}f", *vector)
 
 
-def attribute(index: twin.Index, name: str) -> str:
+def attribute(index: reference.Index, name: str) -> str:
     """Return how the schema of an index names a field."""
     return name if index.source == "HASH" else f"$.{name} AS {name}"
 
@@ -35,12 +35,14 @@ class Generator:
     def __init__(self, rng: Random) -> None:
         self._rng = rng
 
-    def index(self, name: str) -> twin.Index:
+    def index(self, name: str) -> reference.Index:
         rng = self._rng
         prefixes = rng.sample(PREFIXES, rng.randint(1, 3))
-        return twin.Index(name, rng.choice(("HASH", "JSON")), prefixes, rng.choice((None, None, 2)))
+        return reference.Index(
+            name, rng.choice(("HASH", "JSON")), prefixes, rng.choice((None, None, 2))
+        )
 
-    def creation(self, index: twin.Index) -> Request:
+    def creation(self, index: reference.Index) -> Request:
         """Return an FT.CREATE, with random options that must not change any result."""
         choice = self._rng.choice
         kinds = {
@@ -72,7 +74,7 @@ class Generator:
                 return f"{rng.randrange(5)},0"
             case "vector":
                 return [1] if is_bad else self.point()
-        words = rng.choices([*_WORDS, *twin.STOP_WORDS], k=rng.randint(1, 5))
+        words = rng.choices([*_WORDS, *reference.STOP_WORDS], k=rng.randint(1, 5))
         return rng.choice((" ", ", ")).join(words).capitalize()
 
     def _hash_value(self, name: str) -> Any:
@@ -147,25 +149,29 @@ class Generator:
     def duration_ms(self) -> int:
         return self._rng.choice((1, 10, 11, 50, 300))
 
-    def query(self, index: twin.Index) -> twin.Query:
+    def query(self, index: reference.Index) -> reference.Query:
         if self._rng.random() < 0.2:
-            return twin.Everything()
+            return reference.Everything()
         return self._tree(index, depth=self._rng.randrange(3))
 
-    def _tree(self, index: twin.Index, depth: int) -> twin.Query:
+    def _tree(self, index: reference.Index, depth: int) -> reference.Query:
         rng = self._rng
-        queries: list[twin.Query]
+        queries: list[reference.Query]
         if depth:
             left, right = self._tree(index, depth - 1), self._tree(index, depth - 1)
-            queries = [twin.Not(left), twin.Both(left, right), twin.Either(left, right)]
+            queries = [
+                reference.Not(left),
+                reference.Both(left, right),
+                reference.Either(left, right),
+            ]
         else:
             queries = [
-                twin.Word(rng.choice(_WORDS), rng.choice([None, *index.text_fields])),
-                twin.Pattern(rng.choice(("ri*", "cat*", "runn*", "*ing", "*og", "*ive*"))),
-                twin.Phrase(rng.choice(_WORDS), rng.choice(_WORDS)),
-                twin.AnyTag(rng.sample(_TAGS, rng.randint(1, 2))),
-                twin.PriceRange(rng.randrange(4), rng.randrange(3, 7)),
-                twin.NoPrice(),
-                twin.Near(rng.randrange(5), rng.choice((50, 150, 250))),
+                reference.Word(rng.choice(_WORDS), rng.choice([None, *index.text_fields])),
+                reference.Pattern(rng.choice(("ri*", "cat*", "runn*", "*ing", "*og", "*ive*"))),
+                reference.Phrase(rng.choice(_WORDS), rng.choice(_WORDS)),
+                reference.AnyTag(rng.sample(_TAGS, rng.randint(1, 2))),
+                reference.PriceRange(rng.randrange(4), rng.randrange(3, 7)),
+                reference.NoPrice(),
+                reference.Near(rng.randrange(5), rng.choice((50, 150, 250))),
             ]
         return rng.choice(queries)

@@ -1,6 +1,7 @@
-"""One random run: writes, faults and queries on a group, each answer compared with the twin's.
+"""One random run: writes, faults and queries on a group, compared with the reference.
 
-The wall clock moves only when a step moves it, so a query and the twin see the same expired keys.
+The wall clock moves only when a step moves it, so a query and the reference see the same expired
+keys.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ import time_machine
 
 from pyredis.protocol.resp import encode_command
 from pyredis.testing import GroupNode, RaftGroup, SentinelGroup
-from tests.soak.search import twin
+from tests.soak.search import reference
 from tests.soak.search.generator import KEYS, Generator, attribute, packed
 from tests.support import ReplyError, parse_reply, to_argv
 
@@ -40,11 +41,11 @@ _SCRIPT: Final = "return redis.pcall(unpack(ARGV))"
 
 
 class Disagreement(AssertionError):
-    """A server has answered otherwise than the twin."""
+    """A server has answered otherwise than the reference."""
 
 
 @contextmanager
-def connected(node: GroupNode) -> Iterator[twin.Call]:
+def connected(node: GroupNode) -> Iterator[reference.Call]:
     """Yield a function that calls a node without a socket, and returns its reply."""
     runtime = node._runtime
     with runtime.lock:
@@ -74,8 +75,8 @@ class Run:
         self._group = group
         self._rng = Random(seed)
         self._generator = Generator(self._rng)
-        self._indexes: dict[str, twin.Index] = {}
-        self._aliased: twin.Index | None = None
+        self._indexes: dict[str, reference.Index] = {}
+        self._aliased: reference.Index | None = None
         self._nodes = [group.primary, *group.replicas]
         self.counts: Counter[str] = Counter()
 
@@ -132,7 +133,7 @@ class Run:
 
     # Definitions
 
-    def _some_index(self) -> twin.Index:
+    def _some_index(self) -> reference.Index:
         name = self._rng.choice(_NAMES)
         if name not in self._indexes:
             self._indexes[name] = self._generator.index(name)
@@ -203,7 +204,7 @@ class Run:
     # Queries
 
     @contextmanager
-    def _reader(self) -> Iterator[twin.Call]:
+    def _reader(self) -> Iterator[reference.Call]:
         node = self._rng.choice(self._nodes)
         if node is not self._group.primary:
             self._group.settle()
@@ -212,13 +213,13 @@ class Run:
             yield call
 
     def query(self) -> None:
-        """Ask any node. The twin comes second, since its reads delete expired keys."""
+        """Ask any node. The reference comes second, since its reads delete expired keys."""
         index = self._some_index()
         name = "alias" if self._aliased is index else index.name
         query = self._generator.query(index)
         with self._reader() as call:
 
-            def matches() -> dict[str, twin.Document]:
+            def matches() -> dict[str, reference.Document]:
                 documents = index.documents(call)
                 found = {key: each for key, each in documents.items() if query.matches(each)}
                 self.counts["queries with hits"] += bool(found)
@@ -228,7 +229,9 @@ class Run:
             check(call, name, str(query), matches)
             _compare(set(map(bytes.decode, call("FT._LIST"))), set(self._indexes), "FT._LIST")
 
-    def _keys(self, call: twin.Call, name: str, query: str, matches: twin.Matches) -> None:
+    def _keys(
+        self, call: reference.Call, name: str, query: str, matches: reference.Matches
+    ) -> None:
         options = f"NOCONTENT SORTBY price LIMIT 0 {len(KEYS)} DIALECT 2"
         total, *reply = _rows(call("FT.SEARCH", name, query, *options.split()), query)
         keys = [key.decode() for key in reply]
@@ -237,17 +240,21 @@ class Run:
         prices = [price for key in keys if (price := expected[key].price) is not None]
         _compare(prices, sorted(prices), query)
 
-    def _nearest(self, call: twin.Call, name: str, query: str, matches: twin.Matches) -> None:
+    def _nearest(
+        self, call: reference.Call, name: str, query: str, matches: reference.Matches
+    ) -> None:
         point = self._generator.point()
         query = f"({query})=>[KNN 3 @vector $point AS distance]"
         options = "RETURN 1 distance SORTBY distance DIALECT 2 PARAMS 2 point".split()
         _, *reply = _rows(call("FT.SEARCH", name, query, *options, packed(point)), query)
         distances = [float(distance) for _, distance in reply[1::2]]
-        expected = twin.squared_distances(matches(), point)
+        expected = reference.squared_distances(matches(), point)
         _compare(distances, sorted(expected.values())[:3], query)
         _compare(distances, [expected.get(key.decode()) for key in reply[::2]], query)
 
-    def _groups(self, call: twin.Call, name: str, query: str, matches: twin.Matches) -> None:
+    def _groups(
+        self, call: reference.Call, name: str, query: str, matches: reference.Matches
+    ) -> None:
         steps = (
             "LOAD 1 price FILTER exists(@price) APPLY floor(@price/2) AS band GROUPBY 1 @band "
             "REDUCE COUNT 0 REDUCE SUM 1 @price SORTBY 2 @band DESC MAX 2 DIALECT 2"
@@ -260,7 +267,9 @@ class Run:
         expected = sorted([band, len(prices), sum(prices)] for band, prices in bands.items())
         _compare([list(map(float, row[1::2])) for row in rows], expected[::-1][:2], query)
 
-    def _pages(self, call: twin.Call, name: str, query: str, matches: twin.Matches) -> None:
+    def _pages(
+        self, call: reference.Call, name: str, query: str, matches: reference.Matches
+    ) -> None:
         steps = "LOAD 1 __key WITHCURSOR COUNT 2 DIALECT 2"
         page, cursor = _rows(call("FT.AGGREGATE", name, query, *steps.split()), query)
         pages = [page[1:]]
@@ -299,7 +308,7 @@ def _rows(reply: Any, query: str) -> list[Any]:
 
 def _compare(found: object, expected: object, what: str) -> None:
     if found != expected:
-        raise Disagreement(f"{what}: the server has {found}, and the twin {expected}")
+        raise Disagreement(f"{what}: the server has {found}, and the reference {expected}")
 
 
 def run(kind: str, seed: int, steps: int) -> Counter[str]:

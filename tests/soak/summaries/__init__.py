@@ -1,1 +1,1 @@
-"""A judge of the summaries that ``lab run`` prints. ``__main__.py`` describes it."""
+"""A checker of the summaries that ``lab run`` prints. ``__main__.py`` describes it."""

@@ -3,9 +3,9 @@
     python -m tests.soak summaries course                  all runs of the lessons and pitfalls
     python -m tests.soak summaries random --seeds 1..100   scenarios such as students write
 
-The judge reads only the printed text. It shares no code with ``pyredis/lab/story``: its evidence is
-the trace, the servers' logs and memory, and further runs without each step that is called a cause.
-A line of no known form is an error, too.
+The checker reads only the printed text. It shares no code with ``pyredis/lab/story``: its evidence
+is the trace, the servers' logs and memory, and further runs without each step that is called a
+cause. A line of no known form is an error, too.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pyredis.course.experiments import scenario_text
 from pyredis.course.library import installed
 from pyredis.lab.simulator import reduced_gc
 from pyredis.tools.lab.arguments import seed_range
-from tests.soak.summaries.judge import Case, problems, tell
+from tests.soak.summaries.checker import Case, problems, tell
 from tests.soak.summaries.scenarios import random_text
 
 
@@ -32,7 +32,7 @@ def course() -> Iterator[Case]:
 
 
 def main() -> int:
-    """Judge the chosen summaries, and return the exit status."""
+    """Check the chosen summaries, and return the exit status."""
     parser = argparse.ArgumentParser("python -m tests.soak summaries", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("what", choices=("course", "random"))

@@ -19,13 +19,13 @@ if TYPE_CHECKING:
 Modules = Mapping[str, Module]
 """A copy of the student's file for each node that runs it."""
 
-_LAST_EVENTS: Final = 24  # that the report of a failure lists
-_FEW_FAULTS: Final = 12  # If a run has no more, the report lists them all.
+_LAST_EVENTS: Final = 24  # how many events the report of a failure lists
+_FEW_FAULTS: Final = 12  # If a run has at most this many faults, the report lists them all.
 
 
 @dataclass(frozen=True, kw_only=True)
 class Level:
-    """Runs that a submission must all pass."""
+    """A set of runs, all of which a submission must pass."""
 
     name: str
     faults: tuple[str, ...]  # for a monitor, the names of episodes; for Raft, kinds of fault
@@ -50,9 +50,9 @@ class Result(NamedTuple):
     reference_harm: Harm | None = None  # with the built-in algorithm, under the same faults
     details: tuple[str, ...] = ()  # the lines of the report; by default, the run's last events
     # The names of rules, in an exercise that gives credit for each
-    held: frozenset[str] = frozenset()  # Their situations have occurred, and were handled well.
+    held: frozenset[str] = frozenset()  # rules that were exercised and obeyed
     broken: frozenset[str] = frozenset()
-    forfeited: frozenset[str] = frozenset()  # They earn nothing, since others are broken.
+    forfeited: frozenset[str] = frozenset()  # rules without credit, since others are broken
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -94,7 +94,7 @@ class Algorithm(Exercise):
         raise NotImplementedError
 
     def credited_rules(self, level: Level) -> list[str]:
-        """Return the rules that share a level's points. Without any, it gives all or nothing."""
+        """Return the rules that share a level's points. Without rules, it is pass or fail."""
         return []
 
     def note(self, results: Sequence[Result]) -> str:

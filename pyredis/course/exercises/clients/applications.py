@@ -1,9 +1,9 @@
 """The applications: which of a student's functions they call, and the rules for the results.
 
 A rule looks only at the history, that is, at the arguments, results and times of calls. So it
-accepts any design. Only two rules look at commands, since a client that avoids the servers with the
-faults has a right history too. Each call is judged when it returns, and a run ends at its first
-wrong result.
+accepts any design. Only two rules look at commands, because a client could also get a correct
+history by avoiding the faulty servers. Each call is checked when it returns, and a run ends at its
+first wrong result.
 
 An application knows more than a general checker: all values are distinct, and every call returns.
 That reduces each guarantee to comparisons of two or three calls, which a message can name.
@@ -55,24 +55,24 @@ class Application:
         """Return a client's next call."""
         raise NotImplementedError
 
-    def judge(self, call: Call) -> Iterator[Finding]:
+    def check(self, call: Call) -> Iterator[Finding]:
         """Yield what is wrong with a call that has just returned."""
         raise NotImplementedError
 
-    def judge_totals(self) -> Iterator[Finding]:
+    def check_totals(self) -> Iterator[Finding]:
         """Yield what is wrong with the whole run, at its end."""
         yield from ()
 
     def is_success(self, call: Call) -> bool:
-        """Return whether a call has served its client. Each must be served after the faults."""
+        """Return whether a call has served its client. Each client needs one after the faults."""
         return True
 
     def pause_weight(self, call: Call) -> int:
-        """Return how many times as likely a pause is after a call as after a reply."""
+        """Return the probability of a pause after this call, relative to a pause after a reply."""
         return 0
 
     def query(self, call: Call, verb: str, *arguments: Any) -> Any:
-        """Carry out ``load`` or ``store``. Raises ValueError, with a phrase, if it is misused."""
+        """Carry out ``load`` or ``store``. Raises ValueError if it is misused."""
         raise ValueError(f"lab.{verb}, but this exercise has no database")
 
 
@@ -87,8 +87,8 @@ class Counter(Application):
         """Return the only call that there is."""
         return "increment", ()
 
-    def judge(self, call: Call) -> Iterator[Finding]:
-        """Yield a result that is too high, or too low."""
+    def check(self, call: Call) -> Iterator[Finding]:
+        """Yield a finding if the result is too high or too low."""
         count = call.result
         said = f"{call} returned {call.result!r}"
         if type(count) is not int or count < 1:
@@ -128,15 +128,15 @@ class Lock(Application):
         return "acquire", ()
 
     def is_success(self, call: Call) -> bool:
-        """Return whether a call ends a client's time with the lock."""
+        """Return whether a call ends a period in which the client held the lock."""
         return call.function == "release"
 
     def pause_weight(self, call: Call) -> int:
-        """Pause between two calls only a client that holds the lock."""
+        """Pause a client between two calls only if it holds the lock."""
         return 2 if _is_grant(call) else 0
 
-    def judge(self, call: Call) -> Iterator[Finding]:
-        """Yield a token out of order, a second holder, or a refusal without a reason."""
+    def check(self, call: Call) -> Iterator[Finding]:
+        """Yield a finding for a token out of order, a second holder, or a needless refusal."""
         if call.function == "release":
             return
         if call.result is None:
@@ -147,7 +147,8 @@ class Lock(Application):
         elif type(call.result) is not int:
             yield Finding("a token", f"{call} returned {call.result!r}, not an int.", (call,))
         else:
-            # The nearest token first: a paused holder is overtaken many times for one mistake.
+            # Compare the nearest token first: a paused holder is overtaken many times for one
+            # mistake.
             for other in sorted(self._grants, key=lambda each: abs(each.result - call.result)):
                 yield from self._compare(other, call)
             self._grants.append(call)
@@ -225,8 +226,8 @@ class Registers(Application):
         value = f"{client}{(len(self.calls) + 1) * 7919 % 10007}"
         return "write", (rng.choice(own), value)
 
-    def judge(self, call: Call) -> Iterator[Finding]:
-        """Yield a read whose value is older than that of an earlier call."""
+    def check(self, call: Call) -> Iterator[Finding]:
+        """Yield a finding for a read whose value is older than that of an earlier call."""
         key = call.arguments[0]
         if call.function == "write":
             self._sources[call] = call
@@ -237,11 +238,11 @@ class Registers(Application):
                 text = f"{call} returned {call.result!r}, which nobody has written."
                 yield Finding("a written value", text, (call,))
                 return
-            yield from self._judge_read(call, source, self._by_key.get(key, []))
+            yield from self._check_read(call, source, self._by_key.get(key, []))
             self._sources[call] = source
         self._by_key.setdefault(key, []).append(call)
 
-    def _judge_read(
+    def _check_read(
         self, read: Call, source: Call | None, earlier: Sequence[Call]
     ) -> Iterator[Finding]:
         """Compare a read with the earlier calls on its key. ``source`` has written its value."""
@@ -257,7 +258,7 @@ class Registers(Application):
                 yield Finding(rule, text, tuple(dict.fromkeys(culprits)))
 
     def is_older(self, write: Call | None, other: Call) -> bool:
-        """Return whether a write certainly took effect before another. None is the empty start."""
+        """Return whether a write certainly took effect before another. None means no write yet."""
         return write is None or write.precedes(other)
 
     def binds(self, earlier: Call, write: Call, read: Call) -> str:
@@ -278,9 +279,9 @@ class ShardedRegisters(Registers):
 
     keys = tuple(f"{{{tag}}}{client}" for tag in ("3560", "c", "a") for client in "xyz")
 
-    def judge(self, call: Call) -> Iterator[Finding]:
-        """Also yield a write to another key, whose slot might never move."""
-        yield from super().judge(call)
+    def check(self, call: Call) -> Iterator[Finding]:
+        """Also yield a finding for a write to another key, whose slot might never move."""
+        yield from super().check(call)
         key = call.arguments[0].encode()
         if call.function == "write" and not any(key in words for words, _ in call.accepted):
             text = f"{call} did not store the value under its own key."
@@ -294,13 +295,13 @@ class ReplicaRegisters(Registers):
     write_percent = 25
 
     def binds(self, earlier: Call, write: Call, read: Call) -> str:
-        """Bind a read to the client's own calls, and to all others after some time."""
+        """Require a read to reflect the client's own calls, and after a delay all other calls."""
         if earlier.client == read.client:
             return "read your writes" if earlier is write else "monotonic reads"
         return "bounded staleness" if earlier.return_us + _STALE_MAX_US < read.call_us else ""
 
-    def judge_totals(self) -> Iterator[Finding]:
-        """Yield a run in which the replicas have done too little."""
+    def check_totals(self) -> Iterator[Finding]:
+        """Yield a finding if the replicas have served too few reads."""
         primary = self.conditions.servers[0]
         reads = [each for each in self.calls if each.function == "read"]
         count = sum(primary not in read.servers and _has_received_result(read) for read in reads)
@@ -343,11 +344,11 @@ class CachedRegisters(Registers):
         self._database[key] = value
         return None
 
-    def judge(self, call: Call) -> Iterator[Finding]:
-        """Also yield a write that has not reached the database."""
+    def check(self, call: Call) -> Iterator[Finding]:
+        """Also yield a finding for a write that has not reached the database."""
         if call.function == "write" and call not in self._stored:
             yield Finding("writes are stored", f"{call} did not store its value.", (call,))
-        yield from super().judge(call)
+        yield from super().check(call)
 
     def is_older(self, write: Call | None, other: Call) -> bool:
         """Return whether the database got a write before another."""
@@ -359,11 +360,11 @@ class CachedRegisters(Registers):
         return stored.index(write) < stored.index(other)
 
     def binds(self, earlier: Call, write: Call, read: Call) -> str:
-        """Bind a read to the writes that have returned."""
+        """Require a read to reflect the writes that have returned."""
         return "no stale value" if earlier is write else ""
 
-    def judge_totals(self) -> Iterator[Finding]:
-        """Yield a run in which the cache has done too little."""
+    def check_totals(self) -> Iterator[Finding]:
+        """Yield a finding if the cache has served too few reads."""
         reads = sum(each.function == "read" for each in self.calls)
         percent = _LOADS_MAX_CALM if self.conditions.is_calm else _LOADS_MAX_WITH_FAULTS
         if 100 * self._loads > percent * reads:

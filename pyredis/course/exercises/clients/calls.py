@@ -24,7 +24,7 @@ class Call:
     result: Any = None
     paused_us: int = 0  # how long the client's process was paused during the call
     round_trips: int = 0
-    servers: list[str] = field(default_factory=list)  # the names of those that replied
+    servers: list[str] = field(default_factory=list)  # the names of the servers that replied
     accepted: list[tuple[list[bytes], object]] = field(default_factory=list)  # commands, replies
     log: deque[str] = field(default_factory=lambda: deque(maxlen=_LOG_LINES))  # its last requests
 
@@ -53,7 +53,7 @@ class Finding(NamedTuple):
 
     rule: str  # a few words without names or numbers; shrinking preserves them
     text: str  # sentences for the student
-    calls: tuple[Call, ...] = ()  # those that break it together; none for a total of the whole run
+    calls: tuple[Call, ...] = ()  # the calls that break the rule; empty for a whole-run rule
     needs_hint: bool = True  # false for a slip such as an exception, which explains itself
 
 

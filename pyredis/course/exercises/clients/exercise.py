@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from pyredis.course.exercises.clients.aims import Aim, AimKind
 from pyredis.course.exercises.clients.applications import APPLICATIONS
+from pyredis.course.exercises.clients.targeted_faults import FaultKind, TargetedFault
 from pyredis.course.exercises.model import (
     Exercise,
     ExerciseError,
@@ -34,13 +34,14 @@ standard library, `print`, and the module `lab`:
 - `await lab.pipeline(server, [["ROLE"], ["GET", key]], timeout=0.2)` sends several commands in one
   round trip. It returns the list of replies, in which an error reply is a `lab.ReplyError`.
 - `await lab.sleep(seconds)` and `lab.now()` replace `time` and `asyncio`, since time is simulated.
-  The clocks of all hosts run at the same rate, but each client's has another origin.
+  The clocks of all hosts run at the same rate, but each client's clock has a different origin.
 
 Pub/Sub and the commands of operators are refused. Lua scripts work, except on a site that runs the
 servers inside the browser. Every exercise can be solved without them."""
 _SEARCH: Final = """\
-The grader searches for your mistakes: it aims the faults of a level at each of your commands in
-turn, briefly and for long. Where it makes a fault last 2 s longer, a call may take 2 s longer."""
+The grader searches for your mistakes: it injects the faults of a level at each of your commands in
+turn, once with a short duration and once with a long one. If it extends a fault by 2 s, a call may
+take 2 s longer too."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -50,10 +51,10 @@ class Level:
     name: str
     faults: tuple[str, ...] = ()  # each has the steps of one fault and its repair
     variants: tuple[str, ...] = ()  # further faults, of which each run has one
-    pauses: int = 0  # how often a client's process stops where it could go on, in percent
-    aims: tuple[str, ...] = ()  # kinds of fault to aim at each command, in further runs
+    pauses: int = 0  # the chance in percent that a client's process pauses after a reply
+    targeted_faults: tuple[str, ...] = ()  # kinds of fault that extra runs inject at each command
     grace: tuple[float, ...] = ()  # the start and end of a period in which registers may lose data
-    latecomer: float = 0  # the second at which the last client begins, if not that of the setup
+    latecomer: float = 0  # when the last client starts, in seconds; 0 keeps the setup's time
     outage: float  # the most seconds that a call may take
     round_trips: float = 0  # the most that the average call may need; 0 is no limit
     runs: int = 3
@@ -61,7 +62,7 @@ class Level:
     hint: str
 
     def with_variant(self, number: int) -> Level:
-        """Return the level with one variant among its faults. Consecutive numbers take turns."""
+        """Return the level with one variant among its faults. ``number`` selects it cyclically."""
         if not self.variants:
             return self
         variant = self.variants[number % len(self.variants)]
@@ -69,14 +70,14 @@ class Level:
 
 
 class Trial(NamedTuple):
-    """Everything that determines one run, but the student's code."""
+    """Everything that determines one run, except the student's code."""
 
     exercise: Client
     level: Level
     seed: int
     scenario: Scenario  # each ``load`` gives only a client's name, rate and period
     faults: tuple[tuple[Step, ...], ...] = ()  # the scenario's steps, by fault
-    aim: Aim | None = None  # a fault that strikes in the clients
+    targeted_fault: TargetedFault | None = None  # a fault that is injected inside the clients
 
     def with_faults(self, faults: Sequence[tuple[Step, ...]]) -> Trial:
         """Return the trial with these faults in place of its own."""
@@ -86,7 +87,7 @@ class Trial(NamedTuple):
     def moved(self, start_us: int, longer_us: int) -> Trial:
         """Return the trial with its first fault at ``start_us``, and each fault this much longer.
 
-        The clients work for as much longer, and a call may take as much longer.
+        The clients' loads and the time limit of a call are extended by ``longer_us`` too.
         """
         shift_us = start_us - self.faults[0][0].time_us
         end_shift_us = shift_us + longer_us
@@ -104,7 +105,7 @@ class Trial(NamedTuple):
 
 
 def _moved_fault(steps: Sequence[Step], shift_us: int, longer_us: int) -> tuple[Step, ...]:
-    """Delay the steps of a fault by ``shift_us``, and those after its start by more."""
+    """Delay a fault's steps by ``shift_us``, and its later steps also by ``longer_us``."""
     moved = []
     for step in steps:
         delay_us = shift_us + longer_us if step.time_us > steps[0].time_us else shift_us
@@ -136,7 +137,7 @@ class Client(Exercise):
         return level_seed(secret, self.name, level.name)
 
     def trial(self, level: Level, seed: int) -> Trial:
-        """Return a run of a level without an aim. The seed delays each fault by up to 100 ms."""
+        """Return an untargeted run of a level. The seed delays each fault by up to 100 ms."""
         level = level.with_variant(seed)
         rng = World(seed).stream("faults")
         faults = []
@@ -176,9 +177,11 @@ class Client(Exercise):
             faults = (*level.faults, *level.variants)
             if level.runs < len(level.variants):
                 raise ExerciseError(f"the level {level.name!r} needs a run for each variant")
-            lacks_faults = AimKind.FAULTS in level.aims and not faults
-            if lacks_faults or not set(level.aims).issubset(AimKind):
-                raise ExerciseError(f"aims must be some of {', '.join(AimKind)} (with faults)")
+            lacks_faults = FaultKind.FAULTS in level.targeted_faults and not faults
+            if lacks_faults or not set(level.targeted_faults).issubset(FaultKind):
+                raise ExerciseError(
+                    f"targeted_faults must be some of {', '.join(FaultKind)} (with faults)"
+                )
             parse_scenario("\n".join((self.setup, *faults)), f"the level {level.name!r}")
 
     def _details(self) -> Iterator[str]:
@@ -188,6 +191,9 @@ class Client(Exercise):
             trips = f"{level.round_trips:g}" if level.round_trips else "any"
             rows.append(f"| {number} | {level.name} | {level.outage:g} s | {trips} |")
         yield "\n".join(rows)
-        if any(each.aims for each in self.level):
+        if any(each.targeted_faults for each in self.level):
             yield _SEARCH
-        yield "The *score* is the same two figures, over the runs without an aim. Lower is better."
+        yield (
+            "The *score* consists of the same two figures, measured in the runs whose faults "
+            "target no command. Lower is better."
+        )

@@ -1,8 +1,8 @@
 """The host of one client: it calls a student's functions, and carries out their requests.
 
 A client makes one call at a time, with a random wait between two calls. After the end of its
-``load`` it stops at its first success. The faults that strike inside a client are injected here:
-pauses of its process, and the late requests and lost replies of ``aims.py``.
+``load`` it stops at its first success. The faults that occur inside a client are injected here:
+pauses of its process, and the late requests and lost replies of ``targeted_faults.py``.
 """
 
 from __future__ import annotations
@@ -11,13 +11,18 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.course.exercises.clients.aims import Aim, AimKind, Shape, shape_of
 from pyredis.course.exercises.clients.calls import Call, Finding
 from pyredis.course.exercises.clients.requests import (
     Status,
     duration_us,
     encode_allowed,
     plain_reply,
+)
+from pyredis.course.exercises.clients.targeted_faults import (
+    FaultKind,
+    Shape,
+    TargetedFault,
+    shape_of,
 )
 from pyredis.course.exercises.submission import Module, SubmissionError
 from pyredis.lab.checks.losses import seconds
@@ -35,13 +40,13 @@ _QUERY_US: Final = (5 * US_PER_MS, 20 * US_PER_MS)
 _QUERY_PAUSES: Final = 20  # queries are rare, so a pause after one is this many times as likely
 _CLOCK_ORIGIN_MAX_US: Final = 1000 * US_PER_S
 
-# How many characters of each the report of a failure shows
+# Limits, in characters, on what the report of a failure shows
 _LINE_SHOWN: Final = 200
 _COMMANDS_SHOWN: Final = 110
 _RESULT_SHOWN: Final = 100
 _REPLY_SHOWN: Final = 40
 _WORD_SHOWN: Final = 24
-_RESULT_BITS_MAX: Final = 255  # Such a number has fewer digits than are shown of a result.
+_RESULT_BITS_MAX: Final = 255  # A number of this size is short enough to be shown in full.
 
 
 @dataclass(eq=False)
@@ -63,14 +68,14 @@ class _Exchange:
     server: str
     commands: list[list[bytes]]
     replies: list[Reply] = field(default_factory=list)
-    silence_us: int | None = None  # if its reply is lost: until the connection is reset
+    silence_us: int | None = None  # for a lost reply, the time until the connection is reset
 
 
 class ClientHost:
     """One client. It is the ``EndpointOwner`` of its connections."""
 
     def __init__(self, session: Session, load: Load, module: Module) -> None:
-        self.call: Call | None = None  # the latest
+        self.call: Call | None = None  # the latest call
         self.is_done = False
         self._session = session
         self._world = session.world
@@ -81,7 +86,7 @@ class ClientHost:
         self._origin_us = self._rng.randrange(_CLOCK_ORIGIN_MAX_US)
         self._connections: dict[str, _Connection] = {}  # by address
         self._exchange: _Exchange | None = None
-        self._struck: Call | None = None  # the last call that an aimed fault has met
+        self._last_hit: Call | None = None  # the last call that a targeted fault has hit
         self._world.at(load.start_us + self._rng.randrange(load.interval_us), self._begin)
 
     def _after(self, delay_us: int, call: Callable[..., None], *args: Any) -> None:
@@ -129,7 +134,7 @@ class ClientHost:
             )
 
     def _carry_out(self, call: Call, request: object) -> None:
-        """Start on a request. Raises ValueError, with a phrase, if it is not allowed."""
+        """Start on a request. Raises ValueError if it is not allowed."""
         match request:
             case ("return", result):
                 self._return(call, result)
@@ -186,7 +191,8 @@ class ClientHost:
         return pause_us
 
     def _may_fail_now(self) -> bool:
-        # A pause matters only if the other clients go on. After the load, all must be served.
+        # A pause matters only if the other clients go on. After the load, all clients must be
+        # served.
         return self._session.paused_until_us <= self._world.now_us <= self._load.end_us
 
     def _log(self, call: Call, line: str) -> None:
@@ -195,12 +201,12 @@ class ClientHost:
     # Connections
 
     def _send(self, call: Call, exchange: _Exchange, timeout_us: int) -> None:
-        """Send the commands of an exchange, unless an aimed fault or a lost connection is first."""
+        """Send an exchange's commands, unless a targeted fault or a lost connection prevents it."""
         now_us = self._world.now_us
         data = encode_allowed(exchange.commands)
         shape = shape_of(call.function, exchange.commands)
         fault = self._draw_fault(call, exchange.server, shape)
-        if fault and fault.kind is AimKind.PAUSE:
+        if fault and fault.kind is FaultKind.PAUSE:
             self._log(call, f"the process is paused for {seconds(fault.length_us)}")
             call.paused_us += fault.length_us
             self._session.paused_until_us = now_us + fault.length_us
@@ -210,7 +216,7 @@ class ClientHost:
         connection = self._connection_to(exchange.server)
         self._exchange = exchange
         call.round_trips += 1
-        if fault and fault.kind is AimKind.LOST:
+        if fault and fault.kind is FaultKind.LOST:
             exchange.silence_us = fault.length_us
         self._transmit(call, exchange, connection, data, fault)
         self._after(timeout_us, self._fail, exchange, "timeout", "no reply in time")
@@ -221,12 +227,12 @@ class ClientHost:
         exchange: _Exchange,
         connection: _Connection,
         data: bytes,
-        fault: Aim | None,
+        fault: TargetedFault | None,
     ) -> None:
-        """Put a request on its connection: now, when that has opened, or when a fault is over."""
+        """Send a request as soon as its connection is open and no fault holds the request back."""
         if connection.loss:
             self._after(0, self._fail, exchange, "lost", connection.loss)
-        elif fault and fault.kind is AimKind.LATE:
+        elif fault and fault.kind is FaultKind.LATE:
             self._log(
                 call, f"the network holds the next request back for {seconds(fault.length_us)}"
             )
@@ -244,27 +250,28 @@ class ClientHost:
             self._connections[server] = _Connection(endpoint)
         return self._connections[server]
 
-    def _draw_fault(self, call: Call, server: str, shape: Shape) -> Aim | None:
-        """Return the run's aimed fault if it strikes this request, with a varied length."""
-        aim = self._session.trial.aim
-        if aim is None or shape not in aim.shapes or call is self._struck:
+    def _draw_fault(self, call: Call, server: str, shape: Shape) -> TargetedFault | None:
+        """Return the run's targeted fault if it hits this request, with a varied length."""
+        fault = self._session.trial.targeted_fault
+        if fault is None or shape not in fault.shapes or call is self._last_hit:
             return None
         connection = self._connections.get(server)
         if connection is None or not connection.is_open or not self._may_fail_now():
             return None
-        # A mistake shows only if other calls succeed while a fault lasts, so half are spared.
+        # A mistake shows only if other calls succeed while a fault lasts, so half of the requests
+        # get no fault.
         if self._rng.randrange(2):
             return None
-        self._struck = call
+        self._last_hit = call
         # The length varies by a quarter, so that the fault ends at different points of other calls.
-        length_us = self._rng.randint(aim.length_us * 3 // 4, aim.length_us * 5 // 4)
-        return aim._replace(length_us=length_us)
+        length_us = self._rng.randint(fault.length_us * 3 // 4, fault.length_us * 5 // 4)
+        return fault._replace(length_us=length_us)
 
     def _fail(self, exchange: _Exchange, status: Status, reason: str) -> None:
         """End an exchange with an exception, and close its connection, unless it has ended."""
         if exchange is self._exchange:
             connection = self._connections.pop(exchange.server)
-            if connection.late_until_us >= self._world.now_us:  # the end travels behind the request
+            if connection.late_until_us >= self._world.now_us:  # the close follows the request
                 self._world.at(connection.late_until_us, connection.endpoint.close)
             else:
                 connection.endpoint.close()

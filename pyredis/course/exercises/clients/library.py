@@ -14,7 +14,7 @@ The host may be in another process, so a request is a tuple of built-in values:
 
 The result is ("ok", value), ("timeout", reason) or ("lost", reason).
 
-This file is not imported: its text is executed beside the student's file, once for each client.
+This file is not imported: its text is executed in the student's process, once for each client.
 It can therefore use only the standard library.
 """
 
@@ -60,7 +60,7 @@ async def send(server: str, *command: object, timeout: float = 0.2) -> Any:
 async def pipeline(
     server: str, commands: Sequence[Sequence[object]], timeout: float = 0.2
 ) -> list[Any]:
-    """Send commands in one round trip, and return their replies; an error is a ReplyError there.
+    """Send commands in one round trip, and return their replies; error replies are ReplyErrors.
 
     The client has one connection to each server, which the first command opens. It is replaced only
     after one of these exceptions, both of which are an OSError:
@@ -84,7 +84,7 @@ async def sleep(seconds: float) -> None:
 
 
 def now() -> float:
-    """Return this client's monotonic clock, in seconds. Each client's clock has another origin."""
+    """Return this client's monotonic clock, in seconds. Each client's clock has its own origin."""
     return _now_s
 
 

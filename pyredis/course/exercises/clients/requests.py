@@ -38,20 +38,20 @@ _ALLOWED: Final = {
 
 
 def duration_us(duration_s: float) -> int:
-    """Convert a wait that a student's code asks for. Raises ValueError, with a phrase."""
+    """Convert a wait that a student's code asks for. Raises ValueError if it is invalid."""
     if not math.isfinite(duration_s):
         raise ValueError(f"a time of {duration_s} seconds")
     return round(min(max(duration_s, _WAIT_MIN_S), _WAIT_MAX_S) * US_PER_S)
 
 
 def check_size(request: bytes) -> None:
-    """Raise ValueError, with a phrase, if an encoded request is too large."""
+    """Raise ValueError if an encoded request is too large."""
     if len(request) > REQUEST_MAX_BYTES:
         raise ValueError(f"a request of more than {REQUEST_MAX_BYTES:,} bytes")
 
 
 def encode_allowed(commands: Iterable[object]) -> bytes:
-    """Return commands in RESP. Raises ValueError, with a phrase, if a client may not send them."""
+    """Return commands in RESP. Raises ValueError if a client may not send them."""
     request = b"".join(map(_checked_command, commands))
     check_size(request)
     return request

@@ -8,9 +8,14 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from pyredis.course.exercises.clients.aims import Aim, AimKind, Shape, aims_at
 from pyredis.course.exercises.clients.calls import Finding, Score
 from pyredis.course.exercises.clients.session import Session, loaded
+from pyredis.course.exercises.clients.targeted_faults import (
+    FaultKind,
+    Shape,
+    TargetedFault,
+    faults_targeting,
+)
 from pyredis.course.exercises.marks import Sheet, printable
 from pyredis.course.exercises.submission import Module, SubmissionError
 from pyredis.lab.checks.outcome import Outcome, Violation
@@ -31,8 +36,8 @@ if TYPE_CHECKING:
 Modules = Mapping[str, Module]
 
 _SHRINK_RUNS_MAX: Final = 12
-_AIM_WINDOW_US: Final = US_PER_S // 2  # A fault is put off this long at most to meet a command.
-_SCRIPT_DIVISOR: Final = 500  # clients send thousands of scripts, so each gets less work
+_POSTPONE_MAX_US: Final = US_PER_S // 2  # the longest that a fault waits for its target command
+_SCRIPT_DIVISOR: Final = 500  # clients send thousands of scripts, so each has a lower limit
 
 
 def addresses(trial: Trial) -> list[str]:
@@ -89,7 +94,7 @@ def simulate(trial: Trial, modules: Modules) -> Session:
 
 
 class FaultSearch:
-    """The runs of one submission. A level and a seed determine a run, with its aim if it has one.
+    """The runs of one submission. A level and a seed determine a run and its targeted fault.
 
     The constructor and ``trial`` run the student's code, and raise SubmissionError.
     """
@@ -112,36 +117,38 @@ class FaultSearch:
     def seeds(self, level: Level, first_seed: int) -> list[int]:
         """Return a seed for each run that a level needs.
 
-        The runs without an aim come first, since their failures are the easiest to read.
+        The runs without a targeted fault come first, since their failures are the easiest to read.
         """
-        count = len(self._aims(level))
+        count = len(self._targeted_faults(level))
         return sorted(range(first_seed, first_seed + count), key=lambda seed: seed % count)
 
-    def _aims(self, level: Level) -> list[Aim | None]:
-        """Return the aim of each run of a level. A seed selects one, modulo their number."""
+    def _targeted_faults(self, level: Level) -> list[TargetedFault | None]:
+        """Return the targeted fault, or None, of each run. A seed indexes this list cyclically."""
         faults = self._exercise.trial(level, 1).faults
         can_last = any(steps[0].time_us < steps[-1].time_us for steps in faults)
-        aims: list[Aim | None] = [None] * level.runs
-        aims += aims_at(level.aims, self._shapes, can_last=can_last)
-        return aims
+        targeted: list[TargetedFault | None] = [None] * level.runs
+        targeted += faults_targeting(level.targeted_faults, self._shapes, can_last=can_last)
+        return targeted
 
     def trial(self, level: Level, seed: int) -> Trial:
         """Return the run of a level that has this seed."""
-        aims = self._aims(level)
-        number = seed % len(aims)
+        faults = self._targeted_faults(level)
+        number = seed % len(faults)
         trial = self._exercise.trial(level.with_variant(number), seed)
-        aim = aims[number]
-        if aim is None:
+        fault = faults[number]
+        if fault is None:
             return trial
-        if aim.kind is not AimKind.FAULTS:
-            return trial.with_faults(())._replace(aim=aim)
+        if fault.kind is not FaultKind.FAULTS:
+            return trial.with_faults(())._replace(targeted_fault=fault)
         # Up to its first fault, a run is the same as the run without faults.
         start_us = trial.faults[0][0].time_us
-        sent = self._survey(trial, start_us + _AIM_WINDOW_US)
-        times = (time_us for time_us, shape in sent if time_us >= start_us and shape in aim.shapes)
-        moved = trial.moved(next(times, start_us), aim.length_us)
-        # The run counts as aimed, but nothing is left to strike inside the clients.
-        return moved._replace(aim=aim._replace(shapes=frozenset()))
+        sent = self._survey(trial, start_us + _POSTPONE_MAX_US)
+        times = (
+            time_us for time_us, shape in sent if time_us >= start_us and shape in fault.shapes
+        )
+        moved = trial.moved(next(times, start_us), fault.length_us)
+        # The run counts as targeted, but no fault is injected inside the clients.
+        return moved._replace(targeted_fault=fault._replace(shapes=frozenset()))
 
 
 class _TrialShrinker(Shrinker):
@@ -190,7 +197,7 @@ def explain(session: Session, modules: Modules) -> tuple[Session, Story]:
             state: State = {"server": call.servers[-1]}
             story["states"].append({"time": call.return_us, "node": call.client, "set": state})
     story["states"].sort(key=lambda change: change["time"])
-    # The lab's own clients are absent, and with them its figures of outages and losses.
+    # The lab's own clients are absent, so the story has no figures for outages and losses.
     story["unmeasured"] = True
     story["summary"] = [*event_lines(story["events"]), note(verdict)]
     return run.session, story
@@ -221,7 +228,7 @@ def mark_client(exercise: Client, text: str, sheet: Sheet) -> Iterator[None]:
                     failed.append(session)
                     sheet.add(finding.text, session.hint)
                     break
-                if session.trial.aim is None:
+                if session.trial.targeted_fault is None:
                     scores.append(session.score)
                 yield
             else:

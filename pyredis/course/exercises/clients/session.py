@@ -1,8 +1,9 @@
 """The clients of one run, their history, and the verdict on it.
 
-A session needs a scheduler and a network, which are the simulator's or stand for real ones. Each
+A session needs a scheduler and a network, either simulated or real. Each
 client is a *module* of its own, so clients share nothing but the servers, and cannot reach the
-history, the clock or the verdict. The run ends when all have stopped, or at the first finding.
+history, the clock or the verdict. The run ends when all clients have stopped, or at the first
+finding.
 """
 
 from __future__ import annotations
@@ -12,10 +13,10 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pyredis.course.exercises.clients.aims import Shape
 from pyredis.course.exercises.clients.applications import APPLICATIONS, Conditions
 from pyredis.course.exercises.clients.calls import Call, Finding, Score
 from pyredis.course.exercises.clients.host import ClientHost
+from pyredis.course.exercises.clients.targeted_faults import Shape
 from pyredis.course.exercises.submission import Module
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.clients.load import NEVER_US
@@ -61,13 +62,13 @@ class Session:
         Raises SubmissionError if the student's file cannot be executed.
         """
         level = trial.level
-        strikes_clients = level.pauses or (trial.aim and trial.aim.shapes)
+        affects_clients = level.pauses or (trial.targeted_fault and trial.targeted_fault.shapes)
         last_step_us = max((step.time_us for step in trial.scenario.steps), default=0)
         conditions = Conditions(
             servers=trial.exercise.servers,
-            is_calm=not (level.faults or level.pauses or level.aims),
+            is_calm=not (level.faults or level.pauses or level.targeted_faults),
             has_pauses=bool(level.pauses),
-            faults_end_us=NEVER_US if strikes_clients else last_step_us,
+            faults_end_us=NEVER_US if affects_clients else last_step_us,
             grace_us=[round(time_s * US_PER_S) for time_s in level.grace],
         )
         self.trial = trial
@@ -114,8 +115,8 @@ class Session:
         return lines
 
     def on_return(self, call: Call) -> None:
-        """Judge a call that has returned."""
-        finding = next(self.application.judge(call), None)
+        """Check a call that has returned."""
+        finding = next(self.application.check(call), None)
         limit_s = self.trial.level.outage
         if finding is None and call.waited_us > limit_s * US_PER_S:
             took = f"took {seconds(call.waited_us)}, and this level allows {limit_s:g} s"
@@ -126,7 +127,7 @@ class Session:
             self.conclude()
 
     def conclude(self) -> None:
-        """End the run, and judge it as a whole."""
+        """End the run, and check it as a whole."""
         self.end(next(self._final_findings(), None))
 
     def _final_findings(self) -> Iterator[Finding]:
@@ -138,7 +139,7 @@ class Session:
         if limit and mean > limit:
             text = f"The average call needed {mean:.2f} round trips; this level allows {limit:g}."
             yield Finding("few round trips", text)
-        yield from self.application.judge_totals()
+        yield from self.application.check_totals()
 
     def _not_served(self, call: Call) -> Finding:
         """Return the finding on the last call of a client that has not succeeded in the end."""

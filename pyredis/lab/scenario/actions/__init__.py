@@ -4,7 +4,7 @@ Each verb is a class that reads and prints its own text. Its ``spec`` has the fa
 the shrinker, the story and ``pyredis up`` need, so none of these has a list of verbs.
 
     base.py       ``Spec``, and the base classes
-    targets.py    what an action is aimed at: a name, or whichever server is the primary
+    targets.py    the target of an action: a name, or whichever server is the primary
     process.py    kill, pause, start and the like
     disk.py       full, slow and erased disks, and damaged files
     host.py       clocks, addresses and name resolution

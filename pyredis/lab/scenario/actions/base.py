@@ -115,7 +115,7 @@ class BaseAction:
         return self.spec.verb
 
     def hosts(self) -> tuple[Target, ...]:
-        """Return the servers and clients that the action is aimed at, in the order of its text."""
+        """Return the servers and clients that the action targets, in the order of its text."""
         return ()
 
     def with_hosts(self, replacements: Replacements) -> Self | None:

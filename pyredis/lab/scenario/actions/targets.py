@@ -1,4 +1,4 @@
-"""What an action is aimed at: a host by its name, or whichever server is the primary."""
+"""The target of an action: a host by its name, or whichever server is the primary."""
 
 from __future__ import annotations
 

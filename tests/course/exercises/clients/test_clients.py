@@ -149,7 +149,7 @@ def test_a_holder_that_was_overtaken_is_shown_with_the_first_to_do_so() -> None:
     for token, call_us, return_us in (2, 20, 30), (3, 40, 50), (1, 10, 60):
         call = Call("x", "acquire", (), call_us)
         call.return_us, call.result = return_us, token
-        findings = [*lock.judge(call)]
+        findings = [*lock.check(call)]
     assert [each.result for each in findings[0].calls] == [1, 2]
 
 

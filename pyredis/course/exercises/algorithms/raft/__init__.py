@@ -6,12 +6,12 @@ What is checked:
     rule.py          what a rule is, and the rules about whole runs
     elections.py     the rules on terms, votes and timers
     replication.py   the rules on logs, commits and saving
-    referee.py       applies the rules to the steps of a run
+    checker.py       applies the rules to the steps of a run
 
 How the student's code is called:
 
-    member.py        stands for the student's object in all three kinds of run
-    library.py       its counterpart, which runs beside that object
+    member.py        a proxy for the student's object in all three kinds of run
+    library.py       the proxy's counterpart, which runs in the student's process
 
 The three kinds of run:
 

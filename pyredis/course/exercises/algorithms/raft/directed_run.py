@@ -4,8 +4,9 @@ The subject starts from a prepared disk, and the grader plays its peers. So a si
 reaches once in many runs takes a few calls here. Only the replies to AppendEntries come from other
 objects of the student's class, since the meaning of ``retry_index`` is the student's choice.
 
-A run is a list of *moves*: a fixed opening, and then random ones. A move has a seed of its own, and
-does nothing where it is impossible. So any part of a run is a run too, which makes shrinking easy.
+A run is a list of *moves*: a fixed opening, and then random ones. Each move has its own seed, and
+does nothing if the current state does not allow it. So any subsequence of the moves is a valid run,
+which makes shrinking easy.
 """
 
 from __future__ import annotations
@@ -14,10 +15,10 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import Final, NamedTuple
 
+from pyredis.course.exercises.algorithms.raft.checker import Intervention, RunChecker
 from pyredis.course.exercises.algorithms.raft.library import common_length
 from pyredis.course.exercises.algorithms.raft.member import Member, Setup
 from pyredis.course.exercises.algorithms.raft.past import Leader, Past, draw_command
-from pyredis.course.exercises.algorithms.raft.referee import Intervention, Referee
 from pyredis.course.exercises.algorithms.raft.rule import CATCH_UP, Topic
 from pyredis.course.exercises.algorithms.raft.step import Disk, FrozenLog, Response
 from pyredis.course.exercises.submission import Module
@@ -33,20 +34,20 @@ from pyredis.raft.messages import (
 )
 from pyredis.raft.rules import Role
 
-_RECENT: Final = 12  # A late message is one of so many latest ones.
-_WINDOW: Final = 8  # While a follower catches up, requests beyond so many at once are lost.
-_STALLED_ROUNDS: Final = 40  # without a new exchange, after which a follower will never catch up
+_RECENT: Final = 12  # A late message is chosen from this many recent messages.
+_WINDOW: Final = 8  # the most requests in flight to a follower that catches up; others are lost
+_STALLED_ROUNDS: Final = 40  # After this many rounds without progress, a follower is stuck.
 _FAR_BEHIND_ENTRIES: Final = 250
 _LARGE_COMMAND_BYTES: Final = 4100
 _LONG_WAIT_TIMEOUTS: Final = 4000
-_ROUNDS_MAX: Final = 150  # A leader that is still making progress then is slow, but not wrong.
+_ROUNDS_MAX: Final = 150  # A leader that still makes progress at this limit is slow, not wrong.
 _MINORITY_ROUNDS: Final = 8
-_STEADY_ROUNDS: Final = 5 * HEARTBEATS_PER_TIMEOUT  # Every second one is a heartbeat.
+_STEADY_ROUNDS: Final = 5 * HEARTBEATS_PER_TIMEOUT  # Every second round is a heartbeat.
 _GRANT_CHANCE: Final = 0.7
 
 
 class Ranges(NamedTuple):
-    """The values from which a run draws its circumstances."""
+    """Ranges of a run's random parameters."""
 
     id_format: str = "n{}"
     timeouts_ms: tuple[int, ...] = (1000, 1000, 300)
@@ -54,9 +55,9 @@ class Ranges(NamedTuple):
     first_terms: tuple[int, ...] = (0,)
     term_gaps: tuple[int, ...] = (1, 1, 1, 2, 3)
     log_lengths: tuple[int, ...] = (0,)
-    growth: tuple[int, ...] = (0, 1, 2, 2, 3, 4)  # of the log, in a term
+    growth: tuple[int, ...] = (0, 1, 2, 2, 3, 4)  # how many entries a term adds to the log
     entries_per_message: tuple[int, ...] = (1, 2, 2, 100)
-    added_entries: int = 0  # that the driver adds to a full request
+    added_entries: int = 0  # how many entries the driver adds to a full request
 
 
 _RANGES: Final = {
@@ -64,7 +65,7 @@ _RANGES: Final = {
     Topic.REPLICATION: Ranges(),
     Topic.PERSISTENCE: Ranges(),
     Topic.LATE_MESSAGES: Ranges(),
-    # Small numbers make a report easy to read, but a server that has run for long has large ones.
+    # Small numbers make a report easy to read, but a long-running server has large numbers.
     Topic.SERVER: Ranges(
         id_format="127.0.0.{}:6379",
         timeouts_ms=(100, 1000, 60_000),
@@ -91,20 +92,20 @@ class Move(NamedTuple):
 class DirectedRun:
     """The subject and its world. The public methods are the moves; they raise RunStopped."""
 
-    def __init__(self, module: Module, referee: Referee, seed: int, size: int) -> None:
+    def __init__(self, module: Module, checker: RunChecker, seed: int, size: int) -> None:
         """Draw the subject's disk, and start it as one of ``size`` members."""
         rng = Random(seed)
-        self._ranges = ranges = _RANGES[referee.topic]
-        self._referee = referee
-        self._setup = Setup(module, referee, rng.choice(ranges.entries_per_message))
+        self._ranges = ranges = _RANGES[checker.topic]
+        self._checker = checker
+        self._setup = Setup(module, checker, rng.choice(ranges.entries_per_message))
         self._names = [ranges.id_format.format(number + 1) for number in range(size)]
         self._timeout_ms = rng.choice(ranges.timeouts_ms)
         self._origin_ms = rng.choice(ranges.clock_origins_ms)
         self._elapsed_ms = 0
-        referee.clock = lambda: self._elapsed_ms * US_PER_MS
+        checker.clock = lambda: self._elapsed_ms * US_PER_MS
         self._unanswered: list[Send] = []  # the subject's requests
-        self._responses: list[Response] = []  # all that peers have sent, delivered or not
-        self._requests: list[RequestVote | AppendEntries] = []  # that the subject has got
+        self._responses: list[Response] = []  # all replies that peers have sent, delivered or not
+        self._requests: list[RequestVote | AppendEntries] = []  # those sent to the subject
         self._followers: dict[str, Member] = {}  # since the subject's last election
         self._snapshot: tuple[Entry, ...] = ()  # the entries that the subject has dropped
         me = rng.choice(self._names)
@@ -163,12 +164,12 @@ class DirectedRun:
     # The driver
 
     def wait(self, rng: Random) -> None:
-        """Let more than an election timeout pass, after which no leader counts as just heard."""
+        """Let more than an election timeout pass, so that no leader has been heard recently."""
         self._elapsed_ms += self._timeout_ms + rng.randrange(self._timeout_ms)
         self.heartbeat(rng)
 
     def wait_long(self, rng: Random) -> None:
-        """Let a very long time pass. No promise of a member expires."""
+        """Let a very long time pass. A member's votes and other promises must not expire."""
         self._elapsed_ms += _LONG_WAIT_TIMEOUTS * self._timeout_ms
         self.heartbeat(rng)
 
@@ -204,14 +205,14 @@ class DirectedRun:
         self._call(Member.observe_term, self._any_term(rng))
 
     def restart(self, rng: Random) -> None:
-        """Replace the subject's process. The replies to the old one are lost."""
+        """Replace the subject's process. The replies to the old process are lost."""
         me = self._subject.me
-        self._referee.note(Intervention(f"restart {me}", (me,)))
+        self._checker.note(Intervention(f"restart {me}", (me,)))
         self._unanswered.clear()
         self._responses.clear()
         self._subject = self._start(me, self._subject.disk, rng)
 
-    # Snapshots, which a server handles around the rules
+    # Snapshots, which a server handles outside the student's class
 
     def compact(self, rng: Random) -> None:
         """Replace the subject's committed entries by a snapshot."""
@@ -231,7 +232,7 @@ class DirectedRun:
     def _adopt_snapshot(self, log: FrozenLog, index: int) -> None:
         me, term = self._subject.me, log.term_at(index)
         text = f"snapshot on {me}: it replaces the log up to entry {index}:{term}"
-        self._referee.note(Intervention(text, (me,)))
+        self._checker.note(Intervention(text, (me,)))
         self._snapshot = log.entries[:index]
         self._subject.adopt_snapshot(index, term)
 
@@ -247,7 +248,7 @@ class DirectedRun:
         )
 
     def _send_snapshot(self, peer: str, request: AppendEntries, rng: Random) -> Response:
-        """Give a peer the subject's snapshot in place of a request, and return its success."""
+        """Send a peer the subject's snapshot instead of a request. Return the successful reply."""
         log = FrozenLog(self._snapshot)
         if not self._follower(peer, rng).frozen_log.has(log.last_index, log.last_term):
             self._followers[peer] = self._start(peer, Disk(request.term, None, log), rng)
@@ -413,7 +414,7 @@ class DirectedRun:
         for send in sends[-2 * len(self._subject.peers) :][: self._subject.majority]:
             self._deliver(self._answer(send, rng))
 
-    # Several calls with an aim
+    # Moves that make several calls to reach a state
 
     def win(self, rng: Random) -> None:
         """Make the subject the leader, with the votes of a bare majority."""
@@ -439,7 +440,7 @@ class DirectedRun:
         self._copy_new_leader(committed, rng, more_entries=1)
 
     def revive_branch(self, rng: Random) -> None:
-        """Give the subject an entry, and then a leader with an older one there (Figure 8d)."""
+        """Give the subject an entry, then a leader whose entry at that index is older (Fig. 8d)."""
         self._copy_new_leader(self._whole_log, rng, more_entries=1)
         trunk, term = self._whole_log, self._subject.current_term
         index = trunk.last_index
@@ -478,7 +479,7 @@ class DirectedRun:
                 self._deliver(self._respond(send, RequestVoteReply(term, vote_granted=True)))
 
     def almost_replicate(self, rng: Random) -> None:
-        """Let one peer less than a leader needs answer it for a while."""
+        """Let some peers answer a leader for a while, but one fewer than a majority needs."""
         if peers := rng.sample(self._subject.peers, self._subject.majority - 2):
             self._exchange(peers, _MINORITY_ROUNDS, rng)
 
@@ -501,9 +502,9 @@ class DirectedRun:
         """Let a bare majority answer a leader until it has the leader's log and commit index."""
         peers = rng.sample(self._subject.peers, self._subject.majority - 1)
         self._take_requests(peers)  # What was sent so far is lost, which the leader must repair.
-        first_rounds: dict[Response, int] = {}  # in which each exchange has first occurred
+        first_rounds: dict[Response, int] = {}  # the round in which each response first occurred
         for number in range(_ROUNDS_MAX):
-            if not self._leads or CATCH_UP.name in self._referee.broken:
+            if not self._leads or CATCH_UP.name in self._checker.broken:
                 return
             sends = self._take_requests(peers)
             for send in sends:
@@ -516,11 +517,11 @@ class DirectedRun:
             flaws = flaws or self._needless_requests(peers)
             if not flaws:
                 if self._subject.commit_index:
-                    self._referee.held.add(CATCH_UP.name)
+                    self._checker.held.add(CATCH_UP.name)
                 return
             if number - max(first_rounds.values(), default=0) >= _STALLED_ROUNDS:
                 stall = f"{_STALLED_ROUNDS} rounds of messages have changed nothing"
-                self._referee.fail(CATCH_UP, f"{flaws[0]}, and {stall}")
+                self._checker.fail(CATCH_UP, f"{flaws[0]}, and {stall}")
 
     def _take_requests(self, peers: list[str]) -> list[Send]:
         """Remove the open AppendEntries to these peers, and return the first few to each."""
@@ -553,12 +554,12 @@ class DirectedRun:
 
 
 def _request_of(send: Send) -> RequestVote | AppendEntries:
-    assert isinstance(send.request, RequestVote | AppendEntries)  # The contract allows no other.
+    assert isinstance(send.request, RequestVote | AppendEntries)  # The contract ensures this.
     return send.request
 
 
-def play(seed: int, size: int, module: Module, referee: Referee, moves: Sequence[Move]) -> None:
+def play(seed: int, size: int, module: Module, checker: RunChecker, moves: Sequence[Move]) -> None:
     """Carry out a directed run. Raises RunStopped."""
-    run = DirectedRun(module, referee, seed, size)
+    run = DirectedRun(module, checker, seed, size)
     for move in moves:
         move.action(run, Random(move.seed))

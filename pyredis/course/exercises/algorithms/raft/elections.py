@@ -20,9 +20,9 @@ from pyredis.course.exercises.algorithms.raft.step import Evidence, Step
 from pyredis.raft.messages import AppendEntries, AppendEntriesReply, RequestVote
 from pyredis.raft.rules import Role
 
-ELECTIONS_COMPARED: Final = 16  # to see whether their timeouts are random
-_SPREAD_MIN: Final = 0.05  # of these timeouts, as a share of the election timeout
-_DIFFERENT_MIN: Final = 4  # values among these timeouts
+ELECTIONS_COMPARED: Final = 16  # This many elections show whether timeouts are random.
+_SPREAD_MIN: Final = 0.05  # the least spread of their timeouts, as a share of the election timeout
+_DIFFERENT_MIN: Final = 4  # the least number of distinct values among their timeouts
 
 
 def _may_ignore_candidate(step: Step, evidence: Evidence) -> bool:
@@ -54,8 +54,8 @@ def _earlier_vote(request: RequestVote, step: Step) -> str | None:
 
 @rule(Topic.ELECTIONS, "Figure 2, All Servers; 5.1")
 def later_term(step: Step, evidence: Evidence) -> Verdict:
-    """A member that sees a later term in any request or reply enters it as a follower. Apart from
-    that, only an election of its own changes its term.
+    """A member that sees a later term in any request or reply enters that term as a follower.
+    Otherwise, its term changes only when it starts an election.
     """
     if step.call.method == "on_election_timeout":
         return UNTESTED
@@ -87,11 +87,11 @@ def earlier_term(step: Step, evidence: Evidence) -> Verdict:
 
 @rule(Topic.LATE_MESSAGES, "5.1")
 def late_reply(step: Step, evidence: Evidence) -> Verdict:
-    """The reply to a request of an earlier term counts neither as a vote nor as a copy."""
+    """A reply to a request of an earlier term counts as neither a vote nor an acknowledgment."""
     response = step.response
     if not response or not step.keeps_term or response.request.term == step.before.current_term:
         return UNTESTED
-    if step.takes_office or (
+    if step.becomes_leader or (
         step.stays_leader and step.after.match_index != step.before.match_index
     ):
         request = f"its request of term {response.request.term}"
@@ -128,8 +128,8 @@ def one_vote(step: Step, evidence: Evidence) -> Verdict:
 
 @rule(Topic.REPLICATION, "Figure 2, RequestVote, step 2; 5.4.1")
 def election_restriction(step: Step, evidence: Evidence) -> Verdict:
-    """A candidate whose log is less up to date gets no vote. The later last term wins, and only
-    between equal last terms the longer log.
+    """A candidate whose log is less up to date gets no vote. The log with the later last term
+    is more up to date. If the last terms are equal, the longer log is.
     """
     request = step.granted
     if request and not _is_up_to_date(request, step):
@@ -141,8 +141,8 @@ def election_restriction(step: Step, evidence: Evidence) -> Verdict:
 
 @rule(Topic.ELECTIONS, "Figure 2, RequestVote, step 2; 5.4.1")
 def grant_vote(step: Step, evidence: Evidence) -> Verdict:
-    """A candidate whose log is at least as up to date gets the vote of its term, if that is free
-    or is already its own.
+    """A candidate whose log is at least as up to date gets the member's vote, unless the member
+    has voted for another candidate in that term.
     """
     request = step.request
     if not isinstance(request, RequestVote) or request.term < step.before.current_term:
@@ -208,13 +208,13 @@ def win_election(step: Step, evidence: Evidence) -> Verdict:
     itself, has granted its requests of the current term.
     """
     has_majority = len(step.votes) >= step.majority
-    if step.takes_office and step.before.role is Role.FOLLOWER:
+    if step.becomes_leader and step.before.role is Role.FOLLOWER:
         return "becomes the leader, although it was a follower and no candidate"
-    if step.takes_office and not has_majority:
+    if step.becomes_leader and not has_majority:
         return f"becomes the leader with only {_tally(step)}"
     if step.after.role is Role.CANDIDATE and step.response and has_majority:
         return f"stays a candidate with {_tally(step)}"
-    return holds_if(step.takes_office)
+    return holds_if(step.becomes_leader)
 
 
 def _tally(step: Step) -> str:
@@ -234,7 +234,7 @@ def step_down(step: Step, evidence: Evidence) -> Verdict:
         if new is not Role.FOLLOWER:
             return f"is a {new.value} afterwards, and no follower"
         return holds_if(old is not Role.FOLLOWER)
-    if new is old or step.takes_office:
+    if new is old or step.becomes_leader:
         return UNTESTED
     if new is Role.FOLLOWER and (_may_resign(step, evidence) or _has_lost(step, evidence)):
         return UNTESTED
@@ -242,7 +242,7 @@ def step_down(step: Step, evidence: Evidence) -> Verdict:
 
 
 def _has_lost(step: Step, evidence: Evidence) -> bool:
-    """Return whether so many have refused a candidate that it may as well give up."""
+    """Return whether so many peers have refused a candidate that it may as well give up."""
     possible_votes = len(step.peers) + 1 - len(evidence.term.refusers)
     return step.before.role is Role.CANDIDATE and possible_votes < step.majority
 
@@ -250,7 +250,7 @@ def _has_lost(step: Step, evidence: Evidence) -> bool:
 @rule(Topic.ELECTIONS, "Figure 2, AppendEntries, leaderId; 8")
 def known_leader(step: Step, evidence: Evidence) -> Verdict:
     """``leader_id`` names the leader of the current term, also on that leader. It is None until
-    the member has heard one in this term, and after ``become_follower``.
+    the member has heard from a leader in this term, and after ``become_follower``.
     """
     is_reset = step.call.method == "become_follower" or step.before.role is Role.LEADER
     known = step.before.leader_id if step.keeps_term and not is_reset else None
@@ -260,7 +260,7 @@ def known_leader(step: Step, evidence: Evidence) -> Verdict:
     elif request := step.from_leader:
         expected = request.leader_id
         if not step.accepted and step.after.leader_id == known:
-            return UNTESTED  # It may wait until the logs match.
+            return UNTESTED  # A follower may wait until the logs match.
     if step.after.leader_id != expected:
         return f"has the leader_id {step.after.leader_id} instead of {expected}"
     return holds_if(expected)
@@ -269,10 +269,10 @@ def known_leader(step: Step, evidence: Evidence) -> Verdict:
 @rule(Topic.ELECTIONS, "Figure 2, Leaders; 5.2")
 def heartbeats(step: Step, evidence: Evidence) -> Verdict:
     """A leader sends AppendEntries to each peer as soon as it is elected, and at each heartbeat
-    timeout. It may skip a peer to which it has sent one within half an election timeout.
+    timeout. It may skip a peer that it has sent a request to within half an election timeout.
     """
     is_due = step.stays_leader and step.call.method == "on_heartbeat_timeout"
-    if not is_due and not step.takes_office:
+    if not is_due and not step.becomes_leader:
         return UNTESTED
     since_ms = step.now_ms - step.timeout_ms // 2
     served = [peer for peer, time_ms in evidence.term.sent_ms.items() if time_ms >= since_ms]
@@ -283,8 +283,9 @@ def heartbeats(step: Step, evidence: Evidence) -> Verdict:
 
 @rule(Topic.ELECTIONS, "Figure 2, AppendEntries, Arguments")
 def append_request(step: Step, evidence: Evidence) -> Verdict:
-    """Only a leader sends AppendEntries. It has the leader's term and ID, the index and term of an
-    entry in its log, entries that follow that one, and no more than its commit index.
+    """Only a leader sends AppendEntries. The request has the leader's term and ID, the index and
+    term of an entry in the leader's log, and entries that follow that entry. Its
+    ``leader_commit`` is at most the leader's commit index.
     """
     requests = [send.request for send in step.sends if isinstance(send.request, AppendEntries)]
     for request in requests:
@@ -352,7 +353,8 @@ def reset_timer(step: Step, evidence: Evidence) -> Verdict:
         return UNTESTED
     if shortest_ms <= wait_ms <= longest_ms:
         return holds_if(step.request)
-    # A leader's deadline is not read, so only one in the past shows that it is the old one.
+    # The driver does not read a leader's deadline, so only a deadline in the past proves that the
+    # timer was not reset.
     if not is_moved or (step.before.role is Role.LEADER and wait_ms < 0):
         return f"{reason}, but does not reset its election timer"
     allowed = f"{step.timeout_ms} to {longest_ms} ms"
@@ -379,8 +381,8 @@ def keep_timer(step: Step, evidence: Evidence) -> Verdict:
 
 @rule(Topic.ELECTIONS, "5.2")
 def random_timeout(step: Step, evidence: Evidence) -> Verdict:
-    """Timeouts are random, also on a follower. They are drawn anew at least for each election of
-    the member's own, from enough values to end split votes.
+    """Timeouts are random, also on a follower. A member draws a new timeout at least for each
+    election that it starts, from enough distinct values to resolve split votes.
     """
     waits_ms = list(evidence.waits_ms[step.call.method].values())[-ELECTIONS_COMPARED:]
     if len(waits_ms) < ELECTIONS_COMPARED:

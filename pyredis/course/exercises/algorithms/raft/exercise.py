@@ -18,13 +18,13 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from pyredis.base import quorum
 from pyredis.course.exercises.algorithms.exercise import Algorithm, Level, Modules, Result
 from pyredis.course.exercises.algorithms.raft import directed_run, group_run, report, server_run
-from pyredis.course.exercises.algorithms.raft.faults import FaultKind, draw_faults
-from pyredis.course.exercises.algorithms.raft.referee import (
+from pyredis.course.exercises.algorithms.raft.checker import (
     CHECKS,
-    Referee,
+    RunChecker,
     RunStopped,
-    StrictReferee,
+    StrictRunChecker,
 )
+from pyredis.course.exercises.algorithms.raft.faults import FaultKind, draw_faults
 from pyredis.course.exercises.algorithms.raft.rule import (
     CATCH_UP,
     CONTRACT,
@@ -53,7 +53,7 @@ RULES: Final = (
     REAL_SERVER,
 )
 
-_MODULE: Final = "members"  # One process holds them all, each with its own copy of the file.
+_MODULE: Final = "members"  # One process holds all members, each with a copy of the file.
 _GIVEN_METHODS: Final = ("__init__", "persist", "send")
 _SHRINK_STEPS_MAX: Final = 4000
 _LIST_ITEM: Final = textwrap.TextWrapper(100, subsequent_indent="  ", break_on_hyphens=False)
@@ -74,14 +74,14 @@ class _Trial(NamedTuple):
     """A run that can be repeated, also with only a part of its script."""
 
     title: str
-    play: Callable[[Module, Referee, Sequence[Any]], None]
+    play: Callable[[Module, RunChecker, Sequence[Any]], None]
     script: Sequence[Any]  # moves, faults or episodes
 
-    def judged(self, module: Module, referee: Referee) -> Referee:
-        """Carry out the run, and return the referee."""
+    def check(self, module: Module, checker: RunChecker) -> RunChecker:
+        """Carry out the run, and return the checker."""
         with suppress(RunStopped):
-            self.play(module, referee, self.script)
-        return referee
+            self.play(module, checker, self.script)
+        return checker
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -97,8 +97,8 @@ class OwnRaft(Algorithm):
 
     kind = "raft"
 
-    head: str  # of the file that a student fills in
-    methods: str  # its end
+    head: str  # the start of the file that a student fills in
+    methods: str  # the end of that file
     level: tuple[RaftLevel, ...]
 
     def template(self) -> str:
@@ -138,46 +138,48 @@ class OwnRaft(Algorithm):
         return [rule.name for rule in RULES if rule.topic == topic or rule in last_run_rules]
 
     def run(self, level: Level, seed: int, modules: Modules) -> Result:
-        """Judge the runs of one seed."""
+        """Check the runs of one seed."""
         topic, module = _topic(level), modules[_MODULE]
         *directed, last = _trials(level, seed)
-        referees = []
+        checkers = []
         # After a failure, the last level has no other rules that could earn credit.
-        referee_class = StrictReferee if topic is Topic.SERVER else Referee
+        checker_class = StrictRunChecker if topic is Topic.SERVER else RunChecker
         for trial in directed:
-            referees.append(trial.judged(module, referee_class(topic)))
-            if topic is Topic.SERVER and referees[-1].problem:
+            checkers.append(trial.check(module, checker_class(topic)))
+            if topic is Topic.SERVER and checkers[-1].problem:
                 break
-        if not any(referee.problem for referee in referees):
-            referees.append(last.judged(module, StrictReferee(topic)))
-        held = frozenset({CONTRACT.name}).union(*(referee.held for referee in referees))
-        broken = frozenset[str]().union(*(referee.broken for referee in referees))
-        failed = next((referee for referee in referees if referee.problem), None)
+        if not any(checker.problem for checker in checkers):
+            checkers.append(last.check(module, StrictRunChecker(topic)))
+        held = frozenset({CONTRACT.name}).union(*(checker.held for checker in checkers))
+        broken = frozenset[str]().union(*(checker.broken for checker in checkers))
+        failed = next((checker for checker in checkers if checker.problem), None)
         if failed is None:
             return Result(held=held)
-        # Figure 3 follows from Figure 2, so without the one, a lucky run does not show the other.
+        # If a Figure 2 rule fails, give no credit for Figure 3: it may have held by luck.
         forfeited = frozenset(rule.name for rule in _last_run_rules(topic))
         return _result(level, failed)._replace(held=held, broken=broken, forfeited=forfeited)
 
-    def first_look(self, secret: str, modules: Modules) -> str:
-        """Return the first broken rule in some directed runs of the grade, or "". This is quick."""
+    def quick_check(self, secret: str, modules: Modules) -> str:
+        """Make a few of the grade's directed runs, and return the first broken rule, or ""."""
         for number, level in enumerate(self.level, 1):
             if level.topic == Topic.SERVER:
-                continue  # It adds no rule of Figure 2.
+                continue  # This level adds no rule of Figure 2.
             *directed, _ = _trials(level, self.seeds(level, secret)[0])
             for trial in directed:
-                if problem := trial.judged(modules[_MODULE], StrictReferee(_topic(level))).problem:
+                if problem := trial.check(
+                    modules[_MODULE], StrictRunChecker(_topic(level))
+                ).problem:
                     return f"Level {number}: {report.headline(problem)}"
         return ""
 
     def explain(self, level: Level, seed: int, modules: Modules) -> tuple[Result, list[Story]]:
         """Return the first failing run of a seed, shrunk, or else its last run."""
         for trial in _trials(level, seed):
-            referee = trial.judged(modules[_MODULE], StrictReferee(_topic(level)))
-            if referee.problem:
-                referee = _shrunk(trial, referee, modules[_MODULE])
+            checker = trial.check(modules[_MODULE], StrictRunChecker(_topic(level)))
+            if checker.problem:
+                checker = _shrunk(trial, checker, modules[_MODULE])
                 break
-        return _result(level, referee), [story_of(referee, f"Your Raft: {trial.title}", seed)]
+        return _result(level, checker), [story_of(checker, f"Your Raft: {trial.title}", seed)]
 
     def _details(self) -> Iterator[str]:
         for number, level in enumerate(self.level, 1):
@@ -210,16 +212,16 @@ def _trials(level: Level, seed: int) -> Iterator[_Trial]:
         yield _Trial("a group under faults", partial(group_run.play, seed), faults)
 
 
-def _result(level: Level, referee: Referee) -> Result:
-    problem = referee.problem
+def _result(level: Level, checker: RunChecker) -> Result:
+    problem = checker.problem
     if problem is None:
         return Result()
-    hint = "" if problem.step else level.hint  # The rule about a call is its own hint.
-    details = tuple(report.details(problem, referee.record))
+    hint = "" if problem.step else level.hint  # A rule about one call needs no hint.
+    details = tuple(report.details(problem, checker.record))
     return Result(report.headline(problem), hint, details=details)
 
 
-def _shrunk(trial: _Trial, failed: Referee, module: Module) -> Referee:
+def _shrunk(trial: _Trial, failed: RunChecker, module: Module) -> RunChecker:
     """Leave out ever smaller parts of a script, as long as the same rule is broken without them."""
     steps = 0
     length = len(trial.script)
@@ -230,9 +232,9 @@ def _shrunk(trial: _Trial, failed: Referee, module: Module) -> Referee:
             shorter = trial._replace(
                 script=[*trial.script[:start], *trial.script[start + length :]]
             )
-            referee = shorter.judged(module, StrictReferee(failed.topic))
-            steps += referee.steps + 1
-            if referee.broken == failed.broken:
-                trial, failed = shorter, referee
+            checker = shorter.check(module, StrictRunChecker(failed.topic))
+            steps += checker.steps + 1
+            if checker.broken == failed.broken:
+                trial, failed = shorter, checker
         length //= 2
     return failed

@@ -1,7 +1,7 @@
 """The faults that a student's Raft must survive: how they are drawn, and what each kind does.
 
-A fault chooses its targets only when it begins, so that it can aim at the leader of that moment. It
-has a seed of its own for that, so shrinking can remove one fault without changing the others.
+A fault chooses its targets only when it begins, so that it can choose the current leader. Each
+fault has its own seed, so shrinking can remove one fault without changing the others.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pyredis.course.exercises.algorithms.raft.network import Route
 from pyredis.lab.world.world import US_PER_MS
 
 _FAULTS_IN_A_RUN: Final = 16
-_LEADER_CHANCE: Final = 0.7  # that a partition or a crash is aimed at the leader
+_LEADER_CHANCE: Final = 0.7  # the probability that a partition or a crash hits the leader
 _SECOND_TIMEOUT_CHANCE: Final = 0.3
 _NEXT_COUP_CHANCE: Final = 0.75
 
@@ -31,7 +31,7 @@ class FaultKind(StrEnum):
 
     PARTITION = "partition"  # A minority is cut off.
     TIME_OUT = "time-out"  # Election timers fire early.
-    COUP = "coup"  # Leaders are replaced in quick succession.
+    LEADER_CHURN = "leader-churn"  # Leaders are replaced in quick succession.
     STEP_DOWN = "step-down"  # The leader becomes a follower within its term.
     CRASH = "crash"  # A member restarts with what it has saved.
     UNRELIABLE = "unreliable"  # Messages are lost, repeated and late.
@@ -71,13 +71,13 @@ def inject(group: Group, fault: Fault) -> Waits:
         case FaultKind.PARTITION | FaultKind.ONE_WAY:
             others = rng.sample(names, rng.randrange(len(names) // 2))
             minority = sorted({target, *others})
-            cut = partitioned if fault.kind is FaultKind.PARTITION else _deafened
+            cut = partitioned if fault.kind is FaultKind.PARTITION else _partitioned_one_way
             with cut(group, minority):
                 yield fault.length_us
         case FaultKind.TIME_OUT:
             _time_out_some(group, rng)
-        case FaultKind.COUP:
-            yield from _coup(group, leader or anybody, rng)
+        case FaultKind.LEADER_CHURN:
+            yield from _replace_leader(group, leader or anybody, rng)
         case FaultKind.STEP_DOWN:
             step_down(group, leader or anybody)
         case FaultKind.CRASH:
@@ -98,7 +98,7 @@ def partitioned(group: Group, side: Sequence[str]) -> AbstractContextManager[Non
     return _blocked(group, action, _routes(rest, side) + _routes(side, rest))
 
 
-def _deafened(group: Group, side: Sequence[str]) -> AbstractContextManager[None]:
+def _partitioned_one_way(group: Group, side: Sequence[str]) -> AbstractContextManager[None]:
     rest = [name for name in group.names if name not in side]
     return _blocked(group, f"partition {as_set(rest)} -> {as_set(side)}", _routes(rest, side))
 
@@ -152,8 +152,8 @@ def _crash(group: Group, member: str, length_us: int) -> Waits:
     group.boot(member)
 
 
-def _coup(group: Group, victim: str, rng: Random) -> Waits:
-    """Cut a leader off with new entries, and replace it. Its successor may meet the same fate.
+def _replace_leader(group: Group, victim: str, rng: Random) -> Waits:
+    """Isolate a leader that has new entries, and replace it. This may repeat for its successor.
 
     That leaves logs which differ in many ways, as in the paper's Figures 7 and 8.
     """
@@ -167,4 +167,4 @@ def _coup(group: Group, victim: str, rng: Random) -> Waits:
         yield rng.randrange(30, 150) * US_PER_MS
     successor = group.leader()
     if successor and rng.random() < _NEXT_COUP_CHANCE:
-        yield from _coup(group, successor, rng)
+        yield from _replace_leader(group, successor, rng)

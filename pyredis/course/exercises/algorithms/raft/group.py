@@ -9,9 +9,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from pyredis.course.exercises.algorithms.raft.checker import Drawn, Intervention
 from pyredis.course.exercises.algorithms.raft.member import Member, Setup
 from pyredis.course.exercises.algorithms.raft.network import Network, Route
-from pyredis.course.exercises.algorithms.raft.referee import Drawn, Intervention
 from pyredis.course.exercises.algorithms.raft.register import Register
 from pyredis.course.exercises.algorithms.raft.rule import SAFETY
 from pyredis.course.exercises.algorithms.raft.step import Disk
@@ -39,7 +39,7 @@ class Group:
         self._disks = dict.fromkeys(self.names, Disk())  # as the last crash has left them
         self._rngs = {name: world.stream(name) for name in self.names}
         self._figure_3 = Figure3()
-        self.network = Network(world, self._rngs, setup.referee)
+        self.network = Network(world, self._rngs, setup.checker)
         self.register = Register(world)
         for name in self.names:
             world.at(0, self.boot, name)
@@ -47,7 +47,7 @@ class Group:
 
     def announce(self, text: str, *members: str) -> None:
         """Record a fault or its repair, with the members that it affects."""
-        self._setup.referee.note(Intervention(text, members))
+        self._setup.checker.note(Intervention(text, members))
 
     def leads(self, name: str) -> bool:
         """Return whether a member runs, and believes that it leads."""
@@ -69,7 +69,7 @@ class Group:
         """End a member's process."""
         self._disks[name] = self.running.pop(name).disk
         self.register.reset(name)
-        self._setup.referee.note(Drawn(name, {"status": "down"}))
+        self._setup.checker.note(Drawn(name, {"status": "down"}))
 
     def submit(self, client: str, leader: str) -> Operation:
         """Hand a client's next command to a leader, and return its operation."""
@@ -84,7 +84,7 @@ class Group:
         member.now_ms = self.world.now_us // US_PER_MS
         result = method(member, *arguments)
         for check, reason in self._figure_3.check(member):
-            self._setup.referee.stop(SAFETY, f"{reason} ({check})")
+            self._setup.checker.stop(SAFETY, f"{reason} ({check})")
         self.register.apply_committed(member)
         for peer, request in member.take_sends():
             self.network.send(Route(name, peer), partial(self._on_request, member, peer, request))

@@ -1,8 +1,8 @@
 """A run of a whole group: a safety phase, and then a liveness phase.
 
-In the safety phase, faults strike, and the group need not make progress. In the liveness phase,
-each bare majority in turn is cut off from the rest, and must elect a leader and commit. Finally the
-whole group must keep its leader, and the clients' history must be linearizable.
+In the safety phase, faults are injected, and the group need not make progress. In the liveness
+phase, each bare majority in turn is cut off from the rest, and must elect a leader and commit.
+Finally the whole group must keep its leader, and the clients' history must be linearizable.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from itertools import combinations
 from typing import Final
 
 from pyredis.base.quorum import majority
+from pyredis.course.exercises.algorithms.raft.checker import RunChecker
 from pyredis.course.exercises.algorithms.raft.faults import (
     Fault,
     Waits,
@@ -21,7 +22,6 @@ from pyredis.course.exercises.algorithms.raft.faults import (
 )
 from pyredis.course.exercises.algorithms.raft.group import ELECTION_TIMEOUT_US, HEARTBEAT_US, Group
 from pyredis.course.exercises.algorithms.raft.member import Setup
-from pyredis.course.exercises.algorithms.raft.referee import Referee
 from pyredis.course.exercises.algorithms.raft.rule import PATIENCE_TIMEOUTS, PROGRESS, SAFETY, Topic
 from pyredis.course.exercises.submission import Module
 from pyredis.lab.history.operations import Operation
@@ -30,9 +30,9 @@ from pyredis.lab.world.world import World
 
 _CLIENTS: Final = ("x", "y")
 _ENTRIES_PER_MESSAGE: Final = 2
-_UNCOMMITTED_MAX: Final = 8  # entries of a leader's term
+_UNCOMMITTED_MAX: Final = 8  # the most uncommitted entries of a leader's own term
 _CALM_HEARTBEATS: Final = 21  # longer than any election timer runs
-_SEARCH_STEPS: Final = 1_000_000  # for an order of the history
+_SEARCH_STEPS: Final = 1_000_000  # the limit of the linearizability search
 _IDLE_HEARTBEATS: Final = 5
 _CALLS_PER_HEARTBEAT_MAX: Final = 10  # for each member of an idle group; two suffice
 
@@ -42,22 +42,22 @@ def group_size(seed: int) -> int:
     return 3 if seed % 2 else 5
 
 
-def play(seed: int, module: Module, referee: Referee, faults: Sequence[Fault]) -> None:
+def play(seed: int, module: Module, checker: RunChecker, faults: Sequence[Fault]) -> None:
     """Carry out a run of a group. Raises RunStopped."""
-    _GroupRun(module, referee, seed).run(faults)
+    _GroupRun(module, checker, seed).run(faults)
 
 
 class _GroupRun:
     """A group with its faults and clients."""
 
-    def __init__(self, module: Module, referee: Referee, seed: int) -> None:
+    def __init__(self, module: Module, checker: RunChecker, seed: int) -> None:
         self._world = World(seed)
-        self._referee = referee
-        referee.clock = lambda: self._world.now_us
-        setup = Setup(module, referee, _ENTRIES_PER_MESSAGE)
+        self._checker = checker
+        checker.clock = lambda: self._world.now_us
+        setup = Setup(module, checker, _ENTRIES_PER_MESSAGE)
         self._group = Group(self._world, setup, group_size(seed))
         self._history = self._group.register.history
-        self._has_clients = referee.topic >= Topic.REPLICATION
+        self._has_clients = checker.topic >= Topic.REPLICATION
         self._clients_rng = self._world.stream("clients")
         self._faults_left = 0
 
@@ -74,12 +74,12 @@ class _GroupRun:
         self._expect_service(group.names)
         self._expect_stable_leader()
         self._expect_few_messages()
-        verdict = linearizable(group.register.telling_operations(), steps=_SEARCH_STEPS)
+        verdict = linearizable(group.register.relevant_operations(), steps=_SEARCH_STEPS)
         if verdict.holds is False:
-            self._referee.stop(SAFETY, f"the clients' history is not linearizable. {verdict.text}")
-        self._referee.held.add(PROGRESS.name)
+            self._checker.stop(SAFETY, f"the clients' history is not linearizable. {verdict.text}")
+        self._checker.held.add(PROGRESS.name)
         if verdict.holds:  # An undecided search shows no mistake, but earns nothing either.
-            self._referee.held.add(SAFETY.name)
+            self._checker.held.add(SAFETY.name)
 
     def _advance(self, heartbeats: int = 1) -> None:
         self._world.run(self._world.now_us + heartbeats * HEARTBEAT_US)
@@ -138,7 +138,7 @@ class _GroupRun:
                 return
         who = f"{', '.join(names)} ({len(names)} of {len(group.names)} members)"
         period = f"{PATIENCE_TIMEOUTS} election timeouts"
-        self._referee.stop(PROGRESS, f"{who} have been connected for {period}, but {reason}")
+        self._checker.stop(PROGRESS, f"{who} have been connected for {period}, but {reason}")
 
     def _why_no_service(self, names: Sequence[str]) -> str:
         """Return what keeps these members from serving clients, or ""."""
@@ -160,16 +160,16 @@ class _GroupRun:
         self._advance(_CALM_HEARTBEATS)
         for member in members:
             if member.current_term != term:
-                self._referee.stop(PROGRESS, f"{member.me} has left term {term} in a healthy group")
+                self._checker.stop(PROGRESS, f"{member.me} has left term {term} in a healthy group")
 
     def _expect_few_messages(self) -> None:
         """Check that the messages of an idle group do not multiply with each heartbeat."""
         self._advance(_IDLE_HEARTBEATS)
-        steps = self._referee.steps
+        steps = self._checker.steps
         self._advance()
-        calls = self._referee.steps - steps
+        calls = self._checker.steps - steps
         if calls > _CALLS_PER_HEARTBEAT_MAX * len(self._group.names):
             cause = "as if each reply caused a new request, even with nothing left to send"
-            self._referee.stop(
+            self._checker.stop(
                 PROGRESS, f"an idle group takes {calls} calls for a heartbeat, {cause}"
             )

@@ -1,6 +1,6 @@
 """The caller of a student's class ``Raft``, and the format in which it talks to the grader.
 
-The text of this file is executed beside the student's file. An isolated process cannot import
+The text of this file is executed in the student's process. An isolated process cannot import
 pyredis, so ``exercise.py`` supplies the modules that it needs. Calls and reports are JSON texts.
 """
 
@@ -45,8 +45,8 @@ class Report(NamedTuple):
     """What a call has done. A student's code can forge it, so the grader checks it again."""
 
     effects: Effects
-    kept_entries: int  # how many at the start of the log are as before
-    new_entries: Sequence[Entry]  # those that follow them
+    kept_entries: int  # how many entries at the start of the log are unchanged
+    new_entries: Sequence[Entry]  # the entries after the unchanged ones
     next_index: str  # only to be shown to the student
 
 
@@ -58,7 +58,7 @@ _SHOWN_MAX: Final = 200  # characters of next_index
 
 
 def _tagged(value: Any) -> object:
-    """Return a value that JSON lacks as an object with one key, the name of its type."""
+    """Encode a value that has no JSON type as an object whose only key names the type."""
     if isinstance(value, bytes):
         return {"bytes": value.decode("latin-1")}
     if isinstance(value, Role):
@@ -125,7 +125,7 @@ class _Process:
         self.reported = tuple(start.entries)
 
     def _few_entries_from(self, index: int, max_bytes: int = sys.maxsize) -> tuple[Entry, ...]:
-        """Fill a message with few entries, as a real log does with large ones."""
+        """Fill a message with few entries, as a real log does with large entries."""
         return Log.entries_from(self.log, index, max_bytes)[: self._entries_per_message]
 
     def perform(self, call: Call) -> Report:

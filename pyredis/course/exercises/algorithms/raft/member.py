@@ -1,7 +1,7 @@
-"""The object that stands for a student's, which may be in another process and is not trusted.
+"""A proxy for a student's ``Raft`` object, which may be in another process and is not trusted.
 
 Any driver can use it like the built-in class. It passes each call to ``library.py``, checks the
-report against the contract, and shows the step to the referee.
+report against the contract, and shows the step to the checker.
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ from __future__ import annotations
 from random import Random
 from typing import Any, Final, NamedTuple
 
+from pyredis.course.exercises.algorithms.raft.checker import Printed, RunChecker
 from pyredis.course.exercises.algorithms.raft.library import Report, Start, decode, encode
-from pyredis.course.exercises.algorithms.raft.referee import Printed, Referee
 from pyredis.course.exercises.algorithms.raft.rule import CONTRACT
 from pyredis.course.exercises.algorithms.raft.step import Disk, Evidence, FrozenLog, Response, Step
 from pyredis.course.exercises.submission import Module, SubmissionError
@@ -19,7 +19,7 @@ from pyredis.raft.adapter import Adapter
 from pyredis.raft.contract import Call, ContractError, Effects, checked_entries
 
 _MALFORMED: Final = (ValueError, TypeError, AttributeError, LookupError, RecursionError)
-_ENTRIES_MAX: Final = 5000  # in a log; no run has that many commands
+_ENTRIES_MAX: Final = 5000  # the most entries in a log; no run has that many commands
 _REQUEST_HANDLERS: Final = ("on_request_vote", "on_append_entries")
 
 
@@ -27,7 +27,7 @@ class Setup(NamedTuple):
     """What the members of one run share."""
 
     module: Module
-    referee: Referee
+    checker: RunChecker
     entries_per_message: int
 
 
@@ -51,7 +51,7 @@ class Member(Adapter):
     ) -> Member:
         """Return a process of the member ``me`` of the group ``names``."""
         peers = [name for name in names if name != me]
-        log = disk.log.thawed()
+        log = disk.log.to_log()
         return cls(setup, me, peers, timeout_ms, rng, disk.current_term, disk.voted_for, log)
 
     def take_sends(self) -> list[Send]:
@@ -68,8 +68,8 @@ class Member(Adapter):
         self._save_whole_log()
 
     def perform(self, call: Call) -> Effects:
-        """Let the student's object handle a call, and have it judged. Raises RunStopped."""
-        referee = self._setup.referee
+        """Let the student's object handle a call, and have it checked. Raises RunStopped."""
+        checker = self._setup.checker
         try:
             if self._last_step is None:
                 self._boot()
@@ -79,7 +79,7 @@ class Member(Adapter):
         except (SubmissionError, ContractError) as error:
             no_effects = Effects(self.variables(), [], None)
             reason = str(error).replace("ContractError: ", "")
-            referee.stop(CONTRACT, reason, self._step(call, no_effects, self.frozen_log, ""))
+            checker.stop(CONTRACT, reason, self._step(call, no_effects, self.frozen_log, ""))
         log_before = self.frozen_log
         if report.new_entries or report.kept_entries < len(log_before.entries):
             first_index = log_before.base_index + report.kept_entries + 1
@@ -89,13 +89,13 @@ class Member(Adapter):
         self._last_step = step
         self._sends += step.sends
         self._evidence.add(step)
-        referee.judge(step, self._evidence)
+        checker.check_step(step, self._evidence)
         return report.effects
 
     def _ask(self, function: str, *arguments: object) -> Any:
         answer = self._setup.module.call(f"lab.{function}", (self.me, *arguments))
         for line in answer.output.splitlines():
-            self._setup.referee.note(Printed(self.me, line))
+            self._setup.checker.note(Printed(self.me, line))
         return answer.value
 
     def _boot(self) -> None:
@@ -114,7 +114,7 @@ class Member(Adapter):
         self._ask("boot", encode(start))
 
     def _compact(self) -> None:
-        """Follow a server that has dropped entries, and has written the rest of its log anew."""
+        """Compact the student's log too, after the server has compacted and rewritten its log."""
         self._save_whole_log()
         self._ask("compact", self.frozen_log.base_index, self.frozen_log.base_term)
         self._remote_base_index = self.log.base_index

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from random import Random
 from typing import Final, NamedTuple
 
-from pyredis.course.exercises.algorithms.raft.referee import Drawn, Referee
+from pyredis.course.exercises.algorithms.raft.checker import Drawn, RunChecker
 from pyredis.lab.world.world import US_PER_MS, World
 
 _DELAY_MIN_US: Final = 5 * US_PER_MS
@@ -19,7 +19,7 @@ _DELAY_MAX_US: Final = 30 * US_PER_MS
 
 # While the network is unreliable:
 _COPIES: Final = (0, 1, 1, 1, 2)  # how often a message arrives; one of these is drawn
-_LATE_CHANCE: Final = 0.4  # that it may take as long as an election timeout
+_LATE_CHANCE: Final = 0.4  # the probability that a message may take as long as an election timeout
 _LATE_DELAY_MAX_US: Final = 1000 * US_PER_MS
 
 
@@ -33,11 +33,11 @@ class Route(NamedTuple):
 class Network:
     """Delivers messages in virtual time."""
 
-    def __init__(self, world: World, rngs: Mapping[str, Random], referee: Referee) -> None:
+    def __init__(self, world: World, rngs: Mapping[str, Random], checker: RunChecker) -> None:
         """``rngs`` has a generator for each member, which decides the fate of its messages."""
         self._world = world
         self._rngs = rngs
-        self._referee = referee
+        self._checker = checker
         # Faults overlap, so a route is listed once for each fault that blocks it.
         self._blocked: list[Route] = []
         self._unreliable_faults = 0
@@ -55,7 +55,7 @@ class Network:
 
     def _draw(self) -> None:
         blocked = [list(route) for route in sorted(set(self._blocked))]
-        self._referee.note(Drawn("", {"blocked": blocked, "slow": []}))
+        self._checker.note(Drawn("", {"blocked": blocked, "slow": []}))
 
     @contextmanager
     def unreliable(self) -> Iterator[None]:

@@ -1,7 +1,8 @@
 """The leaders and logs that the grader invents around the one member of a directed run.
 
-A right Raft may rely on Figure 3, so the inventions obey it. A term has one leader, an index and a
-term determine a log up to there, and each new leader has all that was announced as committed.
+A correct Raft may rely on Figure 3, so the invented logs obey it. A term has one leader, an entry's
+index and term determine the log up to that entry, and each new leader has all entries that were
+announced as committed.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from typing import Final, NamedTuple
 from pyredis.course.exercises.algorithms.raft.step import FrozenLog
 from pyredis.raft.messages import AppendEntries, Entry
 
-_RECENT_LOGS: Final = 4  # A new log branches off one of so many.
+_RECENT_LOGS: Final = 4  # A new log branches off one of this many recent logs.
 _DISTANCES: Final = (0, 0, 0, 1, 1, 2, 3, 6)  # in entries; most mistakes are near a boundary
 
 
@@ -24,12 +25,12 @@ class Leader(NamedTuple):
 
 
 def draw_command(rng: Random) -> bytes:
-    """Return a command. A server's may be empty, equal to an earlier one, or not a text."""
+    """Return a command. As on a real server, it may be empty, repeated or binary."""
     return rng.choice([b"", b"x", b"x", b"y", b"z", rng.randbytes(2)])
 
 
 class Past:
-    """All that the rest of the group is supposed to have done."""
+    """The invented history of the rest of the group."""
 
     def __init__(self, first_log: FrozenLog, growth: tuple[int, ...]) -> None:
         """``growth`` has the numbers of entries that a leader may add in its term."""
@@ -48,13 +49,13 @@ class Past:
         return log.entries[: len(self._committed)] == self._committed
 
     def follower_log(self, own_log: FrozenLog, term: int, rng: Random) -> FrozenLog:
-        """Return a log that a peer may have as ``term`` begins, given that of the member."""
+        """Return a log that a peer may have as ``term`` begins, given the member's log."""
         log = rng.choice([own_log, own_log, *self._logs[-_RECENT_LOGS:]])
         entries = tuple(entry for entry in log.entries if entry.term < term)
         return FrozenLog(entries[: max(0, len(entries) - rng.choice(_DISTANCES))])
 
     def elect(self, name: str, term: int, own_log: FrozenLog, rng: Random) -> Leader:
-        """Invent the leader of a term. Its log branches off the member's, or off an earlier one."""
+        """Invent the leader of a term. Its log branches off ``own_log`` or an earlier log."""
         entries = self.follower_log(own_log, term, rng).entries
         if not self.is_electable(FrozenLog(entries)):
             entries = tuple(entry for entry in self._committed if entry.term < term)

@@ -50,10 +50,10 @@ class Register:
         self._copies[leader].waiting[command] = operation
         return operation, command
 
-    def telling_operations(self) -> list[Operation]:
+    def relevant_operations(self) -> list[Operation]:
         """Return the history without the unanswered operations whose effect nobody has seen.
 
-        These need not have happened, so they change no verdict. They only make the search slow.
+        Such operations need not have happened, so they change no verdict, but slow the search.
         """
         operations = self.history.operations
         seen = {each.result for each in operations} - {None}

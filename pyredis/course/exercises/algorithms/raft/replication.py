@@ -1,6 +1,6 @@
 """Figure 2's rules on logs, commits and saving, each as a check of one call.
 
-They leave open when a leader sends which entries, so ``next_index`` is judged only by its results.
+They leave open when a leader sends which entries, so ``next_index`` is checked only by its results.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ def keep_entries(step: Step, evidence: Evidence) -> Verdict:
     request = step.from_leader
     is_mismatch = request and not old.has(request.prev_log_index, request.prev_log_term)
     if request and is_mismatch and new == old.replaced_from(request.prev_log_index):
-        return UNTESTED  # The entry at prev_log_index conflicts too, so it may go at once.
+        return UNTESTED  # The entry at prev_log_index conflicts too, and may be deleted.
     index = old.base_index + common_length(old.entries, new.entries) + 1
     if index <= old.last_index:
         return f"deletes its entry {index}, which conflicts with no entry that it has accepted"
@@ -149,7 +149,7 @@ def new_leader(step: Step, evidence: Evidence) -> Verdict:
     """After each election, ``match_index`` is 0 for each peer, and ``next_index`` follows the
     leader's last entry, so its first requests name that entry.
     """
-    if not step.takes_office:
+    if not step.becomes_leader:
         return UNTESTED
     for peer, index in step.after.match_index.items():
         if index:
@@ -177,7 +177,7 @@ def record_match(step: Step, evidence: Evidence) -> Verdict:
             return (
                 f"sets match_index to {index} for {peer}, which has confirmed {proven} in this term"
             )
-    # A leader may ignore replies that are out of order, and those to mere heartbeats.
+    # A leader may ignore replies that are out of order, and replies to mere heartbeats.
     if not (step.response and evidence.is_awaited_reply and step.acknowledged_index):
         return UNTESTED
     peer, request, _ = step.response
@@ -251,7 +251,7 @@ def own_term(step: Step, evidence: Evidence) -> Verdict:
 
 
 def _reason_to_save(step: Step) -> str:
-    """Return what a call does that requires the disk to be current, or ""."""
+    """Return what a call does that requires its state to be saved, or ""."""
     if step.reply:
         return "replies"
     if step.sends:
@@ -321,4 +321,4 @@ CHECKS: Final = (
     save_vote,
     save_log,
 )
-"""All but ``restart``, which precedes the rules on elections too."""
+"""All checks except ``restart``, which is applied even before the rules on elections."""

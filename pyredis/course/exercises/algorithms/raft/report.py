@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import Final
 
-from pyredis.course.exercises.algorithms.raft.referee import Intervention, Moment, Printed, Problem
+from pyredis.course.exercises.algorithms.raft.checker import Intervention, Moment, Printed, Problem
 from pyredis.course.exercises.algorithms.raft.rule import CONTRACT
 from pyredis.course.exercises.algorithms.raft.step import FrozenLog, Step
 from pyredis.lab.world.world import US_PER_S
@@ -19,7 +19,7 @@ _LAST_CALLS: Final = 8
 _LAST_INTERVENTIONS: Final = 6
 _LAST_PRINTS: Final = 12
 _SENDS_MAX: Final = 6
-_ENTRIES_MAX: Final = 10  # More than these are shown as ranges.
+_ENTRIES_MAX: Final = 10  # Longer lists of entries are shown as ranges.
 _NOTATION: Final = "An entry is shown as index:term."
 
 
@@ -126,7 +126,7 @@ def _show_log(log: FrozenLog) -> str:
 
 
 def _state(variables: Variables, log: FrozenLog, next_index: str) -> dict[str, str]:
-    """Return the text of each variable. One that the role does not use is a dash."""
+    """Return the text of each variable. A variable that the role does not use is a dash."""
     is_leader = variables.role is Role.LEADER
     return {
         "role": variables.role.value,

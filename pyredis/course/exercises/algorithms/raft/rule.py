@@ -1,7 +1,7 @@
 """What a rule of the grader is, and the rules that are about whole runs rather than single calls.
 
-Places refer to Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm (Extended
-Version)", 2014. The task lists each rule with the sentence that it has here.
+A rule's ``place`` refers to Ongaro and Ousterhout, "In Search of an Understandable Consensus
+Algorithm (Extended Version)", 2014. The task lists each rule with the sentence that it has here.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Rule(NamedTuple):
     """Something that a student's Raft must do."""
 
     name: str
-    topic: Topic  # It is checked from the level with this topic on.
+    topic: Topic  # The rule is checked in this topic's level and in all later levels.
     place: str  # in the paper
     sentence: str
 
@@ -43,24 +43,24 @@ HOLDS: Final = Passed.HOLDS
 UNTESTED: Final = Passed.UNTESTED
 
 Verdict = Passed | str
-"""A text says how the rule is broken. It continues a sentence that begins with the member."""
+"""A string says how the rule is broken. It continues a sentence after the member's name."""
 
-Judge = Callable[[Step, Evidence], Verdict]
+CheckFunction = Callable[[Step, Evidence], Verdict]
 
 
 class Check(NamedTuple):
-    """A rule about single calls, with the function that judges a call."""
+    """A rule about single calls, with the function that checks a call."""
 
     rule: Rule
-    judge: Judge
+    function: CheckFunction
 
 
-def rule(topic: Topic, place: str) -> Callable[[Judge], Check]:
+def rule(topic: Topic, place: str) -> Callable[[CheckFunction], Check]:
     """Turn a function into a check. Its name and docstring are what the student reads."""
 
-    def decorate(judge: Judge) -> Check:
-        sentence = " ".join((judge.__doc__ or "").replace("``", "`").split())
-        return Check(Rule(judge.__name__.replace("_", "-"), topic, place, sentence), judge)
+    def decorate(function: CheckFunction) -> Check:
+        sentence = " ".join((function.__doc__ or "").replace("``", "`").split())
+        return Check(Rule(function.__name__.replace("_", "-"), topic, place, sentence), function)
 
     return decorate
 
@@ -70,7 +70,7 @@ def holds_if(situation: object) -> Passed:
     return HOLDS if situation else UNTESTED
 
 
-PATIENCE_TIMEOUTS: Final = 30  # for an election with split votes, and for catching up
+PATIENCE_TIMEOUTS: Final = 30  # election timeouts allowed for split votes, and for catching up
 
 CONTRACT: Final = Rule(
     "contract",

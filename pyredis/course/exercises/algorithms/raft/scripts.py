@@ -78,9 +78,9 @@ _SECOND_OFFICE: Final[list[Action]] = [Run.win, Run.command, Run.depose, Run.win
 
 
 def _election_openings() -> Iterator[list[Action]]:
-    # A voter meets candidates, and then the winner.
+    # A voter gets requests from candidates, and then from the winner.
     yield [*_BALLOT, Run.append, Run.wait, *_WITHIN_A_TERM] * 4
-    # Each role meets each message.
+    # The subject receives each kind of message in each role.
     for enter_role in (Run.time_out, Run.win, Run.new_leader):
         actions = [enter_role, *_WITHIN_A_TERM]
         for end_role in _ENDS_OF_A_ROLE:
@@ -109,7 +109,7 @@ def _replication_openings() -> Iterator[list[Action]]:
     # The log grows while requests are under way, and the subject leads a second time.
     overlap = [Run.command, Run.reply, Run.reply] * 3
     yield [*_FOLLOW, Run.win, *_COMMIT, *overlap] * 2
-    # A leader that has something to forget meets each message, and goes on committing.
+    # A leader with state that it must keep receives each kind of message, and goes on committing.
     yield [*_FOLLOW, Run.win, *_COMMIT, *_WITHIN_A_TERM, *_COMMIT, *_COMMIT]
 
 
@@ -124,7 +124,7 @@ def _late_message_openings() -> Iterator[list[Action]]:
     yield [*_SECOND_OFFICE, Run.replicate, *_COMMIT]
     replies = [Run.reply] * 12
     yield [*_SECOND_OFFICE, Run.command, *replies, Run.replicate]
-    # A minority confirms entries, and in a later term another one confirms their replacements.
+    # A minority confirms entries, and in a later term another minority confirms their replacements.
     commands = [Run.command] * 6
     first_office = [Run.win, *commands, Run.almost_replicate]
     yield [*first_office, Run.overwrite, Run.win, Run.command, Run.almost_replicate] * 2
@@ -143,10 +143,10 @@ def _server_openings() -> Iterator[list[Action]]:
     # A snapshot leaves no entry in the log of a voter, a follower, a candidate and a leader.
     yield [Run.install_snapshot, *_BALLOT, *_BALLOT, *_FOLLOW, Run.compact, *_FOLLOW] * 3
     yield [Run.install_snapshot, Run.win, *_COMMIT, Run.compact, *_COMMIT, Run.restart] * 2
-    # A leader is cut off for long, while its clients go on.
+    # A leader is cut off for a long time, while its clients keep sending commands.
     silence = [Run.command, Run.wait, Run.heartbeat, Run.heartbeat] * 12
     yield [Run.win, *_COMMIT, *silence, Run.wait_long, Run.replicate]
-    # Neither time nor insistence wears down a voter, a candidate, or the rule of Figure 8.
+    # Long waits and repeated messages must not change a vote, an election or Figure 8's rule.
     rivals = [Run.wait_long, Run.rival] * 12
     yield [*_BALLOT, *rivals, *_FOLLOW, Run.wait_long, *_WITHIN_A_TERM] * 2
     abandoned = [Run.time_out, Run.reply, Run.depose] * 12

@@ -1,7 +1,7 @@
 """A run of real servers in the simulator, with a student's class in place of the built-in rules.
 
 This is ``pyredis up raft --rules`` in virtual time: the same driver, extensions and contract.
-The referee still judges each call, and the lab's checks judge the data and the clients' histories.
+Each call is still checked, and the lab also checks the data and the clients' histories.
 """
 
 from __future__ import annotations
@@ -10,10 +10,10 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any, Final, cast
 
+from pyredis.course.exercises.algorithms.raft.checker import Drawn, Intervention, RunChecker
 from pyredis.course.exercises.algorithms.raft.faults import as_set
 from pyredis.course.exercises.algorithms.raft.group_run import group_size
 from pyredis.course.exercises.algorithms.raft.member import Member, Setup
-from pyredis.course.exercises.algorithms.raft.referee import Drawn, Intervention, Referee
 from pyredis.course.exercises.algorithms.raft.rule import PATIENCE_TIMEOUTS, REAL_SERVER
 from pyredis.course.exercises.submission import Module
 from pyredis.lab.history.verdicts import linearizable
@@ -26,7 +26,7 @@ from pyredis.raft.server.service import Service
 
 _ENTRIES_PER_MESSAGE: Final = 100
 _POLL_US: Final = 100 * US_PER_MS
-_WRITES: Final = 3  # that show a group to serve its clients
+_WRITES: Final = 3  # This many writes show that a group serves its clients.
 
 _SCENARIO: Final = """
 raft {size}
@@ -38,7 +38,7 @@ end 1h
 """
 
 Episode = tuple[str, ...]
-"""Actions of the scenario language, which name members by their first roles, and the two below."""
+"""Scenario actions that name members by their initial roles, or ``_SERVE`` or ``_COMPACT``."""
 
 _SERVE: Final = "serve"  # Clients must be served before the episode goes on.
 _COMPACT: Final = "compact"  # Each running member takes a snapshot.
@@ -63,24 +63,24 @@ def draw_episodes(rng: Random) -> list[Episode]:
     return rng.sample(_EPISODES, len(_EPISODES))
 
 
-def play(seed: int, module: Module, referee: Referee, episodes: Sequence[Episode]) -> None:
+def play(seed: int, module: Module, checker: RunChecker, episodes: Sequence[Episode]) -> None:
     """Carry out a run of servers. Raises RunStopped."""
-    _ServerRun(module, referee, seed).run(episodes)
+    _ServerRun(module, checker, seed).run(episodes)
 
 
 class _ServerRun:
     """A simulation that gets each fault only when the group has recovered from the last one."""
 
-    def __init__(self, module: Module, referee: Referee, seed: int) -> None:
+    def __init__(self, module: Module, checker: RunChecker, seed: int) -> None:
         class Rules(Member):
             def __init__(self, *arguments: Any) -> None:
-                super().__init__(Setup(module, referee, _ENTRIES_PER_MESSAGE), *arguments)
+                super().__init__(Setup(module, checker, _ENTRIES_PER_MESSAGE), *arguments)
 
         scenario = parse_scenario(_SCENARIO.format(size=group_size(seed)))
         self._simulation = Simulation(scenario, seed, kind=SimRaftKind(Rules))
-        self._referee = referee
+        self._checker = checker
         self._rng = Random(seed)
-        referee.clock = lambda: self._simulation.world.now_us
+        checker.clock = lambda: self._simulation.world.now_us
 
     def run(self, episodes: Sequence[Episode]) -> None:
         self._simulation.start()
@@ -100,9 +100,9 @@ class _ServerRun:
         self._check()
         verdict = linearizable(self._simulation.history.operations)
         if verdict.holds is False:
-            self._referee.stop(REAL_SERVER, f"the history is not linearizable. {verdict.text}")
+            self._checker.stop(REAL_SERVER, f"the history is not linearizable. {verdict.text}")
         if verdict.holds:  # An undecided search shows no mistake, but earns nothing either.
-            self._referee.held.add(REAL_SERVER.name)
+            self._checker.held.add(REAL_SERVER.name)
 
     def _roles(self) -> dict[str, str]:
         services = self._services()
@@ -118,12 +118,12 @@ class _ServerRun:
         }
 
     def _apply(self, action: str) -> None:
-        self._referee.note(Intervention(action))
+        self._checker.note(Intervention(action))
         self._simulation.apply(action)
         self._advance()
         for name in self._simulation.nodes:
             if not self._simulation.is_up(name):
-                self._referee.note(Drawn(name, {"status": "down"}))
+                self._checker.note(Drawn(name, {"status": "down"}))
 
     def _advance(self) -> None:
         self._simulation.advance(self._simulation.world.now_us + _POLL_US)
@@ -131,7 +131,7 @@ class _ServerRun:
 
     def _check(self) -> None:
         for violation in self._simulation.outcome.violations:
-            self._referee.stop(REAL_SERVER, f"{violation.text} ({violation.kind})")
+            self._checker.stop(REAL_SERVER, f"{violation.text} ({violation.kind})")
 
     def _wait(self, obstacle: Callable[[], str]) -> None:
         """Run until ``obstacle`` returns ""."""
@@ -139,7 +139,7 @@ class _ServerRun:
             self._advance()
             if not obstacle():
                 return
-        self._referee.stop(
+        self._checker.stop(
             REAL_SERVER, f"after {PATIENCE_TIMEOUTS} election timeouts, {obstacle()}"
         )
 

@@ -36,7 +36,7 @@ class FrozenLog(NamedTuple):
         """Return the present contents of a log."""
         return cls(all_entries(log), log.base_index, log.term_at(log.base_index))
 
-    def thawed(self) -> Log:
+    def to_log(self) -> Log:
         """Return a new log with these contents."""
         log = Log(self.base_index, self.base_term)
         log.repeat_changes(self.base_index + 1, self.entries)
@@ -107,9 +107,9 @@ class Step:
     timeout_ms: int
     now_ms: int
     call: Call
-    is_first: bool  # of its process
+    is_first: bool  # whether this is the first call of its process
     request: RequestVote | AppendEntries | None  # if the call delivers one
-    response: Response | None  # likewise
+    response: Response | None  # if the call delivers one
     before: Variables
     after: Variables
     log_before: FrozenLog
@@ -118,7 +118,7 @@ class Step:
     next_index: str
     disk: Disk  # after the call
     has_saved: bool
-    votes: frozenset[str]  # that it has received in its last election, with its own
+    votes: frozenset[str]  # the member's votes in its last election, including its own
     reply: RequestVoteReply | AppendEntriesReply | None
     sends: list[Send]
 
@@ -146,7 +146,7 @@ class Step:
 
     @property
     def accepted(self) -> AppendEntries | None:
-        """The request of such a leader, if the member has replied with success."""
+        """The request of a current leader, if the member has replied with success."""
         is_success = isinstance(self.reply, AppendEntriesReply) and self.reply.success
         return self.from_leader if is_success else None
 
@@ -171,7 +171,7 @@ class Step:
         return self.after.current_term == self.before.current_term
 
     @property
-    def takes_office(self) -> bool:
+    def becomes_leader(self) -> bool:
         """Whether the member has become the leader."""
         return self.after.role is Role.LEADER and self.before.role is not Role.LEADER
 
@@ -186,7 +186,7 @@ class TermEvidence:
     """What the messages of its current term have shown to a member."""
 
     # On a follower
-    leader_commit: int = 0  # the highest
+    leader_commit: int = 0  # the highest commit index that the leader has announced
     accepted_index: int = 0  # up to here, its log equals the leader's
     # On a candidate
     refusers: set[str] = field(default_factory=set)
@@ -198,14 +198,15 @@ class TermEvidence:
 
 
 class Evidence:
-    """What the calls of one process have shown, including the call that is being judged."""
+    """What the calls of one process have shown, including the call that is being checked."""
 
     def __init__(self) -> None:
         self.term = TermEvidence()
         self.leader_heard_ms = 0  # when it last heard a leader, led, or started
         self.heartbeat_ms = 0  # when it was last elected, or had a heartbeat timeout
-        self._elections = 0  # that it has started
-        # By method, and then by election: the first timeout that the method has set after it.
+        self._elections = 0  # how many elections the member has started
+        # By method, and then by election: the first timeout that the method has set after that
+        # election.
         self.waits_ms: dict[str, dict[int, int]] = defaultdict(dict)
         self.is_awaited_reply = False  # The call answers the last request to a peer, in order.
 
@@ -221,9 +222,9 @@ class Evidence:
             term.leader_commit = max(term.leader_commit, request.leader_commit)
         if request := step.accepted:
             term.accepted_index = max(term.accepted_index, last_new_index(request))
-        if step.takes_office:
+        if step.becomes_leader:
             term.answered_ms = dict.fromkeys(step.peers, step.now_ms)
-        if step.takes_office or step.call.method == "on_heartbeat_timeout":
+        if step.becomes_leader or step.call.method == "on_heartbeat_timeout":
             self.heartbeat_ms = step.now_ms
         if step.response:
             self._add_response(step.response, step)

@@ -10,8 +10,13 @@ from collections.abc import Iterator
 from random import Random
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from pyredis.course.exercises.algorithms.raft.checker import (
+    Drawn,
+    Intervention,
+    Printed,
+    RunChecker,
+)
 from pyredis.course.exercises.algorithms.raft.library import common_length
-from pyredis.course.exercises.algorithms.raft.referee import Drawn, Intervention, Printed, Referee
 from pyredis.course.exercises.algorithms.raft.report import headline, show_entries
 from pyredis.course.exercises.algorithms.raft.rule import CONTRACT
 from pyredis.course.exercises.algorithms.raft.step import Step
@@ -66,12 +71,12 @@ class _Envelope(NamedTuple):
     message: Request | Reply
 
 
-def story_of(referee: Referee, title: str, seed: int) -> Story:
+def story_of(checker: RunChecker, title: str, seed: int) -> Story:
     """Return the story of a finished run."""
-    return _Teller().tell(referee, title, seed)
+    return _RunStoryBuilder().tell(checker, title, seed)
 
 
-class _Teller(StoryBuilder):
+class _RunStoryBuilder(StoryBuilder):
     """Replays a record."""
 
     def __init__(self) -> None:
@@ -80,8 +85,8 @@ class _Teller(StoryBuilder):
         self._under_way: dict[_Envelope, list[Event]] = {}
         self._senders: set[str] = set()  # the members whose own code has sent a request
 
-    def tell(self, referee: Referee, title: str, seed: int) -> Story:
-        for time_us, event in referee.record:
+    def tell(self, checker: RunChecker, title: str, seed: int) -> Story:
+        for time_us, event in checker.record:
             self._now_us = time_us
             match event:
                 case Step():
@@ -92,7 +97,7 @@ class _Teller(StoryBuilder):
                     self.add_print(_NAMES.named(member), line)
                 case Drawn(member, state):
                     self._update_state(member, state)
-        if problem := referee.problem:
+        if problem := checker.problem:
             self._now_us = problem.time_us
             if problem.step and problem.rule is CONTRACT:  # The call has not returned.
                 self._add_step(problem.step)
@@ -180,7 +185,7 @@ def _brief(message: Request | Reply) -> str:
 
 def _as_raft(step: Step) -> Raft:
     """Return the state after a step in the form that the narrator reads."""
-    raft = Raft(step.me, step.peers, step.timeout_ms, Random(0), 0, None, step.log.thawed())
+    raft = Raft(step.me, step.peers, step.timeout_ms, Random(0), 0, None, step.log.to_log())
     vars(raft).update(step.after._asdict())
     raft.votes = set(step.votes)
     return raft
@@ -192,5 +197,5 @@ def _decisions(step: Step) -> Iterator[Decision]:
         yield actions.EntriesDiscarded(kept_index + 1, step.log_before.last_index)
     if step.call.method == "on_election_timeout" and not step.keeps_term:
         yield actions.ElectionStarted(step.after.current_term)
-    if step.takes_office:
+    if step.becomes_leader:
         yield actions.Elected(step.after.current_term, tuple(sorted(step.votes)))

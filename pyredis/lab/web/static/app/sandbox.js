@@ -130,7 +130,7 @@ class Sandbox {
     this.#edit({ type: "add-client", time }, shown, () => this.viewer.seek(shown));
   }
 
-  /** A new host changes the whole run, so begin to simulate it while the user aims at the button. */
+  /** A new host changes the whole run, so begin to simulate it before the user clicks the button. */
   async #prepareClient() {
     const { view } = this.viewer;
     const experiment = this.history[this.position];

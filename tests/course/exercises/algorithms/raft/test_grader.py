@@ -9,7 +9,7 @@ from functools import partial
 
 import pytest
 
-from pyredis.course.exercises.algorithms.raft import exercise, group_run, referee, server_run
+from pyredis.course.exercises.algorithms.raft import checker, exercise, group_run, server_run
 from pyredis.course.exercises.algorithms.raft.exercise import RULES, OwnRaft
 from pyredis.course.exercises.grading import grade
 from pyredis.course.exercises.isolation import Limits, isolated
@@ -85,7 +85,7 @@ def test_each_rule_on_calls_has_a_mistake_and_is_in_the_task() -> None:
 def test_whole_runs_notice_harm_without_the_rules_on_calls(
     title: str, level: int, rule: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(referee, "CHECKS", ())
+    monkeypatch.setattr(checker, "CHECKS", ())
     monkeypatch.setattr(exercise, "draw_scripts", lambda topic, rng: [])
     failure = first_failure(MISTAKES[title].source, level=level)
     assert failure is not None
@@ -144,10 +144,10 @@ def test_a_report_has_the_rule_the_call_and_the_state_and_the_other_rules_earn_c
 
 
 @pytest.mark.slow
-def test_the_first_look_finds_a_mistake_of_a_late_level() -> None:
+def test_the_quick_check_finds_a_mistake_of_a_late_level() -> None:
     source = MISTAKES["copies of an earlier term's entry are counted"].source
     with EXERCISE.loaded(partial(load_locally, source, "raft.py")) as modules:
-        assert EXERCISE.first_look("", modules).startswith("Level 4: The rule 'own-term'")
+        assert EXERCISE.quick_check("", modules).startswith("Level 4: The rule 'own-term'")
 
 
 @pytest.mark.sample(2)

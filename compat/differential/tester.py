@@ -106,7 +106,7 @@ class _EndSequence(Exception):
     """Raised to end a sequence after an explained difference that would cause further ones."""
 
 
-class Judge:
+class DifferentialTester:
     """Runs sequences on the in-process engine (leader) and compares server processes with it."""
 
     def __init__(
@@ -277,11 +277,11 @@ class Judge:
             and len(expected) == len(got) == len(queue)
         ):
             for queued, one, other in zip(queue, expected, got, strict=True):
-                self._judge(follower, client, queued, one, other)
+                self._check_reply(follower, client, queued, one, other)
             return
-        self._judge(follower, client, argv, expected, got)
+        self._check_reply(follower, client, argv, expected, got)
 
-    def _judge(
+    def _check_reply(
         self,
         follower: Follower,
         client: int,
@@ -296,7 +296,7 @@ class Judge:
         called, several = inside(argv)
         if several and type(expected) is type(got) is list and len(expected) == len(got):
             for each, one, other in zip(called, expected, got, strict=False):
-                self._judge(follower, client, each, one, other, where)
+                self._check_reply(follower, client, each, one, other, where)
             return
         if called and not several:
             one, other = (_without_script(called[0], each) for each in (expected, got))
@@ -456,7 +456,7 @@ class Judge:
             if expected != got:
                 if word in (b"HGETALL", b"SMEMBERS") and undefined.exact(encoding or b"", words):
                     raise Difference(follower.name, 0, argv, expected, got, "dataset")
-                self._judge(follower, 0, argv, expected, got, "dataset")
+                self._check_reply(follower, 0, argv, expected, got, "dataset")
 
 
 def _words(steps: list[Step]) -> set[bytes]:

@@ -1,4 +1,4 @@
-"""The dumb twin of search: it reads every key with ordinary commands, and tests one after another.
+"""A brute-force reference implementation of search, which reads and tests every key.
 
 It imports nothing of pyredis and none of its libraries. It has no index, and no parser either: a
 query is a tree that can print itself. The stems of its few words are written out below.

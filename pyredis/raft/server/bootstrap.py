@@ -1,4 +1,4 @@
-"""Founding a new group from existing data: an RDB file, or the files of one member.
+"""Bootstrapping a new group from existing data: an RDB file, or the files of one member.
 
 Every new member gets the same snapshot, and a log that begins behind it. To the members, this looks
 like a group that has run before, so a majority of them is enough for the first election. The group
@@ -100,7 +100,7 @@ def write_member(
 ) -> None:
     """Create the files of a new member in an empty folder. Raises OSError or StoreError."""
     with contextlib.closing(Storage(folder, me, members)) as storage:
-        store(folder, snapshot_name(_SNAPSHOT_INDEX), "temp-founding.rdb", snapshot)
+        store(folder, snapshot_name(_SNAPSHOT_INDEX), "temp-bootstrap.rdb", snapshot)
         storage.current_term = _FIRST_TERM
         storage.adopt(_SNAPSHOT_INDEX, _FIRST_TERM)
         if not storage.flush(Notes(group_id, is_recovered=True, commit_index=_SNAPSHOT_INDEX)):

@@ -20,12 +20,12 @@ NEEDED = [
 
 
 @pytest.mark.parametrize("kind", GROUPS)
-def test_the_twin_agrees(kind: str) -> None:
+def test_the_reference_agrees(kind: str) -> None:
     assert run(kind, seed=1, steps=500)["queries with hits"] > 20
 
 
 @pytest.mark.parametrize("method", NEEDED, ids=lambda name: name.rpartition(".")[2])
-def test_the_twin_notices_a_method_that_does_nothing(
+def test_the_reference_notices_a_method_that_does_nothing(
     method: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(method, lambda *arguments: None)
@@ -33,7 +33,9 @@ def test_the_twin_notices_a_method_that_does_nothing(
         run("rdb", seed=1, steps=2500)
 
 
-def test_the_twin_notices_numbers_that_are_not_indexed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_reference_notices_numbers_that_are_not_indexed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(f"{SEARCH}.indexes.ordered.OrderedIndex.add", lambda *arguments: iter(()))
     with pytest.raises(Disagreement):
         run("rdb", seed=1, steps=2500)

@@ -65,7 +65,7 @@ _CODES = {
 
 
 class Case(NamedTuple):
-    """A run whose summary is to be judged."""
+    """A run whose summary is to be checked."""
 
     name: str
     text: str
@@ -92,7 +92,7 @@ def tell(case: Case) -> Told:
 
 def problems(case: Case, told: Told) -> Iterator[str]:
     """Yield a sentence for each line that is false, or of no known form."""
-    yield from Judge(case).check(told.summary)
+    yield from SummaryChecker(case).check(told.summary)
     for time_us, lines in told.moments.items():
         for line in lines:
             # A running timer and a lease are facts of the moment.
@@ -101,7 +101,7 @@ def problems(case: Case, told: Told) -> Iterator[str]:
                 yield f"the moment {time_us / 1e6} s cites the future: {line.strip()}"
 
 
-class Judge:
+class SummaryChecker:
     """The reader of the summaries of one case."""
 
     def __init__(self, case: Case) -> None:

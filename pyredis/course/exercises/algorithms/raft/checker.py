@@ -1,4 +1,4 @@
-"""The referee of one run: it applies the rules to each step, and keeps the record of the run."""
+"""The checker of one run: it applies the rules to each step, and keeps the record of the run."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _REQUESTS_MAX: Final = 100_000
 
 
 class RunStopped(BaseException):
-    """The run cannot go on. A simulated server would take an ``Exception`` for its own bug."""
+    """The run cannot go on. A simulated server would report an ``Exception`` as a server bug."""
 
 
 class Intervention(NamedTuple):
@@ -34,7 +34,7 @@ class Printed(NamedTuple):
 
 
 class Drawn(NamedTuple):
-    """A change of the picture that no step shows, in the keys of the story format."""
+    """A change of the page's picture that no step causes. ``state`` is in the story format."""
 
     member: str  # "" for the network
     state: dict[str, Any]
@@ -53,14 +53,14 @@ class Problem(NamedTuple):
     rule: Rule
     reason: str
     time_us: int
-    step: Step | None  # the call that has broken it, if a single one has
+    step: Step | None  # the call that broke the rule, if a single call did
 
 
-class Referee:
+class RunChecker:
     """The verdicts on one run.
 
     A run goes on after a call has broken a rule, so that the other rules can still earn credit.
-    Each call is judged from the state that it finds, so one mistake seldom breaks other rules.
+    Each call is checked against the state just before it, so one mistake seldom breaks other rules.
     """
 
     def __init__(self, topic: Topic) -> None:
@@ -70,7 +70,7 @@ class Referee:
         self.held: set[str] = set()  # the names of the rules that have held at least once
         self.broken: set[str] = set()
         self.problem: Problem | None = None
-        self.record: list[Moment] = []  # up to the problem
+        self.record: list[Moment] = []  # the events up to the first broken rule
         self.steps = 0
         self._requests = 0
         self._checks = [check for check in CHECKS if check.rule.topic <= topic]
@@ -80,11 +80,11 @@ class Referee:
         if self.problem is None:
             self.record.append(Moment(self.clock(), event))
 
-    def judge(self, step: Step, evidence: Evidence) -> None:
-        """Apply the rules to a call. Raises RunStopped if the run has too many."""
+    def check_step(self, step: Step, evidence: Evidence) -> None:
+        """Apply the rules to a call. Raises RunStopped if the run has too many calls."""
         self.note(step)
-        for rule, judge in self._checks:
-            verdict = judge(step, evidence)
+        for rule, function in self._checks:
+            verdict = function(step, evidence)
             if verdict is HOLDS:
                 self.held.add(rule.name)
             elif verdict is not UNTESTED:
@@ -107,8 +107,8 @@ class Referee:
         raise RunStopped
 
 
-class StrictReferee(Referee):
-    """A referee that stops the run at the first broken rule."""
+class StrictRunChecker(RunChecker):
+    """A checker that stops the run at the first broken rule."""
 
     def fail(self, rule: Rule, reason: str, step: Step | None = None) -> NoReturn:
         """Record that a rule is broken, and raise RunStopped."""
