@@ -57,7 +57,8 @@ def serve(  # noqa: C901
     served. ``plain_only`` stops at the first request that cannot run inline, and returns the input
     from there on; otherwise the result is empty.
 
-    This is one long function because each extra call would add 5 % to the cost of a GET.
+    This is one long function because each extra call would add 5 % to the cost of a GET. The
+    steps before and after the inner loop are no exception: most inputs hold a single request.
     """
     ks = engine.ks
     ctx = engine.ctx
@@ -68,6 +69,7 @@ def serve(  # noqa: C901
     served = parsed = 0
     for session, data in inputs:
         try:
+            # Parse the input.
             session.last_ms = ks.monotonic_ms
             session.received_bytes += len(data)
             session.inputs += 1
@@ -94,9 +96,8 @@ def serve(  # noqa: C901
             if len(requests) != 1:
                 is_pipeline = True
                 end_ns = clock_ns() + TIME_SLICE_NS
-                if not (requests or plain_only) and _is_one_word(session, rest):
-                    requests = [[rest[:-2]]]
-                    rest = b""
+                if not (requests or plain_only):
+                    requests, rest = _parse_one_word(session, rest)
             session.requests += len(requests)
             parsed += len(requests)
             start_ns = clock_ns()
@@ -106,9 +107,7 @@ def serve(  # noqa: C901
                     or session.closing
                     or session.blocked is not None
                 ):
-                    if not (session.closing or session.blocked is not None or session.trusted):
-                        engine.unblocker.end_time_slice(session)
-                    rest = _unparsed(engine, session, requests, argv) + rest
+                    rest = _interrupt(engine, session, requests, argv) + rest
                     break
 
                 # Look the command up, and check it.
@@ -225,6 +224,7 @@ def serve(  # noqa: C901
                     general.finish(engine, session, entry)
                     start_ns = clock_ns()
 
+            # Enforce the client's limits, and queue its output.
             engine.running = None
             if session.multi:
                 engine.client_memory.update(session)
@@ -279,10 +279,19 @@ def _unparsed(engine: Engine, session: Session, requests: Requests, first: list[
     return b"".join(map(encode_command, requests[start:]))
 
 
-def _is_one_word(session: Session, data: bytes) -> bool:
-    """Return whether an input is an inline request without arguments, such as a PING."""
+def _interrupt(engine: Engine, session: Session, requests: Requests, first: list[bytes]) -> bytes:
+    """Stop a pipeline whose client is closing, blocked or out of time; return the rest of it."""
+    if not (session.closing or session.blocked is not None or session.trusted):
+        engine.unblocker.end_time_slice(session)
+    return _unparsed(engine, session, requests, first)
+
+
+def _parse_one_word(session: Session, data: bytes) -> tuple[Requests, bytes]:
+    """Like ``parse``, but only for an inline request without arguments, such as a PING."""
     is_line = len(data) < SMALL and data.endswith(CRLF)
-    return is_line and data[:-2].isalpha() and session.reader.accepts_inline
+    if is_line and (word := data[:-2]).isalpha() and session.reader.accepts_inline:
+        return [[word]], b""
+    return [], data
 
 
 def _execute(engine: Engine, session: Session, argv: list[bytes]) -> bool:
