@@ -5,7 +5,7 @@
 The check compares COMMAND LIST, the option tokens in COMMAND DOCS, CONFIG GET *, and the classes of
 keyspace events. It fails if something is missing that is not listed here, and if something listed
 here is not missing. Some commands exist here only in cluster mode, so a cluster node's count.
-``tests/compat/test_behavior.py`` checks the lists of fields, DEBUG subcommands and Lua globals.
+``tests/compat/behavior/`` checks the lists of fields, DEBUG subcommands and Lua globals.
 """
 
 from __future__ import annotations

@@ -69,3 +69,12 @@ def test_the_slow_log_of_commandlog_is_that_of_slowlog() -> None:
     client("MGET", "a", "b")
     assert client("COMMANDLOG", "GET", 1, "slow")[0][3] == [b"MGET", b"... (2 more arguments)"]
     assert client("SLOWLOG", "LEN") == 2
+
+
+def test_heavy_hitters_keep_2048_keys_and_then_the_upper_half() -> None:
+    hitters = HeavyHitters()
+    for weight in range(1, 2049):
+        hitters.add(b"%d" % weight, weight)
+    assert len(hitters.top(9999)) == 2048
+    hitters.add(b"new", 1)
+    assert hitters.top(9999)[-2:] == [(b"1025", 1025), (b"new", 1)]

@@ -235,3 +235,20 @@ def test_aborted_transaction_releases_its_queue(client: EngineClient) -> None:
     client("DISCARD")
     assert client.session.transaction_size().argument_bytes == 0
     assert not client.session.gates
+
+
+@pytest.mark.parametrize("here", ["missing", "expired", "live"])
+@pytest.mark.parametrize("there", ["missing", "expired", "live"])
+def test_swapdb_fails_a_transaction_only_if_a_live_key_comes_or_goes(
+    client: EngineClient, here: str, there: str
+) -> None:
+    client.engine.expire.enabled = False
+    for index, state in ((1, there), (0, here)):
+        client("SELECT", index)
+        if state != "missing":
+            client("SET", "k", 1, "PX", 1 if state == "expired" else 1000)
+    client.tick(2)
+    client("WATCH", "k")
+    client.another()("SWAPDB", 0, 1)
+    client("MULTI")
+    assert (client.raw(b"EXEC\r\n") == b"*-1\r\n") == ("live" in (here, there))

@@ -160,3 +160,11 @@ def test_script_is_admitted_by_its_declared_flags(
         client("MULTI")
         assert client(*request) == b"QUEUED", "a script without flags is checked while it runs"
         client("DISCARD")
+
+
+def test_errors_quote_128_bytes_of_a_request(client: EngineClient) -> None:
+    long, start = b"x" * 129, b"ERR unknown command 'a', with args beginning with: "
+    assert client(long) == b"ERR unknown command '%b'" % long[:128]
+    assert client("ACL", long) == b"ERR unknown subcommand '%b'. Try ACL HELP." % long[:128]
+    assert client("a", long[:124], "bc") == start + b"'%b' 'b' " % long[:124]
+    assert client("a", long[:125], "bc") == start + b"'%b' " % long[:125]

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import pytest
+
+from pyredis.engine.limits import check_output
 from tests.support import EngineClient, new_client
 
 LIMIT = "pubsub 0 1000 10"
@@ -52,3 +55,41 @@ def test_soft_limit_timer_restarts_when_the_client_catches_up() -> None:
     client.tick(2000)
     publish(client, listener, reads=False)
     assert listener.session.closing == "now"
+
+
+def is_closed_with(client: EngineClient, unsent_bytes: int) -> bool:
+    """Return whether a client with so much unsent output is closed now."""
+    client.session.unsent_bytes = unsent_bytes
+    check_output(client.engine, client.session)
+    is_closed = bool(client.session.closing)
+    assert client.engine.stats.output_limit_disconnections == int(is_closed)
+    return is_closed
+
+
+def test_hard_limit_is_exact() -> None:
+    client = new_client(client_output_buffer_limit="normal 100 0 0")
+    assert not is_closed_with(client, 100)
+    assert is_closed_with(client, 101)
+
+
+def test_limit_before_authentication_is_exact() -> None:
+    client = new_client(client_output_buffer_limit="normal 1mb 0 0", requirepass="x")
+    assert not is_closed_with(client, 17 * 1024)
+    assert is_closed_with(client, 17 * 1024 + 1)
+
+
+@pytest.mark.parametrize(("unsent_bytes", "is_closed"), [(100, False), (101, True)])
+def test_size_of_the_soft_limit_is_exact(unsent_bytes: int, is_closed: bool) -> None:
+    client = new_client(client_output_buffer_limit="normal 0 100 0")
+    assert not is_closed_with(client, unsent_bytes)
+    client.tick(1)
+    assert is_closed_with(client, unsent_bytes) == is_closed
+
+
+def test_duration_of_the_soft_limit_is_exact() -> None:
+    client = new_client(client_output_buffer_limit="normal 0 100 2")
+    assert not is_closed_with(client, 101)
+    client.tick(2000)
+    assert not is_closed_with(client, 101)
+    client.tick(1)
+    assert is_closed_with(client, 101)

@@ -114,3 +114,12 @@ def test_nothing_of_the_process_is_imported(module: str, unwanted: set[str]) -> 
     imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     process = {"asyncio", "fcntl", "resource", "pyredis.server.process", "pyredis.server.net"}
     assert not (process | unwanted).intersection(imported)
+
+
+def test_rarely_needed_modules_are_not_imported() -> None:
+    program = (
+        "import sys, pyredis.server.data_node, pyredis.commands.table as table;"
+        "table.command_table(); print(*sys.modules)"
+    )
+    imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert not {"hashlib", "sortedcontainers", "xxhash"}.intersection(imported)

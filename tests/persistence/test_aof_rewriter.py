@@ -243,3 +243,20 @@ def test_rewrite_works_with_the_aof_disabled() -> None:
     server.tick()
     assert manifest(server.disk) == "file appendonly.aof.1.base.rdb seq 1 type b\n"
     assert again(server)("GET", "a") == b"1"
+
+
+def test_failed_rewrites_back_off_from_the_third_up_to_an_hour() -> None:
+    server = SimServer(SimDisk(), auto_aof_rewrite_min_size=1)
+    server("SET", "k", "x" * 1000)
+
+    def starts_after(duration_ms: int) -> bool:
+        before = len(server.children.jobs)
+        server.tick(duration_ms)
+        return len(server.children.jobs) > before
+
+    assert starts_after(0)
+    for minutes in (0, 0, 1, 2, 4, 8, 16, 32, 60, 60):
+        server.children.finish(signal=9)
+        if minutes:
+            assert [starts_after(ms) for ms in (0, 0, 60_000 * minutes - 1)] == [False] * 3
+        assert starts_after(1) or (not minutes and starts_after(0))

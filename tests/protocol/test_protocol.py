@@ -350,3 +350,15 @@ def test_stream_entries_are_encoded_like_plain_values(
     entries: list[tuple[bytes, tuple[bytes, ...]]],
 ) -> None:
     assert encode(Records(entries)) == encode(entries)
+
+
+@pytest.mark.parametrize(("pause_ms", "warnings"), [(59_999, 1), (60_000, 2)])
+def test_an_attack_is_logged_once_a_minute(
+    client: EngineClient, pause_ms: int, warnings: int
+) -> None:
+    lines: list[str] = []
+    client.engine.log = lambda level, text: lines.append(text)
+    assert client.another().raw(b"PING\r\nPOST /\r\n") == b""
+    client.tick(pause_ms)
+    assert client.another().raw(b"PING\r\nPOST /\r\n") == b""
+    assert len(lines) == warnings

@@ -220,7 +220,7 @@ INFO_VARIES = {
     *("second_repl_offset", "repl_backlog_first_byte_offset", "repl_backlog_histlen"),
     *("slave_repl_offset", "slave_read_repl_offset", "master_last_io_seconds_ago"),
 }
-INFO_SINCE_8 = {  # the installed Redis may lack these; tests/compat/test_behavior.py compares them
+INFO_SINCE_8 = {  # the installed Redis may lack these; tests/compat/behavior/ compares them
     *("replica_full_sync_buffer_size", "replica_full_sync_buffer_peak", "master_client_io_thread"),
     *("master_current_sync_attempts", "master_total_sync_attempts"),
     *("master_link_up_since_seconds", "total_disconnect_time_sec"),

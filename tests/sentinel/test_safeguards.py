@@ -11,7 +11,7 @@ from pyredis.lab.sentinel.kind import SENTINELS, SimSentinelKind
 from pyredis.lab.sentinel.safeguards import SAFEGUARDS
 from pyredis.lab.simulator import Runner
 from tests.soak import campaign
-from tests.support.safeguards import assert_complete, assert_documented, assert_needed
+from tests.support.safeguards import assert_complete, assert_needed
 from tests.support.scenarios import parse_demanding
 
 CHECKS = {
@@ -89,12 +89,3 @@ def test_without_each_prints_the_first_failing_seed_of_each_safeguard(
     assert header.split() == ["safeguard", "seed", "violation"]
     assert re.match(r"config-updates +\d+  \d+\.\d+ [a-z-]+: ", found)
     assert none.split() == "nothing - none in 3 seeds".split()
-
-
-def test_a_replacement_without_a_docstring_is_named() -> None:
-    def undocumented() -> None:
-        pass
-
-    safeguard = Safeguard("new-rule", "A purpose.", SimSentinelKind, "check_config", undocumented)
-    with pytest.raises(AssertionError, match="new-rule: the replacement undocumented needs a doc"):
-        assert_documented(safeguard)

@@ -286,3 +286,22 @@ def test_acl_load_disconnects_only_affected_clients() -> None:
     assert client("ACL", "LOAD") == b"OK"
     assert (ann.session.closing, idle.session.closing) == ("now", "")
     assert idle("GET", "x") == b"NOPERM No permissions to access a key"
+
+
+@pytest.mark.parametrize(("pause_ms", "count"), [(60_000, 2), (60_001, 1)])
+def test_denials_merge_within_a_minute(client: EngineClient, pause_ms: int, count: int) -> None:
+    client("AUTH", "repeated", "x")
+    client.tick(pause_ms)
+    client("AUTH", "repeated", "x")
+    assert client("ACL", "LOG", 1)[0][:2] == [b"count", count]
+
+
+@pytest.mark.parametrize(("other_denials", "count"), [(9, 2), (10, 1)])
+def test_denials_merge_within_ten_entries(
+    client: EngineClient, other_denials: int, count: int
+) -> None:
+    client("AUTH", "repeated", "x")
+    for number in range(other_denials):
+        client("AUTH", number, "x")
+    client("AUTH", "repeated", "x")
+    assert client("ACL", "LOG", 1)[0][:2] == [b"count", count]

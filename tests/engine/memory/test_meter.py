@@ -3,21 +3,26 @@
 from __future__ import annotations
 
 import gc
-import subprocess
 import sys
+from random import Random
 from typing import Any
 
 import pytest
 
+from pyredis.base.interfaces.system import ManualClock
+from pyredis.commands.table import command_table
+from pyredis.config.config import Config
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.structures.weight import string_bytes
+from pyredis.engine.engine import Engine
 from pyredis.engine.host import Host, MemoryUse
+from pyredis.node.node import DataNode
 from tests.support import DifferentialClient, EngineClient
 
 MB = 1 << 20
 
 
-class Machine(Host):
+class FakeHost(Host):
     """A fake process whose size the test sets."""
 
     def __init__(self, resident_bytes: int, private_bytes: int) -> None:
@@ -31,15 +36,19 @@ class Machine(Host):
         self.released += 1
 
 
-def on_a_machine(client: EngineClient) -> Machine:
-    host = Machine(20 * MB, 10 * MB)
-    client.engine.host = host
-    memory = client.node.memory
-    memory._program_bytes = memory._private_bytes = host.memory().private_bytes
-    return host
+@pytest.fixture
+def host() -> FakeHost:
+    return FakeHost(resident_bytes=20 * MB, private_bytes=10 * MB)
 
 
-def many(client: EngineClient) -> None:
+@pytest.fixture
+def client(host: FakeHost) -> EngineClient:
+    clock = ManualClock()
+    engine = Engine(Config(), clock, Random(1), command_table(), host=host)
+    return EngineClient(DataNode(engine), clock)
+
+
+def write_many_keys(client: EngineClient) -> None:
     """Write so many keys that the server estimates their memory instead of measuring it."""
     client("MSET", *(part for number in range(10_001) for part in (f"k{number}", "")))
 
@@ -85,15 +94,6 @@ def deep_bytes(thing: object, seen: set[int]) -> int:
     return sys.getsizeof(thing) + sum(deep_bytes(part, seen) for part in parts)
 
 
-def test_rarely_needed_modules_are_not_imported() -> None:
-    program = (
-        "import sys, pyredis.server.data_node, pyredis.commands.table as table;"
-        "table.command_table(); print(*sys.modules)"
-    )
-    imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    assert not {"hashlib", "sortedcontainers", "xxhash"}.intersection(imported)
-
-
 def test_memory_usage_reports_the_size_of_a_key(client: EngineClient) -> None:
     assert client("MEMORY", "USAGE", "k") is None
     client("SET", "k", "v")
@@ -108,15 +108,25 @@ def test_memory_usage_reports_the_size_of_a_key(client: EngineClient) -> None:
 
 @pytest.mark.parametrize(
     "words",
-    ["", "nope", "USAGE", "USAGE k SAMPLES", "USAGE k SAMPLES -1", "USAGE k SAMPLES x",
-     "USAGE k FOO 1", "USAGE k FOO", "USAGE k", "STATS x", "PURGE"],
-)  # fmt: skip
+    [
+        "",
+        "nope",
+        "USAGE",
+        "USAGE k SAMPLES",
+        "USAGE k SAMPLES -1",
+        "USAGE k SAMPLES x",
+        "USAGE k FOO 1",
+        "USAGE k FOO",
+        "USAGE k",
+        "STATS x",
+        "PURGE",
+    ],
+)
 def test_memory_replies_match_redis(both: DifferentialClient, words: str) -> None:
     both("MEMORY", *words.split())
 
 
 def test_stats_has_the_fields_of_redis(both: DifferentialClient) -> None:
-    on_a_machine(both.ours)
     for client in (both.real, both.ours):
         client("SET", "k", "v", "PX", 1000000)
     theirs, ours = (each("MEMORY", "STATS") for each in (both.real, both.ours))
@@ -126,7 +136,6 @@ def test_stats_has_the_fields_of_redis(both: DifferentialClient) -> None:
 
 
 def test_used_memory_of_a_small_server_is_the_accounted_size(client: EngineClient) -> None:
-    on_a_machine(client)
     client("MSET", "k", "v" * 1000, "n", 5)
     client("APPEND", "k", "more")
     client("SETEX", "t", 100, "v")
@@ -144,11 +153,12 @@ def test_used_memory_of_a_small_server_is_the_accounted_size(client: EngineClien
     assert client.node.memory.used_bytes() == pytest.approx(counted, abs=200)
 
 
-def test_used_memory_of_a_large_server_is_its_process_growth(client: EngineClient) -> None:
-    host = on_a_machine(client)
+def test_used_memory_of_a_large_server_is_its_process_growth(
+    client: EngineClient, host: FakeHost
+) -> None:
     client("SETBIT", "k", 8 * MB, 1)
     assert client.node.memory.used_bytes() < 2 * MB
-    many(client)
+    write_many_keys(client)
     host.use = MemoryUse(50 * MB, 40 * MB)
     stats = memory_stats(client)
     assert stats[b"startup.allocated"] == 0
@@ -160,38 +170,38 @@ def test_used_memory_of_a_large_server_is_its_process_growth(client: EngineClien
     assert memory_stats(client)[b"total.allocated"] > 88 * 10_001, "at least its hash tables"
 
 
-def test_elements_count_toward_the_threshold_like_keys(client: EngineClient) -> None:
-    host = on_a_machine(client)
+def test_elements_count_toward_the_threshold_like_keys(
+    client: EngineClient, host: FakeHost
+) -> None:
     client("SADD", "k", *range(10_001))
     host.use = MemoryUse(50 * MB, 40 * MB)
     assert client.node.memory.used_bytes() == 30 * MB
 
 
-def test_startup_memory_is_fixed_when_startup_is_declared_complete(client: EngineClient) -> None:
-    host = on_a_machine(client)
+def test_startup_memory_is_fixed_when_startup_is_declared_complete(
+    client: EngineClient, host: FakeHost
+) -> None:
     host.use = MemoryUse(50 * MB, 40 * MB)
     client.node.memory.begin()
     startup = client.node.memory.startup_bytes
     assert 50_000 < startup < MB, "the table of commands"
     assert startup <= client.node.memory.used_bytes() < startup + 10_000
-    many(client)
+    write_many_keys(client)
     host.use = MemoryUse(60 * MB, 50 * MB)
     assert client.node.memory.used_bytes() == startup + 10 * MB
 
 
-def test_the_peak_is_kept(client: EngineClient) -> None:
-    host = on_a_machine(client)
-    many(client)
+def test_the_peak_is_kept(client: EngineClient, host: FakeHost) -> None:
+    write_many_keys(client)
     host.use = MemoryUse(90 * MB, 80 * MB)
     client.node.memory.cron()
     host.use = MemoryUse(50 * MB, 45 * MB)
     assert b"used_memory_peak_perc:50.00%" in client("INFO", "memory")
 
 
-def test_memory_doctor_reports_fragmentation(client: EngineClient) -> None:
-    host = on_a_machine(client)
+def test_memory_doctor_reports_fragmentation(client: EngineClient, host: FakeHost) -> None:
     assert b"too little memory" in client("MEMORY", "DOCTOR")
-    many(client)
+    write_many_keys(client)
     host.use = MemoryUse(50 * MB, 40 * MB)
     assert b"No memory issues" in client("MEMORY", "DOCTOR")
     host.use = MemoryUse(50 * MB, 30 * MB)
@@ -202,8 +212,7 @@ def test_memory_doctor_reports_fragmentation(client: EngineClient) -> None:
     assert b"Fragmentation:" in text
 
 
-def test_memory_purge_releases_memory(client: EngineClient) -> None:
-    host = on_a_machine(client)
+def test_memory_purge_releases_memory(client: EngineClient, host: FakeHost) -> None:
     assert client("MEMORY", "PURGE") == b"OK"
     assert host.released == 1
 
@@ -213,9 +222,10 @@ def test_help_and_malloc_stats_reply(client: EngineClient) -> None:
     assert client("MEMORY", "MALLOC-STATS").startswith(b"Stats not supported")
 
 
-def test_free_heap_pages_are_released_as_the_keys_grow(client: EngineClient) -> None:
-    host = on_a_machine(client)
-    many(client)
+def test_free_heap_pages_are_released_as_the_keys_grow(
+    client: EngineClient, host: FakeHost
+) -> None:
+    write_many_keys(client)
     for size in (11 * MB, 12 * MB):
         host.use = MemoryUse(20 * MB, size)
         client.node.memory.cron()
