@@ -1,6 +1,4 @@
-"""``python -m compat.command_matrix``: prints the status of every Redis command, in Markdown.
-
-The manual has the same page.
+"""The manual's page with the status of every Redis command, in Markdown.
 
 The command names come from ``redis-commands.txt``. Each status is computed:
 
@@ -93,7 +91,7 @@ def page() -> str:
         "# Command matrix",
         "",
         "The state of every command and subcommand of Redis, computed from the command table and",
-        "the differential test. `python -m compat.command_matrix` prints this page.",
+        "the differential test.",
         "*Differs* is from Redis 8.8. Commands of Sentinel and of bundled modules are not listed.",
         "",
         "| new in | done | differs | missing |",
@@ -115,7 +113,3 @@ def page() -> str:
             if command.since == version
         ]
     return "\n".join(lines) + "\n"
-
-
-if __name__ == "__main__":
-    print(page(), end="")

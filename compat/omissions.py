@@ -1,8 +1,6 @@
 """What Redis 8.8.0 and Valkey 9.1.0 have and pyredis lacks, each with its reason.
 
-    python -m compat.omissions        installs both with micromamba, and checks this list
-
-The check compares COMMAND LIST, the option tokens in COMMAND DOCS, CONFIG GET *, and the classes of
+A test compares COMMAND LIST, the option tokens in COMMAND DOCS, CONFIG GET *, and the classes of
 keyspace events. It fails if something is missing that is not listed here, and if something listed
 here is not missing. Some commands exist here only in cluster mode, so a cluster node's count.
 ``tests/compat/behavior/`` checks the lists of fields, DEBUG subcommands and Lua globals.
@@ -11,7 +9,6 @@ here is not missing. Some commands exist here only in cluster mode, so a cluster
 from __future__ import annotations
 
 import string
-import sys
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
@@ -22,7 +19,6 @@ from pyredis.cluster.server.commands import command_table
 from pyredis.config.config import Config, ConfigError
 from pyredis.config.table import BY_NAME
 from pyredis.protocol.specs.synopsis import Argument, arguments
-from pyredis.tools.console import exit_on_signals
 
 REASONS: Final = {
     "There is no atomic slot migration. Slots move key by key: pyredis cluster reshard.": (
@@ -163,8 +159,8 @@ def _tokens(tree: Iterable[dict[str, Any]]) -> Iterator[str]:
         yield from _tokens(argument.get("arguments", ()))
 
 
-def main() -> int:
-    """Check the list against both servers, print what is wrong, and return the exit status."""
+def all_missing() -> set[str]:
+    """Install and start both servers, and return what they have and pyredis lacks."""
     found: set[str] = set()
     for program in references():
         server = Follower.reference(program)
@@ -172,12 +168,4 @@ def main() -> int:
             found |= missing(server.control)
         finally:
             server.close()
-    print(f"missing, with a reason: {len(found & LISTED)}")
-    for name in sorted(found ^ LISTED):
-        print(f"{name}: {'missing without a reason' if name in found else 'listed, but present'}")
-    return int(found != LISTED)
-
-
-if __name__ == "__main__":
-    exit_on_signals()
-    sys.exit(main())
+    return found

@@ -1,7 +1,4 @@
-"""``python -m compat.today``: run the shell examples in ``examples/README.md``, line by line.
-
-    python -m compat.today             all sections whose programs are installed
-    python -m compat.today cluster     those with this word in their title
+"""Runs the shell examples in ``examples/README.md``, line by line.
 
 Each section runs in a copy of the examples folder, with its ports replaced by free ones. A line
 that ends with ``&`` starts a server. Servers take time to start, so any other line is retried until
@@ -23,7 +20,7 @@ import time
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from compat.environments import ROOT, python_environment
+from compat.environments import ROOT
 from pyredis.local import free_cluster_port
 
 EXAMPLES: Final = ROOT / "examples"
@@ -63,7 +60,7 @@ def sections() -> list[Section]:
     return [Section(title, script.splitlines()) for title, script in found]
 
 
-def run(section: Section, path: str = os.environ["PATH"]) -> None:
+def run(section: Section, path: str) -> None:
     """Run a section, after the section that it continues, if any. Raises Failed."""
     before = next((each for each in sections() if each.title == _AFTER.get(section.title)), None)
     with tempfile.TemporaryDirectory(prefix="today-") as folder:
@@ -153,32 +150,3 @@ class _Shell:
                 log = self._log.read_text() if self._log.exists() else ""
                 raise Failed(f"{command}\n{done.stdout}{done.stderr}{log[-4000:]}")
             time.sleep(0.2)
-
-
-def main(words: list[str]) -> int:
-    """Run the sections whose titles contain one of ``words``, or all; return the exit status."""
-    status = 0
-    for section in sections():
-        if words and not any(word in section.title for word in words):
-            continue
-        path = os.environ["PATH"]
-        if "pytest" in section.programs:
-            folder = python_environment("pytest-redis", ["pytest", "pytest-redis"]).parent
-            path = f"{folder}:{path}"
-        missing = [name for name in section.programs if shutil.which(name, path=path) is None]
-        if missing:
-            print(f"skipped  {section.title}: {', '.join(missing)} is not installed")
-            continue
-        started_s = time.monotonic()
-        try:
-            run(section, path)
-        except Failed as error:
-            print(f"FAILED   {section.title}\n{error}")
-            status = 1
-        else:
-            print(f"ok       {section.title}, {time.monotonic() - started_s:.0f} s", flush=True)
-    return status
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))

@@ -2,7 +2,6 @@
 
     python -m compat.caching                      both applications on all three deployments
     python -m compat.caching --application django --deployment sentinel --redis
-    python -m compat.caching --libraries          a comparison with cashews and dogpile.cache
 
 An application (see ``applications/``) has three worker processes, redis-py's clients with their
 default options, and a database in SQLite. Its users read items and increment their versions. They
@@ -45,7 +44,6 @@ from pyredis.tools.console import exit_on_signals
 
 PACKAGES: Final = (
     *("redis==8.1.0", "fastapi==0.168.5", "uvicorn==0.58.0", "django==5.2.19", "gunicorn==27.0.1"),
-    *("cashews==7.6.0", "dogpile.cache==1.5.0"),
 )
 SERVERS: Final = {
     "fastapi": "uvicorn --workers 3 --log-level warning --port {port} fastapi_app:application",
@@ -226,12 +224,9 @@ def main() -> int:
     parser.add_argument("--application", choices=SERVERS, action="append", help="default: both")
     parser.add_argument("--deployment", choices=FAULTS, action="append", help="default: all")
     parser.add_argument("--redis", action="store_true", help="on Redis 8.8 instead of pyredis")
-    parser.add_argument("--libraries", action="store_true", help="compare libraries instead")
     options = parser.parse_args()
     exit_on_signals()
     python = python_environment("caching", [*PACKAGES, *own_requirements()])
-    if options.libraries:
-        return compare_libraries(python, options.redis)
     header = "", "requests", "failed", "changes", "loads", "stale", "stale for, s", "slowest, s"
     problems = []
     for name, deployment in itertools.product(
@@ -244,17 +239,6 @@ def main() -> int:
             problems += [f"FAILED {where}: {each}" for each in phase.problems(USERS)]
     print("", *problems or ["All promises were kept."], sep="\n")
     return int(bool(problems))
-
-
-def compare_libraries(python: Path, on_redis: bool) -> int:
-    with new_group("server", on_redis) as group:
-        (server,) = group.servers
-        script = Path(__file__).parent / "libraries.py"
-        command = [python, script, str(server.port), str(server.popen.pid)]
-        environment = {**os.environ, "PYTHONPATH": str(ROOT)}
-        rows = subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=True).stdout
-    print(align(json.loads(rows)))
-    return 0
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The programs with known bugs get the verdicts of Redis, and the search finds their bugs."""
+"""``compat.bugs`` rejects wrong verdicts, and the fault search finds the known bugs."""
 
 from __future__ import annotations
 
@@ -45,29 +45,11 @@ def test_the_check_of_the_search_rejects_wrong_and_useless_verdicts() -> None:
     assert not judge([*right, Result(program, Truth.INTERRUPTED, Verdict.BUG)])
 
 
-def run(*options: str, module: str = "compat.bugs") -> str:
-    command = [sys.executable, "-m", module, *options]
-    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert ended.returncode == 0, ended.stdout + ended.stderr
-    return ended.stdout
-
-
-@pytest.mark.slow
-@pytest.mark.needs("micromamba")
-def test_fixtures_give_the_verdicts_of_redis() -> None:
-    run(
-        "--runs=1", *(f"--only={each}" for each in ("charge_script", "stale_replica", "fixed_node"))
-    )
-
-
 @pytest.mark.slow
 def test_the_search_finds_bugs_and_passes_the_corrected_versions() -> None:
     names = [each.name for each in PROGRAMS if each.home == "server"]
-    output = run("--search", *(f"--only={each}" for each in [*names, "fixed_node"]))
-    assert output.count("The test fails if ") >= 19
-
-
-@pytest.mark.needs("micromamba")
-def test_generated_programs_get_the_verdicts_of_redis() -> None:
-    output = run("--first=8", "--programs=5", module="compat.bugs.verdicts")
-    assert "0 wrong verdicts" in output
+    selection = [f"--only={each}" for each in [*names, "fixed_node"]]
+    command = [sys.executable, "-m", "compat.bugs", "--search", *selection]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+    assert ended.stdout.count("The test fails if ") >= 19

@@ -63,8 +63,8 @@ def state(client: WireClient) -> list[Any]:
     return [str(client("DEBUG", "DIGEST")), client("XINFO", "GROUPS", "s"), pending, limits]
 
 
-def test_everything_that_is_missing_has_a_reason(capfd: pytest.CaptureFixture[str]) -> None:
-    assert omissions.main() == 0, capfd.readouterr().out
+def test_everything_that_is_missing_has_a_reason() -> None:
+    assert omissions.all_missing() == omissions.LISTED
 
 
 @pytest.mark.parametrize("roles", [("redis", "pyredis"), ("pyredis", "redis")])

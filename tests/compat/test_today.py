@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 
 import pytest
 
 from compat import today
+from compat.environments import python_environment
 
 SECTIONS = today.sections()
 
@@ -14,10 +16,14 @@ SECTIONS = today.sections()
 @pytest.mark.slow
 @pytest.mark.parametrize("section", SECTIONS, ids=lambda section: section.title)
 def test_a_section_does_what_it_says(section: today.Section) -> None:
-    missing = {name for name in section.programs if shutil.which(name) is None}
-    if missing or "pytest" in section.programs:  # pytest needs a plugin: use python -m compat.today
-        pytest.skip(f"not installed: {', '.join(missing) or 'pytest-redis'}")
-    today.run(section)
+    path = os.environ["PATH"]
+    if "pytest" in section.programs:
+        python = python_environment("pytest-redis", ["pytest", "pytest-redis"])
+        path = f"{python.parent}{os.pathsep}{path}"
+    missing = [name for name in section.programs if shutil.which(name, path=path) is None]
+    if missing:
+        pytest.skip(f"not installed: {', '.join(missing)}")
+    today.run(section, path)
 
 
 def test_every_file_is_used() -> None:

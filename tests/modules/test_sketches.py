@@ -11,7 +11,7 @@ from pyredis.modules import sketches
 from pyredis.modules.cuckoo import filter as cuckoo
 from pyredis.modules.sketches import murmur32, murmur64
 from pyredis.modules.tdigest import sketch as tdigest
-from tests.soak import accuracy
+from tests.modules import accuracy
 from tests.support import EngineClient, ReplyError, new_client
 
 
@@ -19,7 +19,7 @@ def ask(client: EngineClient, line: str) -> Any:
     return client(*line.split())
 
 
-@pytest.mark.parametrize("items", [2000, pytest.param(10_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("items", [2000, pytest.param(100_000, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("measure", accuracy.MEASUREMENTS)
 def test_the_error_bounds_hold(measure: Any, items: int) -> None:
     assert [each for each in measure(new_client(), Random(1), items) if not each.holds] == []

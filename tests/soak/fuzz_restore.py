@@ -98,8 +98,8 @@ def costs_too_much(payload: bytes) -> str:
     return ""
 
 
-def main() -> None:
-    """Run the search from the command line."""
+def main() -> int:
+    """Run the search. Return 1 if a payload costs too much."""
     parser = argparse.ArgumentParser(
         "python -m tests.soak fuzz-restore", description=__doc__.splitlines()[0] if __doc__ else ""
     )
@@ -108,6 +108,7 @@ def main() -> None:
     options = parser.parse_args()
     rng = random.Random(options.seed)
     worst: list[tuple[float, str, str]] = []
+    status = 0
     for _ in range(options.count):
         payload = mutant(rng)
         start = time.process_time()
@@ -122,10 +123,12 @@ def main() -> None:
             told += f" {peak} bytes of memory for {len(payload)}"
         if told:
             print(told, payload.hex()[:400])
+            status = 1
         worst = sorted([*worst, (took_ms, f"{len(payload)} bytes", payload.hex()[:80])])[-5:]
     for took_ms, size, shown in reversed(worst):
         print(f"{took_ms:8.1f} ms  {size:>12}  {shown}")
+    return status
 
 
 if __name__ == "__main__":
-    main()
+    raise SystemExit(main())

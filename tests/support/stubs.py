@@ -55,7 +55,6 @@ class Network:
         self.now_ms = 1_000_000
         self.heap: list[tuple[int, int, Callable[..., object], tuple[Any, ...]]] = []
         self._order = itertools.count()
-        self.packets = self.bytes = 0
         self.cuts: set[tuple[int, int]] = set()  # pairs of ports
         self.drop = 0.0  # the fraction of packets that is dropped
         self.repeat = 0.0  # the fraction that is duplicated, up to two seconds later
@@ -92,8 +91,6 @@ class Network:
             self.drop and self.rng.random() < self.drop
         ):
             return
-        self.packets += 1
-        self.bytes += len(data)
         self.carry(endpoint, self._arrive, other, data)
         if self.repeat and self.rng.random() < self.repeat:
             self.at(endpoint.arrives_ms + self.rng.randrange(2000), self._arrive, other, data)

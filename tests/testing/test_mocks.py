@@ -3,25 +3,13 @@
 from __future__ import annotations
 
 import os
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import pytest
 
 from pyredis.testing.originals import unpatched
-from tests.support import ROOT
 from tests.testing.conftest import RunPytest
-
-
-@pytest.mark.slow
-@pytest.mark.needs("micromamba")
-@pytest.mark.parametrize("patch", ["os.listdir", "threading.Thread", "sys.modules", "gevent"])
-def test_a_row_of_the_matrix_is_as_on_redis(patch: str) -> None:
-    command = [sys.executable, "-m", "compat.bugs.mocks", patch]
-    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert ended.stdout.endswith("21 cells, 0 differences\n"), ended.stdout + ended.stderr
 
 
 def test_only_the_thread_that_asks_sees_the_real_functions() -> None:

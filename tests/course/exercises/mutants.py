@@ -30,8 +30,8 @@ def behavior(function: str, source: str, arguments: list[tuple[Any, ...]]) -> ob
     return results
 
 
-def check_mutants(name: str, source: str) -> tuple[int, int]:
-    """Check that a mutant fails if and only if it differs. Return how many do, and do not."""
+def check_mutants(name: str, source: str) -> int:
+    """Check that a mutant fails if and only if it differs. Return how many differ."""
     function = find_exercise(name).function
     arguments = list(possible(function))
     right, differing = behavior(function, source, arguments), []
@@ -43,4 +43,4 @@ def check_mutants(name: str, source: str) -> tuple[int, int]:
         assert not (differs and check["passed"]), f"{name}: {fault} passes"
         assert differs or check["passed"], f"{name}: {fault} is refused: {check['message']}"
         differing.append(differs)
-    return differing.count(True), differing.count(False)
+    return differing.count(True)

@@ -21,7 +21,7 @@ from tests.course.exercises.mutants import check_mutants, compared
 @pytest.mark.slow
 @pytest.mark.parametrize("name", CORRECT)
 def test_each_mutant_that_differs_fails(name: str) -> None:
-    differing, _ = check_mutants(name, ANSWERS[name].solution)
+    differing = check_mutants(name, ANSWERS[name].solution)
     assert differing or name.startswith("replica-choice")  # the tool cannot change a tuple
 
 

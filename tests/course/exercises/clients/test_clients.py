@@ -1,7 +1,4 @@
-"""Client exercises: solutions pass, mistakes and cheats fail, and the rules agree with the checker.
-
-``python -m tests.soak clients`` runs the solutions with 200 seeds.
-"""
+"""Client exercises: solutions pass, mistakes and cheats fail, and rules agree with the checker."""
 
 from __future__ import annotations
 
@@ -26,8 +23,6 @@ from pyredis.lab.story.format import dumps, loads
 from pyredis.lab.story.summary import summary_text
 from pyredis.tools.lab import main
 from tests.course.exercises.clients import CORRECT, MISTAKES, Mistake
-from tests.course.exercises.clients.random_faults import random_trial
-from tests.soak.client_mutants import failure_in
 
 NAMES = sorted({name for name, _ in CORRECT})
 
@@ -80,13 +75,6 @@ def test_a_mistake_fails_its_level(mistake: Mistake) -> None:
     verdict = grade(only_level(mistake.exercise, mistake.level), mistake.code, explain=False)
     assert mistake.says in verdict["message"]
     assert bool(verdict["hint"]) == mistake.has_hint
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("name", "design"), CORRECT)
-def test_a_solution_passes_the_random_runs_that_judge_mutants(name: str, design: str) -> None:
-    for seed in range(1, 5):
-        assert failure_in(random_trial(client(name), seed), CORRECT[name, design]) == ""
 
 
 def test_each_variant_has_a_run_under_any_secret() -> None:

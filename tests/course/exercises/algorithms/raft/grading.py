@@ -1,4 +1,4 @@
-"""Grades a Raft only up to its first failure, which is all that tests and mutants need."""
+"""Grades a Raft only up to its first failure, which is all that the tests need."""
 
 from __future__ import annotations
 

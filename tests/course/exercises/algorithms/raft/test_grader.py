@@ -36,8 +36,8 @@ def test_the_model_earns_every_rule(level: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("name", SOLUTIONS)
-def test_each_design_runs_real_servers(name: str) -> None:
-    result = grade(one_level(5), SOLUTIONS[name])
+def test_each_design_gets_full_marks(name: str) -> None:
+    result = grade(EXERCISE, SOLUTIONS[name], secret=name, explain=False)
     assert result["passed"], result["message"]
 
 

@@ -1,22 +1,18 @@
 """Measure the errors of the filters and sketches, and compare them with their stated bounds.
 
-    python -m tests.soak accuracy --items 100000
-
 A measured rate may exceed its bound by three standard deviations of the sample.
 """
 
 from __future__ import annotations
 
-import argparse
 import math
-import sys
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
-from tests.support import EngineClient, new_client
+from tests.support import EngineClient
 
 
 class Result(NamedTuple):
@@ -109,23 +105,3 @@ def tdigest(client: EngineClient, rng: Random, count: int) -> Iterator[Result]:
 MEASUREMENTS: list[Callable[[EngineClient, Random, int], Iterator[Result]]] = [
     bloom, cuckoo, cms, topk, tdigest,
 ]  # fmt: skip
-
-
-def main() -> int:
-    """Print all results, and return the exit status."""
-    parser = argparse.ArgumentParser("python -m tests.soak accuracy", description=__doc__)
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("--items", type=int, default=100_000)
-    parser.add_argument("--seed", type=int, default=1)
-    options = parser.parse_args()
-    status = 0
-    for measure in MEASUREMENTS:
-        for result in measure(new_client(), Random(options.seed), options.items):
-            verdict = "" if result.holds else "  EXCEEDED"
-            print(f"{result.what:55} {result.measured:8.3%}  bound {result.bound:7.3%}{verdict}")
-            status |= not result.holds
-    return status
-
-
-if __name__ == "__main__":
-    sys.exit(main())
