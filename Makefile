@@ -69,6 +69,10 @@ $(VENV)/.frameworks: $(VENV)/.dev
 	@$(INSTALL) -e '.[dev,frameworks,browser,shop]'
 	@touch $@
 
+$(VENV)/.bench: $(VENV)/.dev
+	@$(INSTALL) -e '.[dev,bench]'
+	@touch $@
+
 $(VENV)/.docs: $(VENV)/.run
 	@$(INSTALL) -e '.[docs,testing]'
 	@touch $@
@@ -106,8 +110,8 @@ test: $(VENV)/.dev  ## run the quick tests, which need nothing but Python
 	@$(BIN)/python -m compileall -q -j 2 pyredis sentinel cluster
 	$(BIN)/python $(PYTEST) -m "$(MARKERS)" $(ARGS)
 
-test-long: $(VENV)/.frameworks $(VENV)/.release  ## run the slow tests and the other long checks; see .ci/long
-	bash .ci/long
+test-long: $(VENV)/.frameworks $(VENV)/.release $(VENV)/.bench  ## run every check, for hours; to list, select or resume jobs: ARGS=--help
+	@$(BIN)/python -m tests.long $(ARGS)
 
 rewrite: $(VENV)/.dev  ## record the expected output of transcripts again; review it with git diff
 	REWRITE=1 $(BIN)/python $(PYTEST) tests/test_reports.py tests/*/test*_transcripts.py

@@ -217,6 +217,15 @@ def both(real_redis: RedisProcess) -> Iterator[DifferentialClient]:
     real.close()
 
 
+@pytest.fixture(scope="session")
+def samples() -> Path:
+    """The folder of outside samples. A test must fail if its file is missing from that folder."""
+    folder = os.environ.get("PYREDIS_SAMPLES")
+    if not folder:
+        pytest.skip("PYREDIS_SAMPLES is not set; compat/README.md describes that folder")
+    return ROOT / folder
+
+
 @pytest.fixture
 def node() -> Iterator[PyredisProcess]:
     """A pyredis-server process with default settings."""

@@ -89,7 +89,6 @@ PLACEHOLDER = re.compile(r"\b(NAME|STUDENT)\b")
 FOREIGN_PATHS = {
     "README.md": {"test_orders.py"},
     "compat/release/dist.py": {"dist/"},
-    "docs/evidence.md": {"nemesis.py"},
     "docs/lecturers.md": {"lessons/", "pitfalls/", "exercises/"},
     "docs/own-lessons.md": {"readonly.md"},
     "docs/site/hooks.py": {"repository/"},

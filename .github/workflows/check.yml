@@ -110,10 +110,31 @@ jobs:
           init-shell: none
       - run: bash .ci/run
 
-  nightly:
+  # The jobs of `make test-long`, without those that need the outside samples.
+  nightly-jobs:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 5
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        run: |
+          python3 >>"$GITHUB_OUTPUT" <<'END'
+          import json
+          from tests.long.jobs import load_jobs
+          print("names=" + json.dumps([job.name for job in load_jobs() if not job.variables]))
+          END
+
+  nightly:
+    needs: nightly-jobs
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    strategy:
+      fail-fast: false
+      matrix:
+        job: ${{ fromJSON(needs.nightly-jobs.outputs.names) }}
     container:
       image: python:3.11-bookworm
       options: --privileged --init # the checks of deploy/ create namespaces
@@ -127,10 +148,15 @@ jobs:
         with:
           init-shell: none
       - run: bash .ci/install long
-      - run: |
+      - if: startsWith(matrix.job, 'deploy')
+        run: |
           apt-get install -y docker.io
           micromamba create -y -p /opt/compose -c conda-forge docker-compose=2
           install -D /opt/compose/bin/docker-compose ~/.docker/cli-plugins/docker-compose
           setsid -f dockerd --host "$DOCKER_HOST" >/tmp/dockerd.log 2>&1
-      - run: make test-long
-      - run: .venv/bin/python -m tests.soak mutation --jobs 2 --seed ${{ github.run_number }}
+      - run: make test-long ARGS="reference ${{ matrix.job }}"
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: long-${{ matrix.job }}
+          path: build/long/

@@ -11,7 +11,9 @@ it is `pyredis doctor`, which must have no findings. It gets NODE_HOST, NODE (ho
 (empty in a cluster), CLIENT_OPTIONS and REDISCLI_AUTH.
 
 The parts compose-* need a Docker engine on this host, Compose 2.30 or newer, and the ports that the
-files publish. They build the image pyredis, and remove their containers and volumes.
+files publish. They build the image pyredis, and remove their containers and volumes. On a host
+without a running engine, set PYREDIS_DOCKER_WRAPPER to a command that provides one while it runs
+its arguments.
 
 Debian packages: dnsmasq-base haproxy iproute2 nutcracker openssl. The other programs are installed
 into the cache folder, with micromamba and pip.
@@ -41,6 +43,7 @@ from compat.environments import ROOT
 from pyredis.tools.console import exit_on_signals
 
 PART_S: Final = 900
+_DOCKER_WRAPPER: Final = os.environ.get("PYREDIS_DOCKER_WRAPPER", "")
 _DOCTOR: Final = (
     'report=$(pyredis doctor ${SENTINEL:-$NODE} $CLIENT_OPTIONS); echo "$report"; '
     'echo "$report" | grep -q ": no findings"'
@@ -134,7 +137,7 @@ def _isolated(name: str, options: argparse.Namespace) -> bool:
     started_s = time.monotonic()
     if _part_of(name) in COMPOSE_PARTS:
         # Not SIGKILL: containers outlive the check unless it removes them.
-        prefix = f"{options.engine} timeout --foreground {PART_S} unshare --mount"
+        prefix = f"{_DOCKER_WRAPPER} timeout --foreground {PART_S} unshare --mount"
     else:
         namespaces = "--mount --net --pid --kill-child --mount-proc"
         prefix = f"timeout --signal=KILL {PART_S} unshare {namespaces}"
@@ -161,7 +164,7 @@ def _run_compose_parts(names: list[str], options: argparse.Namespace) -> bool:
     """Run parts one at a time, since they publish the same ports. Return whether all pass."""
     if not names:
         return True
-    probe = [*shlex.split(options.engine), "sh", "-c", "docker info && docker compose version"]
+    probe = [*shlex.split(_DOCKER_WRAPPER), "sh", "-c", "docker info && docker compose version"]
     if subprocess.run(probe, cwd=ROOT, stdout=subprocess.DEVNULL).returncode:
         print(f"{', '.join(names)}: FAILED, since there is no Docker engine with Compose")
         return False
@@ -194,12 +197,6 @@ def main() -> int:
     parser.add_argument("--full-stops", type=int, default=0, metavar="N", help="instead of parts")
     parser.add_argument("--inspect", default=_DOCTOR, metavar="COMMAND")
     parser.add_argument("--jobs", type=int, default=3, help="Kubernetes parts at a time")
-    parser.add_argument(
-        "--engine",
-        default="",
-        metavar="COMMAND",
-        help="a wrapper that runs its arguments with a Docker engine, for a host that has none",
-    )
     parser.add_argument("--image", type=Path, help="keep and reuse the pods' image here")
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()

@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 from typing import Final
 
-from compat.environments import ROOT, run
+from compat.environments import ROOT, conda_environment, run
 from compat.release import UV, requirements
 
 EXTRAS: Final = "caching client json lzf metrics production regex testing tls".split()
@@ -23,6 +24,8 @@ def install(folder: Path, python: str, is_oldest: bool, redis: str | None) -> Pa
     """Create the environment, and return its interpreter. Raises CalledProcessError."""
     # The extra ``dev`` pins redis-py; here, the ranges that users get are what counts.
     packages = [each for each in requirements("dev", *EXTRAS) if not each.startswith("redis==")]
+    if re.fullmatch(r"[\d.]+", python):
+        python = str(conda_environment(f"python-{python}", [f"python={python}"]) / "bin" / "python")
     interpreter = folder / "bin" / "python"
     pip = [*UV, "pip", "install", "--python", str(interpreter)]
     run([*UV, "venv", "--clear", "--python", python, str(folder)])
@@ -37,7 +40,9 @@ def install(folder: Path, python: str, is_oldest: bool, redis: str | None) -> Pa
 
 def main() -> int:
     parser = argparse.ArgumentParser("python -m compat.release.versions", description=__doc__)
-    parser.add_argument("--python", default=sys.executable, help="a version or a path, as for uv")
+    parser.add_argument(
+        "--python", default=sys.executable, help="a path, or a version to install with micromamba"
+    )
     parser.add_argument("--oldest", action="store_true", help="the lower bounds of pyproject.toml")
     parser.add_argument("--redis", metavar="VERSION", help="this version of redis-py")
     parser.add_argument("--like-macos", action="store_true", help="imitate macOS, on Linux")

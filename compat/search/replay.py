@@ -1,9 +1,8 @@
 """``python -m compat.search.replay FOLDER``: compare with recorded replies of Redis' search.
 
 The project valkey-search has recorded 46,182 replies of Redis Stack to FT.SEARCH and FT.AGGREGATE.
-They are not in this repository. FOLDER has them as files named ``*.jsonl.xz``, with a JSON object
-on each line. One with ``setup`` has the requests that fill an empty server. Each that follows has a
-``request``, and a RESP2 ``reply`` or ``"error": true``. A character of a string is one byte.
+They are not in this repository. FOLDER is the subfolder ``search`` of the outside samples, whose
+format ``compat/README.md`` describes.
 
 Numbers are compared to five digits, and the order of rows only by the values that they were sorted
 by. A server that finds nothing or refuses everything would agree with many recordings. So the rule

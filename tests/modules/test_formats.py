@@ -1,6 +1,6 @@
 """The formats of Redis' modules: real values, other versions, and damaged payloads.
 
-The real values are not in the repository. Their tests are skipped unless ``../shared/data`` exists.
+The real values are not in the repository. They are in the folder that PYREDIS_SAMPLES names.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import base64
 import json
 import math
 import struct
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -25,19 +26,18 @@ from pyredis.data.codec.module_data import (
 from pyredis.persistence.rdb import payload, writer
 from pyredis.persistence.rdb.format import RdbError
 from pyredis.server.inmemory.disk import SimDisk
-from tests.support import ROOT, EngineClient, ReplyError, new_client
+from tests.support import EngineClient, ReplyError, new_client
 from tests.support.payloads import seal
 from tests.support.simserver import SimServer
 
-DATA = ROOT.parent / "shared" / "data"
 NONE = 2**64 - 1
 
 
 @pytest.fixture(scope="module")
-def samples() -> list[dict[str, Any]]:
-    if not DATA.exists():
-        pytest.skip(f"needs {DATA}")
-    return list(map(json.loads, (DATA / "module-samples.jsonl").read_text("utf-8").splitlines()))
+def real_values(samples: Path) -> list[dict[str, Any]]:
+    lines = (samples / "module-samples.jsonl").read_text("utf-8").splitlines()
+    assert lines
+    return [json.loads(line) for line in lines]
 
 
 def fields_in(source: Source) -> tuple[str, int, list[Field]]:
@@ -81,8 +81,8 @@ def check_probes(client: EngineClient, sample: dict[str, Any], key: str = "k") -
 # Real values
 
 
-def test_a_value_of_redis_answers_as_in_redis(samples: list[dict[str, Any]]) -> None:
-    for sample in samples:
+def test_a_value_of_redis_answers_as_in_redis(real_values: list[dict[str, Any]]) -> None:
+    for sample in real_values:
         client, dumped = new_client(), base64.b64decode(sample["dump"])
         for _ in range(2):
             assert client("RESTORE", "k", 0, dumped, "REPLACE") == b"OK"
@@ -92,8 +92,8 @@ def test_a_value_of_redis_answers_as_in_redis(samples: list[dict[str, Any]]) -> 
             assert fields_of(dumped) == fields_of(base64.b64decode(sample["dump"]))
 
 
-def test_the_same_commands_give_the_same_value(samples: list[dict[str, Any]]) -> None:
-    for sample in samples:
+def test_the_same_commands_give_the_same_value(real_values: list[dict[str, Any]]) -> None:
+    for sample in real_values:
         client = new_client()
         for request in sample["commands"]:
             client(*request)
@@ -107,12 +107,12 @@ def test_the_same_commands_give_the_same_value(samples: list[dict[str, Any]]) ->
             assert ours == theirs
 
 
-def test_a_file_of_redis_stack_loads(samples: list[dict[str, Any]]) -> None:
+def test_a_file_of_redis_stack_loads(samples: Path, real_values: list[dict[str, Any]]) -> None:
     disk = SimDisk()
-    disk.create("dump.rdb").write((DATA / "modules.rdb").read_bytes())
+    disk.create("dump.rdb").write((samples / "modules.rdb").read_bytes())
     server = SimServer(disk, appendonly="no")
     assert server("DBSIZE") == 17
-    for number, sample in enumerate(samples):
+    for number, sample in enumerate(real_values):
         check_probes(server, sample, f"{sample['type']}:{number}")
     assert "search module" not in "".join(server.log)  # Its records in this file are empty.
     run(server, "TS.ADD {r}raw 2100 0")

@@ -14,8 +14,6 @@ from pyredis.lab.history.operations import History, Operation
 from pyredis.lab.history.verdicts import linearizable, monotonic_reads, read_your_writes
 from tests.lab.history.orders import FUNCTIONS, has_order, random_history
 
-PUBLISHED = Path(__file__).parents[4] / "shared" / "data" / "histories"
-
 
 @pytest.mark.parametrize("count", [100, pytest.param(2000, marks=pytest.mark.slow)])
 def test_the_verdict_and_the_smallest_set_agree_with_trying_all_orders(count: int) -> None:
@@ -81,10 +79,11 @@ def test_a_session_guarantee_fails_only_if_no_order_of_the_writes_has_it() -> No
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not PUBLISHED.is_dir(), reason="the histories of etcd are not here")
-def test_histories_of_etcd_get_their_published_verdicts_with_a_tenth_of_the_budget() -> None:
-    paths = sorted(PUBLISHED.glob("*.jsonl"))
-    assert paths
+def test_histories_of_etcd_get_their_published_verdicts_with_a_tenth_of_the_budget(
+    samples: Path,
+) -> None:
+    paths = sorted(samples.glob("histories/*.jsonl"))
+    assert paths, f"{samples} has no histories"
     for path in paths:
         verdict = linearizable(parse_history(path.read_text().splitlines()), steps=3_000_000)
         assert verdict.holds is ("linearizable" in path.name), path.name

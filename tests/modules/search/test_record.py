@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -19,7 +20,7 @@ from pyredis.persistence.rdb.reader import Reader
 from pyredis.persistence.rdb.writer import Options, write
 from pyredis.raft.server import bootstrap
 from pyredis.server.inmemory.disk import SimDisk
-from tests.support import ROOT, new_client
+from tests.support import new_client
 from tests.support.simserver import SimServer
 
 VECTOR = "TYPE FLOAT16 DIM 3 DISTANCE_METRIC IP"
@@ -62,10 +63,8 @@ def test_every_option_survives_a_file() -> None:
     assert loaded == (tuple(saved.definitions), saved.aliases)
 
 
-def test_a_file_of_redis_is_read_and_written_alike() -> None:
-    path = ROOT.parent / "shared" / "data" / "search" / "indexes.rdb"
-    if not path.exists():
-        pytest.skip("needs a file that Redis has written")
+def test_a_file_of_redis_is_read_and_written_alike(samples: Path) -> None:
+    path = samples / "search" / "indexes.rdb"
     server = server_with(path.read_bytes())
     assert server("FT.SEARCH", "library", "river", "NOCONTENT") == [1, b"book:1"]
     assert server("FT.SEARCH", "notes", "paper", "NOCONTENT") == [1, b"note:1"]

@@ -1,0 +1,1 @@
+"""The runner of ``make test-long``, and its table of jobs."""

@@ -1,0 +1,185 @@
+"""The runner of ``make test-long``, with small jobs in a temporary repository."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support import ROOT
+
+pytestmark = [
+    pytest.mark.linux("the runner is a subreaper"),
+    pytest.mark.skipif(shutil.which("git") is None, reason="git is not installed"),
+]
+
+# The runner takes over the signals and the children of its process, so it gets its own.
+RUNNER = """
+import pathlib, sys
+from tests.long import __main__, supervisor
+supervisor.GRACE_S = 0
+root = pathlib.Path(sys.argv.pop(1))
+sys.exit(__main__.main(root, root / "jobs.toml"))
+"""
+# Starts a daemon that has its own session and ignores SIGTERM, and prints the daemon's ID.
+DAEMON = """echo $(setsid sh -c 'trap "" TERM; echo $$; exec sleep 100 >&-' &)"""
+
+
+class Checkout:
+    """A repository whose jobs are shell scripts."""
+
+    def __init__(self, root: Path) -> None:
+        self.root = root
+        self.environment = {"PATH": os.environ["PATH"]}
+        self.shell(
+            "git init && git config user.name test && git config user.email test@example.com"
+            " && echo build > .gitignore && touch tracked && git add . && git commit -m first"
+        )
+
+    def shell(self, script: str) -> str:
+        command = ["sh", "-c", script]
+        return subprocess.check_output(command, cwd=self.root, env=self.environment, text=True)
+
+    def add(self, name: str, script: str = "", **fields: object) -> None:
+        (self.root / f"{name}.sh").write_text(script)
+        fields = {"protects": "a purpose", "command": f"sh {name}.sh", "minutes": 1, **fields}
+        with (self.root / "jobs.toml").open("a") as table:
+            table.write(f"[{name}]\n")
+            table.writelines(f"{key} = {json.dumps(value)}\n" for key, value in fields.items())
+
+    def run(self, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
+        command = [sys.executable, "-S", "-c", RUNNER, str(self.root), *arguments]
+        environment = {**self.environment, **variables}
+        return subprocess.run(
+            command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=60
+        )
+
+    def record(self, name: str) -> dict[str, Any]:
+        return json.loads((self.root / f"build/long/{name}.json").read_text())
+
+    def log(self, name: str) -> str:
+        return (self.root / f"build/long/{name}.log").read_text()
+
+
+@pytest.fixture
+def checkout(tmp_path: Path) -> Checkout:
+    return Checkout(tmp_path)
+
+
+def test_each_result_is_recorded_and_no_failure_stops_the_later_jobs(checkout: Checkout) -> None:
+    checkout.add("bad", "echo output; echo error >&2; exit 3")
+    checkout.add("absent", command="./no-such-program")
+    checkout.add("endless", "sleep 100", minutes=0.001)
+    checkout.add("good")
+    ended = checkout.run()
+    assert ended.returncode == 1
+    assert "1 of 4 jobs passed" in ended.stdout
+    assert checkout.log("bad") == "output\nerror\n"
+    assert checkout.record("bad")["detail"] == "exit status 3"
+    assert checkout.record("absent")["result"] == "failed"
+    assert checkout.record("endless")["result"] == "timed out"
+    assert checkout.record("good")["result"] == "passed"
+    assert checkout.record("good")["tree"]["commit"] == checkout.shell("git rev-parse HEAD").strip()
+
+
+def test_jobs_can_be_listed_and_selected(checkout: Checkout) -> None:
+    checkout.add("bad", "exit 1")
+    checkout.add("good")
+    assert checkout.run("--list").stdout == "bad     1 min  a purpose\ngood    1 min  a purpose\n"
+    assert checkout.run("good").returncode == 0
+    assert checkout.shell("ls build/long").split() == ["good.json", "good.log"]
+
+
+def test_only_resuming_skips_a_job_that_has_passed(checkout: Checkout) -> None:
+    checkout.add("good", "echo good >> build/runs")
+    checkout.add("bad", "echo bad >> build/runs; exit 1")
+    checkout.run()
+    assert "1 of 2 jobs passed" in checkout.run("--resume").stdout
+    checkout.run("good")
+    assert checkout.shell("cat build/runs").split() == ["good", "bad", "bad", "good"]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        "echo new > tracked",
+        "echo new > untracked",
+        "git commit --allow-empty -m second",
+        "echo damaged > build/long/good.json",
+    ],
+)
+def test_resuming_repeats_a_job_after_a_change(checkout: Checkout, change: str) -> None:
+    checkout.add("good", "echo good >> build/runs")
+    checkout.shell("echo old > tracked; echo old > untracked")
+    checkout.run()
+    checkout.shell(change)
+    checkout.run("--resume")
+    assert checkout.shell("cat build/runs").split() == ["good", "good"]
+
+
+def test_resuming_repeats_a_job_during_which_the_tree_changed(checkout: Checkout) -> None:
+    checkout.add("edit", "echo new > tracked")
+    assert "changed during the job" in checkout.run().stdout
+    checkout.shell("git checkout tracked")
+    checkout.run("--resume")
+    assert checkout.shell("cat tracked") == "new\n"
+
+
+def test_a_job_does_not_pass_without_its_variable(checkout: Checkout) -> None:
+    checkout.add("needy", command="printf %s $FOLDER/file", variables=["FOLDER"])
+    ended = checkout.run()
+    assert ended.returncode == 1
+    assert "set FOLDER" in ended.stdout
+    assert checkout.run("--resume", FOLDER="two words").returncode == 0
+    assert checkout.log("needy") == "two words/file"
+
+
+def test_the_arguments_of_make_do_not_reach_a_job(checkout: Checkout) -> None:
+    checkout.add("show", command="env")
+    checkout.run(ARGS="show", MAKEFLAGS="-- ARGS=show")
+    assert "ARGS" not in checkout.log("show")
+
+
+def test_a_daemon_does_not_outlive_its_job(checkout: Checkout) -> None:
+    checkout.add("parent", DAEMON)
+    assert checkout.run().returncode == 0
+    with pytest.raises(ProcessLookupError):
+        os.kill(int(checkout.log("parent")), 0)
+
+
+@pytest.mark.parametrize("stop", [signal.SIGINT, signal.SIGTERM])
+def test_a_signal_stops_the_run_with_all_descendants(checkout: Checkout, stop: int) -> None:
+    checkout.add("parent", f"{DAEMON}; kill -{stop:d} $PPID; exec sleep 100")
+    checkout.add("later")
+    ended = checkout.run()
+    assert ended.returncode == 128 + stop
+    assert "later   not run" in ended.stdout
+    assert checkout.record("parent")["result"] == "interrupted"
+    with pytest.raises(ProcessLookupError):
+        os.kill(int(checkout.log("parent")), 0)
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        ({}, "unknown job: other"),
+        ({"minutes": "5"}, "job one: minutes must be a positive number"),
+        ({"command": ""}, "job one: command must be a command line"),
+        ({"limit": 5}, "'limit'"),
+    ],
+)
+def test_a_mistake_is_reported_before_any_job_runs(
+    checkout: Checkout, fields: dict[str, Any], message: str
+) -> None:
+    checkout.add("one", **fields)
+    ended = checkout.run("one", "other")
+    assert ended.returncode == 2
+    assert message in ended.stderr
+    assert not (checkout.root / "build").exists()

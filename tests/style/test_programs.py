@@ -1,0 +1,69 @@
+"""Every runnable module in tests, compat and bench is run regularly, or is a known tool."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from tests.long.jobs import load_jobs
+from tests.support import ROOT
+
+# The programs that are not checks of their own, each with the reason why it exists.
+TOOLS = {
+    "bench.profile": "shows where a command spends its time",
+    "bench.slow_disk": "is the server that bench.raft_slow starts",
+    "compat.jobs.celery_failover": "is started by compat.nemesis.clients",
+    "compat.jobs.celery_job": "is started by compat.programs",
+    "compat.nemesis.run": "is started by compat.nemesis, in new namespaces",
+    "compat.recording": "records the replies of Redis that the quick tests replay",
+    "tests.layers": "draws the packages in ARCHITECTURE.md",
+    "tests.line_coverage": "shows the lines that the quick tests do not reach",
+    "tests.soak.lesson_screens": "saves pictures of the lessons, for review",
+    "tests.soak.mutation.runner": "is started by tests.soak.mutation, in a copy of the tree",
+    "tests.support.calls": "is the server that tests/test_tour.py starts",
+    "tests.traces": "prints the hashes of runs, to compare before and after a refactoring",
+}
+
+
+def modules_run_by(script: str) -> set[str]:
+    """Return the modules of this repository that a script runs. Its comments do not count."""
+    commands = re.sub(r"(?m)(^|\s)#.*", "", script)
+    modules = set(re.findall(r"-m ((?:tests|compat|bench)\b[\w.]*)", commands))
+    for check in re.findall(r"-m tests\.soak ([\w-]+)", commands):
+        modules.add(f"tests.soak.{check.replace('-', '_')}")
+    return modules
+
+
+@pytest.fixture(scope="module")
+def runnable() -> set[str]:
+    modules = set()
+    for folder in ("tests", "compat", "bench"):
+        for path in (ROOT / folder).rglob("*.py"):
+            if path.stem == "__main__" or re.search(r"(?m)^if __name__ ==", path.read_text()):
+                name = ".".join(path.relative_to(ROOT).with_suffix("").parts)
+                modules.add(name.removesuffix(".__main__"))
+    return modules
+
+
+@pytest.fixture(scope="module")
+def scheduled() -> set[str]:
+    scripts = [job.command for job in load_jobs()]
+    scripts += [(ROOT / name).read_text() for name in ("Makefile", ".ci/run")]
+    return modules_run_by("\n".join(scripts))
+
+
+def test_every_program_is_run_or_is_a_tool(runnable: set[str], scheduled: set[str]) -> None:
+    assert runnable - scheduled == set(TOOLS), (
+        "Give each check a job in tests/long/jobs.toml, or delete it. "
+        "TOOLS must list exactly the other programs."
+    )
+
+
+def test_every_scheduled_program_exists(runnable: set[str], scheduled: set[str]) -> None:
+    assert scheduled <= runnable
+
+
+def test_a_command_in_a_comment_runs_nothing() -> None:
+    script = "# python -m bench\npython -m tests.soak fuzz-lua  # python -m compat"
+    assert modules_run_by(script) == {"tests.soak", "tests.soak.fuzz_lua"}
