@@ -20,6 +20,8 @@ _ASSIGNABLE: Final = ("voted_for", "commit_index", "election_deadline_ms", "matc
 class Adapter(Raft, ABC):
     """The state of a member whose rules are elsewhere. None of the inherited rules runs."""
 
+    is_command_a_heartbeat = False  # Other rules may keep a command until the next heartbeat.
+
     def __init__(
         self,
         me: str,

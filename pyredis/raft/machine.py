@@ -48,8 +48,6 @@ class Machine:
         self.timeouts = Timeouts(raft, self.pre_voting, self.quorum, self.transfer)
         self.leading_term = 0  # the term that this member leads, or 0
         self._heartbeat_ms = now_ms  # when the next heartbeat, or the next ``Recover``, is due
-        # A student's rules may keep a command until the next heartbeat.
-        self._is_command_a_heartbeat = type(raft) is Raft
 
     @property
     def heartbeat_interval_ms(self) -> int:
@@ -117,6 +115,8 @@ class Machine:
             return self.transfer.on_timeout_now(request)
         if isinstance(request, messages.HandOver):
             return messages.HandOverReply(raft.current_term)  # The driver begins the transfer.
+        if isinstance(request, messages.Ping):
+            return messages.PingReply(raft.current_term)
         assert isinstance(request, messages.RequestVote)
         vote = raft.on_request_vote(request)
         if vote.vote_granted:
@@ -169,11 +169,11 @@ class Machine:
     def replicate(self, now_ms: int, command: bytes | None) -> int:
         """Add a command to the log, or else send a heartbeat. Return the round that this begins."""
         self.raft.now_ms = now_ms
-        if command is None or self._is_command_a_heartbeat:
+        if command is None or self.raft.is_command_a_heartbeat:
             self._heartbeat_ms = now_ms + self.heartbeat_interval_ms
         if command is None:
             self.raft.on_heartbeat_timeout()
-            self._observe_role()  # A student's rules may step down there.
+            self._observe_role()
         else:
             self.raft.on_command(command)
         return self.quorum.begin_round()

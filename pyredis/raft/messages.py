@@ -139,6 +139,18 @@ class RejoinReply(NamedTuple):
     term: int
 
 
+class Ping(NamedTuple):
+    """A follower checks that a peer would answer it in an election. This changes no state."""
+
+    member_id: str
+
+
+class PingReply(NamedTuple):
+    """The receiver's term."""
+
+    term: int
+
+
 Request = (
     AppendEntries
     | RequestVote
@@ -148,6 +160,7 @@ Request = (
     | HandOver
     | Recover
     | Rejoin
+    | Ping
 )
 Reply = (
     AppendEntriesReply
@@ -157,6 +170,7 @@ Reply = (
     | HandOverReply
     | RecoverReply
     | RejoinReply
+    | PingReply
 )
 
 REPLY_TYPES: dict[type[Request], type[Reply]] = {
@@ -168,4 +182,5 @@ REPLY_TYPES: dict[type[Request], type[Reply]] = {
     HandOver: HandOverReply,
     Recover: RecoverReply,
     Rejoin: RejoinReply,
+    Ping: PingReply,
 }

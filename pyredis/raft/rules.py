@@ -63,6 +63,8 @@ class Role(Enum):
 class Raft:
     """One member of a group."""
 
+    is_command_a_heartbeat = True  # ``on_command`` sends all that a heartbeat would.
+
     # State
 
     def __init__(

@@ -238,6 +238,8 @@ def describe_request(request: messages.Request, to: str, names: Names) -> Conten
             return Content(kind, f"sent {to} a part of its snapshot", fields)
         case messages.HandOver():
             return Content(kind, f"asked {to} to hand over", fields)
+        case messages.Ping():
+            return Content(kind, f"pinged {to}", fields)
         case messages.Rejoin():
             return Content(kind, f"told {to} that its log had gone back", fields)
         case messages.TimeoutNow():

@@ -73,7 +73,7 @@ def ping(ctx: RaftContext) -> Reply:
     service = ctx.node.service
     if service.raft.leader_id not in service.links:
         raise Error("ERR this member follows no leader, so it calls its peers anyway")
-    status.ping_peers(service)
+    discovery.ping_peers(service)
     return OK
 
 

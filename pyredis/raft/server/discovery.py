@@ -13,7 +13,7 @@ from pyredis.config.config import decode
 from pyredis.engine.sessions.session import Block
 from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply, Simple
 from pyredis.protocol.specs.registry import CommandGroup, Handler
-from pyredis.raft.messages import HandOver
+from pyredis.raft.messages import HandOver, Ping
 from pyredis.raft.server import status
 from pyredis.raft.server.links import host_and_port
 
@@ -127,10 +127,17 @@ def ckquorum(ctx: RaftContext, name: bytes) -> Reply | Block:
     service = ctx.node.service
     # A leader or a candidate calls its peers all the time, but a follower must try them.
     if ctx.session.blocked is None and service.raft.leader_id in service.links:
-        status.ping_peers(service)
+        ping_peers(service)
     if any(link.error == status.NO_REPLY_YET for link in service.links.values()):
         return _poll(ctx, lambda: _quorum_reply(service))
     return _quorum_reply(service)
+
+
+def ping_peers(service: Service) -> None:
+    """Let a follower call its peers. Each link has the error NO_REPLY_YET until its call ends."""
+    for link in service.links.values():
+        link.error = status.NO_REPLY_YET
+        link.send(Ping(service.raft.me))
 
 
 def _quorum_reply(service: Service) -> Reply:

@@ -207,7 +207,7 @@ class Service(StateMachineComponent):
             self._change_leadership()
 
     def _first_committed_command(self) -> bytes:
-        """Return the command of entry 1, unless a student's rules have put empty entries first."""
+        """Return the first committed command that is not empty, or b"" if there is none."""
         log = self.raft.log
         indexes = range(log.base_index + 1, self.raft.commit_index + 1)
         return next((log[index].command for index in indexes if log[index].command), b"")

@@ -11,7 +11,6 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
 from pyredis.raft.extensions.recovery import Phase
-from pyredis.raft.messages import TimeoutNow
 from pyredis.raft.rules import Role
 from pyredis.raft.server.links import host_and_port
 
@@ -35,13 +34,6 @@ def followers(service: Service) -> list[str]:
         for peer in raft.peers
         if raft.match_index[peer] and answered_ms[peer] > since_ms and not service.links[peer].error
     ]
-
-
-def ping_peers(service: Service) -> None:
-    """Let a follower call its peers. Each link has the error NO_REPLY_YET until its call ends."""
-    for link in service.links.values():
-        link.error = NO_REPLY_YET
-        link.send(TimeoutNow(0, service.raft.me))  # A request of a past term has no effect.
 
 
 def raft_info(service: Service) -> Fields:

@@ -13,6 +13,7 @@ const LABELS = {
   Rejoin: ["rejoin", "go"],
   TimeoutNow: ["take over", "go"],
   HandOver: ["hand over", "pass"],
+  Ping: ["ping", "?"],
   Recover: ["your log?", "log?"],
 };
 
