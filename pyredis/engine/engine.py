@@ -141,14 +141,17 @@ class Engine(Hooks):
         self._warned_ms: dict[str, int] = {}  # by topic
 
         # Fault isolation, and stopping the server
-        defects = Defects(
-            lambda text: self.log("warning", text),
-            lambda: config.hide_user_data_from_log,
-            clock.monotonic_ns,
-        )
-        self.jobs = JobRunner(defects, self._drop_failed, self._close_all)
+        self.jobs = JobRunner(self._new_defect_log(), self._drop_failed, self._close_all)
         self.run = self.jobs.run
         apply_settings(self)
+
+    def _new_defect_log(self) -> Defects:
+        config = self.config
+        return Defects(
+            lambda text: self.log("warning", text),
+            lambda: config.hide_user_data_from_log,
+            self.clock_ns,
+        )
 
     # Interface for the shell
 
