@@ -18,7 +18,8 @@ DATA := data/$(PORT)
 SOURCES := $(wildcard pyredis sentinel cluster tests bench compat docs examples deploy)
 # If pytest finds its plugins itself, it recompiles their whole packages, and so all of pyredis.
 PLUGINS := xdist.plugin pytest_timeout hypothesispytest pyredis.testing.plugin
-PYTEST := -m pytest --disable-plugin-autoload $(addprefix -p ,$(PLUGINS)) -n 2
+WORKERS := 2
+PYTEST = -m pytest --disable-plugin-autoload $(addprefix -p ,$(PLUGINS)) -n $(WORKERS) --dist worksteal
 
 .DEFAULT_GOAL := help
 .PHONY: help run up shop docs test test-long rewrite style style-js check dist bench clean
@@ -105,10 +106,14 @@ docs: $(VENV)/.docs  ## build the manual, in build/manual
 # Both need Python to write bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
-MARKERS ?= not slow
-test: $(VENV)/.dev  ## run the quick tests, which need nothing but Python
-	@$(BIN)/python -m compileall -q -j 2 pyredis sentinel cluster
-	$(BIN)/python $(PYTEST) -m "$(MARKERS)" $(ARGS)
+TIER := quick
+ifneq ($(TIER),quick)
+# Many tests of the other tiers wait for processes, so three workers keep two cores busy.
+WORKERS := 3
+test: $(VENV)/.frameworks $(VENV)/.style
+endif
+test: $(VENV)/.dev  ## test the server, with nothing but Python; another tier: make test TIER=gate
+	$(BIN)/python $(PYTEST) --tier=$(TIER) $(ARGS)
 
 test-long: $(VENV)/.frameworks $(VENV)/.release $(VENV)/.bench  ## run every check, for hours; to list, select or resume jobs: ARGS=--help
 	@$(BIN)/python -m tests.long $(ARGS)
@@ -116,11 +121,12 @@ test-long: $(VENV)/.frameworks $(VENV)/.release $(VENV)/.bench  ## run every che
 rewrite: $(VENV)/.dev  ## record the expected output of transcripts again; review it with git diff
 	REWRITE=1 $(BIN)/python $(PYTEST) tests/test_reports.py tests/*/test*_transcripts.py
 
-style: $(VENV)/.style  ## check style, types and import contracts
+style: $(VENV)/.style  ## check style, types, import contracts and tidiness
 	$(BIN)/ruff check $(SOURCES) setup.py
 	$(BIN)/ruff format --check $(SOURCES) setup.py
 	$(BIN)/mypy
 	$(BIN)/lint-imports
+	$(BIN)/python $(PYTEST) --tier=style tests/style
 
 # Pinned, like ruff and mypy. To reformat: make style-js PRETTIER=--write
 PRETTIER ?= --check
@@ -129,7 +135,8 @@ style-js:  ## check the format and the types of the JavaScript; needs Node.js
 	    $$(git ls-files '*.js')
 	npx --yes --package typescript@5.9.3 tsc --project jsconfig.json
 
-check: style test  ## run style and test, as before a commit
+check: style test  ## run style, test, and the fast tests of what is built on the server
+	$(BIN)/python $(PYTEST) --tier=gate -m "not slow"
 
 dist: $(VENV)/.release  ## build the sdist and the wheel, in dist, and check them; needs git
 	$(BIN)/python -m compat.release.dist

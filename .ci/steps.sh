@@ -35,3 +35,8 @@ together() {
     rm "$output"
     return "$status"
 }
+
+# shard_of COMMIT: print the shard of the slow tests that this commit hash selects.
+shard_of() {
+    echo "shard-$((16#${1:0:7} % 5 + 1))"
+}

@@ -2,6 +2,7 @@
 
     python -m compat.suites                     both protocols, on servers and on a cluster
     python -m compat.suites --protocol 3 --kind servers
+    python -m compat.suites --core              only the tests of commands, Sentinel and cluster
     python -m compat.suites --select "xadd or xread"
     python -m compat.suites --fresh             also rerun on Redis
 
@@ -23,6 +24,7 @@ import json
 import os
 import re
 import sys
+import zlib
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -145,13 +147,21 @@ def _issue_certificates(folder: Path) -> None:
         certificate.private_key_pem.write_to_path(folder / f"{name}.key")
 
 
-def tests_of(kind: str) -> list[str]:
+def tests_of(kind: str, *, only_core: bool) -> list[str]:
     """Return the pytest arguments that select the tests of a kind."""
-    if kind == "servers":
-        return ["-m", "not onlycluster", "tests"]
-    folders, names = ("tests", "tests/test_asyncio"), ("cluster", "cluster_transaction")
-    files = [f"{folder}/test_{name}.py" for folder in folders for name in names]
-    return ["-m", "not onlynoncluster and not redismod and not ssl", *files]
+    if kind == "cluster":
+        files = _files("cluster", "cluster_transaction")
+        return ["-m", "not onlynoncluster and not redismod and not ssl", *files]
+    if only_core:
+        files = _files("commands", "sentinel", "sentinel_managed_connection")
+        return ["-m", "not onlycluster", *files]
+    return ["-m", "not onlycluster", "tests"]
+
+
+def _files(*subjects: str) -> list[str]:
+    """Return the files that test these subjects, with the blocking client and with asyncio."""
+    folders = ("tests", "tests/test_asyncio")
+    return [f"{folder}/test_{subject}.py" for folder in folders for subject in subjects]
 
 
 @contextlib.contextmanager
@@ -193,29 +203,29 @@ def serving(suite: Suite, kind: str, program: local.Program) -> Iterator[str]:
 
 
 def reference_outcomes(
-    suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: bool
+    suite: Suite, protocol: str, kind: str, tests: Sequence[str], fresh: bool
 ) -> Outcomes:
-    """Return the results of redis-py's tests on Redis. Those of a whole run are cached."""
-    path = cache() / f"redis-py-{VERSION}-on-{REFERENCE}-{protocol}-{kind}.json"
-    if path.exists() and not fresh and not select:
+    """Return the results of redis-py's tests on Redis. They are cached for each selection."""
+    selection = zlib.crc32(" ".join(tests).encode())
+    path = cache() / f"redis-py-{VERSION}-on-{REFERENCE}-{protocol}-{kind}-{selection:08x}.json"
+    if path.exists() and not fresh:
         return {test: tuple(result) for test, result in json.loads(path.read_text()).items()}
     with serving(suite, kind, (redis_server(),)) as url:
-        outcomes = suite.outcomes(url, protocol, [*tests_of(kind), *select])
-    if not select:
-        path.write_text(json.dumps(outcomes))
+        outcomes = suite.outcomes(url, protocol, tests)
+    path.write_text(json.dumps(outcomes))
     return outcomes
 
 
 def judge(
-    suite: Suite, protocol: str, kind: str, select: Sequence[str], fresh: bool
+    suite: Suite, protocol: str, kind: str, tests: Sequence[str], fresh: bool
 ) -> Counter[str]:
     """Run one kind of tests on both programs, and return the number of cases for each reason.
 
     Prints each case that is broken, flaky or unexplained.
     """
-    reference = reference_outcomes(suite, protocol, kind, select, fresh)
+    reference = reference_outcomes(suite, protocol, kind, tests, fresh)
     with serving(suite, kind, local.PYREDIS) as url:
-        ours = suite.outcomes(url, protocol, [*tests_of(kind), *select])
+        ours = suite.outcomes(url, protocol, tests)
     (cache() / f"redis-py-{VERSION}-on-pyredis-{protocol}-{kind}.json").write_text(json.dumps(ours))
     # A file that only Redis cannot collect, for lack of a module, is no case.
     cases = [*ours, *(test for test in reference if "::" in test)]
@@ -254,6 +264,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--protocol", choices=PROTOCOLS, action="append", help="both by default")
     parser.add_argument("--kind", choices=KINDS, action="append", help="both by default")
+    parser.add_argument("--core", action="store_true", help="only commands, Sentinel and cluster")
     parser.add_argument("--select", help="a pytest -k expression")
     parser.add_argument("--fresh", action="store_true", help="run the reference again")
     options = parser.parse_args(arguments)
@@ -263,10 +274,11 @@ def main(arguments: list[str] | None = None) -> int:
     select = ["-k", options.select] if options.select else []
     counts: dict[str, Counter[str]] = {}
     for kind in options.kind or KINDS:
+        tests = [*tests_of(kind, only_core=options.core), *select]
         for protocol in options.protocol or PROTOCOLS:
             title = f"{kind}, RESP{protocol}"
             print(f"{title} ...", flush=True)
-            counts[title] = judge(suite, protocol, kind, select, options.fresh)
+            counts[title] = judge(suite, protocol, kind, tests, options.fresh)
     print(f"\nredis-py {VERSION} on Redis {REFERENCE} and on pyredis\n\n{table(counts)}")
     return 1 if any(each[BROKEN] or not each[BOTH] for each in counts.values()) else 0
 

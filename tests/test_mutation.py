@@ -57,7 +57,7 @@ def test_text():
     assert "return 4" in pathlib.Path(rules.__file__).read_text()
 def test_broken():
     assert rules.only_quoted() == 0
-@pytest.mark.slow
+@pytest.mark.gate
 def test_slow():
     assert rules.only_slow() == 5
 """
@@ -109,13 +109,15 @@ def test_linked_packages_count_once() -> None:
     assert population(ROOT, ["pyredis/sentinel/rules/tilt.py"]) == faults != []
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="the tool needs resource limits")
 def test_verdicts(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # one of them needs the real product
     files = {"pyredis/__init__.py": "", "pyredis/rules.py": RULES, "tests/test_it.py": TESTS}
+    files["conftest.py"] = (ROOT / "tests/tiers.py").read_text()
+    files["pytest.ini"] = ""
     for name, text in files.items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text)
@@ -139,7 +141,14 @@ def test_verdicts(
         "pyredis 3 of 6",
     ]
     main(["--unreached"], tmp_path)
-    assert capsys.readouterr().out == "pyredis/rules.py: only_slow\n"
+    assert capsys.readouterr().out == "quick: pyredis/rules.py: only_slow\n"
+
+    status, lines = verdicts("--only", "pyredis/rules.py:9", "--tiers", "quick", "gate")
+    assert status == 0
+    assert lines[1:3] == [
+        "gate: 1 of 1 possible faults",
+        f"caught 9: only_slow: 5 -> 6 {test}_slow",
+    ]
 
     # The baseline learns of a new test, and stays valid when the code moves.
     (tmp_path / "pyredis/rules.py").write_text("\n" + RULES)

@@ -30,7 +30,7 @@ def run(shop: Path, down_after_s: int) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=110)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_no_request_fails(shop: Path) -> None:
     result = run(shop, 3)
     assert result.returncode == 0, result.stdout + result.stderr
@@ -41,7 +41,7 @@ def test_no_request_fails(shop: Path) -> None:
     assert re.search(r" (100|[789]\d)% #", result.stdout.partition("is primary")[2])
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_requests_fail_if_sessions_do_not_wait_for_the_failover(shop: Path, tmp_path: Path) -> None:
     service = shutil.copytree(shop, tmp_path / "examples" / "shop") / "checkout.js"
     service.write_text(service.read_text().replace("LIMIT_MS = 30000", "LIMIT_MS = 0"))
@@ -50,7 +50,7 @@ def test_requests_fail_if_sessions_do_not_wait_for_the_failover(shop: Path, tmp_
     assert "buy: HTTP Error 503" in result.stdout
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_closing_the_terminal_leaves_nothing_behind(shop: Path, tmp_path: Path) -> None:
     command, env = [sys.executable, "-u", str(shop / "run.py")], {"TMPDIR": str(tmp_path)}
     with subprocess.Popen(

@@ -15,7 +15,7 @@ from pyredis import local
 from pyredis.tools import backup
 from tests.support import ServerProcess, new_client
 
-pytestmark = [pytest.mark.needs("micromamba"), pytest.mark.gate]
+pytestmark = pytest.mark.needs("micromamba")
 
 BEFORE = """
     XADD s 1 a 1|XADD s 2 a 2|XADD s 3 a 3|XGROUP CREATE s g 0|XREADGROUP GROUP g c STREAMS s >

@@ -126,7 +126,6 @@ def assert_own_words(texts: Iterable[Text], their_passages: set[str]) -> None:
     assert not copied, f"{len(copied)} texts share a passage with Redis or Valkey:\n{listing}"
 
 
-@pytest.mark.gate
 @pytest.mark.needs("micromamba")
 class TestAgainstRedisAndValkey:
     @pytest.mark.parametrize("mode", MODES)

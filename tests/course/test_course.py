@@ -105,7 +105,7 @@ def test_the_manual_lists_all_lessons_and_pitfalls() -> None:
     assert all(f"`{name_of(each)}`" in manual for each in PITFALLS)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_commands_of_the_manual_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / "readonly.md").write_text(EXAMPLE)
@@ -115,7 +115,7 @@ def test_the_commands_of_the_manual_work(tmp_path: Path, monkeypatch: pytest.Mon
             assert main(shlex.split(command)) == ("--without" in command), command
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.needs("redis-server")
 def test_a_pitfall_shows_its_harm_on_redis() -> None:
     assert main("run pitfall/small-backlog/harm --real --server redis-server".split()) == 0

@@ -32,7 +32,7 @@ def test_the_first_run_of_figure_8_can_be_read_on_a_phone(browser: Any) -> None:
             assert screen.problems + accessibility_problems(page) == [], screen.name
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("size", SIZES)
 @pytest.mark.parametrize("address", ADDRESSES)
 def test_each_screen_shows_its_subject_and_can_be_read(

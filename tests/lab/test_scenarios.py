@@ -24,7 +24,7 @@ def test_scenario(path: Path) -> None:
         assert outcome.succeeded, f"seed {seed}: {outcome.violations[0]}"
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("path", LONG_FILES, ids=lambda path: path.stem)
 def test_long_scenario(path: Path) -> None:
     assert not Runner().run(parse_scenario(path.read_text(), path.name), 1).violations

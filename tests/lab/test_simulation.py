@@ -62,6 +62,7 @@ def test_the_hash_seed_of_the_interpreter_does_not_matter() -> None:
     assert hashes(sys.executable, "1") == hashes(sys.executable, "2") == here()
 
 
+@pytest.mark.slow
 def test_the_version_of_the_interpreter_does_not_matter() -> None:
     if not OTHERS:
         pytest.skip("PYREDIS_PYTHONS names no other interpreters")

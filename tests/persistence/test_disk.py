@@ -125,9 +125,8 @@ def test_background_sync_completes(disk: Disk) -> None:
     output.close()
 
 
+@pytest.mark.parametrize("disk", ["real"], indirect=True)
 def test_large_files_are_removed_too(disk: Disk) -> None:
-    if isinstance(disk, SimDisk):
-        pytest.skip("the simulated disk treats large files like any other")
     with open("large", "wb") as file:
         file.truncate(1 << 27)
     disk.remove("large")

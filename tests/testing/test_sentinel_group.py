@@ -252,7 +252,7 @@ def test_sentinels_resolve_only_local_names() -> None:
             sentinel.sentinel_monitor("remote", "elsewhere", 1, 1)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_a_group_settles_after_stalls_that_can_split_the_vote(seed: int) -> None:
     stalls_ms = Random(seed).choices([10, 30, 100, 200, 700], k=40)

@@ -126,7 +126,7 @@ def test_a_cluster_that_changes_during_the_backup_leaves_none(
 @pytest.mark.slow
 @pytest.mark.needs("bash", "rclone")
 @pytest.mark.timeout(400)
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_manual_backs_up_uploads_and_restores(
     program: local.Program, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

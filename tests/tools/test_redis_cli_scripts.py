@@ -40,8 +40,7 @@ def theirs(line: str) -> tuple[int, bytes]:
     return ended.returncode, ended.stdout
 
 
-@pytest.mark.redis
-@pytest.mark.slow
+@pytest.mark.usefixtures("reference_server")
 def test_output_is_that_of_redis_cli(ours: Run, tmp_path: Path) -> None:
     script = tmp_path / "script.lua"
     script.write_text("return {#KEYS, KEYS, ARGV}")
@@ -101,8 +100,7 @@ def succeed(request: pytest.FixtureRequest, ours: Run) -> Callable[[str], bytes]
     return run
 
 
-@pytest.mark.redis
-@pytest.mark.slow
+@pytest.mark.usefixtures("reference_server")
 def test_cluster_is_created_and_inspected(succeed: Callable[[str], bytes]) -> None:
     with empty_nodes(6) as nodes:
         addresses = " ".join(node.target.name for node in nodes)
@@ -120,8 +118,7 @@ def test_cluster_is_created_and_inspected(succeed: Callable[[str], bytes]) -> No
         )
 
 
-@pytest.mark.redis
-@pytest.mark.slow
+@pytest.mark.usefixtures("reference_server")
 def test_cluster_grows_and_shrinks(succeed: Callable[[str], bytes]) -> None:
     with empty_nodes(4) as nodes:
         first, second, third, new = (node.target.name for node in nodes)

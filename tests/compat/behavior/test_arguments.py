@@ -19,7 +19,7 @@ from compat.servers import Follower
 from pyredis.commands.table import command_table
 from pyredis.protocol.specs.synopsis import arguments
 
-pytestmark = [pytest.mark.needs("micromamba"), pytest.mark.gate]
+pytestmark = pytest.mark.needs("micromamba")
 
 SETUP_BY_GROUP = {
     "string": ["SET k 10"],

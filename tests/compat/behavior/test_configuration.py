@@ -19,7 +19,7 @@ from pyredis.server.inmemory.disk import SimDisk
 from tests.compat.behavior.servers import connect, start
 from tests.support import ServerProcess
 
-pytestmark = [pytest.mark.needs("micromamba"), pytest.mark.gate]
+pytestmark = pytest.mark.needs("micromamba")
 
 ACL_FILES = [
     "# comment",

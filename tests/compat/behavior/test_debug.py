@@ -12,7 +12,7 @@ from compat.omissions import MISSING_DEBUG
 from tests.compat.behavior.servers import connect
 from tests.support import DifferentialClient, new_client
 
-pytestmark = [pytest.mark.needs("micromamba"), pytest.mark.gate]
+pytestmark = pytest.mark.needs("micromamba")
 
 
 def test_missing_debug_subcommands_are_listed(both: DifferentialClient) -> None:

@@ -12,7 +12,7 @@ from compat.omissions import MISSING_GLOBALS
 from tests.compat.behavior.servers import connect, valkey_program
 from tests.support import new_client
 
-pytestmark = [pytest.mark.needs("micromamba"), pytest.mark.gate]
+pytestmark = pytest.mark.needs("micromamba")
 
 WALK = """
 local function walk(scope, prefix, found)

@@ -10,7 +10,7 @@ import pytest
 from pyredis import local
 from tests.compat.behavior.servers import connect, start
 
-pytestmark = [pytest.mark.needs("micromamba"), pytest.mark.gate]
+pytestmark = pytest.mark.needs("micromamba")
 
 KEYS = ["key:0", "key:1", "key:2"]
 """The first key exists before and after a load of other data, and the second only before it."""

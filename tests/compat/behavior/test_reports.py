@@ -16,7 +16,7 @@ from pyredis.protocol.resp import encode_command
 from tests.compat.behavior.servers import connect, valkey_program
 from tests.support import new_client
 
-pytestmark = [pytest.mark.needs("micromamba"), pytest.mark.gate]
+pytestmark = pytest.mark.needs("micromamba")
 
 OWN_FIELDS = {"pyredis_version", "acl_access_denied_db"}
 ACTIVITY = [

@@ -23,7 +23,7 @@ BLOCK = re.compile(r'^```(\w+)(?: title="(.*?)")?\n(.*?)^```', re.MULTILINE | re
 @pytest.mark.parametrize(
     "names", [("exercises.md",), ("lecturers.md", "own-exercises.md")], ids=" ".join
 )
-@pytest.mark.long
+@pytest.mark.slow
 def test_the_guide_shows_what_happens(
     names: tuple[str, ...],
     tmp_path: Path,

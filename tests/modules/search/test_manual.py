@@ -29,7 +29,7 @@ def test_the_examples_for_redis_py() -> None:
     exec("\n".join(blocks), {})
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(900)  # The first run installs the libraries.
 @pytest.mark.parametrize("library", ["redis-om", "redisvl"])
 def test_the_example_for_a_library(library: str, tmp_path: Path) -> None:

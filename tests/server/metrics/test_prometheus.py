@@ -50,7 +50,7 @@ def query(port: int, expression: str) -> list[Any]:
 
 
 @pytest.mark.needs("prometheus")
-@pytest.mark.long
+@pytest.mark.slow
 def test_alerts_fire_and_end_and_the_dashboard_has_data(
     tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:

@@ -1,18 +1,21 @@
-"""Plant random faults in the product, and count those that the quick tests catch.
+"""Plant random faults in the product, and count those that the tests catch.
 
-    python -m tests.soak mutation --seed 1 --count 100 --jobs 2
-    python -m tests.soak mutation --only pyredis/caching --count 20
-    python -m tests.soak mutation --only pyredis/caching/tier.py:88
+    python -m tests.soak mutation --seed 1 --count 100 --jobs 2 --tiers quick gate
+    python -m tests.soak mutation --only sentinel/rules --count 20 --tests tests/sentinel
+    python -m tests.soak mutation --only sentinel/rules/election.py:88
 
 Prints each fault with the test that catches it, and the results by package. Exits with 1 if fewer
 than 85 % are caught. The same seed draws the same faults until the product changes. `faults.py`
 describes the faults, and the code that gets none.
 
-A fault is caught if a test of `make test` fails with it twice, and passes without it. A test also
+The tests are those of `make test`. With --tiers, a fault that survives one tier goes on to the
+next. The packages that are built on the server have their tests in the tier `gate`.
+
+A fault is caught if a test fails with it twice, and passes without it. A test also
 fails if it does not end: after 15 CPU seconds plus 20 times its usual time. A fault has survived
 if no test reaches it, or if none has failed when the time of --limit is used up.
 
-The first run measures which tests reach which code, which takes longer than `make test`. Later
+The first run measures which tests reach which code, which takes longer than the tests do. Later
 runs only measure the test files that have changed. Delete the cache after large changes of the
 product, or of the helpers and data of tests.
 """
@@ -33,7 +36,8 @@ from queue import SimpleQueue
 from tests.soak.mutation.baseline import Baseline
 from tests.soak.mutation.copies import Copy
 from tests.soak.mutation.faults import PRODUCT, Fault, draw, population
-from tests.soak.mutation.trials import judge
+from tests.soak.mutation.trials import try_fault
+from tests.tiers import TIERS
 
 ROOT = Path(__file__).resolve().parents[3]
 BATCH = 12  # the test files that one process measures
@@ -46,6 +50,8 @@ def parse(arguments: list[str] | None, root: Path) -> argparse.Namespace:
     add("--seed", type=int, default=1)
     add("--count", type=int, help="how many faults (default: 100, or all with --only)")
     add("--only", nargs="+", action="extend", metavar="PATH[:LINE]", help="files or folders")
+    add("--tiers", nargs="+", choices=TIERS, default=["quick"], help="in order (default: quick)")
+    add("--tests", nargs="+", default=["tests"], metavar="FOLDER", help="use only these tests")
     add("--limit", type=float, default=30, help="CPU seconds for each fault (default: 30)")
     add("--jobs", type=int, default=1, help="how many trials run at the same time")
     add("--cache", type=Path, metavar="FOLDER", help="for the baseline (default: build/mutation)")
@@ -68,16 +74,19 @@ def main(arguments: list[str] | None = None, root: Path = ROOT) -> int:
         faults = [] if options.unreached else population(copies[0].root, options.only or PRODUCT)
         if not faults and not options.unreached:
             sys.exit("No fault can be planted there.")
-        baseline = Baseline(copies[0], options.cache)
-        update(baseline, copies, pool)
-        if options.unreached:
-            for path, names in baseline.unreached():
-                print(f"{path}: {', '.join(names)}")
-            return 0
-        count = options.count or (len(faults) if options.only else 100)
-        drawn = draw(faults, options.seed, count)
-        print(f"{len(drawn)} of {len(faults)} possible faults", flush=True)
-        return summarize(drawn, list(try_all(drawn, baseline, copies, pool, options.limit)))
+        drawn = draw(faults, options.seed, options.count or (len(faults) if options.only else 100))
+        caught: list[Fault] = []
+        for tier in options.tiers:
+            baseline = Baseline(copies[0], options.cache, tier, options.tests)
+            update(baseline, copies, pool)
+            if options.unreached:
+                for path, names in baseline.unreached():
+                    print(f"{tier}: {path}: {', '.join(names)}")
+                continue
+            remaining = [fault for fault in drawn if fault not in caught]
+            print(f"{tier}: {len(remaining)} of {len(faults)} possible faults", flush=True)
+            caught += try_all(remaining, baseline, copies, pool, options.limit)
+        return 0 if options.unreached else summarize(drawn, caught)
 
 
 def update(baseline: Baseline, copies: list[Copy], pool: ThreadPoolExecutor) -> None:
@@ -106,7 +115,8 @@ def try_all(
     def trial(fault: Fault) -> tuple[bool, str]:
         copy = idle.get()
         try:
-            return judge(copy, fault, baseline.tests_for(fault, spare=limit / 6), limit)
+            tests = baseline.tests_for(fault, spare=limit / 6)
+            return try_fault(copy, fault, baseline.tier, tests, limit)
         finally:
             idle.put(copy)
 

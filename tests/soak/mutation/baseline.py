@@ -1,4 +1,4 @@
-"""The baseline: which quick tests reach which code, and the CPU time that they take.
+"""The baseline: which tests of a tier reach which code, and the CPU time that they take.
 
 A probe at the start of each block of statements sets a byte in a file that all processes of a test
 have mapped. The cache has a record for each version of a test file. A record refers to functions by
@@ -40,12 +40,13 @@ class Record(NamedTuple):
 
 
 class Baseline:
-    """The records of the test files of ``copy``, as far as the folder ``cache`` has them."""
+    """The records of one tier's tests in some folders of ``copy``, as far as ``cache`` has them."""
 
-    def __init__(self, copy: Copy, cache: Path) -> None:
+    def __init__(self, copy: Copy, cache: Path, tier: str, folders: list[str]) -> None:
+        self.tier = tier
         self._copy, self._cache = copy, cache
         self._sources = {path: copy.read(path) for path in modules(copy.root)}
-        paths = sorted((copy.root / "tests").rglob("test_*.py"))
+        paths = sorted(path for name in folders for path in (copy.root / name).rglob("test_*.py"))
         self._files = [path.relative_to(copy.root).as_posix() for path in paths]
         self.records: list[Record] = []
         cache.mkdir(parents=True, exist_ok=True)
@@ -65,7 +66,7 @@ class Baseline:
             for files in batches:
                 # Another run that shares the cache may have been faster.
                 lacking = [file for file in files if not self._entry(file).exists()]
-                for file, tests, hits in copy.run(files=lacking) if lacking else ():
+                for file, tests, hits in copy.run(tier=self.tier, files=lacking) if lacking else ():
                     record = Record(tests, {})
                     for probe, bits in hits.items():
                         path, name, digest, block, count = probes[int(probe)]
@@ -141,7 +142,7 @@ class Baseline:
 
     def _entry(self, file: str) -> Path:
         digest = hashlib.sha256((file + self._copy.read(file)).encode()).hexdigest()[:16]
-        return self._cache / f"{Path(file).stem}-{digest}.json"
+        return self._cache / f"{self.tier}-{Path(file).stem}-{digest}.json"
 
 
 def _selected(record: Record, bits: int) -> Iterator[tuple[int, tuple[str, float]]]:

@@ -35,11 +35,13 @@ def report(*row: object) -> None:
 
 
 class Plugin:
-    """Runs the quick tests of some files, in a way that can be repeated."""
+    """Runs the tests that some files have in one tier, in a way that can be repeated."""
+
+    def __init__(self, tier: str) -> None:
+        self._tier = tier
 
     def run(self, files: list[str]) -> int:
-        options = ["--assert=plain", "--tb=no", "-p", "no:cacheprovider", "-m"]
-        options += ["not slow and not redis"]  # the score must not depend on what is installed
+        options = ["--assert=plain", "--tb=no", "-p", "no:cacheprovider", f"--tier={self._tier}"]
         options += ["--continue-on-collection-errors", f"--basetemp={os.environ['TMPDIR']}/t"]
         return pytest.main([*files, *options], plugins=[self])
 
@@ -54,7 +56,8 @@ class Plugin:
 class Measure(Plugin):
     """Reports for each file its tests, their CPU seconds, and the tests that hit each probe."""
 
-    def __init__(self, files: list[str]) -> None:
+    def __init__(self, tier: str, files: list[str]) -> None:
+        super().__init__(tier)
         with open(HITS, "r+b") as file:
             self._hits = mmap.mmap(file.fileno(), 0)
         self._take_hits()
@@ -106,7 +109,8 @@ class Attempt(Plugin):
     its outcome. ``tests`` has the CPU seconds that each one takes without a fault.
     """
 
-    def __init__(self, tests: dict[str, float], limit: float) -> None:
+    def __init__(self, tier: str, tests: dict[str, float], limit: float) -> None:
+        super().__init__(tier)
         self._tests, self._limit, self._is_over = tests, limit, False
         signal.signal(signal.SIGPROF, self._interrupt)
         # Collecting all files would take longer than most trials do.

@@ -8,7 +8,9 @@ from tests.soak.mutation.faults import Fault, plant
 _FAILURES = ("failed", "endless")
 
 
-def judge(copy: Copy, fault: Fault, tests: dict[str, float], limit: float) -> tuple[bool, str]:
+def try_fault(
+    copy: Copy, fault: Fault, tier: str, tests: dict[str, float], limit: float
+) -> tuple[bool, str]:
     """Return whether one of ``tests`` catches a fault, and which one, or why none does.
 
     A test that fails must then, each time alone in a new process, pass without the fault and fail
@@ -18,7 +20,7 @@ def judge(copy: Copy, fault: Fault, tests: dict[str, float], limit: float) -> tu
     waiting, passed, unreliable = dict(tests), 0, []
     while waiting:
         with copy.changed(fault.path, tree):
-            outcomes = dict(copy.run(tests=waiting, limit=limit))
+            outcomes = dict(copy.run(tier=tier, tests=waiting, limit=limit))
         passed += sum(outcome == "passed" for outcome in outcomes.values())
         waiting = {
             test: tests[test] for test in waiting if outcomes.get(test, "waiting") == "waiting"
@@ -26,7 +28,7 @@ def judge(copy: Copy, fault: Fault, tests: dict[str, float], limit: float) -> tu
         suspect = next((test for test in outcomes if outcomes[test] in _FAILURES), None)
         if suspect is None:
             break
-        alone = {"tests": {suspect: tests[suspect]}, "limit": limit}
+        alone = {"tier": tier, "tests": {suspect: tests[suspect]}, "limit": limit}
         if dict(copy.run(**alone)).get(suspect) == "passed":
             with copy.changed(fault.path, tree):
                 outcome = dict(copy.run(**alone)).get(suspect)

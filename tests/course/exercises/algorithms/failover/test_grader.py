@@ -41,20 +41,15 @@ def trial_of(exercise: failover.OwnMonitor, source: str, secret: str = "") -> fa
         return exercise.counted_trial(level, exercise.seeds(level, secret)[0], modules)
 
 
-def cost(level: int) -> pytest.MarkDecorator:
-    """Return the marker for a test that makes all runs of a level."""
-    return pytest.mark.long if level == LEVELS[-1] else pytest.mark.slow
-
-
-@pytest.mark.parametrize("level", [pytest.param(level, marks=cost(level)) for level in LEVELS])
+@pytest.mark.slow
+@pytest.mark.parametrize("level", LEVELS)
 @pytest.mark.parametrize("name", SOLUTIONS)
 def test_a_right_monitor_passes(name: str, level: int) -> None:
     assert first_failure(SOLUTIONS[name], [level]) == ""
 
 
-@pytest.mark.parametrize(
-    "title", [pytest.param(title, marks=cost(each.level)) for title, each in MISTAKES.items()]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("title", MISTAKES)
 def test_a_mistake_breaks_a_rule_in_its_level(title: str) -> None:
     failure = first_failure(MISTAKES[title].source, [MISTAKES[title].level])
     assert any(f" {rule}: " in failure for rule in RULES), failure

@@ -41,7 +41,7 @@ def test_each_design_gets_full_marks(name: str) -> None:
     assert result["passed"], result["message"]
 
 
-@pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.parametrize("level", [4, 5])
 @pytest.mark.parametrize("name", VARIANTS)
 def test_all_that_the_paper_allows_passes(name: str, level: int) -> None:

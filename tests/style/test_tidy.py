@@ -18,7 +18,7 @@ from pyredis.protocol.specs.families import FAMILIES
 from pyredis.tools.cli import COMMANDS
 from pyredis.tools.lab import _MODULES as LAB_MODULES
 from tests import layers
-from tests.compressed import compressions
+from tests.style.compressed import compressions
 from tests.support import ROOT
 
 PACKAGES = [ROOT / name for name in ("pyredis", "sentinel", "cluster")]
@@ -240,7 +240,6 @@ def test_imports_of_test_modules_are_found(code: str) -> None:
     assert imported_test_modules(f"import tests.testing.helpers\n{code}") == {"test_x"}
 
 
-@pytest.mark.slow
 def test_no_module_imports_a_test_module() -> None:
     """A test module can then be deleted or moved without breaking another."""
     paths = (ROOT / "tests").rglob("*.py")
@@ -262,8 +261,6 @@ def test_type_import_cycles_are_small() -> None:
         assert len(circle | {module}) <= 10, sorted(circle)
 
 
-@pytest.mark.slow
-@pytest.mark.gate
 def test_every_module_is_imported() -> None:
     used: set[str] = set()
     for path in [*FILES, *(ROOT / "tests").rglob("*.py"), *(ROOT / "bench").rglob("*.py")]:
@@ -329,7 +326,7 @@ def test_referenced_files_exist() -> None:
             name = path.relative_to(ROOT).as_posix()
             found = set(missing_paths(path, path.read_text("utf-8")))
             missing[name] = found - FOREIGN_PATHS.get(name, set())
-    del missing["tests/test_tidy.py"]  # its examples are wrong on purpose
+    del missing["tests/style/test_tidy.py"]  # its examples are wrong on purpose
     assert not {name: found for name, found in missing.items() if found}
 
 
