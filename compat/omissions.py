@@ -2,8 +2,9 @@
 
 A test compares COMMAND LIST, the option tokens in COMMAND DOCS, CONFIG GET *, and the classes of
 keyspace events. It fails if something is missing that is not listed here, and if something listed
-here is not missing. Some commands exist here only in cluster mode, so a cluster node's count.
-``tests/compat/behavior/`` checks the lists of fields, DEBUG subcommands and Lua globals.
+here is not missing. Some commands of pyredis exist only in cluster mode, so the test includes a
+cluster node's commands. ``tests/compat/behavior/`` checks the lists of fields, DEBUG subcommands
+and Lua globals.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Which commands Redis has, and which facts of their specs are compared.
 
-The prose of pyredis is its own, so a history counts only by its versions, and a complexity by its
-formulas. Subcommands are compared under their own names. Valkey's options are left out.
+pyredis has its own wording of the documentation, so only the versions in a command's history and
+the formulas in its complexity are compared. Subcommands are compared under their own names.
+Valkey's options are left out.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The programs. Each has one bug, which its docstring names, and loses it if ``fixed`` is true.
+"""Programs with one bug each, which the docstring names. ``fixed=True`` corrects the bug.
 
 A call such as ``site.lose_reply`` is the fault that somebody who knows the bug would inject.
 Without these calls, each function is a test of the normal case.

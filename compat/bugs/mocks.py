@@ -5,8 +5,9 @@
 
 Each cell is a new process, in which one name is patched around the first use of one feature of one
 kind of server. Then the patch ends, and all features are used on that server and on a new one. The
-rule: **a cell gives what the same steps give on Redis 8.8.** That build has no JSON, so there the
-expected reply is a constant. gevent cannot be undone, and is installed into its own environment.
+rule: **each cell must give the same result as the same steps on Redis 8.8.** That build has no
+JSON, so there the expected reply is a constant. gevent cannot be undone, and is installed into its
+own environment.
 """
 
 from __future__ import annotations

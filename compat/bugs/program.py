@@ -1,4 +1,4 @@
-"""What a program is, what it may ask of the place where it runs, and how it gets a client."""
+"""The interface between a program and its *site*, the server or group on which it runs."""
 
 from __future__ import annotations
 

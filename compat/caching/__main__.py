@@ -4,14 +4,15 @@
     python -m compat.caching --application django --deployment sentinel --redis
 
 An application (see ``applications/``) has three worker processes, redis-py's clients with their
-default options, and a database in SQLite. Its users read items and increment their versions. They
-judge what they see, so no counter of the library is trusted:
+default options, and a database in SQLite. Its users read items and increment their versions. The
+checks use only what the users see, and none of the library's counters:
 
 - No request fails, and none takes longer than ``SLOW_S``.
 - While there is no fault, the database gets at most twice as many reads as there are misses. Every
   change causes one miss at most, since no value expires.
-- A read is *stale* if it began after a change was answered, and returns an earlier version. None is
-  allowed without a fault, or later than ``RECOVERY_S`` after the group is stable again.
+- A read is *stale* if it began after a change was answered, and returns an earlier version. No
+  stale read is allowed without a fault, or later than ``RECOVERY_S`` after the group is stable
+  again.
 
 The exit status is 1 if any of this does not hold.
 """

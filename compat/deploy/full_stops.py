@@ -1,7 +1,7 @@
 """Stops a whole Sentinel group during writes, and starts its members in random order.
 
-No acknowledged write may be lost that some AOF holds. Which writes those are is found by searching
-the files for the keys, while no node runs.
+An acknowledged write must survive if any AOF holds it. To find those writes, the check searches the
+files for their keys while all nodes are stopped.
 """
 
 from __future__ import annotations

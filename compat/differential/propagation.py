@@ -2,8 +2,9 @@
 
 The harness connects to a server process as a replica: it sends ``PSYNC``, discards the RDB file,
 and reads the replication stream. The leader's commands come from a feed (see
-``pyredis.data.keyspace.unit``). A feed contains no SELECT, so those of the reference are removed
-and each command is stored with its database. MULTI and EXEC have no database. PING is ignored.
+``pyredis.data.keyspace.unit``). A feed contains no SELECT, so the reference's SELECT commands are
+removed and each command is stored with its database. MULTI and EXEC have no database. PING is
+ignored.
 
 The arguments must be equal, with three exceptions: timestamps may differ slightly, random members
 may differ, and pyredis sends the form of a command that the oldest replica understands.

@@ -8,12 +8,18 @@ It needs Linux, root and iproute2. All sides get the same schedule of faults, wh
 seed alone. The timing of real processes does not: repeat a seed to confirm what it has shown.
 
 Asynchronous replication permits lost writes and outages, so these are counted. A run of pyredis
-fails if it loses a write that WAIT has confirmed on all replicas, or any without a fault of a
-primary; if it applies a write twice, or one that it has refused; if a process crashes; or if roles
-and contents do not converge. Redis' protocol permits some of that, too: see what Redis has done.
+fails if:
+
+- it loses a write that WAIT has confirmed on all replicas;
+- it loses any write although no fault has hit a primary;
+- it applies a write twice, or applies a write that it has refused;
+- a process crashes, or the roles and the data do not converge.
+
+Redis' protocol permits some of these failures too, so compare with the results of Redis.
 
 A Raft group also fails if it loses any write, if the members' digests differ in the end, or if the
-history of some further clients is not linearizable. ``--history`` shows that Sentinel's is not.
+history of some further clients is not linearizable. ``--history`` shows that a Sentinel group's
+history is not linearizable.
 """
 
 from __future__ import annotations

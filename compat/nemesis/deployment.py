@@ -1,4 +1,4 @@
-"""What all kinds of deployment have in common: processes on hosts, and questions to them."""
+"""What all kinds of deployment have in common: processes on hosts, and queries of their state."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """The faults, and the schedule that a seed draws from them.
 
 A fault is a function of the deployment, the processes that have the roles when it begins, and a
-source of random numbers. One that lasts returns a context manager, whose exit ends it.
+source of random numbers. A fault with a duration returns a context manager, whose exit ends the
+fault.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Clients that run the workload of ``compat/histories.py`` on real servers.
 
-Each stays with a server for as long as that answers, and asks nobody whether it still leads. Those
-on a server's host reach that server even when it is cut off from all others.
+Each client uses one server for as long as it answers, and never checks that the server still leads.
+Clients on a server's host reach that server even when it is cut off from all others.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A Raft group of three, whose clients find the leader as they would ask Sentinels."""
+"""A Raft group of three, whose clients find the leader with Sentinel's commands."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The cases of the recording: those that it always has, and those chosen for what they reach."""
+"""The cases of the recording: a fixed set, and further cases that are chosen for coverage."""
 
 from __future__ import annotations
 

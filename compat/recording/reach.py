@@ -1,9 +1,9 @@
-"""Measures what a case reaches in the product, and chooses the cases that reach most.
+"""Measures a case's coverage of the product, and chooses the cases that cover the most.
 
 A *feature* is the outcome of a condition, or a comparison whose sides are at most 1 apart: only
-such a case tells ``<`` from ``<=``. The latter also counts for each command, since commands pass
-their limits to shared code. To see features, the modules of the product are rewritten on import, so
-``install`` must come before their first import.
+such a case tells ``<`` from ``<=``. Such a comparison is also counted separately for each command,
+since commands pass their limits to shared code. To see features, the modules of the product are
+rewritten on import, so ``install`` must come before their first import.
 """
 
 from __future__ import annotations

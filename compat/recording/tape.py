@@ -1,6 +1,6 @@
-"""What Redis answered to a sequence, and a follower that answers the same again.
+"""What Redis answered to a sequence, and a follower that replays those answers.
 
-The tester cannot tell a ``Playback`` from a process, so a replay compares all that a run does.
+The tester cannot tell a ``Playback`` from a process, so a replay checks as much as a live run.
 """
 
 from __future__ import annotations

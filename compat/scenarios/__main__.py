@@ -1,11 +1,11 @@
 """Compare the simulator, with ``ha-extensions none``, with Redis 8.8 on the same scenarios.
 
     python -m compat.scenarios                       all, against the recording of Redis
-    python -m compat.scenarios 'more/cluster-*' -v   those with these names, with every run
+    python -m compat.scenarios 'more/cluster-*' -v   matching scenarios, showing every run
     python -m compat.scenarios my.txt                a scenario file; Redis runs it now
     python -m compat.scenarios --record              run new and changed scenarios on Redis
 
-The exit status is 1 if a scenario differs that known.py does not explain, or is not recorded.
+The exit status is 1 if a scenario is not recorded, or differs without a reason in known.py.
 """
 
 from __future__ import annotations

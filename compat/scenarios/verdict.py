@@ -1,4 +1,4 @@
-"""When the runs of a scenario in the simulator agree with those on Redis."""
+"""Decides whether the runs of a scenario in the simulator agree with those on Redis."""
 
 from __future__ import annotations
 

@@ -1,12 +1,12 @@
 """``python -m compat.bugs.verdicts``: are the verdicts of the fault search true on Redis?
 
     python -m compat.bugs.verdicts                            300 generated programs
-    python -m compat.bugs.verdicts --first 17 --programs 1    only the one of seed 17
+    python -m compat.bugs.verdicts --first 17 --programs 1    only the program of seed 17
     python -m compat.bugs.verdicts -- -o pyredis_env=URL      on the session's server
     python -m compat.bugs.verdicts --on sentinel              with a failover after each write
 
-"Passed" is right only if no fault breaks or interrupts the program on Redis, and "bug" only if one
-breaks it. Of the programs with retries that none breaks, at least 90 % must pass.
+"Passed" is right only if no fault breaks or interrupts the program on Redis, and "bug" only if a
+fault breaks it. Of the programs with retries that no fault breaks, at least 90 % must pass.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Programs with their tests, drawn from parts. Nothing here uses ``pyredis.testing``."""
+"""Generates programs and their tests from random parts. Nothing here uses ``pyredis.testing``."""
 
 from __future__ import annotations
 

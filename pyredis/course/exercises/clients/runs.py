@@ -57,7 +57,7 @@ class ClientRun(Simulation):
         for node in self.nodes.values():
             node.script_divisor = _SCRIPT_DIVISOR
             node.on_endless_script = lambda text: self.session.end(Finding("scripts end", text))
-            # The checks of the data take every key for one of the lab's own clients.
+            # The lab's data checks assume that every key belongs to the lab's own clients.
             node.on_stream_change = node.on_copy = node.on_ready = node.on_end = None
             node.on_batch = node.on_request = None
         self.session = Session(trial, modules, self.world, self.network, self._on_end)
@@ -69,7 +69,7 @@ class ClientRun(Simulation):
         self.world.stop()
 
     def report(self, violation: Violation) -> None:
-        """Ignore the checks of the servers: a client can cause what they take for a bug."""
+        """Ignore the checks of the servers: a client can cause what looks like a server bug."""
 
     def schedule_comparisons(self) -> None:
         """Skip the comparisons of the servers' streams and data."""
