@@ -24,9 +24,11 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--quick", action="store_true", help="fewer keys, short rounds")
     parser.add_argument("--only", action="extend", nargs="+", choices=SECTIONS)
     parser.add_argument("--rounds", type=int, default=5, help="rounds per test (default: 5)")
-    parser.add_argument("--redis", metavar="CMD", help="first server, with a {port}")
-    parser.add_argument("--ours", metavar="CMD", help="second server, with a {port}")
-    parser.add_argument("--output", type=Path, metavar="FILE", help="write the tables to it, too")
+    parser.add_argument("--redis", metavar="CMD", help="command of the first server, with a {port}")
+    parser.add_argument("--ours", metavar="CMD", help="command of the second server, with a {port}")
+    parser.add_argument(
+        "--output", type=Path, metavar="FILE", help="write the tables to this file too"
+    )
     return parser.parse_args()
 
 

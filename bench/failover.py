@@ -169,9 +169,13 @@ def run(
     known = dict(cases)
     parser = argparse.ArgumentParser(program, description=description)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("--trials", type=int, default=30, help="per case and server (default: 30)")
+    parser.add_argument(
+        "--trials", type=int, default=30, help="trials per case and server (default: 30)"
+    )
     parser.add_argument("--only", choices=list(known), nargs="+")
-    parser.add_argument("--output", type=Path, metavar="FILE", help="write the table to it, too")
+    parser.add_argument(
+        "--output", type=Path, metavar="FILE", help="write the table to this file too"
+    )
     options = parser.parse_args(arguments)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that servers are stopped
     facts = report.machine() | {"trials": str(options.trials)}

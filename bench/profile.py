@@ -166,8 +166,13 @@ def tables(counts: Counter[tuple[str, str, int]], total_us: float) -> list[Table
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m bench.profile")
-    parser.add_argument("command", nargs="*", default=DEFAULT, help="(SET key:__rand_int__ xxx)")
-    parser.add_argument("--pipeline", type=int, default=16, help="commands a batch (16)")
+    parser.add_argument(
+        "command",
+        nargs="*",
+        default=DEFAULT,
+        help="the command to profile (default: SET key:__rand_int__ xxx)",
+    )
+    parser.add_argument("--pipeline", type=int, default=16, help="commands per batch (default: 16)")
     parser.add_argument("--seconds", type=float, default=5.0, help="seconds to sample (default: 5)")
     options = parser.parse_args()
     command = [arg.encode() for arg in options.command]

@@ -142,7 +142,9 @@ def main() -> None:
     """Print the tables."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", choices=["throughput", "failover", "growth"])
-    parser.add_argument("--trials", type=int, default=20, help="kills (default: 20)")
+    parser.add_argument(
+        "--trials", type=int, default=20, help="how often to kill the leader (default: 20)"
+    )
     options = parser.parse_args()
     tables = {
         "throughput": throughput,

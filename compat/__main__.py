@@ -50,8 +50,12 @@ def main(arguments: list[str] | None = None) -> int:
     )
     parser.add_argument("--no-wire", action="store_true", help="use only the in-process engine")
     parser.add_argument("--raft", action="store_true", help="as --wire, with a Raft group's leader")
-    parser.add_argument("--only", action="append", default=[], help="a command; may be repeated")
-    parser.add_argument("--skip", action="append", default=[], help="a group of commands")
+    parser.add_argument(
+        "--only", action="append", default=[], help="generate only this command; may be repeated"
+    )
+    parser.add_argument(
+        "--skip", action="append", default=[], help="leave out this group of commands"
+    )
     parser.add_argument(
         "--failures", type=int, default=5, help="stop after this many bugs (default: 5)"
     )

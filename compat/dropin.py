@@ -177,7 +177,7 @@ def main(arguments: list[str] | None = None) -> int:
     projects = {project.name: project for project in PROJECTS}
     parser = argparse.ArgumentParser("python -m compat.dropin", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("project", nargs="*", help=f"of {', '.join(projects)}; all by default")
+    parser.add_argument("project", nargs="*", help=f"some of {', '.join(projects)}; all by default")
     parser.add_argument("--fresh", action="store_true", help="run with fakeredis again")
     options = parser.parse_args(arguments)
     for name in options.project:

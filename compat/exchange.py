@@ -159,7 +159,9 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser("python -m compat.exchange", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--reference", help=f"a redis-server (default: {VERSION}, installed)")
-    parser.add_argument("--vectors", type=int, default=2000, help="for the recall (default: 2000)")
+    parser.add_argument(
+        "--vectors", type=int, default=2000, help="vectors in the test of recall (default: 2000)"
+    )
     options = parser.parse_args(arguments)
     redis = (options.reference or redis_server(VERSION),)
     is_kept = True

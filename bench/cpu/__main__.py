@@ -32,8 +32,8 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, default=3, help="rounds per case (default: 3)")
     parser.add_argument("--scale", type=float, default=1.0, help="multiplies a round's length")
     parser.add_argument("--pipeline", type=int, default=8, help="requests per write (default: 8)")
-    parser.add_argument("--redis", metavar="CMD", help="first server, with a {port}")
-    parser.add_argument("--ours", metavar="CMD", help="second server, with a {port}")
+    parser.add_argument("--redis", metavar="CMD", help="command of the first server, with a {port}")
+    parser.add_argument("--ours", metavar="CMD", help="command of the second server, with a {port}")
     options = parser.parse_args()
     known = {name for case in sweep.STANDALONE + sweep.CLUSTER for name in case.commands}
     for name in set(options.commands or ()) - known:

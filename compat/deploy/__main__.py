@@ -194,7 +194,13 @@ def main() -> int:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("names", nargs="*", metavar="PART", help=", ".join(PARTS))
     parser.add_argument("--defects", action="store_true", help=", ".join(DEFECTS))
-    parser.add_argument("--full-stops", type=int, default=0, metavar="N", help="instead of parts")
+    parser.add_argument(
+        "--full-stops",
+        type=int,
+        default=0,
+        metavar="N",
+        help="only stop and restart a whole group, this many times",
+    )
     parser.add_argument("--inspect", default=_DOCTOR, metavar="COMMAND")
     parser.add_argument("--jobs", type=int, default=3, help="Kubernetes parts at a time")
     parser.add_argument("--image", type=Path, help="keep and reuse the pods' image here")

@@ -102,12 +102,28 @@ def parse() -> argparse.Namespace:
     add("--side", action="append", choices=SIDES, help="default: pyredis and redis")
     add("--seeds", type=seed_range, default=range(1, 2), metavar="A..B", help="default: 1..1")
     add("--seconds", type=float, default=60, help="the length of a schedule (default: 60)")
-    add("--faults", type=lambda text: set(text.split(",")), metavar="NAME,...", help="only these")
-    add("--timeout", type=int, default=2000, metavar="MS", help="of failures (default: 2000)")
+    add(
+        "--faults",
+        type=lambda text: set(text.split(",")),
+        metavar="NAME,...",
+        help="inject only these faults",
+    )
+    add(
+        "--timeout",
+        type=int,
+        default=2000,
+        metavar="MS",
+        help="the failure detection timeout (default: 2000)",
+    )
     add("--extensions", default="all", help="ha-extensions of pyredis (default: all)")
     add("--history", action="store_true", help="require a linearizable history of Sentinel, too")
     add("--jobs", type=int, default=2, help="runs at a time (default: 2)")
-    add("--keep", type=Path, metavar="DIR", help="for logs and results; those in it are reused")
+    add(
+        "--keep",
+        type=Path,
+        metavar="DIR",
+        help="keep logs and results in this folder, and reuse its results",
+    )
     add("-v", "--verbose", action="store_true", help="print every episode")
     options = parser.parse_args()
     options.kind, options.side = options.kind or list(KINDS), options.side or ["pyredis", "redis"]

@@ -139,7 +139,9 @@ def main() -> int:
     )
     parser.add_argument("names", nargs="*", default=["*"], help="patterns of scenario names")
     parser.add_argument("--jobs", type=int, default=8, help="scenarios at a time (default: 8)")
-    parser.add_argument("-v", "--verbose", action="store_true", help="also list those that hold")
+    parser.add_argument(
+        "-v", "--verbose", action="store_true", help="also list the claims that hold"
+    )
     options = parser.parse_args()
     chosen = [each for each in _experiments() if any(fnmatch(each[0], n) for n in options.names)]
     if not chosen:

@@ -80,7 +80,7 @@ def main(arguments: list[str] | None = None) -> int:
     suites = {suite.name: suite for suite in SUITES}
     parser = argparse.ArgumentParser("python -m compat.switching", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("suite", nargs="*", help=f"of {', '.join(suites)}; all by default")
+    parser.add_argument("suite", nargs="*", help=f"some of {', '.join(suites)}; all by default")
     names = parser.parse_args(arguments).suite or list(suites)
     for name in names:
         if name not in suites:

@@ -65,7 +65,7 @@ class Result(TypedDict):
 
 
 class Verdict(TypedDict):
-    """The judgement of a prediction."""
+    """The verdict on a prediction."""
 
     is_right: bool
     answer: str  # what the run showed
@@ -73,7 +73,7 @@ class Verdict(TypedDict):
 
 
 class Attempt(TypedDict):
-    """The judgement of a student's lines for a task."""
+    """The verdict on a student's lines for a task."""
 
     is_solved: bool
     problem: str  # the goal that was missed, or why the lines were not run; "" if solved

@@ -194,7 +194,7 @@ def test_a_pitfall_shows_both_runs_side_by_side(course: Open) -> None:
     assert page.locator(".variant code").all_inner_texts() == ["harm", "cure"]
 
 
-def test_a_function_is_typed_fails_beside_the_reference_and_passes(course: Open) -> None:
+def test_a_function_is_typed_fails_next_to_the_reference_and_passes(course: Open) -> None:
     page = course("#exercise/replica-choice")
     assert "not written yet" in grade(page)
     assert "NotImplementedError" in page.inner_text(".editor .wrong")

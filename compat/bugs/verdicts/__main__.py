@@ -67,8 +67,8 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--programs", type=int, default=300, help="how many to generate")
-    parser.add_argument("--first", type=int, default=1, help="the seed of the first one")
+    parser.add_argument("--programs", type=int, default=300, help="how many programs to generate")
+    parser.add_argument("--first", type=int, default=1, help="the seed of the first program")
     parser.add_argument("--on", type=Deployment, choices=Deployment, default=Deployment.SERVER)
     parser.add_argument("pytest_options", nargs="*")
     options = parser.parse_args()

@@ -59,7 +59,8 @@ class LossAnalysis:
     def missing_on(self, primary: PrimaryPeriod) -> Verdict | None:
         """Return the cause for which a primary that serves the client lacks the write.
 
-        Return None if that is no loss, because the primary has not replaced one that had the write.
+        Return None if that is not a loss, because the primary has not replaced one that had the
+        write.
         """
         if not self._owners:
             return self._judge_never_executed()

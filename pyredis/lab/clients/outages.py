@@ -1,7 +1,7 @@
 """The times in which a client got no service, derived from the replies to its operations.
 
 An *outage* begins when an operation is due that is not served before the next one is due. It ends
-with the next reply that is no error, or with the client's work. So its precision is the time
+with the next reply that is not an error, or with the client's work. So its precision is the time
 between two operations. The commands of a mix do not count.
 """
 

@@ -54,9 +54,7 @@ def test_the_plan_for_a_term_has_every_exercise_and_only_existing_pitfalls() -> 
         for column in (3, 4)
     )
     assert exercises >= set(ANSWERS)
-    assert pitfalls <= {
-        path.stem[3:] for path in (CATALOG.parents[1] / "course/pitfalls").iterdir()
-    }
+    assert pitfalls <= {path.stem[3:] for path in (CATALOG.parents[1] / "pitfalls").iterdir()}
 
 
 def test_a_course_folder_adds_exercises_and_start_keeps_an_answer(

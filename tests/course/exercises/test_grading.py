@@ -41,7 +41,7 @@ def test_least_data_wins_fails_in_the_first_run() -> None:
 
 
 @pytest.mark.slow
-def test_a_failure_is_shrunk_and_recorded_beside_the_reference() -> None:
+def test_a_failure_is_shrunk_and_compared_with_the_reference() -> None:
     steps = "at 1s n1: SET k v\nat 1200ms pause n2\nat 1300ms resume n2\nat 2s cut n1 n3\nend 9s"
     built_in = ReplicationHistory.why_no_partial_resync
     result = grade(resync_with(replace(CUT, scenario=steps)), RESYNC.mistaken("up-to-date"))

@@ -64,7 +64,7 @@ class Application:
         yield from ()
 
     def is_success(self, call: Call) -> bool:
-        """Return whether a call has served its client. Each client needs one after the faults."""
+        """Return whether a call has succeeded. Each client needs a success after the faults."""
         return True
 
     def pause_weight(self, call: Call) -> int:

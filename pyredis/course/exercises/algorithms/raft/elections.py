@@ -209,7 +209,7 @@ def win_election(step: Step, evidence: Evidence) -> Verdict:
     """
     has_majority = len(step.votes) >= step.majority
     if step.becomes_leader and step.before.role is Role.FOLLOWER:
-        return "becomes the leader, although it was a follower and no candidate"
+        return "becomes the leader, although it was a follower and not a candidate"
     if step.becomes_leader and not has_majority:
         return f"becomes the leader with only {_tally(step)}"
     if step.after.role is Role.CANDIDATE and step.response and has_majority:
@@ -232,7 +232,7 @@ def step_down(step: Step, evidence: Evidence) -> Verdict:
         return UNTESTED
     if step.from_leader or step.call.method == "become_follower":
         if new is not Role.FOLLOWER:
-            return f"is a {new.value} afterwards, and no follower"
+            return f"is a {new.value} afterwards, and not a follower"
         return holds_if(old is not Role.FOLLOWER)
     if new is old or step.becomes_leader:
         return UNTESTED
