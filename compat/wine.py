@@ -1,7 +1,7 @@
 """``python -m compat.wine``: run pyredis on a Python for Windows, under Wine.
 
 It runs ``tests/platforms/test_end_to_end.py`` there, and compares the trace hashes of some lab runs
-with those of this system. With ``--quick``, it runs the tests of ``make test`` instead. Further
+with those of this system. With ``--quick``, it runs all but the slow tests instead. Further
 arguments go to pytest. It needs ``wine`` and ``micromamba``.
 
 The first run installs conda-forge's CPython for Windows, the wheels that pyredis needs, and a Wine
@@ -124,7 +124,7 @@ class Wine:
 
 
 def run_tests(wine: Wine, arguments: Sequence[str]) -> bool:
-    """Run the end-to-end tests or the quick tests on Windows, and return whether they passed."""
+    """Run the chosen tests on Windows, and return whether they passed."""
     with tempfile.TemporaryDirectory(prefix="wine-") as folder:
         options = ["-m", "not slow"] if wine.is_quick else [TESTS, "--noconftest", "-vv"]
         options += ["-p", "no:cacheprovider", f"--basetemp=Z:{folder}"]

@@ -7,6 +7,7 @@ import shutil
 import signal
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import NoReturn
 
 import pytest
@@ -15,6 +16,7 @@ from hypothesis import settings
 from compat import environments
 from pyredis.base.system.usage import raise_descriptor_limit
 from tests.support import (
+    ROOT,
     DifferentialClient,
     EngineClient,
     PyredisProcess,

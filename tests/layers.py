@@ -30,14 +30,21 @@ def picture() -> str:
     """Return one box for each layer, with the first sentence of each package's docstring."""
     boxes = [[f"{package:13}{_summary(package)}" for package in layer] for layer in layers()]
     width = max(len(line) for box in boxes for line in box)
-    rule = "─" * (width + 2)
-    drawn = ("".join(f"│ {line:{width}} │\n" for line in box) for box in boxes)
-    return f"┌{rule}┐\n" + f"├{rule}┤\n".join(drawn) + f"└{rule}┘"
+    top_of_server = next(index for index, layer in enumerate(layers()) if "sentinel" in layer)
+    upper = _stack(boxes[:top_of_server], width)
+    lower = _stack(boxes[top_of_server:], width)
+    return f"Built on the server\n{upper}\n\nThe server\n{lower}"
 
 
 def redrawn(document: str) -> str:
     """Return a document with its picture replaced by the current one."""
-    return re.sub(r"(?s)┌.*┘", picture(), document)
+    return re.sub(r"(?s)Built on the server\n┌.*┘", picture(), document)
+
+
+def _stack(boxes: list[list[str]], width: int) -> str:
+    rule = "─" * (width + 2)
+    drawn = ("".join(f"│ {line:{width}} │\n" for line in box) for box in boxes)
+    return f"┌{rule}┐\n" + f"├{rule}┤\n".join(drawn) + f"└{rule}┘"
 
 
 def _summary(package: str) -> str:

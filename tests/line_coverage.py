@@ -1,4 +1,4 @@
-"""``python -m tests.line_coverage``: run the quick tests, and print the lines that they reach.
+"""``python -m tests.line_coverage``: run all but the slow tests, and print the lines they reach.
 
 Further arguments go to pytest. The lines of each file are in build/coverage/html/index.html.
 """
@@ -17,7 +17,7 @@ from tests.soak.mutation.faults import modules, package_of
 
 
 def measure(arguments: list[str]) -> None:
-    """Run the quick tests under coverage.py. Exits with the status of a step that fails."""
+    """Run the tests under coverage.py. Exits with the status of a step that fails."""
     shutil.rmtree("build/coverage", ignore_errors=True)
     tests = ["run", "-m", "pytest", "-n", "2", "-m", "not slow", *arguments]
     for step in tests, ["combine", "--quiet"], ["html"]:

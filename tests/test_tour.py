@@ -136,13 +136,3 @@ def test_an_ordinary_request_takes_the_shortcut(client: EngineClient) -> None:
         client("SET", "greeting", "hello")
     handler_steps = tour[5:8]  # steps 6 to 8, from ``set_`` to ``Database.changed``
     assert called == [shortcut, *handler_steps]
-
-
-def test_the_readme_gives_the_size_of_the_reading_path() -> None:
-    readme = (ROOT / "README.md").read_text("utf-8")
-    [(size, table)] = re.findall(r"(?s)\*reading path\* of about ([\d,]+) .*?\n\n(.*?)\n\n", readme)
-    paths = [ROOT / link for link in re.findall(r"\]\((.*?)\)", table)]
-    packages = [path.parent for path in paths if path.name == "__init__.py"]
-    files = {*paths, *(file for package in packages for file in package.glob("*.py"))}
-    lines = sum(len(file.read_text("utf-8").splitlines()) for file in files)
-    assert f"{round(lines, -3):,}" == size

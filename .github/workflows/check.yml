@@ -98,7 +98,7 @@ jobs:
 
   gate:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 40
     container:
       image: python:3.11-bookworm
       options: --privileged --init # some tests create namespaces

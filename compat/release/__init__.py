@@ -2,7 +2,7 @@
 
 - ``dist.py``: builds the sdist and the wheel, and checks them
 - ``wheels.py``: checks that no common platform needs a compiler
-- ``versions.py``: runs the quick tests with another Python and other versions of the dependencies
+- ``versions.py``: runs the tests with another Python and other versions of the dependencies
 - ``like_macos.py``: makes a Python on Linux resemble one on macOS
 """
 

@@ -1,4 +1,4 @@
-"""Run the quick tests with another Python, and the newest or oldest versions of the dependencies.
+"""Run the tests that are not slow, with another Python and the newest or oldest dependencies.
 
 Each combination has a virtual environment in build/versions. Further arguments go to pytest.
 """

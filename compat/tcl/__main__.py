@@ -1,7 +1,7 @@
 """``python -m compat.tcl``: Redis' own Tcl tests, on redis-server and on pyredis.
 
     python -m compat.tcl                              all three suites
-    python -m compat.tcl --quick                      the subset for continuous integration
+    python -m compat.tcl --quick                      a few short files
     python -m compat.tcl --suite sentinel --jobs 4
     python -m compat.tcl --file unit/wait --file 02-failover
     python -m compat.tcl --suite cluster --extensions none
@@ -135,7 +135,7 @@ def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
     add = parser.add_argument
     add("--suite", action="append", choices=SUITES, help="only this suite; may be repeated")
     add("--file", action="append", help="only files with this name suffix; may be repeated")
-    add("--quick", action="store_true", help="only the subset for continuous integration")
+    add("--quick", action="store_true", help="only a few short files")
     add("--extensions", default="all", help="ha-extensions of pyredis (default: all)")
     add("--source", type=Path, help="a source tree of Redis 8, whose tests replace Debian's")
     add("--list", action="store_true", help="print the names of the files and exit")

@@ -32,7 +32,7 @@ QUICK: Final = (
     "integration/psync2-master-restart",
     "unit/wait",
 )
-"""The subset for continuous integration: short files that cover a failover of each kind."""
+"""The subset of ``--quick``: short files that cover a failover of each kind."""
 
 RANDOMIZED: Final = (
     "cluster/tests/03-failover-loop",

@@ -1,4 +1,4 @@
-"""The verdicts of ``python -m compat.nemesis``, on invented records. CI also runs it for real."""
+"""The verdicts of ``python -m compat.nemesis``, on invented records."""
 
 from __future__ import annotations
 

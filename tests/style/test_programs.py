@@ -18,7 +18,7 @@ TOOLS = {
     "compat.nemesis.run": "is started by compat.nemesis, in new namespaces",
     "compat.recording": "records the replies of Redis that the quick tests replay",
     "tests.layers": "draws the packages in ARCHITECTURE.md",
-    "tests.line_coverage": "shows the lines that the quick tests do not reach",
+    "tests.line_coverage": "shows the lines that the tests do not reach",
     "tests.soak.lesson_screens": "saves pictures of the lessons, for review",
     "tests.soak.mutation.runner": "is started by tests.soak.mutation, in a copy of the tree",
     "tests.support.calls": "is the server that tests/test_tour.py starts",

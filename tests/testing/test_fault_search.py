@@ -347,7 +347,7 @@ def test_runs_are_counted_bounded_and_isolated(run_pytest_here: RunPytest) -> No
 
 @pytest.mark.slow
 def test_the_search_works_with_other_plugins(run_pytest: RunPytest) -> None:
-    pytest.importorskip("anyio", reason="make test-long installs it")
+    pytest.importorskip("anyio", reason="needs the extra 'frameworks'")
     source = """
         @pytest.fixture
         def anyio_backend():

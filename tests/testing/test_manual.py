@@ -54,7 +54,7 @@ def test_the_search_finds_what_a_page_shows(run_pytest: RunPytest, page: str) ->
 @pytest.mark.slow
 @pytest.mark.parametrize("framework", FRAMEWORKS)
 def test_example_of_a_framework(run_pytest: RunPytest, framework: str, tmp_path: Path) -> None:
-    pytest.importorskip(framework.lower(), reason="make test-long installs it")
+    pytest.importorskip(framework.lower(), reason="needs the extra 'frameworks'")
     configuration = re.findall(r"(?ms)^```toml\n(.*?)^```", TEXTS[framework])
     (tmp_path / "pyproject.toml").write_text("".join(configuration))
     assert_all_pass(run_pytest, SECTIONS[framework], "-W", "default")  # their warnings are not ours
