@@ -4,9 +4,10 @@ Source: Diego Ongaro and John Ousterhout, "In Search of an Understandable Consen
 (Extended Version)", 2014. Section numbers refer to it.
 
 The members of a group keep copies of one log. Time is divided into *terms*, each with at most one
-*leader*, which a majority has elected. Only the leader adds entries. An entry is *committed* once a
-majority has stored it, and from then on every later leader has it too. That follows from one fact:
-any two majorities share a member.
+*leader*, which a majority has elected. Only the leader adds entries. An entry is *committed* once
+the leader that created it has stored it on a majority; earlier entries are committed with it. Every
+later leader has these entries too, because any two majorities share a member, and no member votes
+for a log that is behind its own. Copies that a later leader makes do not suffice (Figure 8).
 
 This module does no I/O. Its driver sets ``now_ms``, calls one of the methods named ``on_...``, and
 then performs ``actions``:
@@ -344,7 +345,7 @@ class Raft:
         self.match_index[peer] = max(self.match_index[peer], last_sent_index)
 
     def advance_commit_index(self) -> None:
-        """Commit the last entry that a majority has stored, and with it all earlier ones."""
+        """Commit the last entry of this term that a majority has stored, and all earlier ones."""
         stored = sorted([self.log.last_index, *self.match_index.values()], reverse=True)
         index = stored[self.majority - 1]
         if index > self.commit_index and self.may_count_copies(index):

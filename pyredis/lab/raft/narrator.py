@@ -128,8 +128,9 @@ _TERMS: Final = {
     "pre-vote": "Before it starts a term, a member asks whether a majority would vote for it.",
     "log": "The numbered list of all writes. Each cell is an entry, colored by the term of the "
     "leader that made it.",
-    "commit": "An entry is committed once a majority has stored it, and every later leader has it "
-    "too. A hollow cell is an entry that this member does not know to be committed.",
+    "commit": "An entry is committed once the leader that created it has stored it on a majority; "
+    "earlier entries are committed with it. Every later leader has them too. A hollow cell is an "
+    "entry that this member does not know to be committed.",
     "reply held": _HELD,
     "replies held": _HELD,
     "discarded": "These entries were never committed, and a later leader has replaced them. No "
