@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import re
 import shlex
 from contextlib import nullcontext
 from pathlib import Path
@@ -43,6 +44,7 @@ from pyredis.tools.lab.own_rules import own_functions, server_command
 
 _PATIENCE_S = 2.0
 _COMPARE_WITH_SIMULATION = ""  # the value of --compare if it names no story
+_NODES_AND_PROGRAM = re.compile(r"([\w,-]*)=(.*)", re.DOTALL)  # any other "=" is the program's
 _EXPLAIN_WORK_MAX = 10 * WORK_MAX
 
 
@@ -208,7 +210,8 @@ def _parse_programs(options: list[str], scenario: Scenario) -> dict[str, list[st
     """Parse the ``--server`` options into the command line to run instead of pyredis, by node."""
     programs: dict[str, list[str]] = {}
     for option in options:
-        names, equals, program = option.rpartition("=")
+        selection = _NODES_AND_PROGRAM.fullmatch(option)
+        names, program = selection.groups() if selection else ("", option)
         try:
             command = shlex.split(program)
         except ValueError as error:
@@ -217,7 +220,7 @@ def _parse_programs(options: list[str], scenario: Scenario) -> dict[str, list[st
             raise LabError(f"--server {option}: no program given")
         if names == "sentinels" and scenario.sentinels:
             names = ",".join(scenario.sentinels)
-        for name in names.split(",") if equals else scenario.nodes:
+        for name in names.split(",") if selection else scenario.nodes:
             if name not in scenario.servers:
                 raise LabError(f"--server {option}: unknown node {name!r}")
             programs[name] = command
