@@ -134,7 +134,7 @@ def test_doctor_finds_a_partition_between_followers(start: Start, capsys: Captur
     run(capsys, f"up partition {' from '.join(followers)}")
     assert "can get 1 of the 2 votes" in run(capsys, "doctor", 1)
     run(capsys, "up kill primary")
-    stuck = f"{', '.join(followers)}: none is known; 1 of 3 members would vote"
+    stuck = f"{', '.join(followers)}: no leader is known; 1 of 3 members would vote"
     until(lambda: stuck in run(capsys, "why"), LIMIT_S)
     assert "The group has no leader" in run(capsys, "doctor", 1)
     assert "knows no leader" in run(capsys, f"backup {followers[0]} never", 1)

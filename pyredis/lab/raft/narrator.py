@@ -175,7 +175,6 @@ class RaftNarrator(Narrator):
         """Yield a member's reply to RAFT WHY."""
         assert isinstance(node, RaftNode)
         unmet, text = status.first_unmet(node.service)
-        text = text.replace("none is known", "no leader is known")  # RAFT WHY puts "leader" first.
         answer = {b"failover": text, b"peers": status.why(node.service, [])[b"peers"]}
         yield Answer(group="", lines=answer_lines(answer, names), unmet=unmet.name, manual=False)
 

@@ -15,7 +15,7 @@ from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply, Simple
 from pyredis.protocol.specs.registry import CommandGroup, Handler
 from pyredis.raft.messages import HandOver, Ping
 from pyredis.raft.server import status
-from pyredis.raft.server.links import host_and_port
+from pyredis.raft.server.links import NO_REPLY_YET, host_and_port
 
 if TYPE_CHECKING:
     from pyredis.raft.server.node import RaftContext
@@ -128,7 +128,7 @@ def ckquorum(ctx: RaftContext, name: bytes) -> Reply | Block:
     # A leader or a candidate calls its peers all the time, but a follower must try them.
     if ctx.session.blocked is None and service.raft.leader_id in service.links:
         ping_peers(service)
-    if any(link.error == status.NO_REPLY_YET for link in service.links.values()):
+    if any(link.error == NO_REPLY_YET for link in service.links.values()):
         return _poll(ctx, lambda: _quorum_reply(service))
     return _quorum_reply(service)
 
@@ -136,8 +136,7 @@ def ckquorum(ctx: RaftContext, name: bytes) -> Reply | Block:
 def ping_peers(service: Service) -> None:
     """Let a follower call its peers. Each link has the error NO_REPLY_YET until its call ends."""
     for link in service.links.values():
-        link.error = status.NO_REPLY_YET
-        link.send(Ping(service.raft.me))
+        link.send_checked(Ping(service.raft.me))
 
 
 def _quorum_reply(service: Service) -> Reply:
@@ -166,8 +165,7 @@ def failover(ctx: RaftContext, name: bytes, *options: bytes) -> Reply | Block:
         _begin_handover(ctx)
         return OK
     link = service.links[leader]
-    link.error = status.NO_REPLY_YET
-    link.send(HandOver(service.raft.current_term, service.raft.me))
+    link.send_checked(HandOver(service.raft.current_term, service.raft.me))
     return _await_leader(ctx, leader)
 
 

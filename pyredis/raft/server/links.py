@@ -51,7 +51,8 @@ if TYPE_CHECKING:
 
 REQUEST_TYPES: Final = {kind.__name__.encode(): kind for kind in REPLY_TYPES}
 _RETRIES_PER_TIMEOUT: Final = 20
-_REFUSAL: Final = "it replies: "
+NO_REPLY_YET: Final = "no reply so far"
+"""The ``error`` of a link during ``send_checked``. Tools find this value in RAFT WHY."""
 
 
 def words_of(message: Request | Reply) -> list[bytes]:
@@ -171,6 +172,7 @@ class Link:
         self._known_address = ""  # the IP address at which the peer has last accepted a login
         self.number = 0  # of the link; 0 while there is none
         self.error = ""  # the last failure, until a request succeeds
+        self.is_refused = False  # that failure was a reply of the peer, not a fault of the network
         self._reader = ReplyReader()
         self._known_reply: _KnownReply | None = None  # the last input, if it was a whole reply
         self._login_replies = 0  # how many must arrive before requests may be sent
@@ -180,11 +182,6 @@ class Link:
         self._timeout_ms = NEVER  # when the connection is given up, if the peer stays silent
         # When the last connection ended. At first, that is long enough ago to connect at once.
         self._closed_ms = engine.monotonic_ms - engine.config.raft_election_timeout
-
-    @property
-    def is_refused(self) -> bool:
-        """Whether the last failure was a reply of the peer, rather than a fault of the network."""
-        return self.error.startswith(_REFUSAL)
 
     @property
     def last_host(self) -> str:
@@ -202,6 +199,12 @@ class Link:
         """Send a request at the next ``flush`` at which the connection is free."""
         self._waiting = request
         self._waiting_until_ms = self._after_timeout()
+
+    def send_checked(self, request: Request) -> None:
+        """Send a request, and count the link as failed until the peer has replied."""
+        self.error = NO_REPLY_YET
+        self.is_refused = False
+        self.send(request)
 
     def _after_timeout(self) -> int:
         return self._engine.monotonic_ms + self._engine.config.raft_election_timeout
@@ -318,7 +321,7 @@ class Link:
                 if isinstance(reply, Failure) or not (self._login_replies or call):
                     needs_login = str(reply).startswith(("NOAUTH", "WRONGPASS"))
                     advice = " Check masterauth here." if needs_login else ""
-                    self.close(f"{_REFUSAL}{reply}{advice}")
+                    self.close(f"it replies: {reply}{advice}", is_refused=True)
                     return None
                 self._login_replies = max(0, self._login_replies - 1)
                 if not self._login_replies:
@@ -339,14 +342,16 @@ class Link:
         self._timeout_ms = NEVER
         self._waiting = _remainder(self._waiting, call.request, reply)
         self.error = ""
+        self.is_refused = False
         return call, reply
 
-    def close(self, reason: str) -> None:
+    def close(self, reason: str, *, is_refused: bool = False) -> None:
         """Close the connection. A request without a reply is sent again on the next one."""
         engine = self._engine
         was_idle = self._in_flight is None and self._waiting is None
         if not was_idle and reason != self.error:
             self.error = reason
+            self.is_refused = is_refused
             engine.log("notice", f"Raft: a request to {self.peer} has failed: {reason}")
         if self.number:
             self._actions.append(net.Close(self.number))

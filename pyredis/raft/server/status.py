@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from pyredis.raft.extensions.recovery import Phase
 from pyredis.raft.rules import Role
@@ -17,8 +17,6 @@ from pyredis.raft.server.links import host_and_port
 if TYPE_CHECKING:
     from pyredis.protocol.resp import Reply
     from pyredis.raft.server.service import Service
-
-NO_REPLY_YET: Final = "no reply so far"
 
 Fields = Iterator[tuple[str, object]]
 
@@ -165,7 +163,9 @@ def first_unmet(service: Service) -> tuple[Requirement, str]:
     machine = service.machine
     phase = service.machine.recovery.phase
     leader = (
-        f"{raft.leader_id} leads term {raft.current_term}" if raft.leader_id else "none is known"
+        f"{raft.leader_id} leads term {raft.current_term}"
+        if raft.leader_id
+        else "no leader is known"
     )
     if error := service.storage.error:
         return Requirement.DISK, f"this member takes no part, as it cannot write its log: {error}"

@@ -16,8 +16,7 @@ from pyredis.base.quorum import majority
 from pyredis.local import WaitTimeoutError, wait_until
 from pyredis.protocol.client.blocking import ClientError
 from pyredis.protocol.client.replies import text
-from pyredis.raft.server.links import host_and_port
-from pyredis.raft.server.status import NO_REPLY_YET
+from pyredis.raft.server.links import NO_REPLY_YET, host_and_port
 from pyredis.tools.doctor import copies, raft_data
 from pyredis.tools.doctor.facts import Finding, Server, error, for_all, unchecked, warning
 from pyredis.tools.doctor.survey import TIMEOUT_S, Survey
