@@ -29,7 +29,8 @@ from pyredis.caching.steps import FAILURES, INTERRUPTIONS, POLL, Call, Driver, S
 
 _ERRORS = (exceptions.RedisError, exceptions.RedisClusterException, OSError)
 _REFUSALS = (exceptions.ConnectionError, exceptions.ResponseError)  # of a login, too
-_FULL_POOL = ("Too many connections", "No connection available.")  # redis-py's messages
+# Some of redis-py's pools raise a plain ConnectionError when they are full, with these messages.
+_FULL_POOL = ("Too many connections", "No connection available.")
 _CONNECTION_OPTIONS = frozenset(
     "host port path username password credential_provider client_name connection_pool "
     "socket_connect_timeout".split()

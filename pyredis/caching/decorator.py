@@ -22,6 +22,7 @@ R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
 
 _SCALARS = (type(None), bool, int, str, bytes, uuid.UUID)
+_ADDRESS_IN_REPR = " at 0x"  # shows that a time zone, or a part of it, has only the default repr
 _TIMES = (datetime.date, datetime.time, datetime.datetime, datetime.timedelta)
 _MAX_ARGUMENTS_LENGTH = 200
 _MAX_DIGITS = 4300  # Python refuses to convert a longer integer to text.
@@ -235,7 +236,7 @@ def _canonical(value: Any) -> str:
         return _canonical_number(decimal.Decimal.from_float(value) if kind is float else value)
     if kind is datetime.datetime and value.utcoffset() is not None:
         value = value.astimezone(datetime.UTC)  # equal to the same instant in any time zone
-    if kind in _SCALARS or (kind in _TIMES and " at 0x" not in repr(value)):
+    if kind in _SCALARS or (kind in _TIMES and _ADDRESS_IN_REPR not in repr(value)):
         return repr(value)
     if isinstance(value, type):
         return _unique_name(value, "key")

@@ -28,6 +28,10 @@ _EXPECTATIONS: Final = ("expect", "eventually", "always")
 class CourseError(Exception):
     """An error in a document, or in a request for one. The message is one sentence."""
 
+    def __init__(self, problem: str, place: str = "") -> None:
+        super().__init__(f"{place}: {problem}" if place else problem)
+        self.problem = problem
+
 
 class Experiment(TypedDict):
     """A scenario of a document."""

@@ -219,7 +219,7 @@ def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = PA
     try:
         scenario, runner = _prepare(document, task["experiment"], source)
     except CourseError as error:
-        return _refused(str(error).partition(": ")[2])
+        return _refused(error.problem)
     outcome, story = record(scenario, seed, runner)
     return {"is_solved": outcome.succeeded, "problem": describe_failure(outcome), "story": story}
 
@@ -292,12 +292,12 @@ def _prepare(document: Document, name: str, source: str) -> tuple[Scenario, Runn
         scenario = parse_scenario(source)
         check_config(scenario, scenario.servers, KINDS[scenario.kind])
     except ScenarioError as error:
-        raise CourseError(f"{place}: {_quote_line(error, source)}") from error
+        raise CourseError(_quote_line(error, source), place) from error
     runner = Runner(KINDS[scenario.kind], tuple(document["experiments"][name]["without"]))
     known = {safeguard.name for safeguard in runner.kind.safeguards}
     for safeguard in runner.disabled:
         if safeguard not in known:
-            raise CourseError(f"{place}: there is no safeguard {safeguard!r}")
+            raise CourseError(f"there is no safeguard {safeguard!r}", place)
     return scenario, runner
 
 

@@ -35,9 +35,8 @@ def describe_failure(outcome: Outcome) -> str:
         if goal.line == violation.line and is_plain_expect and violation.unmet is not None:
             problem = _missed_goal(goal, violation.unmet)
     # An error reply, such as that to a mistyped command, is often the reason.
-    for remark in outcome.remarks:
-        if remark.startswith("refused at "):
-            return f"{problem}. A command was {remark}"
+    if outcome.refusals:
+        return f"{problem}. A command was {outcome.refusals[0]}"
     return problem
 
 

@@ -17,6 +17,9 @@ if TYPE_CHECKING:
 seed: int | None = None
 """The seed of the running test, or None if there is none."""
 
+SEED_SECTION: Final = "Seed of pyredis"
+"""The key of the section of a pytest report that names the seed."""
+
 shuffled: list[object] = []
 """The reply orders that use that seed. Each adds its index to it, so that two servers differ."""
 

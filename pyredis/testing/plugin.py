@@ -292,7 +292,7 @@ def _records(item: pytest.Item) -> Iterator[tuple[str, str]]:
         yield "Log of the servers, by port", "\n".join(log)
     if has_shuffled:
         advice = f"The servers have made random choices: --pyredis-seed={current.seed}"
-        yield "Seed of pyredis", advice
+        yield current.SEED_SECTION, advice
 
 
 @pytest.fixture(scope="session")

@@ -40,7 +40,8 @@ def reading_replies(server: str) -> Iterator[None]:
     try:
         yield
     except (ValueError, LookupError, TypeError, AttributeError) as error:
-        raise ClientError(f"{server}: unexpected reply ({error!r})") from error
+        reason = f"unexpected reply ({error!r})"
+        raise ClientError(f"{server}: {reason}", server=server, reason=reason) from error
 
 
 class Progress:

@@ -153,8 +153,7 @@ def show(question: Question) -> bool:
     for target, answers in zip(targets, replies, strict=True):
         name = named(target.name)
         if isinstance(answers, ClientError):
-            _, _, reason = str(answers).rpartition(f"{target.name}: ")
-            _print(2, f"{name} did not answer: {reason}")
+            _print(2, f"{name} did not answer: {answers.reason}")
             continue
         for topic, texts in answers.items():
             if lines := tuple(map(named, texts)):

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+from typing import Any
+
 import pytest
 
 from pyredis.lab.checks.outcome import Outcome, Violation
@@ -10,6 +13,7 @@ from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.actions.network import Partition
 from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff
 from pyredis.lab.scenario.comparison import Unmet
+from pyredis.lab.scenario.expect import evaluate
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
@@ -113,17 +117,19 @@ def test_several_faults_may_be_needed() -> None:
 def test_signature_has_kind_and_reason_but_no_numbers() -> None:
     scenario = parse_scenario("nodes a b\nexpect equal a b\nexpect a: GET k == 1")
 
-    def shape(text: str, line: int) -> tuple[str, ...]:
-        return signature(Violation("expectation", text, 0, line), scenario)
+    def with_digests(**digests: str) -> tuple[str, ...]:
+        run: Any = SimpleNamespace(digest=digests.get)
+        unmet = evaluate(scenario.expectations[0].condition, run)
+        return signature(Violation("expectation", "", 0, 2, unmet), scenario)
 
     def with_value(found: str) -> tuple[str, ...]:
         unmet = Unmet.by_value(found)
         text = f"expect a: GET k == 1: {unmet.reason}"
         return signature(Violation("expectation", text, 0, 3, unmet), scenario)
 
-    differ = shape("expect equal a b: digests differ: a 0123456789, b fedcba9876", 2)
-    assert differ == shape("expect equal a b: digests differ: a fedcba9876, b 0123456789", 2)
-    assert differ != shape("expect equal a b: no reply from b", 2)
+    differ = with_digests(a="one", b="other")
+    assert differ == with_digests(a="other", b="one")
+    assert differ != with_digests(a="one", b="")
     assert differ != with_value("2")
     assert with_value("2") == with_value("9")
     assert with_value("0") != with_value("2")

@@ -122,10 +122,9 @@ def _values(sheet: Sheet, text: str, names: Collection[str]) -> dict[str, _Given
     return found
 
 
-def _error(sheet: Sheet, line: int, problem: object) -> SubmissionError:
-    """Return an error for a line of the submission, without the place in a scenario."""
-    reason = re.sub(r"^scenario, line \d+: ", "", str(problem))
-    return SubmissionError(f"{sheet.filename}, line {line}: {reason}")
+def _error(sheet: Sheet, line: int, problem: str) -> SubmissionError:
+    """Return an error for a line of the submission."""
+    return SubmissionError(f"{sheet.filename}, line {line}: {problem}")
 
 
 # Configure
@@ -139,7 +138,7 @@ def _mark_settings(exercise: Configure, text: str, sheet: Sheet) -> Iterator[Non
         try:
             checked_scenario(f"{first}set {name} {value}", "scenario")
         except ScenarioError as error:
-            raise _error(sheet, number, error) from None
+            raise _error(sheet, number, error.problem) from None
         values[name] = value
     settings = "".join(f"set {name} {value}\n" for name, value in values.items())
     for case, seed in exercise.runs(sheet.secret):
@@ -212,7 +211,7 @@ def _attack_scenario(sheet: Sheet, exercise: Attack, text: str) -> Scenario:
         try:
             scenario = replace(parse_scenario(whole), source=exercise.name, end_us=end_us)
         except ScenarioError as error:
-            raise _error(sheet, number, error) from None
+            raise _error(sheet, number, error.problem) from None
         step = max(scenario.steps, key=lambda each: each.line)
         if not exercise.after * US_PER_S <= step.time_us <= end_us:
             period = f"{exercise.after}s to {show_time(end_us)}"

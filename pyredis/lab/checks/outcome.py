@@ -44,6 +44,7 @@ class Outcome:
     checks_made: dict[str, int] = field(default_factory=dict)  # how often, by the kind of the check
     lost: list[LostWrites] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)  # other facts that a user should know
+    refusals: list[str] = field(default_factory=list)  # the remarks about refused commands
     history: History = field(default_factory=History, compare=False)
 
     @property
@@ -53,7 +54,9 @@ class Outcome:
 
     def refused(self, time_us: int, node: str, argv: Iterable[str], why: str) -> None:
         """Add a remark that a server has refused one of the scenario's commands."""
-        self.remarks.append(f"refused at {time_us / US_PER_S:g}s {node}: {' '.join(argv)}: {why}")
+        remark = f"refused at {time_us / US_PER_S:g}s {node}: {' '.join(argv)}: {why}"
+        self.remarks.append(remark)
+        self.refusals.append(remark)
 
     def lines(self, name: str) -> Iterator[str]:
         """Yield the verdict as lines of text; ``name`` is shown if the scenario has no title."""

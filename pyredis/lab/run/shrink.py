@@ -29,6 +29,7 @@ from pyredis.config.file import FatalConfigError
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.load import Load
 from pyredis.lab.scenario.actions.operator import Command
+from pyredis.lab.scenario.comparison import Unmet
 from pyredis.lab.scenario.conditions import EventCount, ValueCondition, mentions
 from pyredis.lab.scenario.faults import draw_faults
 from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
@@ -55,14 +56,13 @@ def signature(violation: Violation, scenario: Scenario) -> tuple[str, ...]:
         return (violation.kind, " ".join(left))
     failed = (each.condition for each in scenario.expectations if each.line == violation.line)
     condition = next(failed, None)
-    found = violation.unmet.found if violation.unmet else None
+    unmet = violation.unmet or Unmet(violation.text)
+    found = unmet.found
     wanted = condition.comparison.value if isinstance(condition, ValueCondition) else ""
     if found is not None and NUMBER.fullmatch(found) and NUMBER.fullmatch(wanted):
         # A value that is too large is a different failure from one that is too small.
         return ("expectation", str(condition), "more" if float(found) > float(wanted) else "less")
-    # The last part of the message has the reason, unless it only lists the values that differ.
-    parts = violation.text.split(": ")
-    reason = parts[-2] if "differ: " in violation.text else parts[-1]
+    reason = unmet.category or unmet.reason
     return ("expectation", str(condition), _DIGEST_OR_NUMBER.sub("", reason))
 
 

@@ -27,6 +27,7 @@ class Unmet:
 
     reason: str
     found: str | None = None  # the value that is not as expected, if there is one
+    category: str = ""  # what similar failures share, if their reasons list different details
 
     @classmethod
     def by_value(cls, found: str) -> Self:

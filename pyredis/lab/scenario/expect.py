@@ -116,9 +116,8 @@ def _check_all_equal(what: str, by_node: Mapping[str, str]) -> Unmet | None:
         return Unmet(f"no reply from {', '.join(silent)}")
     if len(set(by_node.values())) == 1:
         return None
-    return Unmet(
-        f"{what} differ: " + ", ".join(f"{node} {value[:40]}" for node, value in by_node.items())
-    )
+    values = ", ".join(f"{node} {value[:40]}" for node, value in by_node.items())
+    return Unmet(f"{what} differ: {values}", category="different")
 
 
 def _position(run: RunQueries, node: str) -> str:
@@ -206,7 +205,8 @@ def _check_guarantee(
         )
     if verdict.holds is False and condition.is_negated:  # None means that the checker gave up.
         return None
-    return Unmet("; ".join([verdict.text, *verdict.culprit_lines()]))
+    category = "undecided" if verdict.holds is None else "violated"
+    return Unmet("; ".join([verdict.text, *verdict.culprit_lines()]), category=category)
 
 
 def _why_vacuous(guarantee: str, operations: Sequence[Operation]) -> str:

@@ -143,7 +143,7 @@ def parse(text: bytes, *, is_limited: bool = True) -> Parsed:
         if "\\ud" in string or "\\uD" in string:
             serialize(value)  # fails for half of a surrogate pair
     except json.JSONDecodeError as error:
-        problem = error.msg.replace("Expecting", "expected").removesuffix(" at").lower()
+        problem = _syntax_problem(error)
         raise Error(f"ERR {problem} at line {error.lineno} column {error.colno}") from None
     except UnicodeError:
         raise Error("ERR the JSON text is not valid Unicode") from None
@@ -152,6 +152,11 @@ def parse(text: bytes, *, is_limited: bool = True) -> Parsed:
     if is_limited and size > SIZE_MAX:
         raise Error(TOO_LARGE)
     return Parsed(value, size)
+
+
+def _syntax_problem(error: json.JSONDecodeError) -> str:
+    """Reword an error in the style of Redis. The module json describes it only by a text."""
+    return error.msg.replace("Expecting", "expected").removesuffix(" at").lower()
 
 
 def _is_crowded(text: bytes) -> bool:

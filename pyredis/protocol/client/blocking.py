@@ -62,12 +62,18 @@ class Target(NamedTuple):
 class ClientError(Exception):
     """A request has failed. The message is one sentence that names the server."""
 
+    def __init__(self, message: str, *, server: str = "", reason: str = "") -> None:
+        """``server`` and ``reason`` are parts of the message, for callers that word their own."""
+        super().__init__(message)
+        self.server = server
+        self.reason = reason or message
+
 
 class ResponseError(ClientError):
     """The server has replied with an error. The connection is still usable."""
 
     def __init__(self, target: Target, reply: str) -> None:
-        super().__init__(f"{target.name}: {reply}")
+        super().__init__(f"{target.name}: {reply}", server=target.name, reason=reply)
         self.reply = reply
 
 
@@ -178,7 +184,7 @@ class Client:
         except (OSError, UnicodeError) as error:
             reason = _reason(error) if isinstance(error, OSError) else "invalid host name"
             message = f"Could not connect to Redis at {target.name}: {reason}"
-            raise TransportError(message) from error
+            raise TransportError(message, server=target.name, reason=reason) from error
         try:
             if target.auth_command:
                 self.call(*target.auth_command)
@@ -258,7 +264,9 @@ class Client:
         self._connection.close()
 
     def _failed(self, error: OSError) -> TransportError:
-        return TransportError(f"{self.target.name}: {_reason(error)}")
+        server = self.target.name
+        reason = _reason(error)
+        return TransportError(f"{server}: {reason}", server=server, reason=reason)
 
 
 def is_listening(target: Target) -> bool:

@@ -296,7 +296,7 @@ class FaultSearch:
             path = os.path.relpath(path, item.config.invocation_params.dir)
         test = shlex.quote(f"{path}::{item.nodeid.partition('::')[2]}")
         advice = f"Repeat this run with: pytest {test} --pyredis-fault={hit.case}"
-        if any(title == "Seed of pyredis" for title, _ in attempt.failure.sections):
+        if any(title == current.SEED_SECTION for title, _ in attempt.failure.sections):
             advice += f" --pyredis-seed={current.seed}"
         if attempt.interruption is not None:
             advice += f"\nIn that run, {attempt.interruption.reason}."
@@ -313,7 +313,9 @@ class FaultSearch:
             error = next(self._options.failures_in(attempt.error), attempt.error)
             cause = f"{type(error).__name__}: {error}"
         first_line = cause.partition("\n")[0].rstrip(".: ")
-        self._findings.failure = f"{clause} ({first_line}).\n{advice}\n\n{report.longrepr}"
+        summary = f"{clause} ({first_line}).\n{advice}"
+        self._findings.failure_summary = summary.rstrip()
+        self._findings.failure = f"{summary}\n\n{report.longrepr}"
         self._findings.error = attempt.error
         self._findings.sections = list(report.sections)
 
@@ -325,7 +327,7 @@ class FaultSearch:
                 "It passed at first, but cannot be repeated: it depends on what earlier runs have "
                 "left, or a fault has done lasting damage."
             )
-            if first_failure := self._findings.failure.partition("\n\n")[0]:
+            if first_failure := self._findings.failure_summary:
                 text += f" The first failure was:\n{first_failure}"
             report.sections.append(("Fault search", text))
 

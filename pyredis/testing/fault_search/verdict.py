@@ -96,6 +96,7 @@ class Findings:
     unchecked: dict[Case, Obstacle] = field(default_factory=dict)
     doubt: str = ""  # a clause that makes the search inconclusive, but concerns no single case
     failure: str = ""  # the message that fails the test
+    failure_summary: str = ""  # that message without the traceback
     error: BaseException | None = None  # the exception of the failed run
     sections: list[tuple[str, str]] = field(default_factory=list)  # of the failed run's report
 

@@ -37,12 +37,12 @@ def read_scenario(name: str, settings: Sequence[str] = ()) -> tuple[str, Scenari
     for setting in settings:
         text = text.removesuffix("\n") + f"\nset {setting.replace('=', ' ', 1)}\n"
         last_line = text.count("\n")
-        place = f"{name}, line {last_line}: "
         try:
             scenario = parse_scenario(text, name)
             check_config(scenario, scenario.servers, KINDS[scenario.kind])
         except ScenarioError as error:
-            raise LabError(str(error).replace(place, f"{setting}: ")) from error
+            message = f"{setting}: {error.problem}" if error.line == last_line else str(error)
+            raise LabError(message) from error
     return text, scenario
 
 

@@ -140,7 +140,7 @@ def _with_options(scenario: Scenario, options: argparse.Namespace) -> Scenario:
         try:
             parse_scenario(text)
         except ScenarioError as error:
-            raise LabError(f"--expect {condition}: {str(error).partition(': ')[2]}") from error
+            raise LabError(f"--expect {condition}: {error.problem}") from error
     return parse_scenario(text, options.file)
 
 

@@ -102,7 +102,7 @@ class Writer:
             try:
                 self.error = self._write()
             except ClientError as error:
-                reason = str(error).removeprefix("Could not connect to Redis at ")
+                reason = f"{error.server}: {error.reason}" if error.server else error.reason
                 self.error = self._hub.names.named(reason)
                 self._candidate = next(self._candidates)
                 self._disconnect()

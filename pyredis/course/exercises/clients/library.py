@@ -166,6 +166,11 @@ def _advance(coroutine: Coroutine[Any, Any, Any], now_s: float, result: object) 
             raise TypeError(f"the result of {stop.value.__name__} lacks an 'await'") from None
         return "return", stop.value
     except RuntimeError as error:
-        if "event loop" in str(error):  # asyncio has no type of exception for a missing loop.
+        if _is_missing_loop(error):
             error.args = ("asyncio does not work in simulated time; use lab.sleep and lab.send",)
         raise
+
+
+def _is_missing_loop(error: RuntimeError) -> bool:
+    """Return whether asyncio has found no event loop. It has no type of exception for that."""
+    return "event loop" in str(error)

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.world.network import Endpoint
 
-CODE_FAILURE: Final = "the code of"
+CODE_FAILURE: Final = "student-code"  # the kind of a violation
 """How the text of a defect begins if the student's code has caused it, and not a server."""
 
 _REQUESTS_PER_S_MAX: Final = 2000  # of one monitor; a good one makes about 30
@@ -103,6 +103,9 @@ class MonitorNode(SimNode):
         self.announced: str | None = None  # a server's name
         self.announced_us = 0  # when that last changed
         self.turns_us: list[int] = []  # the times at which the code has made requests
+        self.on_code_failure: Callable[[str], None] = lambda text: run.checkers.fail(
+            CODE_FAILURE, text
+        )
         self.on_call: Callable[[Call], None] = lambda call: None
         self.on_answer: Callable[[str], None] = lambda text: None
         self.on_note: Callable[[str], None] = lambda text: None
@@ -211,7 +214,7 @@ class Monitor:
         try:
             answer = self._module.call(f"lab.{function}", (clock_s, *arguments))
         except SubmissionError as error:
-            node.on_defect(f"{CODE_FAILURE} {node.name} fails: {error}")
+            node.on_code_failure(f"the code of {node.name} fails: {error}")
             return
         for line in answer.output.splitlines():
             node.trace.add(now_us, "print", node.name, line)
@@ -223,7 +226,7 @@ class Monitor:
             for task, request in requests:
                 self._carry_out(task, request)
         except (ValueError, TypeError, LookupError) as error:
-            node.on_defect(f"{CODE_FAILURE} {node.name} has asked for {error}")
+            node.on_code_failure(f"the code of {node.name} has asked for {error}")
             return
         if requests:
             node.turns_us.append(now_us)

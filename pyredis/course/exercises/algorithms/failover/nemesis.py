@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 _POLL_US: Final = 50 * US_PER_MS
 _NOT_REPEATABLE: Final = (
-    f"{CODE_FAILURE} a monitor acts differently when a run is repeated. Take chance only from the "
+    "the code of a monitor acts differently when a run is repeated. Take chance only from the "
     "functions of the module random, and time only from lab.now"
 )
 
@@ -314,7 +314,7 @@ class Nemesis:
         if self.rules.calls != calls or self.run.is_over:
             # The faults were chosen for the first run, so what they have done now means nothing.
             self.run.outcome.violations.clear()
-            self.run.checkers.fail("defect", _NOT_REPEATABLE)
+            self.run.checkers.fail(CODE_FAILURE, _NOT_REPEATABLE)
             raise RunEnded
 
 

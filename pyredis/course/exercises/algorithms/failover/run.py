@@ -73,7 +73,7 @@ class LenientRun(Simulation):
 
     def report(self, violation: Violation) -> None:
         """Stop only for a rule of the task, or for a failure of the student's code."""
-        counts = violation.kind in RULES or violation.text.startswith(CODE_FAILURE)
+        counts = violation.kind in RULES or violation.kind == CODE_FAILURE
         if counts and self.outcome.succeeded:
             super().report(violation)
 

@@ -78,8 +78,7 @@ class Member(Adapter):
             report = self._checked(call, self._ask("step", encode(call)))
         except (SubmissionError, ContractError) as error:
             no_effects = Effects(self.variables(), [], None)
-            reason = str(error).replace("ContractError: ", "")
-            checker.stop(CONTRACT, reason, self._step(call, no_effects, self.frozen_log, ""))
+            checker.stop(CONTRACT, str(error), self._step(call, no_effects, self.frozen_log, ""))
         log_before = self.frozen_log
         if report.new_entries or report.kept_entries < len(log_before.entries):
             first_index = log_before.base_index + report.kept_entries + 1
