@@ -11,7 +11,6 @@ the checks.
 
 from __future__ import annotations
 
-import re
 from bisect import bisect_left
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple, TypedDict
@@ -169,7 +168,7 @@ def check_caption(caption: Caption, story: Story, time_us: int) -> Iterator[str]
         if reason := why_untrue(check, frame):
             yield reason
     # A named connection, as in "at 1s n1/alice: PING", can have a card too.
-    actors = re.findall(r"/(\S+): ", story["scenario"])
+    actors = story["actors"]
     for subject in caption["subjects"]:
         other_end = subject["item"] if subject["part"] == "link" else ""
         for name in filter(None, (subject["node"], other_end)):

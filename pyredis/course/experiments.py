@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator, Sequence
 from string import ascii_lowercase
 from textwrap import shorten
-from typing import TYPE_CHECKING, Final, TypedDict
+from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
 
 from pyredis.course.captions import Caption, MomentError, Position, advance, check_caption
 from pyredis.course.document import CourseError, Document, Prediction, Task, Watch
@@ -69,6 +69,7 @@ class Verdict(TypedDict):
 
     is_right: bool
     answer: str  # what the run showed
+    choice: NotRequired[int]  # the index of the first right choice, if there is one
     mistake: int | None  # the index of the choice or the mistake that explains a wrong answer
 
 
@@ -184,11 +185,14 @@ def _judge_choice(prediction: Prediction, result: Result, answer: float | None) 
     right = _right_choices(prediction, result)
     wrong = (at for at in range(len(choices)) if at not in right)
     shown = (f"{ascii_lowercase[at]}) {choices[at]['text']}" for at in right)
-    return {
+    verdict: Verdict = {
         "is_right": answer in right,
         "answer": "; ".join(shown) or "none of the choices",
         "mistake": next((at for at in wrong if at == answer), None),
     }
+    if right:
+        verdict["choice"] = right[0]
+    return verdict
 
 
 def _judge_number(prediction: Prediction, result: Result, answer: float | None) -> Verdict:

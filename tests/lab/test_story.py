@@ -331,7 +331,7 @@ def test_explain_shows_one_moment() -> None:
     ("damage", "message"),
     [
         (lambda it: it.pop("pyredis-story"), 'not a story: the key "pyredis-story" is missing'),
-        (lambda it: it.update({"pyredis-story": 1}), "unsupported story version 1, expected 3"),
+        (lambda it: it.update({"pyredis-story": 1}), "unsupported story version 1, expected 4"),
         (lambda it: it.pop("events"), "damaged story: events is missing"),
         (lambda it: it["events"][1].update(time="1"), "events[1].time has the wrong type"),
         (lambda it: it["events"][0].pop("status"), "events[0].status is missing"),
@@ -344,7 +344,7 @@ def test_explain_shows_one_moment() -> None:
     ],
 )
 def test_a_damaged_story_is_rejected(damage: Callable[[Any], object], message: str) -> None:
-    found = copy.deepcopy({"pyredis-story": 3, **story_of(PROMOTION)})
+    found = copy.deepcopy({"pyredis-story": 4, **story_of(PROMOTION)})
     damage(found)
     with pytest.raises(StoryError) as error:
         loads(json.dumps(found))

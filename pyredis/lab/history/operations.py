@@ -49,13 +49,19 @@ class Operation:
         return NEVER if self.status == "info" else self.end
 
     @property
-    def label(self) -> str:
-        """The call and its outcome, such as ``read -> 3`` or ``cas 1 to 2: no``."""
+    def call_label(self) -> str:
+        """The call, such as ``read`` or ``cas 1 to 2``."""
         words = self.f
         if self.f == "cas":
             words += f" {show(self.value[0])} to {show(self.value[1])}"
         elif self.value is not None and self.value != self.process:
             words += f" {show(self.value)}"
+        return words
+
+    @property
+    def label(self) -> str:
+        """The call and its outcome, such as ``read -> 3`` or ``cas 1 to 2: no``."""
+        words = self.call_label
         if self.status != "ok":
             return words + {"fail": ": no", "refused": ": refused", "info": ": ?"}[self.status]
         if self.f == "read" or self.result is not None:

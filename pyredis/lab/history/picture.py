@@ -20,7 +20,9 @@ class Bar(TypedDict):
     """An operation."""
 
     client: str
-    label: str
+    function: str  # such as "cas"
+    call_label: str  # the function with its arguments
+    label: str  # the call with its outcome
     key: str
     status: str  # "ok", "fail", "refused", or "info" without a reply
     node: str  # the server that replied; "" if it is unknown
@@ -93,6 +95,8 @@ def _excerpt(operations: list[Operation], culprits: set[Operation]) -> list[Oper
 def _bar(op: Operation, *, is_marked: bool) -> Bar:
     return {
         "client": op.process,
+        "function": op.f,
+        "call_label": op.call_label,
         "label": op.label,
         "key": op.key,
         "status": op.status,

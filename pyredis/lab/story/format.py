@@ -25,7 +25,7 @@ from typing import (
 
 from pyredis.lab.history.picture import Picture
 
-VERSION: Final = 3
+VERSION: Final = 4
 MARKER: Final = "pyredis-story"
 """The key that identifies a story. Its value is the version."""
 
@@ -40,6 +40,9 @@ class StoryNode(TypedDict):
     name: str
     type: str  # "data", "sentinel" or "client"
     machine: NotRequired[str]  # if a ``host`` statement places it on one
+    wait_replicas: NotRequired[int]  # of a client that sends WAIT after each write
+    process: NotRequired[str]  # of a client that records operations: its name in the history
+    functions: NotRequired[list[str]]  # those operations, such as "read"
 
 
 class Because(TypedDict):
@@ -343,6 +346,9 @@ class Story(TypedDict):
     seed: int
     kind: str  # "replication", "sentinels", "cluster" or "raft"
     scenario: str  # as text, with random faults expanded
+    view: list[str]  # the parts of the picture that the scenario chooses, if it does
+    actors: list[str]  # its named connections, such as alice in "n1/alice: PING"
+    has_expectations: bool
     without: list[str]  # the disabled safeguards
     end: int
     trace: str  # the hash; empty for real processes, which no seed reproduces

@@ -41,12 +41,13 @@ from pyredis.lab.world.world import US_PER_MS
 if TYPE_CHECKING:
     from pyredis.lab.clients.cache import CacheUser
     from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.clients.load import Load
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.nodes.program import EngineProgram
     from pyredis.lab.run.narrator import State
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario, Step
-    from pyredis.lab.story.format import CacheTotals, Loss, Story, Totals
+    from pyredis.lab.story.format import CacheTotals, Loss, Story, StoryNode, Totals
     from pyredis.lab.world.network import Route
     from pyredis.lab.world.trace import Record, Trace
     from pyredis.node.node import Node
@@ -326,6 +327,17 @@ def _may_fail_over(state: State) -> bool:
     return bool(suspects or state.get("phase"))
 
 
+def client_node(load: Load) -> StoryNode:
+    """Return what a story says about the client of a ``load`` statement."""
+    node: StoryNode = {"name": load.name, "type": "client"}
+    if load.wait is not None:
+        node["wait_replicas"] = load.wait.replicas
+    if load.calls is not None or load.lock_us:
+        node["process"] = load.process or load.name
+        node["functions"] = list(load.calls.functions) if load.calls else ["acquire"]
+    return node
+
+
 def finished_story(
     story: Story, outcome: Outcome, clients: Collection[SimClient], ever_on: _Holders | None = None
 ) -> Story:
@@ -335,10 +347,14 @@ def finished_story(
     story["source"] = scenario.source
     story["seed"] = outcome.seed
     story["scenario"] = render(scenario)
+    story["view"] = list(scenario.view)
+    commands = (step.action for step in scenario.steps if isinstance(step.action, Command))
+    story["actors"] = sorted({command.actor for command in commands if command.actor})
+    story["has_expectations"] = bool(scenario.expectations)
     story["passed"] = outcome.succeeded
     story["nodes"] = [{"name": name, "type": "data"} for name in scenario.nodes]
     story["nodes"] += [{"name": name, "type": "sentinel"} for name in scenario.sentinels]
-    story["nodes"] += [{"name": client.name, "type": "client"} for client in clients]
+    story["nodes"] += [client_node(client.load) for client in clients]
     for node in story["nodes"]:
         if machine := scenario.machines.get(node["name"]):
             node["machine"] = machine

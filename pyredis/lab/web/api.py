@@ -2,7 +2,8 @@
 
 An *experiment* is ``{"scenario": text, "seed": 1, "without": [safeguards]}``. It determines a run
 completely, and the page holds it. So no response depends on earlier requests; they only make it
-faster. A failure is ``{"error": "one sentence"}``. Times are microseconds.
+faster. A failure is ``{"error": "one sentence"}``. For an error in the scenario it also has
+``"line"``, which is 0 if no single line is at fault. Times are microseconds.
 
     type                  other keys                    response
     open                                                experiment, examples, safeguards, sizes
@@ -144,7 +145,7 @@ class Sandbox:
             return {"error": str(error)}
         except ScenarioError as error:
             message = f"line {error.line}: {error.problem}" if error.line else error.problem
-            return {"error": message[0].upper() + message[1:_ERROR_MAX]}
+            return {"error": message[0].upper() + message[1:_ERROR_MAX], "line": error.line}
         except Exception as error:
             traceback.print_exc()
             self._runs.clear()

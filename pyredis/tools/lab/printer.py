@@ -296,10 +296,11 @@ def _operations(story: Story) -> Text:
     lines = []
     for at, bar in enumerate(bars):
         if bar["marked"] or first <= at < first + _OPERATIONS_MAX:
-            label = bar["label"].replace(": ?", ": no reply")
-            line = f"{seconds(bar['call_time'] or 0):>8} {bar['client']}: {label}"
-            if bar["status"] != "info":
-                line += f", at {bar['node']}"
+            line = f"{seconds(bar['call_time'] or 0):>8} {bar['client']}: "
+            if bar["status"] == "info":
+                line += f"{bar['call_label']}: no reply"
+            else:
+                line += f"{bar['label']}, at {bar['node']}"
             lines.append(Text(f"{line} (!)", "bold red") if bar["marked"] else Text(line))
         elif not lines or lines[-1].plain.strip() != "...":
             lines.append(Text("...".rjust(8), "dim"))

@@ -24,7 +24,7 @@ from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.configuration import resolve
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import KINDS
-from pyredis.lab.story.recorder import record_run
+from pyredis.lab.story.recorder import client_node, record_run
 from pyredis.lab.story.summary import event_lines, note
 from pyredis.lab.world.world import US_PER_S
 
@@ -191,7 +191,7 @@ def explain(session: Session, modules: Modules) -> tuple[Session, Story]:
     finding = run.session.finding
     verdict = printable(finding.text) if finding else f"Passed: {run.session.score}."
     story["scenario"] = render(trial.scenario)
-    story["nodes"] += ({"name": each.name, "type": "client"} for each in trial.scenario.loads)
+    story["nodes"] += map(client_node, trial.scenario.loads)
     for call in run.session.application.calls:
         if call.has_returned and call.servers:
             state: State = {"server": call.servers[-1]}

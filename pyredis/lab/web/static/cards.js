@@ -117,16 +117,14 @@ function unreachable(run, name, server, time) {
 
 /** Return the card of a client whose operations are recorded, or undefined for any other client. */
 function actorCard(run, name, state, time) {
-  const { scenario, history, events } = run.story;
-  const load = scenario.match(`\nload ${name} .* (?:register|counter|lock) (\\S+)(?: as (\\S+))?`);
-  if (!load || !history) return undefined;
+  const { history, events } = run.story;
+  const { process, functions } = run.nodes.get(name);
+  if (!functions || !history) return undefined;
   // Two connections of one client have the same name in the history.
-  const isOwn = ({ client, label }) =>
-    client === (load[2] ?? name) &&
-    (label.startsWith("acquire") || load[1].split(",").some((f) => label.startsWith(f)));
+  const isOwn = (bar) => bar.client === process && functions.includes(bar.function);
   const last = history.bars.findLast((bar) => isOwn(bar) && bar.call_time <= time);
   const isOpen = last && (last.end_time === null || time < last.end_time);
-  const call = last?.label.split(/:| ->/)[0];
+  const call = last?.call_label;
   const result = last?.label === call ? `${call} ✓` : last?.label.replace("->", "→");
   const grant = events.findLast((e) => e.type === "lock" && e.node === name && e.time <= time);
   const lease = remaining(grant && { from: grant.time, until: grant.until }, time);
@@ -183,8 +181,8 @@ function clientCard(run, name, state, time) {
     short: counted(done, "write"),
     look: "quiet",
   };
-  const [, replicas] = run.story.scenario.match(`\nload ${name} .*\\bwait (\\d+)`) ?? [];
-  const waits = replicas && {
+  const replicas = run.nodes.get(name).wait_replicas;
+  const waits = replicas !== undefined && {
     text: `with WAIT ${replicas}`,
     short: `WAIT ${replicas}`,
     look: "strong",

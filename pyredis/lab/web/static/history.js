@@ -168,7 +168,7 @@ export class Operations {
     const { x, until, status, call_time: from, end_time: to } = bar;
     const y = rowY(bar.row);
     const times = from === null ? "" : `, ${clock(from, 4)} to ${to === null ? "?" : clock(to, 4)}`;
-    const mayAct = status === "info" && !bar.label.startsWith("read");
+    const mayAct = status === "info" && bar.function !== "read";
     return svg(
       "g.operation",
       {
@@ -208,7 +208,7 @@ export function historyUntil(history, time) {
     const marked = bar.marked && verdicts.length > 0;
     const instants = bar.instants.filter((instant) => instant.time <= time);
     if (!isOpen(bar)) return { ...bar, marked, instants };
-    const label = `${bar.label.split(/:| ->/)[0]} …`;
+    const label = `${bar.call_label} …`;
     return { ...bar, marked, instants, label, status: "info", end: null, end_time: null };
   };
   const bars = history.bars.filter((bar) => bar.call_time <= time).map(known);

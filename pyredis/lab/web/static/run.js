@@ -60,7 +60,7 @@ export class Run {
     this.samples = story.states.filter(({ set }) => set.writes).map(({ time }) => time);
     // The keys of a cache are not named, but their number is of interest.
     this.hasKeys = story.states.some(({ set }) => set.keys?.length || "queue" in set);
-    this.chosenParts = story.scenario.match(/^view (.*)/m)?.[1].split(" ");
+    this.chosenParts = story.view.length > 0 ? story.view : undefined;
     this.parts = this.chosenParts ?? this.#usualParts();
     this.showsAll = false;
     this.hidden = new Set(); // the nodes that an introduction has not shown yet

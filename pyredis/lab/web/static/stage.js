@@ -529,8 +529,8 @@ export class Stage {
 }
 
 /** Name a message briefly. Sentinels use one command both to ask for an opinion and for a vote. */
-function messageLabel(run, { name, text, fields, reply_to: request }) {
-  if (text.includes("SLAVEOF NO ONE")) return "become primary";
+function messageLabel(run, { name, fields, reply_to: request }) {
+  if (name === "SLAVEOF" && fields.arguments === "NO ONE") return "become primary";
   if (fields.message) return fit(fields.message, 220, TEXT, 600);
   if (fields.candidate) return fields.candidate === "*" ? `${fields.primary} down?` : "vote for me";
   if (fields.vote) return fields.vote !== "*" ? `vote: ${fields.vote}` : fields.down ? "yes" : "no";

@@ -568,7 +568,7 @@ function chips(story) {
   const isLive = !story.trace && !story.source;
   if (isLive) return [html("span.chip", {}, "real processes"), totals(story)];
   // Without expectations, a run with a long outage or lost writes has not "passed" anything.
-  const isJudged = summary.length > 0 && /^(expect|eventually|always) /m.test(story.scenario);
+  const isJudged = summary.length > 0 && story.has_expectations;
   return [
     html("span.chip", {}, isSimulated(story) ? `seed ${seed}` : "real processes"),
     without.map((name) => html("span.chip.failed", {}, `without ${name}`)),

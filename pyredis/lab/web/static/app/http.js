@@ -18,6 +18,6 @@ export async function request(body) {
   } catch {
     throw new Error("The pyredis command that serves this page does not answer.");
   }
-  if (response.error) throw new Error(response.error);
+  if (response.error) throw new Error(response.error, { cause: response });
   return response;
 }

@@ -265,9 +265,9 @@ class Sandbox {
     }
   }
 
-  #report({ message }) {
+  #report({ message, cause: response }) {
     const { sidebar } = this;
-    const line = Number(message.match(/^Line (\d+)/)?.[1]);
+    const line = response?.line ?? 0;
     sidebar.notify("alert", html("p", {}, message));
     sidebar.showSafeguards(this.viewer.view?.run.story.kind);
     sidebar.undo.disabled = this.position < 0;

@@ -39,7 +39,7 @@ export async function request(body) {
   prepare();
   worker.postMessage(JSON.stringify(body));
   const response = await new Promise((resolve) => waiting.push(resolve));
-  if (response.error) throw new Error(response.error);
+  if (response.error) throw new Error(response.error, { cause: response });
   return response;
 }
 

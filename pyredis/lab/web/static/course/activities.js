@@ -3,8 +3,6 @@
 import { fill, html } from "../dom.js";
 import { control, link, listing, prose, reveal, showCode, verdict } from "./parts.js";
 
-const letter = (index) => String.fromCharCode(97 + index);
-
 /** Return the fields of a prediction. `saved` has the `answer`, and later also its `verdict`. */
 export function answerForm({ choices, tolerance }, saved, { onAnswer, onSubmit }) {
   const oninput = ({ target }) => {
@@ -43,7 +41,7 @@ export function answerForm({ choices, tolerance }, saved, { onAnswer, onSubmit }
 /** Return the verdict on a prediction. That on a known mistake says why it is one. */
 export function judgment({ question, choices, mistakes }, { answer, verdict: judged }) {
   const asked = html("p.note", {}, prose(question.text));
-  const right = choices.find((_, at) => judged.answer.startsWith(`${letter(at)}) `));
+  const right = choices[judged.choice];
   const result = right ? prose(right.text) : judged.answer;
   const shown = html("p", {}, "The run shows: ", html("strong", {}, result));
   if (answer === undefined) return [asked, verdict("neutral", "No prediction.", shown)];

@@ -169,8 +169,17 @@ export class ExercisePage {
       calls.length > 0 && [html("p.note", {}, "Just before the failure:"), listing(calls)],
     );
     if (stories.length) screen.show(this.place, stories);
-    const [, line] = message.split(`${file}, line `);
-    if (line) this.editor.mark(parseInt(line, 10), "wrong");
+    const line = lineNamedIn(message, file);
+    if (line) this.editor.mark(line, "wrong");
     reveal(this.outcome);
   }
+}
+
+/**
+ * Return N from the place "FILE, line N" in a verdict, or NaN. The process that runs a student's
+ * code reports a failure only as text, which names its place as a traceback does.
+ */
+function lineNamedIn(message, file) {
+  const [, rest] = message.split(`${file}, line `);
+  return parseInt(rest, 10);
 }
