@@ -160,6 +160,17 @@ def test_a_server_that_fails_to_restart_is_reported() -> None:
     assert run(text + "expect down a", damage).succeeded
 
 
+@pytest.mark.parametrize(("fault", "has_hint"), [("power-off", True), ("kill", False)])
+def test_a_damaged_aof_gets_a_hint_only_after_a_power_cut(fault: str, has_hint: bool) -> None:
+    def damage(simulation: Simulation) -> None:
+        disk = simulation.nodes["a"].disk
+        disk._names["appendonlydir/appendonly.aof.1.incr.aof"].data[:9] = b"nonsense."
+
+    text = f"nodes a\nconfig a: appendonly yes\nat 1s a: SET k v\nat 3s {fault} a\nat 5s start a\n"
+    (violation,) = run(text, damage).violations
+    assert ("aof-load-corrupt-tail-max-size" in violation.text) == has_hint
+
+
 @pytest.mark.parametrize(
     ("lines", "message"),
     [

@@ -152,7 +152,10 @@ def test_an_earlier_partition_applies_to_a_new_client() -> None:
 )
 def test_a_wrong_request_gets_one_sentence(request_: dict[str, Any], message: str) -> None:
     valid = {"type": "run", "scenario": "nodes a", "seed": 1, "without": []}
-    (error,) = Sandbox().handle({**valid, **request_}).values()
+    response = Sandbox().handle({**valid, **request_})
+    line = response.pop("line", 0)
+    (error,) = response.values()
+    assert error.startswith(f"Line {line}: ") if line else not error.startswith("Line")
     assert message in error
     assert "\n" not in error
 

@@ -126,3 +126,25 @@ def test_a_lesson_chooses_the_view_of_the_scenarios_that_follow() -> None:
     assert parse_scenario(render(two)).view == two.view
     with pytest.raises(ScenarioError, match="one of streams, logs, backlog"):
         parse_scenario("nodes n1\nview colors")
+
+
+def test_a_story_has_the_facts_of_its_scenario_as_fields() -> None:
+    scenario = parse_scenario(
+        """
+        nodes a
+        view keys commands
+        load w to a wait 0 10ms
+        load r to a register read,write
+        at 1s a/alice: PING
+        end 2s
+        expect up a
+        """
+    )
+    story = record(scenario, 1).story
+    assert story["view"] == ["keys", "commands"]
+    assert story["actors"] == ["alice"]
+    assert story["has_expectations"]
+    assert story["nodes"][1:] == [
+        {"name": "w", "type": "client", "wait_replicas": 0},
+        {"name": "r", "type": "client", "process": "r", "functions": ["read", "write"]},
+    ]

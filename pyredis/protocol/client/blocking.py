@@ -63,7 +63,13 @@ class ClientError(Exception):
     """A request has failed. The message is one sentence that names the server."""
 
     def __init__(self, message: str, *, server: str = "", reason: str = "") -> None:
-        """``server`` and ``reason`` are parts of the message, for callers that word their own."""
+        """Keep the parts of the message, for callers that write their own.
+
+        Args:
+            message: The whole sentence.
+            server: The server's address, if ``reason`` does not name it.
+            reason: What went wrong. The default is ``message``.
+        """
         super().__init__(message)
         self.server = server
         self.reason = reason or message
