@@ -156,13 +156,27 @@ def test_redis_cli_has_the_same_effects_as_on_redis(tmp_path: Path) -> None:
     )
 
 
+def ignore_heartbeats(group: list[Process]) -> None:
+    """Make all nodes drop the PING packets of the bus, without suspecting each other."""
+    ping_type = 0
+    for node in group:
+        assert node("CONFIG", "SET", "cluster-node-timeout", 600_000) == b"OK"
+    for node in group:
+        assert node("DEBUG", "DROP-CLUSTER-PACKET-FILTER", ping_type) == b"OK"
+
+
 @pytest.mark.needs("redis-server", "redis-cli")
 @pytest.mark.parametrize("kinds", [(REDIS, OURS), (OURS, REDIS)], ids="-to-".join)
 def test_fix_keeps_all_keys_of_a_half_moved_slot(tmp_path: Path, kinds: tuple[str, str]) -> None:
     """The target has most of the keys, so redis-cli gives it the slot before it moves the rest."""
-    with nodes(tmp_path, [*kinds, kinds[0]]) as group:
+    with nodes(tmp_path, [*kinds, kinds[0]], "enable-debug-command yes") as group:
         source, target, _ = group
         create(group)
+        if kinds[0] == REDIS:
+            # Redis deletes its keys if any packet brings the target's claim before redis-cli has
+            # made it release the slot. A heartbeat can do so by chance, also among Redis nodes.
+            # Without heartbeats, only a premature broadcast of the target can.
+            ignore_heartbeats(group)
         keys = [f"{{b}}{number}" for number in range(5)]
         slot = slot_of(b"b")
         for key in keys:
