@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import signal
 import subprocess
 import sys
@@ -16,8 +15,9 @@ import pytest
 from tests.support import ROOT
 
 pytestmark = [
+    pytest.mark.gate,
     pytest.mark.linux("the runner is a subreaper"),
-    pytest.mark.skipif(shutil.which("git") is None, reason="git is not installed"),
+    pytest.mark.needs("git"),
 ]
 
 # The runner takes over the signals and the children of its process, so it gets its own.

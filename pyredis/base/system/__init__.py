@@ -1,8 +1,8 @@
 """Everything that differs between Linux, macOS and Windows, behind one interface.
 
 No other package tests ``sys.platform`` or uses a module, call or signal that one of these systems
-lacks; ``tests/style/test_tidy.py`` enforces that. Each function here works on every system, unless its
-docstring names a condition. This package imports nothing else of pyredis.
+lacks; ``tests/style/test_tidy.py`` enforces that. Each function here works on every system,
+unless its docstring names a condition. This package imports nothing else of pyredis.
 
 - ``files.py``: opening, renaming, syncing and locking files; joining paths
 - ``sockets.py``: socket options, Unix sockets, selectors and the event loop
