@@ -68,7 +68,8 @@ class BestCopy(Extension):
         if wait := self._wait(now_ms):
             reason = f"{wait.best.name} {wait.best.defect}, and {wait.holder} may come back with "
             way_out = f"SENTINEL FAILOVER {group.name} promotes now"
-            return Delay(wait.until_ms, f"{reason}the data (ha-data-wait); {way_out}")
+            reason += f"the data (ha-data-wait); {way_out}"
+            return Delay(wait.until_ms, reason, names_way_out=True)
         return toolkit.await_offsets(group, now_ms, toolkit.failure_ms(group))
 
     def revise(self, now_ms: int, selection: Selection) -> None:

@@ -26,6 +26,7 @@ class Delay(NamedTuple):
 
     end_ms: int
     reason: str  # a clause for SENTINEL WHY
+    names_way_out: bool = False  # the reason already says how an operator can end the delay
 
 
 class Extension:

@@ -155,7 +155,7 @@ def _start(group: Group, now_ms: int) -> tuple[Requirement, str]:
     if delay is None:
         return Requirement.NO_DELAY, "this Sentinel starts an election at its next tick"
     text = f"waiting for up to {seconds(delay.end_ms - now_ms)}: {delay.reason}"
-    is_stated = has_replica and "SENTINEL FAILOVER" in text
+    is_stated = has_replica and delay.names_way_out
     return Requirement.NO_DELAY, text if is_stated else f"{text}; {way_out}"
 
 

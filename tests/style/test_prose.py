@@ -30,7 +30,7 @@ SEARCH_METHODS = {
     "find",
     "index",
 }
-PHRASE = re.compile(r"[A-Za-z]{2} [a-z]{2}")
+PHRASE = re.compile(r"[A-Za-z]{2} [A-Za-z]{2}")
 WORD = re.compile(r"[A-Za-z]{3}")
 MESSAGE = re.compile(r"(.*[._])?(error|reason|message|summary|remark|problem|msg)")
 EXCEPTION_TEXT = re.compile(r"str\((error|refusal|failure|problem|exception)\)")
@@ -40,7 +40,15 @@ FOREIGN_TEXTS = {
     "pyredis/course/exercises/clients/library.py:_is_missing_loop",  # asyncio
     "pyredis/modules/json/text.py:_syntax_problem",  # json
 }
-KEYWORDS = {"no one", "time of ", "sentinel leader-epoch", "sentinel config-epoch"}
+KEYWORDS = {
+    "no one",
+    "time of ",
+    "sentinel leader-epoch",
+    "sentinel config-epoch",
+    "SCRIPT EXISTS",
+    "RAFT CALL",
+    "RAFT ALIVE",
+}
 """Phrases that belong to the syntax of a command or a file."""
 
 
@@ -105,6 +113,7 @@ def test_the_product_searches_only_the_messages_of_other_programs() -> None:
     [
         '"checksum" in reason',
         '"No such" in reply',
+        '"SENTINEL FAILOVER" in text',
         '"not needed yet" in text',
         '"TRYAGAIN" not in str(refusal)',
         'text.replace("none is known", "no leader is known")',
