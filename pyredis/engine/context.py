@@ -92,7 +92,7 @@ class Context:
         """Suppress the propagation of the current request, even though it counted as a change."""
         if self.ks.has_feeds:
             self.ks.unit.is_request_replaced = True
-            self.ks.work_pending = True  # so that ``explicit`` is reset after the command
+            self.ks.work_pending = True  # so that this flag is reset after the command
 
 
 class PreservedContext:

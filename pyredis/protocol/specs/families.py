@@ -3,7 +3,6 @@
 A *family* is one data type with its commands, in the package ``pyredis.modules.<name>``.
 This index has what a server must know without importing a family: enough to recognize its commands
 and its values in a file, to apply ACL rules, and to answer MODULE LIST.
-``pyredis/modules/README.md`` explains how to add one.
 """
 
 from __future__ import annotations

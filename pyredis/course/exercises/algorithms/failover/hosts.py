@@ -38,8 +38,8 @@ if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.world.network import Endpoint
 
-CODE_FAILURE: Final = "student-code"  # the kind of a violation
-"""How the text of a defect begins if the student's code has caused it, and not a server."""
+CODE_FAILURE: Final = "student-code"
+"""The kind of a violation that the student's code has caused, and not a server."""
 
 _REQUESTS_PER_S_MAX: Final = 2000  # of one monitor; a good one makes about 30
 # These calls take time, so that a fault can strike during them. A message leaves later than the
