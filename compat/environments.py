@@ -63,7 +63,9 @@ def own_requirements() -> list[str]:
     return list(tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"])
 
 
-def python_environment(name: str, packages: Sequence[str]) -> Path:
+def python_environment(
+    name: str, packages: Sequence[str], interpreter: str = sys.executable
+) -> Path:
     """Return the interpreter of a cached virtual environment with these packages.
 
     The environment is recreated if the list has changed. Raises subprocess.CalledProcessError.
@@ -72,7 +74,7 @@ def python_environment(name: str, packages: Sequence[str]) -> Path:
     python = folder / "bin" / "python"
     if is_installed(folder, packages):
         return python
-    run([sys.executable, "-m", "venv", "--clear", str(folder)])
+    run([interpreter, "-m", "venv", "--clear", str(folder)])
     run([str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check", *packages])
     mark_installed(folder, packages)
     return python

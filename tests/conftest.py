@@ -27,8 +27,10 @@ from tests.support import (
 pytest_plugins = ["tests.tiers"]
 
 # Test machines vary in speed and load, so no Hypothesis example fails for being slow.
-settings.register_profile("patient", deadline=None)
-settings.load_profile("patient")
+# Every run draws the same examples, unless pytest gets --hypothesis-profile=random.
+settings.register_profile("random", deadline=None, derandomize=False)
+settings.register_profile("repeatable", deadline=None, derandomize=True)
+settings.load_profile("repeatable")
 
 # A shell's background job ignores SIGINT, and the programs that tests start would inherit that.
 signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -6,8 +6,6 @@ import re
 import subprocess
 import sys
 
-import pytest
-
 from tests.support import ROOT
 
 
@@ -24,6 +22,5 @@ def test_older_python_is_told_which_version_is_needed() -> None:
     program = (
         "import setuptools, runpy, sys; sys.version_info = (3, 10); runpy.run_path('setup.py')"
     )
-    pytest.importorskip("setuptools")
     done = subprocess.run([sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True)
     assert done.stderr.startswith("pyredis needs Python 3.11 or newer")

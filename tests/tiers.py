@@ -22,6 +22,9 @@ HIGH_AVAILABILITY: Final = (
     "tests/sentinel/",
     "tests/cluster/",
     "tests/lab/test_scenarios.py",
+    "tests/local/",
+    "tests/pairs/",
+    "tests/platforms/test_end_to_end.py",
 )
 """Every test function here runs for every change, however slow it is."""
 
@@ -40,7 +43,14 @@ STYLE: Final = "tests/style/"
 
 # A test that uses one of these compares pyredis with Redis, or with data that others have recorded.
 _REFERENCE_FIXTURES: Final = {"reference_server", "redis_server", "samples"}
-_REFERENCE_PROGRAMS: Final = {"redis-server", "redis-sentinel", "micromamba"}
+_REFERENCE_PROGRAMS: Final = {
+    "redis-server",
+    "redis-sentinel",
+    "redis-cli",
+    "redis-check-aof",
+    "redis-check-rdb",
+    "micromamba",  # installs other releases of Redis, and Valkey
+}
 
 
 def tier_of(test: pytest.Function, *, is_further_seed: bool) -> str:

@@ -1,9 +1,8 @@
-"""The sections of the page "Running it today", as far as their programs are installed."""
+"""The sections of the page "Running it today" do what they say."""
 
 from __future__ import annotations
 
 import os
-import shutil
 
 import pytest
 
@@ -11,18 +10,19 @@ from compat import today
 from compat.environments import python_environment
 
 SECTIONS = today.sections()
+CASES = [
+    pytest.param(each, id=each.title, marks=pytest.mark.needs(*each.programs - {"pytest"}))
+    for each in SECTIONS
+]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("section", SECTIONS, ids=lambda section: section.title)
+@pytest.mark.parametrize("section", CASES)
 def test_a_section_does_what_it_says(section: today.Section) -> None:
     path = os.environ["PATH"]
     if "pytest" in section.programs:
         python = python_environment("pytest-redis", ["pytest", "pytest-redis"])
         path = f"{python.parent}{os.pathsep}{path}"
-    missing = [name for name in section.programs if shutil.which(name, path=path) is None]
-    if missing:
-        pytest.skip(f"not installed: {', '.join(missing)}")
     today.run(section, path)
 
 

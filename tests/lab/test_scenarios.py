@@ -16,12 +16,12 @@ LONG_FILES = sorted((ROOT / "tests" / "soak" / "scenarios").glob("*.txt"))
 
 
 @pytest.mark.sample(1)
+@pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-def test_scenario(path: Path) -> None:
+def test_scenario(path: Path, seed: int) -> None:
     scenario = parse_scenario(path.read_text(), path.name)
-    for seed in (1, 2):
-        outcome = Runner().run(scenario, seed)
-        assert outcome.succeeded, f"seed {seed}: {outcome.violations[0]}"
+    outcome = Runner().run(scenario, seed)
+    assert outcome.succeeded, outcome.violations[0]
 
 
 @pytest.mark.slow

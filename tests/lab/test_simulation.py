@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from compat.environments import conda_environment, own_requirements, python_environment
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.run.simulation import Simulation
 from tests.lab.campaigns.replication import random_scenario
@@ -26,8 +27,6 @@ HASHES = (
     "from pyredis.lab.run.simulation import Simulation\n"
     "print([Simulation(random_scenario(n), n).run().trace_hash for n in (3, 4, 5)])\n"
 )
-OTHERS = os.environ.get("PYREDIS_PYTHONS", "").split()
-"""Other Python versions with the dependencies installed, to compare hashes with."""
 
 
 def run(text: str, seed: int = 1) -> Outcome:
@@ -62,12 +61,12 @@ def test_the_hash_seed_of_the_interpreter_does_not_matter() -> None:
     assert hashes(sys.executable, "1") == hashes(sys.executable, "2") == here()
 
 
-@pytest.mark.slow
+@pytest.mark.needs("micromamba")
+@pytest.mark.timeout(600)  # The first run installs that Python.
 def test_the_version_of_the_interpreter_does_not_matter() -> None:
-    if not OTHERS:
-        pytest.skip("PYREDIS_PYTHONS names no other interpreters")
-    for python in OTHERS:
-        assert hashes(python, "3") == here()
+    python = str(conda_environment("python-3.14", ["python=3.14"]) / "bin" / "python")
+    other = python_environment("simulator-3.14", own_requirements(), interpreter=python)
+    assert hashes(str(other), "3") == here()
 
 
 def test_a_run_without_faults_succeeds() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import random
 import select
 import signal
 import subprocess
@@ -81,7 +82,7 @@ def test_all_bytes_are_delivered_before_eof(children: ForkedChildren, loop: Loop
                 children.watch_stream(None)
                 return
 
-    data = os.urandom(3 * PIPE_BYTES)  # several times the capacity of a pipe
+    data = random.Random(1).randbytes(3 * PIPE_BYTES)  # several times the capacity of a pipe
     assert children.start_stream("redis-rdb-to-slaves", job_of(b"head", data, b"tail")) > 0
     children.watch_stream(on_readable)
     while loop.watched:

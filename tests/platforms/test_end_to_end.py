@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import random
 import socket
 import subprocess
 import sys
@@ -135,7 +136,7 @@ def test_full_sync_over_tls_during_writes(tmp_path: Path) -> None:
     ):
         fill(primary)
         primary.call("CONFIG", "SET", "rdb-key-save-delay", 100, "rdbcompression", "no")
-        primary.call("SET", "large", os.urandom(5 << 20))
+        primary.call("SET", "large", random.Random(1).randbytes(5 << 20))
 
         def write_and_check() -> bool:
             primary.call("HINCRBY", "hash", "counter", 1)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import os
+import random
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -79,7 +79,9 @@ def endless(number: int, report: Report, write: Write) -> bool:
 
 
 def test_stream_delivers_all_bytes_and_then_ends(runner: Runner) -> None:
-    children, pieces, found = runner.children, (b"head", b"", os.urandom(3 << 20), b"tail"), []
+    children = runner.children
+    pieces = b"head", b"", random.Random(1).randbytes(3 << 20), b"tail"
+    found = []
 
     def job(number: int, report: Report, write: Write) -> bool:
         for piece in pieces:

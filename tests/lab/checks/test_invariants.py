@@ -38,8 +38,9 @@ def test_servers_report_defects_with_the_time() -> None:
     found = []
     Checkers(ScriptedModel(run), found.append)
     run.a.on_defect("bug")
-    run.a.on_endless_script("loop")
-    assert found == [Violation("defect", "bug", NOW), Violation("script", "loop", NOW)]
+    run.a.on_endless_script("loop?")
+    hint = "Virtual time stands still during a script; to block a server, use DEBUG SLEEP"
+    assert found == [Violation("defect", "bug", NOW), Violation("script", f"loop? {hint}", NOW)]
 
 
 def test_a_reply_is_marked_with_the_position_of_its_server(run: StubRun) -> None:

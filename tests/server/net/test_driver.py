@@ -535,7 +535,6 @@ def test_reset_after_slowly_read_data_is_handled(
         if len(bench.events) == 5:
             peer.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
             peer.close()
-            time.sleep(0.01)
 
     bench.on_event = reset
     bench.run(lambda: isinstance(bench.events[-1], Lost))

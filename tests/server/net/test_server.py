@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import errno
 import os
+import random
 import selectors
 import socket
 import stat
@@ -65,7 +66,7 @@ def test_request_sent_byte_by_byte_is_served(shared_node: PyredisProcess) -> Non
 
 def test_large_value_round_trips(shared_node: PyredisProcess) -> None:
     client = shared_node.client()
-    value = os.urandom(1 << 20) * 8
+    value = random.Random(1).randbytes(1 << 20) * 8
     assert client("SET", "big", value) == b"OK"
     assert client("STRLEN", "big") == len(value)
     assert client("GET", "big") == value
