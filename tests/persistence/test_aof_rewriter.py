@@ -10,13 +10,18 @@ import pytest
 
 from pyredis.commands.table import command_table
 from pyredis.server.inmemory.disk import PowerCut, SimDisk
+from tests.support.disks import safe_bytes
 from tests.support.simlog import (
+    FOLDER,
     SCHEDULED,
+    SET_A,
     STARTED,
     again,
     info,
     manifest,
     names,
+    put,
+    rewrite,
 )
 from tests.support.simserver import SimServer
 
@@ -260,3 +265,123 @@ def test_failed_rewrites_back_off_from_the_third_up_to_an_hour() -> None:
         if minutes:
             assert [starts_after(ms) for ms in (0, 0, 60_000 * minutes - 1)] == [False] * 3
         assert starts_after(1) or (not minutes and starts_after(0))
+
+
+@pytest.mark.parametrize(
+    ("setting", "value", "starts"),
+    [
+        ("auto-aof-rewrite-percentage", 100, True),
+        ("auto-aof-rewrite-percentage", 101, False),
+        ("auto-aof-rewrite-percentage", 0, False),
+        ("auto-aof-rewrite-min-size", 2 * len(SET_A) - 1, True),
+        ("auto-aof-rewrite-min-size", 2 * len(SET_A), False),
+        ("appendonly", "no", False),
+    ],
+)
+def test_settings_decide_whether_a_doubled_aof_is_rewritten(
+    setting: str, value: object, starts: bool
+) -> None:
+    server = SimServer(SimDisk(), aof_use_rdb_preamble="no", auto_aof_rewrite_min_size=1)
+    server("SET", "a", 0)
+    server("SET", "a", 1)
+    rewrite(server)
+    assert int(info(server, "aof_base_size")) == len(SET_A)
+    server("SET", "a", 1)
+    assert server("CONFIG", "SET", setting, value) == b"OK"
+    server.tick()
+    assert server.children.at_work == starts
+
+
+def with_failed_fsync() -> SimServer:
+    server = SimServer(SimDisk())
+    server("SET", "a", 1)
+    server.tick(1000)
+    server.disk.faults["sync"] = errno.EIO
+    server.disk.finish_syncs()
+    server.disk.faults.clear()
+    server.tick()
+    return server
+
+
+@pytest.mark.parametrize("appendonly", ["yes", "no"])
+def test_the_rewrite_after_a_failed_fsync_needs_a_working_aof(appendonly: str) -> None:
+    server = with_failed_fsync()
+    server("CONFIG", "SET", "appendonly", appendonly)
+    server.tick()
+    assert server.children.jobs == []
+
+
+def test_the_rewrite_after_a_failed_fsync_backs_off() -> None:
+    server = with_failed_fsync()
+    server.children.fork_error = errno.EAGAIN
+    for _ in range(10):
+        server.tick(1000)
+        server.disk.finish_syncs()
+    assert info(server, "aof_rewrites_consecutive_failures") == "3"
+
+
+@pytest.mark.parametrize("command", ["BGREWRITEAOF", "CONFIG RESETSTAT"])
+def test_the_count_of_failures_can_be_reset(command: str) -> None:
+    server = SimServer(SimDisk(), appendonly="no")
+    server.disk.room_bytes = 0
+    rewrite(server)
+    assert info(server, "aof_rewrites_consecutive_failures") == "1"
+    server("BGSAVE")  # so that a rewrite is only scheduled
+    server(*command.split())
+    assert info(server, "aof_rewrites_consecutive_failures") == "0"
+
+
+def test_statistics_of_rewrites_begin_empty() -> None:
+    server = SimServer(SimDisk(), aof_use_rdb_preamble="no")
+    assert info(server, "aof_last_rewrite_time_sec") == "-1"
+    for name in ("aof_last_cow_size", "aof_base_size", "aof_current_size"):
+        assert info(server, name) == "0"
+    rewrite(server)
+    server("CONFIG", "RESETSTAT")
+    assert info(server, "aof_rewrites") == "0"
+
+
+def test_a_leftover_file_is_emptied_durably_before_the_manifest_lists_it() -> None:
+    server = SimServer(SimDisk())
+    name = FOLDER + "appendonly.aof.2.incr.aof"
+    put(server.disk, name, SET_A)
+    server("BGREWRITEAOF")
+    assert safe_bytes(server.disk, name) == b""
+
+
+def test_whatever_fails_at_the_start_exactly_the_listed_files_remain() -> None:
+    for fails_in in range(8):
+        disk = FailingOnce()
+        server = SimServer(disk)
+        disk.fails_in = fails_in
+        rewrite(server)
+        listed = {line.split()[1] for line in manifest(disk).splitlines()}
+        assert set(names(disk)) == {*listed, "appendonly.aof.manifest"}
+
+
+def test_the_first_rewrite_syncs_the_commands_that_ran_meanwhile() -> None:
+    server = SimServer(SimDisk(), appendonly="no")
+    server("CONFIG", "SET", "appendonly", "yes")
+    server("SET", "a", 1)
+    server.children.finish()
+    server.tick()
+    assert safe_bytes(server.disk, FOLDER + "appendonly.aof.1.incr.aof") == SET_A
+
+
+def test_a_first_rewrite_without_a_manifest_leaves_no_files() -> None:
+    server = SimServer(SimDisk(), appendonly="no")
+    server("CONFIG", "SET", "appendonly", "yes")
+    server.disk.faults["create"] = errno.EIO
+    server.children.finish()
+    server.tick()
+    assert names(server.disk) == []
+
+
+def test_a_rewrite_that_the_server_kills_is_no_failure() -> None:
+    server = SimServer(SimDisk())
+    server("BGREWRITEAOF")
+    server.node.aof.prepare_exit(force=False)
+    assert server.children.killed
+    assert not any(name.startswith("temp") for name in names(server.disk))
+    server.tick()
+    assert info(server, "aof_last_bgrewrite_status") == "ok"

@@ -76,3 +76,16 @@ class ManualChildren(InlineChildren):
 
     def _is_drained(self) -> bool:
         return self._stream is None or self._stream.tell() == len(self._stream.getvalue())
+
+
+class RecordingDisk(SimDisk):
+    """A disk that lists the changes made to it in ``done``."""
+
+    def __init__(self, files: dict[str, bytes] | None = None) -> None:
+        super().__init__()
+        self.restore(files or {})
+        self.done: list[str] = []
+
+    def act(self, action: str) -> None:
+        super().act(action)
+        self.done.append(action)

@@ -92,7 +92,8 @@ class AofManager:
 
     def reset_stats(self) -> None:
         """Reset the AOF statistics (CONFIG RESETSTAT)."""
-        self.rewriter.count = self.feed.delayed_syncs = self.feed.spent_ns = 0
+        self.rewriter.count = self.rewriter.failures = 0
+        self.feed.delayed_syncs = self.feed.spent_ns = 0
 
     @property
     def on(self) -> bool:
@@ -154,14 +155,14 @@ class AofManager:
         self._resize(sum(loading.sizes.values()))
 
     def open(self) -> None:
-        """Open the AOF for appending after the startup load, if appendonly is set.
+        """Open the AOF for appending after the startup load.
 
         Create a base and an incremental file if they are needed. Raises AofError.
         """
         files = self.files
         folder = self.files.folder
         log = self.engine.log
-        if folder is None or not self.engine.config.appendonly:
+        if folder is None:
             return
         files.make(folder)
         found = files.manifest
@@ -399,7 +400,7 @@ class AofManager:
     @property
     def has_unsynced_writes(self) -> bool:
         """Whether the AOF is enabled but some acknowledged writes are not yet durable in it."""
-        return self.waiting or (self.on and not self.feed.is_fully_synced)
+        return self.waiting or not self.feed.is_fully_synced
 
     # Refusing writes
 
