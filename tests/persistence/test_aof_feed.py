@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import errno
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from pyredis.protocol.resp import encode_command
 from pyredis.server.inmemory.disk import SimDisk
+from tests.support.clocks import TickingClock
 from tests.support.disks import safe_bytes
-from tests.support.simlog import info, names
+from tests.support.simlog import SET_A, again, info, names
 from tests.support.simserver import SimServer
 
 INCREMENT = "appendonlydir/appendonly.aof.1.incr.aof"
@@ -171,7 +173,135 @@ def test_switching_from_everysec_to_always_syncs_pending_data() -> None:
     assert after_power_cut(sim) == written(sim) != b""
 
 
+def test_everysec_syncs_after_exactly_one_second() -> None:
+    sim = server()
+    sim("SET", "a", 1)
+    sim.tick(999)
+    assert info(sim, "aof_pending_bio_fsync") == "0"
+    sim.tick(1)
+    assert info(sim, "aof_pending_bio_fsync") == "1"
+
+
+def test_a_child_does_not_suspend_syncs_by_default() -> None:
+    sim = server(appendfsync="always")
+    sim("BGSAVE")
+    sim("SET", "a", 1)
+    assert after_power_cut(sim) == SET_A
+
+
+@pytest.mark.parametrize("is_syncing", [False, True])
+@pytest.mark.parametrize(
+    "command",
+    ["BGREWRITEAOF", "SHUTDOWN", "CONFIG SET appendonly no", "CONFIG SET appendfsync always"],
+)
+def test_some_commands_make_all_writes_durable_at_once(command: str, is_syncing: bool) -> None:
+    sim = server()
+    sim("SET", "a", 1)
+    if is_syncing:
+        sim.tick(1000)
+    sim("SET", "a", 2)
+    sim.client.send(*command.split())
+    assert after_power_cut(sim) == SET_A + wire((b"SET", b"a", b"2"))
+
+
+def test_a_restart_syncs_what_the_killed_process_has_written() -> None:
+    sim = server()
+    sim("SET", "a", 1)
+    assert after_power_cut(again(sim)) == SET_A
+
+
+def test_waitaof_needs_no_fsync_for_a_command_that_only_replicas_get() -> None:
+    sim = server()
+    sim.node.aof.feed.offset_source = lambda: 100
+    sim.tick()
+    assert sim.node.aof.synced_offset == 100
+
+
+@pytest.mark.parametrize(
+    ("policy", "has_child", "events"),
+    [
+        ("no", False, {b"aof-write-alone"}),
+        ("no", True, {b"aof-write-active-child"}),
+        ("always", False, {b"aof-write-alone", b"aof-fsync-always"}),
+        ("everysec", True, {b"aof-write-pending-fsync"}),
+    ],
+)
+def test_slow_writes_are_latency_events(policy: str, has_child: bool, events: set[bytes]) -> None:
+    sim = SimServer(SimDisk(), TickingClock(), appendfsync=policy)
+    sim("SET", "a", 1)
+    sim.tick(1000)
+    if has_child:
+        sim("BGSAVE")
+    sim("CONFIG", "SET", "latency-monitor-threshold", 1)
+    sim("SET", "a", 2)
+    sim.tick(2000)
+    found = {name for name, *_ in sim("LATENCY", "LATEST") if name.startswith(b"aof")}
+    assert found == {b"aof-write", *events}
+
+
 # Failures
+
+
+def test_a_failed_write_is_retried_after_one_second() -> None:
+    sim = server()
+    sim.disk.room_bytes = 0
+    sim("SET", "a", 1)
+    sim.disk.room_bytes = None
+    sim.tick(999)
+    assert written(sim) == b""
+    sim.tick(1)
+    assert written(sim) == SET_A
+
+
+def test_a_lasting_write_error_is_logged_every_30_seconds() -> None:
+    sim = server()
+    sim.disk.faults["write"] = errno.EIO
+    sim("SET", "a", 1)
+    for _ in range(3):
+        sim.tick(10_000)
+    assert sim.log.count("Error writing to the AOF file: Input/output error") == 2
+
+
+def test_no_rewrite_starts_while_commands_cannot_be_written() -> None:
+    sim = server()
+    sim.disk.room_bytes = 0
+    sim("SET", "a", 1)
+    assert sim("BGREWRITEAOF").startswith(b"ERR Can't execute")
+    assert sim.log[-1] == "Fail to write the AOF file: No space left on device"
+
+
+def test_turning_the_aof_off_discards_unwritten_commands_and_their_error() -> None:
+    sim = server()
+    sim.disk.room_bytes = 0
+    sim("INCR", "a")
+    sim("CONFIG", "SET", "appendonly", "no")
+    assert sim("INCR", "a") == 2
+    sim.disk.room_bytes = None
+    sim("CONFIG", "SET", "appendonly", "yes")
+    assert sim("INCR", "a") == 3
+    sim.children.finish()
+    sim.tick()
+    assert again(sim)("GET", "a") == b"3"
+
+
+def test_an_fsync_that_cannot_start_rejects_writes(monkeypatch: pytest.MonkeyPatch) -> None:
+    sim = server()
+    failing = Mock(side_effect=OSError(errno.EAGAIN, "no thread"))
+    monkeypatch.setattr(sim.node.aof.feed.file, "sync_in_background", failing)
+    sim("SET", "a", 1)
+    sim.tick(1000)
+    assert sim("SET", "a", 2) == b"MISCONF Errors writing to the AOF file: no thread"
+
+
+@pytest.mark.parametrize(("policy", "status"), [("always", 1), ("everysec", None)])
+def test_an_internal_error_in_a_flush_exits_only_with_always(
+    policy: str, status: int | None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sim = server(appendfsync=policy)
+    monkeypatch.setattr(sim.node.aof.feed, "flush", Mock(side_effect=MemoryError))
+    with pytest.raises(MemoryError):
+        sim.node.aof.flush()
+    assert sim.engine.exit_status == status
 
 
 def test_full_disk_rejects_writes_until_space_is_freed() -> None:

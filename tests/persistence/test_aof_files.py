@@ -5,7 +5,10 @@ from __future__ import annotations
 import contextlib
 import errno
 
+import pytest
+
 from pyredis.server.inmemory.disk import PowerCut, SimDisk
+from tests.support.disks import RecordingDisk
 from tests.support.simlog import (
     FOLDER,
     SET_A,
@@ -44,6 +47,41 @@ def test_legacy_file_beside_a_multi_part_aof_is_ignored() -> None:
     put(server.disk, "appendonly.aof", SET_A)
     assert again(server)("DBSIZE") == 0
     assert server.disk.files()["appendonly.aof"] == SET_A
+
+
+def test_an_upgrade_creates_the_directory_and_syncs_both_directories() -> None:
+    disk = RecordingDisk()
+    server = SimServer(disk, appendonly="no")
+    disk.restore({"appendonly.aof": SET_A})
+    server.node.aof.files.upgrade_legacy_file()
+    assert disk.files()[FOLDER + "appendonly.aof"] == SET_A
+    assert disk.done[-3:] == ["rename", "sync_directory", "sync_directory"]
+
+
+@pytest.mark.parametrize("base", ["appendonly.aof", "other.aof"])
+def test_legacy_file_does_not_replace_an_existing_base(base: str) -> None:
+    disk = SimDisk()
+    put(disk, "appendonly.aof", SET_A)
+    put(disk, FOLDER + base, b"")
+    put(disk, FOLDER + "appendonly.aof.manifest", f"file {base} seq 1 type b\n".encode())
+    assert SimServer(disk)("DBSIZE") == 0
+    assert disk.files()["appendonly.aof"] == SET_A
+
+
+def test_a_restart_only_opens_and_syncs_the_last_file() -> None:
+    disk = RecordingDisk(SimServer(SimDisk()).disk.files())
+    SimServer(disk)
+    assert disk.done == ["append", "sync"]
+
+
+def test_every_file_is_closed_in_the_end() -> None:
+    disk = RecordingDisk()
+    server = SimServer(disk)
+    rewrite(server)
+    disk.faults["rename"] = errno.EIO
+    rewrite(server)
+    server("CONFIG", "SET", "appendonly", "no")
+    assert disk.done.count("close") == disk.done.count("create")
 
 
 def test_two_servers_can_share_one_directory() -> None:
@@ -125,3 +163,9 @@ def test_no_crash_leaves_an_obsolete_file_permanently() -> None:
         assert "type h" not in manifest(server.disk)
         assert len(names(server.disk)) == 3
         assert server("GET", "a") == b"1"
+
+
+def test_history_is_kept_until_the_manifest_is_known_to_be_durable() -> None:
+    server = kept_history()
+    server.disk.faults["sync_directory"] = errno.EIO
+    assert len(names(again(server).disk)) == 5

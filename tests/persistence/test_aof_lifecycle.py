@@ -247,7 +247,74 @@ def test_aof_cannot_be_toggled_while_loading(wanted: str) -> None:
     assert info(later, "aof_enabled") == str(int(before == "yes"))
 
 
+@pytest.mark.parametrize("fork_error", [0, errno.ENOMEM])
+def test_an_aof_that_never_got_its_base_leaves_nothing_behind(fork_error: int) -> None:
+    server = SimServer(SimDisk(), appendonly="no")
+    server.children.fork_error = fork_error
+    server("CONFIG", "SET", "appendonly", "yes")
+    server("CONFIG", "SET", "appendonly", "no")
+    server.tick()
+    assert names(server.disk) == []
+    server.client.send("SHUTDOWN")
+    assert server.engine.exit_status == 0
+
+
+def test_a_write_between_two_attempts_at_the_first_base_is_stored_once() -> None:
+    server = SimServer(SimDisk(), appendonly="no")
+    server("CONFIG", "SET", "appendonly", "yes")
+    server.children.finish(signal=9)
+    server.children.fork_error = errno.ENOMEM
+    server.tick()
+    server("INCR", "a")
+    server.children.fork_error = 0
+    rewrite(server)
+    assert again(server)("GET", "a") == b"1"
+
+
+@pytest.mark.parametrize(("before", "after"), [("no", "yes"), ("yes", "no")])
+@pytest.mark.parametrize("command", ["BGREWRITEAOF", "BGSAVE"])
+def test_toggling_kills_a_rewrite_but_no_save(command: str, before: str, after: str) -> None:
+    server = SimServer(SimDisk(), appendonly=before)
+    server(command)
+    server("CONFIG", "SET", "appendonly", after)
+    assert server.children.killed == (command == "BGREWRITEAOF")
+
+
+def test_writes_to_replaced_data_do_not_reach_the_old_files() -> None:
+    server = SimServer(SimDisk())
+    server("SET", "a", "old")
+    server("BGSAVE")  # delays the new base
+    server.engine.data_replaced()
+    server("SET", "a", "new")
+    assert again(server)("GET", "a") == b"old"
+
+
+def test_appendonly_has_no_effect_without_a_disk(client: Any) -> None:
+    assert client("CONFIG", "SET", "appendonly", "yes") == b"OK"
+    assert b"aof_enabled:0" in client("INFO", "persistence")
+
+
 # Administrative commands
+
+
+def test_an_exit_without_the_first_base_is_reported_as_a_failure(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    server = SimServer(SimDisk(), appendonly="no")
+    notices: list[str] = []
+    monkeypatch.setattr(server.engine.host, "notify_supervisor", notices.append)
+    server("CONFIG", "SET", "appendonly", "yes")
+    server("SHUTDOWN")
+    assert "STATUS=Writing initial AOF, can't exit.\n" in notices
+    server.client.send("SHUTDOWN", "FORCE")
+    assert server.engine.exit_status == 1
+
+
+def test_debug_loadaof_keeps_the_command_statistics() -> None:
+    server = SimServer(SimDisk(), enable_debug_command="yes")
+    server("INCR", "a")
+    server("DEBUG", "LOADAOF")
+    assert b"cmdstat_incr:calls=1," in server("INFO", "commandstats")
 
 
 def test_shutdown_kills_the_child_and_syncs() -> None:

@@ -9,12 +9,9 @@ import pytest
 from pyredis.persistence.loading import LoadError
 from pyredis.protocol.resp import encode_command
 from pyredis.server.inmemory.disk import SimDisk, SimInput
-from tests.support.simlog import (
-    FOLDER,
-    SET_A,
-    again,
-    put,
-)
+from tests.support.clocks import TickingClock
+from tests.support.disks import safe_bytes
+from tests.support.simlog import FOLDER, SET_A, again, info, put, rewrite
 from tests.support.simserver import SimServer
 
 
@@ -143,3 +140,122 @@ def test_replayed_commands_are_not_counted_in_the_statistics() -> None:
     restarted = again(server)
     assert restarted("LLEN", "list") == 1
     assert restarted.engine.table.entries["RPUSH"].calls == 0
+
+
+def test_a_corrupt_tail_of_exactly_the_allowed_size_is_cut_off_durably() -> None:
+    server = load_parts(SET_A + b"xyz", b"", aof_load_corrupt_tail_max_size=3)
+    assert safe_bytes(server.disk, FOLDER + "i1") == SET_A
+
+
+@pytest.mark.parametrize("delay_us", [0, 1])
+def test_a_file_without_a_complete_command_is_emptied(delay_us: int) -> None:
+    assert load_parts(b"*3", key_load_delay=delay_us).disk.files()[FOLDER + "i1"] == b""
+
+
+def test_an_unknown_subcommand_is_fatal() -> None:
+    with pytest.raises(LoadError):
+        load_parts(encode_command((b"XGROUP", b"NOSUCH")))
+
+
+# Replay
+
+INCR = encode_command((b"INCR", b"a"))
+on_both_paths = pytest.mark.parametrize("delay_us", [0, 1], ids=["hot path", "one by one"])
+
+
+@on_both_paths
+def test_each_error_is_logged_once_or_is_fatal(delay_us: int) -> None:
+    data = encode_command((b"SET", b"b", b"x")) + INCR * 200 + encode_command((b"INCR", b"b"))
+    data += INCR * 10
+    server = load_parts(data, key_load_delay=delay_us)
+    (line,) = (line for line in server.log if "CRITICAL" in line)
+    assert line.endswith("or out of range' after processing the command 'incr'")
+    with pytest.raises(LoadError, match="panicked"):
+        load_parts(data, key_load_delay=delay_us, propagation_error_behavior="panic")
+
+
+@on_both_paths
+def test_a_replayed_command_never_blocks(delay_us: int) -> None:
+    pop = encode_command((b"BLPOP", b"list", b"0"))
+    push = encode_command((b"RPUSH", b"list", b"x"))
+    assert load_parts((pop + push) * 3, key_load_delay=delay_us)("LLEN", "list") == 1
+
+
+def test_commands_may_span_several_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyredis.persistence.aof.loading._CHUNK_BYTES", 16)
+    assert load_parts(INCR * 5)("GET", "a") == b"5"
+
+
+def about_to_load(data: bytes, clock: TickingClock | None = None, **settings: Any) -> SimServer:
+    """Return a server that has opened an AOF, but has not run the first time slice."""
+    server = SimServer(SimDisk(), clock, appendonly="no", **settings)
+    put(server.disk, "appendonly.aof", data)
+    server.engine.config.appendonly = True
+    assert server.node.saver.begin_loading()
+    return server
+
+
+@pytest.mark.parametrize(
+    ("delay_us", "pauses_s"), [(0, []), (5000, [0.01, 0.01]), (20_000, [0.02] * 4)]
+)
+def test_key_load_delay_is_gathered_into_pauses(delay_us: int, pauses_s: list[float]) -> None:
+    server = about_to_load(INCR * 4, key_load_delay=delay_us)
+    assert list(iter(server.node.saver.load_slice, None)) == pauses_s
+    assert server("GET", "a") == b"4"
+
+
+def test_a_slice_ends_when_its_time_is_over() -> None:
+    server = about_to_load(SET_A, TickingClock(step_us=10_000), key_load_delay=1)
+    assert server.node.saver.load_slice() is not None
+    assert not server.engine.ks.dbs[0].data
+
+
+def test_a_base_is_loaded_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyredis.persistence.aof.loading._CHUNK_BYTES", 16)
+    base = SimServer(SimDisk()).disk.files()[FOLDER + "appendonly.aof.1.base.rdb"]
+    assert about_to_load(base).node.saver.load_slice() is None
+    server = about_to_load(base, TickingClock(step_us=10_000))
+    assert server.node.saver.load_slice() == 0
+    assert info(server, "loading_loaded_bytes") == "32"
+
+
+def test_info_reports_the_progress_of_a_replay(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyredis.persistence.aof.loading._CHUNK_BYTES", len(INCR))
+    server = about_to_load(INCR * 4, key_load_delay=10_000)
+    server.clock.advance(5000)
+    server.node.saver.load_slice()
+    assert server.log[-1] == "Loading DB: 25.0%, 1 keys, 0.0 MB/s"
+    expected = {
+        "loading_start_time": "1700000000",
+        "loading_loaded_perc": "25.00",
+        "loading_eta_seconds": "14",
+        "loading_rdb_used_mem": "0",
+        "rdb_last_load_keys_loaded": "0",
+        "rdb_last_load_keys_expired": "0",
+    }
+    assert {name: info(server, name) for name in expected} == expected
+
+
+def test_a_scheduled_rewrite_waits_for_the_end_of_loading() -> None:
+    server = about_to_load(INCR)
+    server.node.aof.rewriter.scheduled = True
+    server.tick()
+    assert server.children.jobs == []
+
+
+def test_the_log_names_what_was_loaded() -> None:
+    log = again(SimServer(SimDisk())).log
+    assert "Done loading RDB, keys loaded: 0, keys expired: 0." in log
+    assert [line for line in log if line.startswith("DB loaded")] == [
+        "DB loaded from base file appendonly.aof.1.base.rdb: 0.000 seconds",
+        "DB loaded from append only file: 0.000 seconds",
+    ]
+
+
+def test_an_expired_key_of_the_base_is_kept_for_the_commands_after_it() -> None:
+    server = SimServer(SimDisk())
+    server("SET", "a", 1, "PX", 1000)
+    rewrite(server)
+    server("PERSIST", "a")
+    server.clock.advance(2000)
+    assert again(server)("GET", "a") == b"1"

@@ -48,3 +48,21 @@ def test_the_last_complete_annotation_is_read(last: bytes, offset: int, tmp_path
     (tmp_path / "one").write_bytes(position.annotation(Position(5, A, NONE)))
     (tmp_path / "two").write_bytes(last)
     assert position.read(tmp_path / "m") == Position(offset, A, NONE)
+
+
+def test_an_idle_node_repeats_its_position_only_when_it_exits() -> None:
+    server = SimServer(SimDisk(), aof_position_enabled="yes")
+    server("SET", "a", 1)
+    name = "appendonlydir/appendonly.aof.1.incr.aof"
+    before = server.disk.files()[name]
+    server.tick()
+    assert server.disk.files()[name] == before
+    server.client.send("SHUTDOWN")
+    assert server.disk.files()[name].removeprefix(before).startswith(position.PREFIX)
+
+
+@pytest.mark.parametrize(("content", "offset"), [(b"", 0), (b"#POS:7:aaaaaaaa:00000000\r\n", 7)])
+def test_a_timestamp_is_no_position(content: bytes, offset: int) -> None:
+    disk = SimDisk()
+    disk.restore({"appendonly.aof": content + b"#TS:1\r\n"})
+    assert SimServer(disk, aof_position_enabled="yes").node.replication.history.offset == offset

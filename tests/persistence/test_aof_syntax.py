@@ -51,6 +51,8 @@ def test_unterminated_multi_is_detected() -> None:
         (b"*1\r\nx", 4),
         (b"*1\r\n$-1\r\n", 4),
         (b"*1\r\n$4\r\nPINGxx", 12),
+        (b"*1\r\n$4\r\nPINGx", 12),
+        (b"#" * 1024, 0),
         (b"\0\0\0", 0),
         (b"*1\r\n$4\r\nPI\0\0\0\0", 12),
         (b"#" + bytes(100), 0),
@@ -109,3 +111,39 @@ def test_a_tail_of_zeros_is_never_taken_for_data(argv: list[bytes], kept: int, z
     kept = min(kept, len(wire) - 1)
     with pytest.raises((Truncated, Malformed)):
         parse_item(wire[:kept] + bytes(zeros), 0)
+
+
+@pytest.mark.parametrize("item", [SET, encode_command((b"", b"")), b"#TS:1\r\n", b"#\n"])
+def test_an_item_is_delivered_with_its_last_byte(item: bytes) -> None:
+    for cut in range(len(item)):
+        reader = AofReader()
+        assert reader.feed(item[:cut]) == []
+        assert reader.good == 0
+        assert [(each.start, each.end) for each in reader.feed(item[cut:])] == [(0, len(item))]
+        assert reader.finish() == ""
+
+
+def test_an_empty_file_is_complete() -> None:
+    assert AofReader().finish() == ""
+
+
+@pytest.mark.parametrize("valid", [b"", SET, b"*", b"*1\r\n$1000\r"])
+def test_damage_is_reported_with_its_first_byte(valid: bytes) -> None:
+    reader = AofReader()
+    reader.feed(valid)
+    with pytest.raises(Malformed):
+        reader.feed(b"x")
+
+
+@pytest.mark.parametrize(
+    "item", [b"#TS:1\r\n", encode_command((b"FLUSHALL",)), encode_command((b"EXEC", b"x"))]
+)
+def test_other_items_neither_begin_nor_end_a_transaction(item: bytes) -> None:
+    assert read(item)[1:] == (len(item), "")
+    assert read(MULTI + item)[1:] == (0, "open")
+
+
+def test_a_transaction_begins_at_its_first_multi() -> None:
+    reader = AofReader()
+    reader.feed(SET + MULTI + MULTI)
+    assert reader.multi == len(SET)

@@ -122,6 +122,22 @@ def test_rewrite_leaves_nothing_in_the_previous_directory(
     assert not list(old.rglob("temp-*"))
 
 
+@pytest.mark.parametrize("appendonly", ["yes", "no"])
+def test_a_move_ends_all_work_in_the_previous_directory(
+    appendonly: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, new = tmp_path / "old", tmp_path / "new"
+    server = movable(old, new, monkeypatch)
+    server("CONFIG", "SET", "appendonly", appendonly)
+    server("BGREWRITEAOF")
+    server("CONFIG", "SET", "dir", str(new))
+    server("SET", "later", 1)
+    assert server.children.killed
+    assert not any(b"later" in path.read_bytes() for path in old.rglob("*.incr.aof"))
+    assert server.node.aof.files.manifest.empty
+    assert server.node.aof.off == (appendonly == "no")
+
+
 # While loading
 
 

@@ -82,6 +82,11 @@ def test_keydb_member_expiry_follows_the_key() -> None:
     assert dataset.warnings == {b"s": "the expiration time of a member was dropped"}
 
 
+def test_keydb_expiry_of_a_missing_field_is_dropped() -> None:
+    dataset = read(b"\4\1h\1\1f\1v" + member_expiry(b"g"))
+    assert list(dataset.warnings) == [b"h"]
+
+
 def test_keydb_payload_is_restored(client: EngineClient) -> None:
     payload = seal(b"\0\1v" + aux(b"mvcc-tstamp", b"12"), 9)
     assert client("RESTORE", "k", 0, payload) == b"OK"

@@ -32,6 +32,9 @@ BAD = {
     b"file a seq 1 type b x\n": "Invalid AOF manifest file format",
     b"file a/b seq 1 type b\n": "File can't be a path, just a filename",
     b'file "a\\x00b" seq 1 type b\n': "File can't be a path, just a filename",
+    b"file a seq x type b\n": "Invalid AOF manifest file format",
+    b"file a type b newkey v\n": "Invalid AOF manifest file format",
+    b"file a seq 1 newkey v\n": "Invalid AOF manifest file format",
     b"file a seq 0 type b\n": "Invalid AOF manifest file format",
     b"file a seq 1 type b\nfile c seq 2 type b\n": (
         "line 2\n>>> 'file c seq 2 type b'\nFound duplicate base file information"
@@ -141,3 +144,19 @@ def test_failure_after_the_rename_is_reported_as_in_doubt() -> None:
     with pytest.raises(ManifestSyncError, match="Fail to fsync AOF directory /data"):
         new.store(failing, NAME)
     assert load(failing, NAME) == new
+
+
+@pytest.mark.parametrize(("kind", "highest"), [(b"base", (7, 0)), (b"incr", (0, 7))])
+def test_a_history_file_reserves_a_number_of_its_kind(
+    kind: bytes, highest: tuple[int, int]
+) -> None:
+    found = decode(b"file a.7.%b.aof seq 7 type h\n" % kind)
+    assert (found.base_seq, found.increment_seq) == highest
+
+
+def test_a_name_with_an_apostrophe_is_quoted() -> None:
+    assert AofFile("a'b", 1, "b").line() == 'file "a\'b" seq 1 type b\n'
+
+
+def test_a_line_may_have_1024_bytes() -> None:
+    assert decode(b"file a seq 1 type base\n".rjust(1024)).base == AofFile("a", 1, "b")

@@ -20,6 +20,7 @@ from pyredis.data.codec.encoding import Encoder, Source, Truncated, encode_lengt
 from pyredis.data.datatypes.packed import unpacked
 from pyredis.data.keyspace.digest import data_digest
 from pyredis.data.keyspace.keyspace import Keyspace
+from pyredis.persistence.rdb import writer
 from pyredis.persistence.rdb.dataset import Dataset, Loader, load
 from pyredis.persistence.rdb.format import (
     Aux,
@@ -611,3 +612,38 @@ def test_many_strings_are_decoded_at_once(strings: list[bytes]) -> None:
     if data:
         with pytest.raises(Truncated):
             Source(data[:-1]).strings(len(strings))
+
+
+@pytest.mark.parametrize("pieces", [[b"ab", b"cd", b"ef", b"gh"], [b"abc", b"d", b"efg"]])
+def test_pieces_are_joined_into_chunks_and_none_is_empty(
+    pieces: list[bytes], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(writer, "_CHUNK_BYTES", 4)
+    assert list(writer._in_chunks(pieces)) == [b"abcd", b"".join(pieces[2:])]
+
+
+def test_names_and_values_are_read_in_every_string_encoding() -> None:
+    texts = [b"-1", b"300", b"70000", b"x" * 100]
+    texts += [random.Random(1).randbytes(size) for size in (63, 64, 300, 16_383, 16_384)]
+    first, second = new_client(), new_client()
+    for text in texts:
+        first("SET", text, text)
+    load([whole(first)], LIMITS, 16).install(second.engine.ks)
+    assert second("MGET", *texts) == texts
+
+
+@pytest.mark.parametrize("prefix", [b"", b"\xfd\xff\xff\xff\x7f"], ids=["plain", "seconds"])
+def test_the_error_for_a_duplicate_names_that_key(prefix: bytes) -> None:
+    with pytest.raises(RdbError, match="duplicate key") as caught:
+        read(file(b"\0\1a\1v", b"\0\1b\1v", prefix + b"\0\1b\1v"))
+    assert caught.value.key == b"b"
+
+
+def test_a_merge_restores_the_idle_times_of_the_keys_that_have_not_expired() -> None:
+    client = new_client()
+    data = file(b"\xf8\x09\0\1a\1v", b"\xfc" + bytes(8) + b"\xf8\x05\0\1b\1v")
+    dataset = load([data], LIMITS, 16, drop_before_ms=1)
+    assert dataset.dbs[0].idle_s == {b"a": 9}
+    assert dataset.find_conflict(client.engine.ks) is None
+    dataset.merge(client.engine.ks)
+    assert client("OBJECT", "IDLETIME", "a") == 9

@@ -23,27 +23,14 @@ from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.process.children import ForkedChildren
 from pyredis.server.process.disk import Directory
 from tests.support import EngineClient, RedisProcess
-from tests.support.disks import safe_bytes
+from tests.support.clocks import TickingClock
+from tests.support.disks import RecordingDisk, safe_bytes
 from tests.support.saving import Server, filled, loading_server, put
 from tests.support.simserver import SimServer
 from tests.support.systems import descriptors
 
 OK = b"OK"
 STARTED = b"Background saving started"
-
-
-class RecordingDisk(SimDisk):
-    """A disk with an old RDB file, which lists the changes made to it in ``done``."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.done: list[str] = []
-        put(self, "dump.rdb", b"old")
-        self.done.clear()
-
-    def act(self, action: str) -> None:
-        super().act(action)
-        self.done.append(action)
 
 
 @pytest.fixture
@@ -55,7 +42,7 @@ def server() -> Server:
 
 
 def test_file_is_synced_before_it_is_renamed() -> None:
-    disk = RecordingDisk()
+    disk = RecordingDisk({"dump.rdb": b"old"})
     store(disk, "dump.rdb", "temp-1.rdb", iter([b"a", b"b"]))
     assert disk.files() == {"dump.rdb": b"ab"}
     assert safe_bytes(disk, "dump.rdb") == b"ab"
@@ -65,7 +52,7 @@ def test_file_is_synced_before_it_is_renamed() -> None:
 def test_large_files_are_synced_incrementally() -> None:
     chunks = [bytes(SYNC_INTERVAL_BYTES // 2)] * 5
     for gradual, syncs in ((True, 3), (False, 1)):
-        disk = RecordingDisk()
+        disk = RecordingDisk({"dump.rdb": b"old"})
         store(disk, "dump.rdb", "temp-1.rdb", chunks, gradual=gradual)
         assert safe_bytes(disk, "dump.rdb") == b"".join(chunks)
         assert disk.done.count("sync") == syncs
@@ -82,7 +69,7 @@ def test_large_files_are_synced_incrementally() -> None:
     ],
 )
 def test_a_failure_leaves_the_old_file(step: str, code: int, text: str) -> None:
-    disk = RecordingDisk()
+    disk = RecordingDisk({"dump.rdb": b"old"})
     disk.faults[step] = code
     with pytest.raises(StoreError) as caught:
         store(disk, "dump.rdb", "temp-1.rdb", [b"new"])
@@ -91,7 +78,7 @@ def test_a_failure_leaves_the_old_file(step: str, code: int, text: str) -> None:
 
 
 def test_failed_directory_sync_fails_the_save() -> None:
-    disk = RecordingDisk()
+    disk = RecordingDisk({"dump.rdb": b"old"})
     disk.faults["sync_directory"] = errno.EIO
     with pytest.raises(StoreError, match="Failed to fsync directory"):
         store(disk, "dump.rdb", "temp-1.rdb", [b"new"])
@@ -667,3 +654,59 @@ def test_clients_notice_a_key_that_a_reload_brings_back(server: Server, options:
     assert server("DEBUG", "RELOAD", *options.split()) == OK
     assert client.replies() == [[b"invalidate", None]]
     assert client("EXEC") is None
+
+
+# Children, retries and statistics
+
+
+def test_statistics_of_saves_begin_empty(server: Server) -> None:
+    assert server.info("rdb_last_bgsave_time_sec") == "-1"
+    for name in (
+        "rdb_last_cow_size",
+        "rdb_last_load_keys_loaded",
+        "rdb_last_load_keys_expired",
+        "total_forks",
+        "latest_fork_usec",
+    ):
+        assert server.info(name) == "0"
+
+
+def test_the_duration_of_a_fork_is_reported() -> None:
+    server = Server(clock=TickingClock(step_us=1000), latency_monitor_threshold=1)
+    server.node.child.start("rdb", "title", lambda process_id, report: True, lambda end: None)
+    assert server.info("latest_fork_usec") == "1000"
+    assert len(server("LATENCY", "HISTORY", "fork")) == 1
+
+
+def test_a_synchronous_save_kills_the_child_with_older_data(server: Server) -> None:
+    server("BGSAVE")
+    assert server.node.saver.write_file()
+    assert server.children.killed
+
+
+def test_flushall_does_not_kill_an_aof_rewrite(server: Server) -> None:
+    server("BGREWRITEAOF")
+    server("FLUSHALL")
+    assert not server.children.killed
+
+
+def test_a_scheduled_save_also_waits_after_a_failure(server: Server) -> None:
+    server.children.fork_error = errno.ENOMEM
+    server.feed(("MULTI",), ("BGSAVE",), ("EXEC",))
+    server.tick()
+    server.children.fork_error = 0
+    server.tick(5000)
+    assert not server.children.at_work
+    server.tick(1)
+    assert server.children.at_work
+
+
+def test_the_supervisor_is_told_about_the_final_save(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    notices: list[str] = []
+    monkeypatch.setattr(server.engine.host, "notify_supervisor", notices.append)
+    server.disk.room_bytes = 0
+    server("SHUTDOWN")
+    assert "STATUS=Saving the final RDB snapshot\n" in notices
+    assert "STATUS=Error trying to save the DB, can't exit.\n" in notices

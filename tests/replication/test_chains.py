@@ -133,3 +133,17 @@ def test_full_sync_of_the_middle_node_propagates_to_sub_replicas() -> None:
     middle.follow(other)
     group.wait_for_links()
     assert bottom.digest() == middle.digest() == other.digest()
+
+
+@pytest.mark.parametrize("directly", ["disabled", "swapdb"])
+def test_a_new_dataset_reaches_the_end_of_the_chain(directly: str) -> None:
+    group = Group()
+    top, middle, bottom = chain(group)
+    top("SET", "a", "old")
+    other = group.add("other")
+    other("SET", "a", "new")
+    middle("CONFIG", "SET", "repl-diskless-load", directly)
+    middle.follow(other)
+    group.wait_for_links()
+    assert bottom("GET", "a") == b"new"
+    assert middle.info()["repl_backlog_histlen"] == "0"

@@ -9,6 +9,7 @@ import pytest
 
 from pyredis.replication.attached_replica import Phase
 from pyredis.replication.role import Replication
+from pyredis.server.inmemory.disk import SimInput
 from tests.replication.helpers import (
     DISK,
     KINDS,
@@ -363,3 +364,67 @@ def test_snapshot_with_an_invalid_stream_database_is_accepted(
     fill(primary, 5)
     assert replica.digest() == primary.digest()
     assert primary.info("stats")["sync_full"] == "1"
+
+
+# Requests of a plain client
+
+
+@pytest.mark.parametrize("failure", ["fork", "open", "read"])
+def test_a_replica_is_disconnected_if_its_file_cannot_be_sent(
+    failure: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    group = Group()
+    primary = group.add("primary", **DISK)
+    if failure == "fork":
+        primary.children.fork_error = errno.ENOMEM
+    elif failure == "open":
+        primary.disk.faults["open"] = errno.EIO
+    else:
+        monkeypatch.setattr(SimInput, "read", lambda file, size: b"")
+    replica = primary.connect()
+    replica.send("PSYNC", "?", -1)
+    group.wait(100)
+    assert replica.closed
+    assert downstream_phases(primary) == []
+
+
+def test_sync_gets_one_file_at_once_and_never_times_out() -> None:
+    group = Group()
+    primary = group.add("primary", repl_timeout=1, repl_diskless_sync_delay=5)
+    replica = primary.connect()
+    replica.send("SYNC")
+    group.wait(100)
+    assert b"$%d\r\nREDIS" % primary.disk.size("dump.rdb") in replica.raw()
+    replica.send("SYNC")
+    group.wait(3000)
+    assert not replica.closed
+    stats = primary.info("stats")
+    assert (stats["sync_full"], stats["sync_partial_err"]) == ("1", "0")
+
+
+def test_a_replica_waits_for_another_child_and_gets_no_stream_meanwhile() -> None:
+    group = Group()
+    primary = group.add("primary", repl_timeout=1, repl_diskless_sync_delay=60)
+    primary.children.auto = False
+    primary("BGREWRITEAOF")
+    replica = primary.connect()
+    replica.send("PSYNC", "?", -1)
+    primary("SET", "a", 1)
+    group.wait(3000)
+    assert replica.raw().strip() == b""
+    primary.children.finish()
+    group.wait(1000)
+    assert b"+FULLRESYNC" in replica.raw()
+
+
+def test_the_first_replica_starts_a_new_history() -> None:
+    primary = Group().add("primary")
+    replid, _ = primary.position
+    primary.connect().send("PSYNC", "?", -1)
+    assert primary.position[0] != replid
+
+
+def test_a_replica_without_psync2_is_not_told_the_id() -> None:
+    primary, _ = Group().pair()
+    replid, offset = primary.position
+    assert primary.connect()("PSYNC", replid, offset + 1) == b"CONTINUE"

@@ -6,8 +6,9 @@ import errno
 
 from pyredis.config.config import Config
 from pyredis.replication.guard import MARKER, REFUSAL, WRITE_REFUSAL, StartupGuard
+from pyredis.replication.markers import Marker
 from pyredis.server.inmemory.disk import SimDisk
-from tests.support.disks import safe_bytes
+from tests.support.disks import RecordingDisk, safe_bytes
 from tests.support.group import Group
 
 
@@ -131,3 +132,11 @@ def test_writes_wait_five_seconds_and_then_cost_no_further_check() -> None:
     group.wait(1)
     assert primary("SET", "k", 1) == b"OK"
     assert primary.client.session.gates == gates
+
+
+def test_a_marker_is_created_and_removed_durably() -> None:
+    disk, marker = RecordingDisk(), Marker("name", b"text")
+    marker.create(disk)
+    assert disk.done == ["create", "write", "sync", "close", "sync_directory"]
+    marker.remove(disk)
+    assert disk.done[-2:] == ["remove", "sync_directory"]

@@ -398,3 +398,94 @@ def test_a_host_with_a_line_break_is_refused(host: str) -> None:
     primary, _ = Group().pair()
     assert primary("REPLICAOF", host, "1") == b"ERR Invalid master host"
     assert primary.info()["role"] == "master"
+
+
+# Changes of the role and of the link
+
+
+def test_min_replicas_applies_exactly_while_the_node_is_a_primary() -> None:
+    node = Group().add("node", min_replicas_to_write=1, replica_read_only="no")
+    node("REPLICAOF", "10.9.9.9", 6379)
+    assert node("SET", "a", 1) == b"OK"
+    node("REPLICAOF", "NO", "ONE")
+    assert node("SET", "a", 1).startswith(b"NOREPLICAS")
+
+
+def test_a_suspended_replica_is_stale_and_does_not_reconnect() -> None:
+    group = Group()
+    _, replica = group.pair(replica_serve_stale_data="no")
+    replica.batch(lambda: replica.replication.suspend("a reason"))
+    assert replica("GET", "a").startswith(b"MASTERDOWN")
+    group.wait(2000)
+    assert group.wires == []
+
+
+def test_a_postponed_full_sync_is_requested_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    group = Group()
+    primary, replica = group.add("primary"), group.add("replica")
+    with monkeypatch.context() as patch:
+        hooks = replica.replication.hooks._replace(why_postpone_full_sync=lambda: "not now")
+        patch.setattr(replica.replication, "hooks", hooks)
+        replica.follow(primary)
+    assert replica.logged("Full resync postponed: not now")
+    group.wait_for_links(5000)
+
+
+def test_a_broken_history_has_a_new_id_and_no_backlog() -> None:
+    group = Group()
+    primary, replica = group.pair()
+    replica.replication.break_history("a reason")
+    assert replica.position == primary.position  # until it is promoted
+    replica("REPLICAOF", "NO", "ONE")
+    assert replica.position[0] != primary.position[0]
+    assert replica.info()["repl_backlog_active"] == "0"
+
+
+def test_commands_postponed_by_a_pause_run_once_after_a_reconnection() -> None:
+    group = Group()
+    primary, replica = group.pair()
+    replica("CLIENT", "PAUSE", 2000, "WRITE")
+    primary("INCR", "a")
+    group.cut(replica, primary)
+    group.wait(2500)
+    assert replica("GET", "a") == b"1"
+
+
+def test_a_replica_keeps_its_backlog_beyond_the_ttl() -> None:
+    group = Group()
+    primary, replica = group.pair(repl_backlog_ttl=1)
+    group.wait(3000)
+    assert replica.info()["repl_backlog_active"] == "1"
+    assert replica.position == primary.position
+
+
+def test_the_backlog_can_be_resized_before_it_exists() -> None:
+    node = Group().add("node")
+    assert node("CONFIG", "SET", "repl-backlog-size", "2mb") == b"OK"
+    stats = node.info("stats")
+    assert stats["total_net_repl_input_bytes"] == stats["total_net_repl_output_bytes"] == "0"
+
+
+def test_a_replica_keeps_the_selected_database_when_its_primary_changes() -> None:
+    group = Group()
+    primary, replica = group.pair()
+    primary.client.pipeline("SELECT 3", "INCR a")
+    replica("REPLICAOF", "10.9.9.9", 6379)
+    replica("REPLICAOF", "10.9.9.8", 6379)
+    replica.follow(primary)
+    group.wait_for_links()
+    primary("INCR", "a")
+    assert replica.digest() == primary.digest()
+
+
+def test_the_aof_position_of_a_promoted_replica_names_both_histories() -> None:
+    group = Group()
+    primary, replica = group.pair(appendonly="yes", aof_position_enabled="yes")
+    group.wait(200)
+    primary("SET", "a", 1)
+    old_id, offset = primary.position
+    assert replica.node.aof.feed.position == (offset, old_id[:8], "0" * 8)
+    replica("REPLICAOF", "NO", "ONE")
+    replica("SET", "a", 2)
+    new_id, offset = replica.position
+    assert replica.node.aof.feed.position == (offset, new_id[:8], old_id[:8])

@@ -281,3 +281,21 @@ def test_keys_that_the_replica_has_evicted_cause_no_full_sync() -> None:
     group.wait(300)
     assert replica.logged("no such key")
     assert not replica.logged("Requesting a full sync")
+
+
+@pytest.mark.parametrize("ignores_maxmemory", ["yes", "no"])
+def test_a_diverged_replica_passes_its_history_to_nobody(ignores_maxmemory: str) -> None:
+    group = Group()
+    primary, replica = group.pair(
+        replica_ignore_maxmemory=ignores_maxmemory, replica_serve_stale_data="no"
+    )
+    replid, _ = primary.position
+    group.refusing.add("primary")
+    failing = encode_command((b"RENAME", b"missing", b"b"))
+    primary.batch(lambda: primary.replication.primary.append_to_stream(failing))
+    group.settle()
+    assert replica("GET", "a").startswith(b"MASTERDOWN")
+    assert replid not in replica.replication.aux_fields().values()
+    replica("REPLICAOF", "NO", "ONE")
+    assert replid not in replica.info().values()
+    assert not replica.replication.divergence.is_detected

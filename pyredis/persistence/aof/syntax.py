@@ -97,7 +97,7 @@ def parse_item(data: bytes, at: int) -> tuple[list[bytes], int]:
         start = found.end()
         end = start + int(found[1])
         if data[end : end + 2] != b"\r\n":
-            if end + 2 > size and data[end : end + 2] in (b"", b"\r"):
+            if data[end : end + 2] in (b"", b"\r"):
                 raise Truncated(end + 2 + _ARGUMENT_MIN_BYTES * (left - 1))
             raise Malformed("an argument that does not match its length", end)
         argv.append(data[start:end])
