@@ -115,7 +115,6 @@ class Diskless:
             self._engine.log("warning", "Background transfer error")
         if not end.succeeded:
             self._pipe_ended = True
-            self._child.watch_stream(None)
         self._finish()
 
     def _finish(self) -> None:

@@ -154,6 +154,13 @@ def test_a_replica_serves_only_reads_of_its_own_shard() -> None:
     assert redirect(rig.cluster, foreign_read, count_missing=len) is not None
 
 
+def test_a_replica_without_a_primary_has_no_stable_slots() -> None:
+    rig = Rig("replica_a1")
+    rig.cluster.myself.primary = None
+    rig.cluster.table.assign(SLOT_0, rig.cluster.myself)  # as CLUSTER ADDSLOTS can
+    assert stable_slots(rig.cluster, for_reads=True) == 0
+
+
 def test_a_replica_has_no_stable_slots_while_the_cluster_is_down() -> None:
     rig = Rig("replica_a1")
     rig.cluster.is_ok = False

@@ -647,3 +647,10 @@ def test_a_merge_restores_the_idle_times_of_the_keys_that_have_not_expired() -> 
     assert dataset.find_conflict(client.engine.ks) is None
     dataset.merge(client.engine.ks)
     assert client("OBJECT", "IDLETIME", "a") == 9
+
+
+def test_damage_outside_a_packed_block_names_no_integrity_check() -> None:
+    with pytest.raises(RdbError) as caught:
+        read(file(b"\0\1k\xc9"))
+    assert caught.value.key == b"k"
+    assert "integrity check" not in caught.value.reason

@@ -366,6 +366,16 @@ def test_snapshot_with_an_invalid_stream_database_is_accepted(
     assert primary.info("stats")["sync_full"] == "1"
 
 
+def test_a_diskless_primary_buffers_only_one_chunk(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyredis.replication.diskless.CHUNK_BYTES", 50)
+    group = Group()
+    primary, replica = stalled_pair(group)
+    wire = group.wire(replica, primary)
+    wire.held = True
+    finish_sync(group, primary)
+    assert wire.session.unsent_bytes == 50
+
+
 # Requests of a plain client
 
 

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from pyredis.replication.backlog import Backlog
 from pyredis.replication.history import NO_OFFSET, NO_REPLID, Refusal, ReplicationHistory
+from pyredis.replication.saved_history import read_saved_history
 
 
 def a_history(offset: int = 0) -> ReplicationHistory:
@@ -119,3 +120,8 @@ def test_partial_resync_requires_a_common_history(
     is_beginning = ours[: len(requester)] == requester and len(requester) == asked - 1
     bytes_are_left = lost < asked <= len(ours) + 1
     assert accepted == (is_beginning and bytes_are_left)
+
+
+def test_saved_fields_that_are_no_numbers_count_as_zero() -> None:
+    saved = read_saved_history({b"repl-stream-db": b"x", b"repl-offset": b"x"})
+    assert (saved.stream_db, saved.offset) == (0, 0)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,6 +11,7 @@ from pyredis.config.file import rewrite
 from pyredis.data.datatypes.lists import ListType
 from pyredis.persistence.rdb import writer
 from pyredis.protocol.resp import encode_command
+from pyredis.replication import incoming_stream
 from tests.replication.helpers import (
     READONLY,
     syncs,
@@ -489,3 +491,17 @@ def test_the_aof_position_of_a_promoted_replica_names_both_histories() -> None:
     replica("SET", "a", 2)
     new_id, offset = replica.position
     assert replica.node.aof.feed.position == (offset, new_id[:8], old_id[:8])
+
+
+def test_a_transaction_in_many_pieces_is_scanned_only_at_its_ends(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A scan for each piece would take quadratic time."""
+    group = Group()
+    primary, replica = group.pair()
+    scan = Mock(wraps=incoming_stream._end_of_complete_units)
+    monkeypatch.setattr(incoming_stream, "_end_of_complete_units", scan)
+    group.piece = lambda: 20
+    primary.client.pipeline("MULTI", *["INCR a"] * 10, "EXEC")
+    assert replica("GET", "a") == b"10"
+    assert scan.call_count == 2

@@ -7,6 +7,8 @@ import random
 
 import pytest
 
+from pyredis.persistence.loading import Loading
+from pyredis.replication.incoming_snapshot import IncomingSnapshot
 from tests.replication.helpers import chain, fill, syncs
 from tests.support.group import Group, Member
 
@@ -343,3 +345,12 @@ def test_failure_to_keep_the_snapshot_file_preserves_the_old_functions() -> None
     replica.disk.faults.clear()
     group.wait_for_links()
     assert list(libraries.libraries) == [b"theirs"]
+
+
+def test_closing_a_snapshot_does_not_end_another_load() -> None:
+    saver = Group().add("replica", repl_diskless_load="swapdb").node.saver
+    snapshot = IncomingSnapshot(saver, 100, same_history=True)
+    other = Loading(saver)
+    saver.set_loading(other)
+    snapshot.close()
+    assert saver.loading is other
