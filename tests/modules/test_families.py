@@ -359,7 +359,7 @@ import sys
 from pyredis.testing import Cluster, FakeRedis
 def loaded():
     prefix = "pyredis.modules."
-    names = {name.split(".")[3] for name in sys.modules if name.startswith(prefix)}
+    names = {name.split(".")[2] for name in sys.modules if name.startswith(prefix)}
     print(*sorted(names | {"jsonpath", "re2"} & set(sys.modules)))
 client = FakeRedis()
 for line in "SET k v", "INFO everything", "MODULE LIST", "ACL SETUSER u +@read -@json +bf.add":
