@@ -23,6 +23,7 @@ product, or of the helpers and data of tests.
 from __future__ import annotations
 
 import argparse
+import gc
 import os
 import sys
 import tempfile
@@ -63,6 +64,10 @@ def parse(arguments: list[str] | None, root: Path) -> argparse.Namespace:
 def main(arguments: list[str] | None = None, root: Path = ROOT) -> int:
     options = parse(arguments, root)
     with ExitStack() as stack:
+        # In CPython 3.11, ``ast.parse`` raises SystemError if a finalizer, which a garbage
+        # collection runs in the middle of it, lets another thread parse too.
+        gc.disable()
+        stack.callback(gc.enable)
         folders = [tempfile.TemporaryDirectory(prefix="mut") for _ in range(options.jobs)]
         first, *others = (Path(stack.enter_context(each)) for each in folders)
         copies = [Copy(root, first)]
