@@ -193,5 +193,5 @@ def test_a_lineage_outlives_snapshots_and_is_bounded() -> None:
 
 @pytest.mark.parametrize("text", [b"1:1", b"1:1:-1", b"1:1:1," * TERMS_KEPT + b"1:1:1"], ids=len)
 def test_an_invalid_lineage_is_refused(text: bytes) -> None:
-    with pytest.raises(ValueError, match=r"incomplete|range|invalid"):
+    with pytest.raises(ValueError, match=r"incomplete|not a number"):
         lineage_of(text)
