@@ -50,6 +50,7 @@ from pyredis.node.node import DataNode
 from pyredis.node.shutdown import FAILED, ShutdownOptions
 from pyredis.protocol.resp import Error, PushReply, encode
 from pyredis.replication.copies import Holding
+from pyredis.replication.failover import PAUSE
 from pyredis.replication.role import Hooks
 
 if TYPE_CHECKING:
@@ -60,7 +61,6 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
     from pyredis.engine.engine import Engine
 
-PAUSE: Final = "cluster failover"
 STALL_PAUSE: Final = "cluster stall"
 UNTIL_LIFTED_MS: Final = 1 << 48  # the length of a pause that has no timeout
 SETTINGS: Final = tuple(

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from pyredis.replication.role import Replication
 
 PAUSE: Final = "failover"
+"""The reason of the client pause during FAILOVER, and during CLUSTER FAILOVER."""
 _FOREVER_MS: Final = 1 << 62
 
 

@@ -23,6 +23,7 @@ from pyredis.engine.gates import GateOrder, too_few_replicas
 from pyredis.engine.limits import check_output
 from pyredis.persistence.saver import ALL
 from pyredis.protocol.resp import NO_REPLY, Error, Reply, encode_command
+from pyredis.replication import failover
 from pyredis.replication.attached_replica import AttachedReplica, Phase
 from pyredis.replication.backlog import Backlog
 from pyredis.replication.diskless import CHUNK_BYTES, Diskless
@@ -35,7 +36,6 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
     from pyredis.persistence.saver import RdbFile, Saver
-    from pyredis.replication.failover import Failover
     from pyredis.replication.guard import StartupGuard
     from pyredis.replication.history import ReplicationHistory
 
@@ -55,7 +55,6 @@ class Primary:
         saver: Saver,
         history: ReplicationHistory,
         guard: StartupGuard,
-        failover: Failover,
         why_no_full_sync: Callable[[], str | None],
     ) -> None:
         """``why_no_full_sync`` returns an error that refuses every full sync for now, or None."""
@@ -67,7 +66,6 @@ class Primary:
         self.replicas: dict[Session, AttachedReplica] = {}
         self.reset_stats()
         self._guard = guard
-        self._failover = failover
         self._why_no_full_sync = why_no_full_sync
         self.selected = -1  # the database of the stream's last SELECT; -1 forces a new SELECT
         self._online: list[Session] = []  # the replicas that are sent the stream at once
@@ -595,8 +593,8 @@ class Primary:
         period_ms = engine.config.repl_ping_replica_period * 1000
         if engine.role == "master" and now_ms - self._pinged_ms >= period_ms:
             self._pinged_ms = now_ms  # As in Redis, this timer also runs without replicas.
-            # During FAILOVER the offset must stand still, so that the target can reach it.
-            if self.replicas and not self._failover.active:
+            # In a manual failover the offset must stand still, so that the replica can reach it.
+            if self.replicas and failover.PAUSE not in engine.pause.reasons:
                 self.append_to_stream(PING)
         # A replica that waits for its snapshot gets no stream yet, so it is sent a newline instead.
         for each in self._in_phase(Phase.WAIT_START, Phase.WAIT_END):

@@ -112,7 +112,6 @@ class Replication(StateMachineComponent):
             saver,
             self.history,
             self.guard,
-            self.failover,
             why_no_full_sync=self._why_refuse_full_sync,
         )
         self.replica = Replica(

@@ -186,6 +186,22 @@ def test_a_slot_that_is_claimed_during_a_manual_failover_keeps_its_keys(at_ms: i
     run(text)
 
 
+def test_a_replication_ping_does_not_spoil_a_manual_failover() -> None:
+    """The replica waits for exactly the final offset, so a later PING would take it too far.
+
+    Here it lags, and so applies the last write together with whatever follows that write.
+    """
+    text = """
+        config *: repl-ping-replica-period 1
+        load x to slot 0 rate 20 from 3s until 4s mix none
+        at 3500ms a2: CLIENT PAUSE 2000 WRITE
+        at 4s a2: CLUSTER FAILOVER
+        expect owner 0 == a2
+        end 7s
+    """
+    run(text)
+
+
 def test_writes_move_with_their_slot() -> None:
     """A slot migrates with its writes, and later returns without them.
 
