@@ -29,6 +29,10 @@ _INELIGIBLE: Final = {
     Ineligibility.NO_FAILOVER: "cluster-replica-no-failover is set",
 }
 _TAKEOVER: Final = "CLUSTER FAILOVER TAKEOVER promotes it without votes."
+_GUARDED: Final = (
+    "; it has restarted empty, and startup-guard protects its replicas. CLUSTER FAILOVER FORCE on "
+    "a replica keeps their keys; CONFIG SET startup-guard no on this node erases them."
+)
 _OVERRULED: Final = (Ineligibility.NO_FAILOVER, Ineligibility.DATA_TOO_OLD)
 
 
@@ -43,7 +47,7 @@ def why(cluster: Cluster) -> dict[bytes, object]:
     """Return the reply of CLUSTER WHY: a map from each topic to a line or a list of lines."""
     _, explanation = first_unmet(cluster)
     answers: dict[str, str | list[str]] = {
-        "state": _state(cluster),
+        "state": _state(cluster) + (_GUARDED if cluster.server.is_guarded() else ""),
         "failover": explanation,
         "suspects": [_pfail(cluster, node) for node in cluster.pfail_nodes],
         "replicas": _replicas(cluster),

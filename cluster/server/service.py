@@ -338,6 +338,10 @@ class Service(StateMachineComponent):
         is_loading = self.engine.loading and replication.address is not None
         return replication.history.offset if self._copy.poll_complete() and not is_loading else 0
 
+    def is_guarded(self) -> bool:
+        """Return whether ``startup-guard`` makes this primary refuse writes or replicas."""
+        return self.node.replication.guard.is_holding
+
     def silence_ms(self) -> int | None:
         """Return the time since the last contact with our primary; None if there was none."""
         replica = self.node.replication.replica

@@ -51,6 +51,7 @@ class AttachedReplica:
         "has_acked",
         "has_aof",
         "is_diskless",
+        "is_empty",
         "last_unsent_bytes",
         "phase",
         "port",
@@ -68,6 +69,7 @@ class AttachedReplica:
         self.port = 0  # its listening port
         self.announced_host = ""
         self.capabilities: set[str] = set()
+        self.is_empty = False  # it had no keys at its handshake (see guard.py)
         self.uses_sync = False  # it sent SYNC, so it has no offsets and never acknowledges
         self.rdb_only = False  # a tool that wants the snapshot and no more
         self.snapshot_parts = ALL  # the parts of the snapshot that it requested

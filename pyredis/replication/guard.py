@@ -4,161 +4,199 @@ A primary without persistence, or whose files are missing, restarts empty. If a 
 it before a failover happens, its replicas synchronize with it, and the last copies of the data are
 lost.
 
-With ``startup-guard yes``, a node that *started empty* refuses any full synchronization that would
-destroy a replica's data. The replica keeps its data and retries every second; meanwhile an operator
-or a failover can promote it. The guard ends with the first write, which is taken as the intent to
-start afresh, or with ``CONFIG SET startup-guard no``.
+With ``startup-guard yes``, a node that *started empty* refuses a full synchronization to a replica
+that has keys. The replica keeps them and retries every second; meanwhile an operator or a failover
+can promote it. The guard ends with the first write, which is taken as the intent to start afresh,
+with a synchronization from another primary, or with ``CONFIG SET startup-guard no``.
 
-A replica that sends a replication ID in PSYNC has data. One that sends "?" may be new, or may have
-lost its ID. It is accepted unless this node had replicas before it started. To remember that, a
-node with the guard on creates the file ``replicas-known`` in its directory when the first replica
-attaches.
+The first line that applies says whether a replica has keys to lose:
 
-While the guard protects known replicas, INFO shows ``startup_guard:holding``, and a pyredis
-Sentinel fails over at once. Clients reconnect sooner than Sentinels, and their first write would
-end the guard. So a node that had replicas rejects writes for ``WRITE_DELAY_MS`` after such a start.
+    It sends ``REPLCONF capa empty``, as an empty pyredis replica does    no
+    Its offset is before that of the snapshot which this node has loaded  no: they were deleted
+    It sends a replication ID in PSYNC                                    yes
+    Fewer replicas have attached than this node had before its start      yes: it has lost its ID
+    Otherwise                                                             no: it is new
+
+The file ``replicas-known`` records the number of replicas.
+
+The guard *holds* the group while it refuses a replica, and for ``HOLD_MS`` after the start, unless
+all replicas return sooner. During that first period it rejects writes, because clients reconnect
+sooner than replicas and Sentinels, and their first write would end the guard.
 
 With the guard off nothing is refused, but a warning is logged when a replica attaches while
-persistence is off, and when a replica with data is about to be emptied.
+persistence is off, and when a replica with keys is about to be emptied.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from pyredis.engine.gates import GateOrder, flags_of
+from pyredis.protocol.resp import Error
 from pyredis.replication.markers import Marker
 
 if TYPE_CHECKING:
-    from pyredis.base.interfaces.system import Disk
-    from pyredis.config.config import Config
+    from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
+    from pyredis.persistence.saver import Saver
+    from pyredis.protocol.specs.registry import Entry
 
-MARKER: Final = Marker(
-    "replicas-known", b"Replicas have synchronized with this node (see startup-guard).\n"
-)
+HOLD_MS: Final = 5000  # replicas and Sentinels reconnect every second, and need a few round trips
+MARKER_NAME: Final = "replicas-known"
+_MARKER_LINE: Final = b"A replica has synchronized with this node (see startup-guard).\n"
+"""The file has this line once for each replica."""
+
 REFUSAL: Final = (
-    "NOMASTERLINK startup-guard: this node started empty, so a full sync would erase your data. "
-    "If that is intended, write to this node or set startup-guard to no."
+    "NOMASTERLINK startup-guard: this node started empty, so a full sync would erase a replica's "
+    "keys. If that is intended, set startup-guard to no on this node."
 )
 """The error for a refused replica. Redis replicas retry later after NOMASTERLINK."""
 
-WRITE_DELAY_MS: Final = 5000  # Sentinels reconnect within a second, and need a few round trips
 WRITE_REFUSAL: Final = (
     "LOADING startup-guard: this node started empty, and a replica may take over. Try again in a "
     "few seconds."
 )
-"""The error for a write during that delay. Client libraries retry after LOADING."""
+"""The error for a write just after the start. Client libraries retry after LOADING."""
 
 
 class StartupGuard:
-    """The check that refuses full synchronizations from a node that started empty.
+    """The check that refuses full synchronizations from a node that started empty."""
 
-    ``holds_data`` returns whether there are any keys. ``changes`` returns the number of changes
-    made by clients and primaries since startup.
-    """
-
-    def __init__(
-        self,
-        config: Config,
-        log: Callable[[str, str], None],
-        holds_data: Callable[[], bool],
-        changes: Callable[[], int],
-    ) -> None:
-        self._config = config
-        self._log = log
-        self._holds_data = holds_data
-        self._changes = changes
-        self._disk: Disk | None = None
+    def __init__(self, engine: Engine, saver: Saver) -> None:
+        self._engine = engine
+        self._config = engine.config
+        self._saver = saver
         self._empty = False  # started empty, and no write since
-        self._replicas_before = False  # the marker file existed at the start
-        self._replicas_now = False  # a replica has attached since the start
-        self._marked = False  # the marker file exists
-        self._has_refused = False
+        self._replicas_known = 0  # the number in the file
+        self._replicas_seen = 0  # the most that were attached at one time since the start
+        self._delays_until_ms = 0  # when writes no longer wait for missing replicas
+        self._refuses_until_ms = 0  # when the last refused replica counts as gone
         self._warned_of_loss = False
-        config.subscribe(("startup-guard",), self._mark)
+        engine.config.subscribe(("startup-guard",), self._mark)
 
-    def started(self, disk: Disk | None) -> None:
-        """Record whether the node is empty after loading, and whether it had replicas before."""
-        self._disk = disk
-        self._empty = not self._holds_data() and not self._changes()
-        self._replicas_before = self._marked = MARKER.exists(disk)
-        if self._empty and self._replicas_before:
-            consequence = (
-                "They keep their data until something is written here (startup-guard)."
-                if self._config.startup_guard
-                else "They lose their data as soon as they synchronize (see startup-guard)."
-            )
-            self._log(
-                "warning",
-                f"WARNING: this node has started empty, but it had replicas before. {consequence}",
-            )
+    def start(self, *, is_primary: bool) -> None:
+        """Record whether the node is empty after loading, and how many replicas it had before."""
+        engine, disk = self._engine, self._saver.disk
+        # A node that has lost its files creates a new AOF. One that has been rewritten is older, so
+        # it lacks keys only because they were deleted.
+        has_kept_aof = self._config.appendonly and self._saver.aof.files.manifest.base_seq > 1
+        self._empty = not has_kept_aof
+        if disk is not None and disk.exists(MARKER_NAME):
+            self._replicas_known = max(1, disk.size(MARKER_NAME) // len(_MARKER_LINE))
+        if not (self._is_empty() and is_primary and self._replicas_known):
+            return
+        if self._config.startup_guard:
+            consequence = "If they have keys, startup-guard protects these until the first write."
+            self._delays_until_ms = engine.monotonic_ms + HOLD_MS
+            engine.set_gate(GateOrder.GUARD, self._delay_write, wanted=True)
+        else:
+            consequence = "They lose their data as soon as they synchronize (see startup-guard)."
+        engine.log(
+            "warning",
+            f"WARNING: this node has started empty, but it had replicas before. {consequence}",
+        )
 
     @property
     def is_active(self) -> bool:
-        """Whether the guard protects known replicas, because this node is still empty."""
-        has_replicas = self._replicas_before or self._has_refused
-        return self._config.startup_guard and has_replicas and self._is_empty()
+        """Whether this primary is still empty, and a replica may have keys. INFO shows this."""
+        if not self._config.startup_guard or self._engine.role != "master":
+            return False
+        return self._is_empty() and (self._lacks_replicas() or self._is_refusing())
 
-    def on_replica_attached(self) -> None:
-        """Record that a replica has attached. Warn once if persistence is off."""
-        if self._replicas_now:
+    @property
+    def is_holding(self) -> bool:
+        """Whether the guard refuses writes or replicas at present."""
+        return self.is_active and (self._is_delaying() or self._is_refusing())
+
+    def end(self) -> None:
+        """End the guard, because this node has its primary's dataset, even if that is empty."""
+        self._empty = False
+
+    def on_replica_attached(self, count: int) -> None:
+        """Record that ``count`` replicas are attached now. Warn once if persistence is off."""
+        if count <= self._replicas_seen:
             return
-        self._replicas_now = True
-        if not self._config.save and not self._config.appendonly:
-            self._log(
+        if not self._replicas_seen and not self._config.save and not self._config.appendonly:
+            self._engine.log(
                 "warning",
                 "WARNING: a replica is attached while persistence is off (save and appendonly). "
                 "If this node is restarted it comes back empty, and so will its replicas, unless "
                 "startup-guard is set to yes or the node is not restarted automatically.",
             )
+        self._replicas_seen = count
         self._mark()
 
-    def why_no_full_sync(self, *, has_history: bool = True) -> str | None:
+    def why_no_full_sync(self, *, loses_nothing: bool, has_history: bool) -> str | None:
         """Return None if a full synchronization is allowed, otherwise the error to reply with.
 
-        ``has_history`` means that the replica sent a replication ID, so it has data.
+        ``loses_nothing`` means that the replica is known to be empty or behind this node.
+        ``has_history`` means that it has sent a replication ID.
         """
-        if not self._is_empty() or not (has_history or self._replicas_before):
+        if not self._is_empty():
             return None
-        if self._config.startup_guard:
+        has_keys = not loses_nothing and (has_history or self._lacks_replicas())
+        if not self._config.startup_guard:
+            if has_keys:
+                self._warn_of_loss(
+                    "WARNING: a replica with data is synchronizing with this node, which started "
+                    "empty. The replica will lose its data. Set startup-guard to yes to prevent "
+                    "this."
+                )
+            return None
+        if has_keys:
+            self._refuses_until_ms = self._engine.monotonic_ms + HOLD_MS
             self._warn_of_loss(
                 "Full sync refused: this node started empty, and the replica would lose its "
-                "data. If that is intended, write to this node or run CONFIG SET startup-guard "
-                "no."
+                "data. If that is intended, run CONFIG SET startup-guard no."
             )
-            self._has_refused = True
-            return REFUSAL
-        self._warn_of_loss(
-            "WARNING: a replica with data is synchronizing with this node, which started empty. "
-            "The replica will lose its data. Set startup-guard to yes to prevent this."
-        )
+        # Empty replicas wait with the refused one. Otherwise they would satisfy
+        # min-replicas-to-write, and the next write would end the guard.
+        return REFUSAL if self._is_refusing() else None
+
+    def _delay_write(
+        self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+    ) -> Error | None:
+        """Reject the first writes on a primary that restarted empty; then remove this gate."""
+        if not (self.is_active and self._is_delaying()):
+            engine.set_gate(GateOrder.GUARD, self._delay_write, wanted=False)
+        elif "write" in flags_of(engine, session, entry, argv):
+            return Error(WRITE_REFUSAL)
         return None
 
     def _is_empty(self) -> bool:
-        if self._empty and (self._changes() or self._holds_data()):
+        ks = self._engine.ks
+        if self._empty and (ks.dirty or any(db.data for db in ks.dbs)):
             self._empty = False
         return self._empty
+
+    def _lacks_replicas(self) -> bool:
+        return self._replicas_seen < self._replicas_known
+
+    def _is_delaying(self) -> bool:
+        return self._engine.monotonic_ms < self._delays_until_ms
+
+    def _is_refusing(self) -> bool:
+        return self._engine.monotonic_ms < self._refuses_until_ms
 
     def _warn_of_loss(self, text: str) -> None:
         """Log a warning about data loss only once, because replicas retry every second."""
         if not self._warned_of_loss:
             self._warned_of_loss = True
-            self._log("warning", text)
+            self._engine.log("warning", text)
 
     def _mark(self) -> None:
-        """Create the file that records that this node has had replicas, if the guard is on."""
+        """Write the number of replicas to the file, if it has grown and the guard is on."""
         self._warned_of_loss = False
-        if self._marked or not self._replicas_now or not self._config.startup_guard:
-            return
-        if self._disk is None:
+        disk = self._saver.disk
+        has_grown = self._replicas_seen > self._replicas_known
+        if disk is None or not has_grown or not self._config.startup_guard:
             return
         try:
-            MARKER.create(self._disk)
+            Marker(MARKER_NAME, _MARKER_LINE * self._replicas_seen).create(disk)
         except OSError as error:
-            self._log(
+            self._engine.log(
                 "warning",
-                f"startup-guard: cannot write {MARKER.name} to {self._disk.folder}: "
-                f"{error.strerror}",
+                f"startup-guard: cannot write {MARKER_NAME} to {disk.folder}: {error.strerror}",
             )
         else:
-            self._marked = True
+            self._replicas_known = self._replicas_seen

@@ -59,6 +59,10 @@ class ServerHandshakeContext:
         """Whether a snapshot would be parsed from the socket, without a temporary file."""
         return loads_directly(self._replication.saver)
 
+    def is_empty(self) -> bool:
+        """Return whether this replica has no keys, apart from expired ones."""
+        return all(db.is_expired(key) for db in self._replication.engine.ks.dbs for key in db.data)
+
     def psync_request(self) -> tuple[str, int]:
         """Return the arguments of PSYNC: the replication ID and the offset of the next byte needed.
 

@@ -1,7 +1,6 @@
 """Marker files: facts about replication that must survive a restart, with or without persistence.
 
-A marker is a file in the server's directory. Only its existence counts; its text is for the
-operator who finds it.
+A marker is a file in the server's directory. Its text is for the operator who finds it.
 """
 
 from __future__ import annotations

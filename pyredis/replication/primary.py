@@ -183,16 +183,25 @@ class Primary:
             if refusal is not Refusal.FULL_SYNC_REQUESTED:
                 self.partial_refusals += 1
             self._log_refusal(refusal, replica.name, replid, offset)
-        # If we have restarted empty, ``guard.py`` may refuse to wipe a replica that has data.
-        # A new cluster node sends a replication ID too, but its offset shows that it is empty.
-        is_new_node = self.engine.config.cluster_enabled and offset == 1
-        has_history = replid != "?" and not is_new_node
-        error = self._why_no_full_sync() or self._guard.why_no_full_sync(has_history=has_history)
-        if error:
+        if error := self._why_no_full_sync() or self._ask_guard(replica, replid, offset):
             raise Error(error)
         replica.uses_sync = uses_sync
         self._accept_full_sync(replica)
         return NO_REPLY
+
+    def _ask_guard(self, replica: AttachedReplica, replid: str, offset: int) -> str | None:
+        """Return the error with which the startup guard refuses a full sync, or None."""
+        # A new cluster node of Redis sends a replication ID, but its offset shows that it is empty.
+        is_new_node = self.engine.config.cluster_enabled and offset == 1
+        is_behind = replid == self.history.replid2 and 0 < offset <= self.history.second_offset
+        error = self._guard.why_no_full_sync(
+            loses_nothing=replica.is_empty or is_behind or replica.rdb_only,
+            has_history=replid != "?" and not is_new_node,
+        )
+        if error and self.replicas:  # Those that came earlier must wait for a full sync, too.
+            self.disconnect_all()
+            self.drop_backlog()
+        return error
 
     def _log_refusal(self, refusal: Refusal, name: str, replid: str, offset: int) -> None:
         """Log why the replica ``name`` gets a full sync. Tools look for each line's first words."""
@@ -264,7 +273,9 @@ class Primary:
         if self.engine.config.repl_disable_tcp_nodelay:
             self.engine.enable_nagle(replica.session)
         self.check_min_replicas()
-        self._guard.on_replica_attached()
+        # A tool that fetches a snapshot has no listening port.
+        addresses = {(each.host, each.port) for each in self.replicas.values() if each.port}
+        self._guard.on_replica_attached(len(addresses))
 
     def _set_phase(self, replica: AttachedReplica, phase: Phase) -> None:
         """Change a replica's phase, and update the two lists that ``append_to_stream`` uses."""

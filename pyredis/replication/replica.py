@@ -166,6 +166,9 @@ class HandshakeContext(Protocol):
     def loads_directly(self) -> bool:
         """Whether a snapshot would be parsed from the socket. Used only for a log message."""
 
+    def is_empty(self) -> bool:
+        """Return whether this replica has no keys, apart from expired ones."""
+
     def psync_request(self) -> tuple[str, int]:
         """Return the replication ID and next offset for PSYNC, or ("?", -1) for a full sync."""
 
@@ -543,7 +546,10 @@ class Replica:
         if self._announced_ip:
             self._send(b"REPLCONF", b"ip-address", self._announced_ip)
         # Our capabilities: we accept a diskless snapshot (eof) and a new replication ID (psync2).
-        self._send(b"REPLCONF", b"capa", b"eof", b"capa", b"psync2")
+        capabilities = [b"capa", b"eof", b"capa", b"psync2"]
+        if context.is_empty():  # for the primary's startup guard (guard.py); Redis ignores it
+            capabilities += [b"capa", b"empty"]
+        self._send(b"REPLCONF", *capabilities)
         self._send(b"REPLCONF", b"version", VALKEY_REPLICA_VERSION.encode())
         self._set_state(State.RECEIVE_AUTH_REPLY if password else State.RECEIVE_PORT_REPLY)
 

@@ -25,18 +25,16 @@ from pyredis.config.kinds import PrimaryAddress
 from pyredis.engine.gates import (
     GateOrder,
     async_loading,
-    flags_of,
     link_down,
     read_only,
 )
 from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.persistence.aof.position import ID_CHARS, Position
-from pyredis.protocol.resp import Error
 from pyredis.replication.attached_replica import Phase
 from pyredis.replication.divergence import Divergence
 from pyredis.replication.failover import Failover
-from pyredis.replication.guard import WRITE_DELAY_MS, WRITE_REFUSAL, StartupGuard
+from pyredis.replication.guard import StartupGuard
 from pyredis.replication.handshake_context import ServerHandshakeContext
 from pyredis.replication.history import NO_OFFSET, NO_REPLID, ReplicationHistory
 from pyredis.replication.incoming_snapshot import IncomingSnapshot, IncomingSnapshotError
@@ -65,7 +63,6 @@ if TYPE_CHECKING:
     from pyredis.persistence.loading import Loading
     from pyredis.persistence.rdb.dataset import Dataset
     from pyredis.persistence.saver import Saver
-    from pyredis.protocol.specs.registry import Entry
 
 UNBLOCKED: Final = (
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)"
@@ -101,12 +98,7 @@ class Replication(StateMachineComponent):
         # The parts
         self.history = ReplicationHistory(engine.rng)
         self.failover = Failover(self)
-        self.guard = StartupGuard(
-            engine.config,
-            engine.log,
-            holds_data=lambda: any(db.data for db in engine.ks.dbs),
-            changes=lambda: engine.ks.dirty,
-        )
+        self.guard = StartupGuard(engine, saver)
         self.primary = Primary(
             engine,
             saver,
@@ -135,7 +127,6 @@ class Replication(StateMachineComponent):
 
         # As a primary
         self._getack_is_urgent = False  # send GETACK even during a client pause
-        self._writable_ms = 0  # until when the startup guard rejects writes
 
         self._subscribe()
 
@@ -206,27 +197,13 @@ class Replication(StateMachineComponent):
 
     def start(self) -> None:
         """Finish startup after loading: note whether the node is empty; a replica connects."""
-        self.guard.started(self.saver.disk)
-        if self.guard.is_active and self.address is None:
-            self._writable_ms = self.engine.monotonic_ms + WRITE_DELAY_MS
-            self.engine.set_gate(GateOrder.GUARD, self._delay_write, wanted=True)
+        self.guard.start(is_primary=self.address is None)
         if self.address is None:
             self.divergence.clear()  # an operator has restarted a diverged replica as a primary
         self.own_writes.reset()
         self.primary.check_min_replicas()  # the limit applies before any replica connects
         if self.address is not None and self.replica.state is State.NONE:
             self.perform(self.replica.follow(self.engine.monotonic_ms, *self.address))
-
-    def _delay_write(
-        self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
-    ) -> Error | None:
-        """Reject the first writes on a primary that restarted empty; then remove this check."""
-        is_over = engine.monotonic_ms >= self._writable_ms
-        if is_over or self.address is not None or not self.guard.is_active:
-            engine.set_gate(GateOrder.GUARD, self._delay_write, wanted=False)
-        elif "write" in flags_of(engine, session, entry, argv):
-            return Error(WRITE_REFUSAL)
-        return None
 
     def unfollow(self) -> None:
         """Become a primary and keep the data, as REPLICAOF NO ONE does."""
@@ -429,6 +406,7 @@ class Replication(StateMachineComponent):
         host, port = self.address
         self.stream.open(self.replica.address or Address(f"{host}:{port}", ""))
         self.was_in_sync = True
+        self.guard.end()
 
     def _on_disconnect(self, session: Session) -> None:
         """Handle a closed session: remove the replica, or drop the link if it was the primary's."""

@@ -187,6 +187,15 @@ def _may_bring_data(group: Group, now_ms: int, node: MonitoredNode) -> bool:
 def has_lost_data(group: Group) -> bool:
     """Return whether the primary has restarted empty, and its guard protects a replica's data."""
     return group.primary.report.is_guarded and any(
-        not node.is_down and node.info_ms is not None and holdings.has_data(group, node)
-        for node in group.replicas.values()
+        _has_keys_to_lose(group, node) for node in group.replicas.values()
     )
+
+
+def _has_keys_to_lose(group: Group, node: MonitoredNode) -> bool:
+    if node.is_down or node.info_ms is None:
+        return False
+    # A report from before the primary's restart proves nothing: keys may have arrived since.
+    is_current = node.info_ms > holdings.started_at_ms(group.primary)
+    if is_current and (node.report.is_empty or node.report.is_synced):
+        return False
+    return holdings.has_data(group, node)

@@ -107,13 +107,23 @@ def _failure_cause(group: Group) -> str:
     primary, link = group.primary, group.primary.link
     if link.ping_error:
         return f"; the primary answers PING with: {link.ping_error}"
-    if has_lost_data(group):
-        return "; the primary has restarted empty, and startup-guard protects its replicas"
+    if has_lost_data(group) or _is_held_by_guard(group):
+        return (
+            "; the primary has restarted empty, and startup-guard protects its replicas (promote "
+            "one that has keys, or erase these with CONFIG SET startup-guard no on the primary)"
+        )
     if has_no_successor(group):
         return "; the primary is now a replica of a server that is down or that follows it"
     if primary.is_down and primary.info_ms is None:
         return f"; {primary.name} has not answered since this Sentinel started monitoring it"
     return ""
+
+
+def _is_held_by_guard(group: Group) -> bool:
+    """Return whether the primary's startup guard keeps a running replica from synchronizing."""
+    return group.primary.report.is_guarded and any(
+        not node.is_down and not node.report.is_synced for node in group.replicas.values()
+    )
 
 
 def _obstacle(group: Group, now_ms: int) -> str:

@@ -96,6 +96,9 @@ class StubServer:
     offset: int = 0
     fsynced: int | None = None
 
+    def is_empty(self) -> bool:
+        return False
+
     def psync_request(self) -> tuple[str, int]:
         return self.request
 

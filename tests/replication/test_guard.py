@@ -3,117 +3,184 @@
 from __future__ import annotations
 
 import errno
+from typing import Any
 
-from pyredis.config.config import Config
-from pyredis.replication.guard import MARKER, REFUSAL, WRITE_REFUSAL, StartupGuard
+import pytest
+
+from pyredis.replication.guard import HOLD_MS, MARKER_NAME, REFUSAL, WRITE_REFUSAL
 from pyredis.replication.markers import Marker
-from pyredis.server.inmemory.disk import SimDisk
-from tests.support.disks import RecordingDisk, safe_bytes
-from tests.support.group import Group
+from tests.support.disks import RecordingDisk
+from tests.support.group import Group, Member
+
+RECONNECTION_MS = 1200
+EMPTY_HISTORIES = {
+    "never written": [],
+    "drained": ["RPUSH queue job", "LPOP queue"],
+    "flushed": ["SET k v", "FLUSHALL"],
+    "expired during the stop": ["SET k v PX 1000"],
+}
 
 
-class Primary:
-    """A ``StartupGuard`` under test, with a stub of the primary that it protects."""
-
-    def __init__(self, disk: SimDisk, keys: int = 0, **settings: str) -> None:
-        self.config = Config()
-        self.config.set([(name.replace("_", "-"), value) for name, value in settings.items()])
-        self.keys = keys
-        self.changes = 0
-        self.lines: list[str] = []
-        self.guard = StartupGuard(
-            self.config,
-            lambda level, text: self.lines.append(text),
-            lambda: self.keys > 0,
-            lambda: self.changes,
-        )
-        self.guard.started(disk)
-
-    def log(self) -> str:
-        text = "\n".join(self.lines)
-        self.lines.clear()
-        return text
+def guarded_group(**settings: Any) -> tuple[Group, Member, Member, Member]:
+    """Return a group, its guarded primary, which needs a replica for writes, and two replicas."""
+    group = Group()
+    primary = group.add("primary", startup_guard="yes", min_replicas_to_write=1, **settings)
+    address = primary.host, primary.port
+    first, second = (group.add(name, replicaof=address, **settings) for name in ("one", "two"))
+    group.wait_for_links()
+    return group, primary, first, second
 
 
-def test_replicas_with_data_are_refused_until_something_is_written() -> None:
-    node = Primary(SimDisk(), startup_guard="yes")
-    assert node.guard.why_no_full_sync() == REFUSAL
-    assert "Full sync refused" in node.log()
-    assert node.guard.why_no_full_sync() == REFUSAL
-    assert not node.log(), "the warning is logged only once"
-    node.changes = 1
-    assert node.guard.why_no_full_sync() is None
-    node.changes = 0
-    assert node.guard.why_no_full_sync() is None, "the guard is lifted permanently"
+def restart_empty(member: Member) -> None:
+    member.kill()
+    for name in member.disk.files():
+        if name != MARKER_NAME:
+            member.disk.remove(name)
+    member.log.clear()
+    member.boot()
 
 
-def test_guard_can_be_lifted_manually() -> None:
-    node = Primary(SimDisk(), startup_guard="yes")
-    assert node.guard.why_no_full_sync() == REFUSAL
-    node.log()
-    node.config.set([("startup-guard", "no")])
-    assert node.guard.why_no_full_sync() is None
-    assert "The replica will lose its data" in node.log()
+@pytest.mark.parametrize("history", EMPTY_HISTORIES)
+@pytest.mark.parametrize("persistence", ["none", "SAVE", "AOF", "BGREWRITEAOF"])
+@pytest.mark.parametrize("stops", [1, 3], ids=["the primary stops", "all stop"])
+@pytest.mark.sample(8)
+def test_a_group_without_keys_serves_once_its_replicas_are_back(
+    history: str, persistence: str, stops: int
+) -> None:
+    group, primary, *_ = guarded_group(appendonly="yes" if "AOF" in persistence else "no")
+    primary.client.pipeline(*EMPTY_HISTORIES[history])
+    stopped = group.members[:stops]
+    for member in stopped:
+        if persistence in ("SAVE", "BGREWRITEAOF"):
+            member(persistence)
+            group.wait(200)
+        member.kill()
+    group.wait(1100)
+    for member in stopped:
+        member.boot()
+    group.wait_for_links(RECONNECTION_MS)
+    assert "startup_guard" not in primary.info()
+    assert primary("SET", "k", 1) == b"OK"
 
 
-def test_guard_is_inactive_on_a_node_with_data() -> None:
-    node = Primary(SimDisk(), keys=3, startup_guard="yes")
-    assert node.guard.why_no_full_sync() is None
-    node.keys = 0
-    assert node.guard.why_no_full_sync() is None
-    assert not node.log()
+@pytest.mark.parametrize(("appendonly", "save"), [("no", "SAVE"), ("yes", "BGREWRITEAOF")])
+def test_keys_whose_deletion_a_replica_has_missed_are_not_protected(
+    appendonly: str, save: str
+) -> None:
+    group, primary, stale, _ = guarded_group(appendonly=appendonly)
+    primary("RPUSH", "queue", "job")
+    group.wire(stale, primary).held = True
+    primary("LPOP", "queue")
+    primary(save)
+    group.wait(200)
+    primary.kill()
+    assert stale("DBSIZE") == 1
+    primary.boot()
+    group.wait_for_links(RECONNECTION_MS)
+    assert stale("DBSIZE") == 0
 
 
-def test_data_received_by_a_sync_lift_the_guard() -> None:
-    node = Primary(SimDisk(), startup_guard="yes")
-    node.keys = 5
-    assert node.guard.why_no_full_sync() is None
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_replicas_keep_their_keys_until_the_guard_is_switched_off(appendonly: str) -> None:
+    group, primary, replica, _ = guarded_group(appendonly=appendonly)
+    primary("SET", "k", 1)
+    restart_empty(primary)
+    primary.restart()  # The files that it has written since then prove nothing.
+    group.wait(2 * HOLD_MS)
+    assert replica("GET", "k") == b"1"
+    assert primary.info()["startup_guard"] == "holding"
+    assert sum("Full sync refused" in line for line in primary.log) == 1
+    primary("CONFIG", "SET", "startup-guard", "no")
+    group.wait_for_links()
+    assert primary.logged("The replica will lose its data")
 
 
-def test_new_replicas_are_accepted_unless_the_node_had_replicas_before() -> None:
-    disk = SimDisk()
-    first = Primary(disk, startup_guard="yes", save="")
-    assert first.guard.why_no_full_sync(has_history=False) is None
-    first.guard.on_replica_attached()
-    assert "persistence is off" in first.log()
-    assert safe_bytes(disk, MARKER.name).startswith(b"Replicas have")
-    again = Primary(disk, startup_guard="yes")
-    assert "started empty, but it had replicas before. They keep their data" in again.log()
-    assert again.guard.why_no_full_sync(has_history=False) == REFUSAL
+def test_the_first_write_ends_the_guard_for_good() -> None:
+    group, primary, replica, _ = guarded_group()
+    primary("SET", "old", 1)
+    restart_empty(primary)
+    group.wait(HOLD_MS)
+    primary.client.pipeline("CONFIG SET min-replicas-to-write 0", "SET new 1", "DEL new")
+    group.wait_for_links()
+    assert replica("DBSIZE") == 0
 
 
-def test_disabled_guard_only_logs_warnings() -> None:
-    disk = SimDisk()
-    node = Primary(disk, save="", appendonly="no")
-    assert node.guard.why_no_full_sync() is None
-    assert "The replica will lose its data" in node.log()
-    node.guard.on_replica_attached()
-    assert "persistence is off" in node.log()
-    node.guard.on_replica_attached()
-    assert not node.log()
-    assert not disk.files(), "no marker file is written"
-    node.config.set([("startup-guard", "yes")])
-    assert safe_bytes(disk, MARKER.name).startswith(b"Replicas have")
-    unguarded = Primary(disk)
-    assert "They lose their data as soon as" in unguarded.log()
+def test_an_empty_replica_does_not_let_a_write_erase_another_one() -> None:
+    group, primary, empty, full = guarded_group(appendonly="yes")
+    primary("SET", "k", 1)
+    full.kill()
+    restart_empty(primary)
+    restart_empty(empty)
+    group.wait_for_links(RECONNECTION_MS)
+    assert primary("SET", "k", 2) == WRITE_REFUSAL.encode()
+    full.boot()  # from its AOF, and so without a replication ID
+    for _ in range(2 * HOLD_MS // 100):
+        group.wait(100)
+        assert primary("SET", "k", 2) != b"OK"
+    assert full("GET", "k") == b"1"
+    restart_empty(full)
+    group.wait_for_links(HOLD_MS + RECONNECTION_MS)
 
 
-def test_persistence_warning_appears_only_when_persistence_is_off() -> None:
-    node = Primary(SimDisk())
-    node.guard.on_replica_attached()
-    assert not node.log()
+def test_a_node_that_has_copied_an_empty_primary_guards_nothing() -> None:
+    group = Group()
+    old, new = group.pair(startup_guard="yes")
+    new("REPLICAOF", "NO", "ONE")
+    old("SET", "unreplicated", 1)
+    old.follow(new)
+    group.wait_for_links(RECONNECTION_MS)
+
+
+@pytest.mark.parametrize(
+    ("had_replicas", "commands", "is_refused"),
+    [
+        (False, ["PSYNC ? -1"], False),
+        (False, [f"PSYNC {'a' * 40} 1"], True),
+        (True, ["PSYNC ? -1"], True),
+        (True, ["REPLCONF rdb-only 1", "PSYNC ? -1"], False),
+    ],
+)
+def test_a_peer_that_does_not_say_whether_it_is_empty(
+    had_replicas: bool, commands: list[str], is_refused: bool
+) -> None:
+    primary = Group().add("primary", startup_guard="yes")
+    if had_replicas:
+        Marker(MARKER_NAME, b"").create(primary.disk)
+        primary.restart()
+    peer = primary.connect()
+    for command in commands:
+        peer.send(*command.split())
+    assert (REFUSAL.encode() in peer.raw()) == is_refused
+
+
+def test_only_a_primary_warns_that_it_had_replicas() -> None:
+    _, primary, replica, _ = guarded_group()
+    primary.restart()
+    assert primary.logged("it had replicas before. If they have keys, startup-guard protects")
+    primary.restart(startup_guard="no")
+    assert primary.logged("it had replicas before. They lose their data")
+    primary.restart(replicaof=(replica.host, replica.port))
+    assert not primary.logged("it had replicas before")
+
+
+@pytest.mark.parametrize(("save", "warnings"), [("", 1), ("60 1", 0)])
+def test_a_primary_without_persistence_warns_once(save: str, warnings: int) -> None:
+    _, primary, *_ = guarded_group(save=save)
+    assert sum("persistence is off" in line for line in primary.log) == warnings
+
+
+def test_the_file_is_written_only_with_the_guard_on() -> None:
+    primary, _ = Group().pair()
+    assert not primary.disk.exists(MARKER_NAME)
+    primary("CONFIG", "SET", "startup-guard", "yes")
+    assert primary.disk.exists(MARKER_NAME)
 
 
 def test_unwritable_marker_file_is_logged() -> None:
-    disk = SimDisk()
-    disk.faults["create"] = errno.EACCES
-    node = Primary(disk, startup_guard="yes")
-    node.guard.on_replica_attached()
-    assert "cannot write replicas-known to /data: Permission denied" in node.log()
-    without = StartupGuard(node.config, print, lambda: False, lambda: 0)
-    without.started(None)
-    without.on_replica_attached()
-    assert without.why_no_full_sync() == REFUSAL
+    primary, _ = Group().pair()
+    primary.disk.faults["create"] = errno.EACCES
+    primary("CONFIG", "SET", "startup-guard", "yes")
+    assert primary.logged("cannot write replicas-known to /data: Permission denied")
 
 
 def test_writes_wait_five_seconds_and_then_cost_no_further_check() -> None:

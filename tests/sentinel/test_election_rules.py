@@ -185,6 +185,20 @@ def test_an_empty_primary_is_down_only_for_a_live_replica_with_data(rig: Rig) ->
     assert not best_copy.has_lost_data(rig.group)
 
 
+@pytest.mark.parametrize(
+    ("is_empty", "is_synced", "is_down"),
+    [(False, False, True), (True, False, False), (False, True, False)],
+    ids=["refused", "empty", "accepted"],
+)
+def test_an_empty_primary_is_not_down_for_a_replica_that_its_guard_accepts(
+    rig: Rig, is_empty: bool, is_synced: bool, is_down: bool
+) -> None:
+    rig.report(rig.primary, is_guarded=True, uptime_ms=1000)
+    for replica in (rig.replica1, rig.replica2):
+        rig.report(replica, is_empty=is_empty, is_synced=is_synced)
+    assert best_copy.has_lost_data(rig.group) == is_down
+
+
 # Asking and voting
 
 

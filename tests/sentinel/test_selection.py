@@ -239,6 +239,21 @@ end 10s
 
 
 @pytest.mark.slow
+def test_why_names_a_guard_that_holds_the_group() -> None:
+    steps = """
+config {s,t,u}: ha-extensions none
+config *: startup-guard yes
+at 2s a: SET k v
+at 4s kill a
+at 4300ms start a
+expect at 15s s: SENTINEL WHY m contains "startup-guard protects its replicas"
+expect at 15s primary m == a
+end 15s
+"""
+    play(steps, down_after="5s")
+
+
+@pytest.mark.slow
 def test_a_promotion_is_void_once_the_primary_has_returned() -> None:
     play(f"""
 at 2s kill t

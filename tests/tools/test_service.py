@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import sys
 
 import pytest
 
-from pyredis import testing
+from pyredis import local, testing
 from pyredis.persistence.aof.position import Position
+from pyredis.protocol.client.blocking import ClientError, Target
 from pyredis.tools import service
 from pyredis.tools.console import ToolError
 from pyredis.tools.service import (
@@ -22,6 +24,7 @@ from pyredis.tools.service import (
     read_settings,
     sentinel_lines,
 )
+from tests.support import ROOT
 
 ENVIRONMENT = {
     "REDISCLI_AUTH": 'two "words"',
@@ -140,3 +143,63 @@ def test_sentinels_without_state_find_the_primary_after_a_failover(
         client.replicaof("127.0.0.2", 1)
         assert service.ask_first_primary(settings) == [Answer(0, "127.0.0.2:1")]
     assert service.ask_first_primary(settings) == []
+
+
+def deployed_group(*options: str) -> list[local.Process]:
+    """Return three nodes and three Sentinels with the settings of deploy/conf, not yet started."""
+    ports = [local.free_port() for _ in range(6)]
+    names = [f"127.0.0.1:{port}" for port in ports]
+    command = [sys.executable, "-m", "pyredis.tools.cli", "service", "start", *options]
+    command += ["--bind", "127.0.0.1", "--metrics-port", "0"]
+    shared = {
+        "REDISCLI_AUTH": "secret",
+        "PYREDIS_PRIMARY": names[0],
+        "PYREDIS_SENTINELS": ",".join(names[3:]),
+        "PYREDIS_CONFIG_DIR": str(ROOT / "deploy" / "conf"),
+    }
+    return [
+        local.Process(
+            command,
+            Target("127.0.0.1", port, password="secret"),
+            env=shared | {"PYREDIS_NAME": name, "PYREDIS_ROLE": role},
+        )
+        for port, name, role in zip(ports, names, 3 * ["node"] + 3 * ["sentinel"], strict=True)
+    ]
+
+
+def start_group(group: list[local.Process]) -> local.Process:
+    """Start all processes, and return the primary once both replicas have synchronized with it."""
+
+    def has_replicas(node: local.Process) -> bool:
+        with contextlib.suppress(ClientError):
+            return node.info("replication").get("min_slaves_good_slaves") == "2"
+        return False
+
+    for each in group:
+        each.launch()
+    nodes = group[:3]
+    local.wait_until(lambda: any(map(has_replicas, nodes)), 60, "a primary has two replicas", 0.2)
+    return next(filter(has_replicas, nodes))
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(240)
+@pytest.mark.parametrize("extensions", ["none", "all"])
+def test_a_deployed_group_without_keys_serves_after_a_full_stop(extensions: str) -> None:
+    group = deployed_group("--ha-extensions", extensions)
+
+    def restart() -> local.Process:
+        for each in reversed(group):
+            each.stop()
+        return start_group(group)
+
+    with contextlib.ExitStack() as stack:
+        for each in group:
+            stack.callback(each.close)
+        start_group(group)
+        primary = restart()
+        assert primary.call("RPUSH", "queue", "job") == 1
+        primary.call("LPOP", "queue")
+        primary.call("BGREWRITEAOF")
+        local.wait_until(lambda: primary.info()["aof_rewrite_in_progress"] == "0", 30)
+        assert restart().call("RPUSH", "queue", "job") == 1
