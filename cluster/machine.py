@@ -9,7 +9,7 @@
 ``perform`` first writes ``machine.take_persist()``, and only then sends anything.
 
 ``now_ms`` comes from a monotonic clock. If the deadline has passed, the driver must also tick
-before it serves clients, so that a node whose process was stalled notices that first.
+before it serves clients, so that none is served from an outdated view.
 
 Client commands call the functions of ``server/admin.py``, ``server/status.py`` and
 ``rules/redirects.py``. These can produce actions too, which must be performed before the reply is
@@ -63,14 +63,12 @@ class Machine:
         cluster, names = self.cluster, self.cluster.settings.ha_extensions
         old = {type(extension): extension for extension in cluster.extensions}
         kinds = [kind for kind in EXTENSIONS if kind.name in names]
-        cluster.extensions = [old.pop(kind) if kind in old else kind(cluster) for kind in kinds]
-        for extension in old.values():
-            extension.stop()
+        cluster.extensions = [old.get(kind) or kind(cluster) for kind in kinds]
 
     def start(self, now_ms: int) -> list[Action]:
         """Start the node, and return the first actions, such as connecting to known nodes."""
         cluster = self.cluster
-        cluster.now_ms = cluster.started_ms = self._cron_ms = now_ms
+        cluster.now_ms = self._cron_ms = now_ms
         cluster.writable_ms = now_ms + availability.START_MS
         configuration.resume(cluster)
         return self.finish()
@@ -97,13 +95,8 @@ class Machine:
 
     def at(self, now_ms: int) -> Cluster:
         """Advance the clock to ``now_ms``, and return the cluster view."""
-        cluster = self.cluster
-        idle_ms = now_ms - cluster.now_ms
-        cluster.now_ms = now_ms
-        if idle_ms > cron.PERIOD_MS and self._cron_ms != NEVER:
-            for extension in cluster.extensions:
-                extension.on_resume(idle_ms)
-        return cluster
+        self.cluster.now_ms = now_ms
+        return self.cluster
 
     def deadline(self) -> int | None:
         """Return the time at which the next ``Tick`` is due; None before the start."""

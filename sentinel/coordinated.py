@@ -10,7 +10,7 @@ present whatever ``ha-extensions`` says.
 """
 
 from functools import partial
-from typing import ClassVar, Final
+from typing import Final
 
 from pyredis.base.timers import NEVER
 from pyredis.protocol.client import error_texts
@@ -20,7 +20,7 @@ from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import AbortReason, Ineligibility
 from pyredis.sentinel.model.failover import Mode, Selection, State, Transition
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import MonitoredNode, Peer
+from pyredis.sentinel.model.instances import Peer
 from pyredis.sentinel.rules import failover, hello, monitoring, node_commands
 
 HANDOVER_MS: Final = 5000  # timeout of the FAILOVER command, during which writes are paused
@@ -28,25 +28,19 @@ MARGIN_MS: Final = 1000  # how long our own pause of writes outlasts that timeou
 HELLO_WAIT_MS: Final = 200  # longest wait for the peers to acknowledge the new primary
 
 
-class PlannedSwitch(Extension):
-    """An operator's failover that pauses the old primary, and releases it whatever the outcome."""
-
-    mode: ClassVar[Mode]
+class CoordinatedFailover(Extension):
+    """The handover of one group's primary, which is paused, and resumed whatever the outcome."""
 
     def __init__(self, group: Group) -> None:
         super().__init__(group)
+        self._is_handing_over = False  # the primary may be executing our FAILOVER command
+        self._aborted_ms: int | None = None  # when we sent FAILOVER ABORT
         self._unaware: set[Peer] = set()  # the peers that have not acknowledged the new primary
-
-    def advance(self, now_ms: int) -> None:
-        """Do this kind's work in the current state, before the promotion."""
-
-    def release(self, now_ms: int, old: MonitoredNode) -> None:
-        """Send the clients of the replaced primary away, while it is still paused."""
 
     @property
     def is_running(self) -> bool:
-        """Whether a failover of this kind is in progress."""
-        return self.group.failover.mode is self.mode and self.group.failover.is_active
+        """Whether a coordinated failover is in progress."""
+        return self.group.failover.mode is Mode.COORDINATED and self.group.failover.is_active
 
     @property
     def is_eager(self) -> bool:
@@ -55,77 +49,19 @@ class PlannedSwitch(Extension):
     def act(self, now_ms: int) -> int:
         group, attempt = self.group, self.group.failover
         if self.is_running and attempt.is_undecided:
-            self.advance(now_ms)
+            self._advance(now_ms)
         if not self.is_running:
             return NEVER
         if attempt.state is State.RECONF_SLAVES:
             # The old primary's clients will ask any Sentinel, and must not get its address again.
             if self._unaware and now_ms < attempt.state_ms + HELLO_WAIT_MS:
                 return attempt.state_ms + HELLO_WAIT_MS
-            self.resume(now_ms)
+            self._resume(now_ms)
         since_ms = attempt.started_ms
         return min(
             toolkit.poll(group, now_ms, node, max(since_ms, node.commanded_ms))
             for node in group.nodes()
         )
-
-    def delay(self, now_ms: int) -> Delay | None:
-        if self.is_running and self.group.failover.state is State.SELECT_SLAVE:
-            return toolkit.await_offsets(self.group, now_ms, self.group.failover.state_ms)
-        return None
-
-    def on_transition(self, now_ms: int, transition: Transition) -> None:
-        group, attempt = self.group, self.group.failover
-        if attempt.mode is not self.mode:
-            return
-        if transition is Transition.PROMOTION_SENT:  # behind the command, so it shows the result
-            monitoring.request_info(group, now_ms, group.target)
-        elif transition is Transition.PROMOTED:
-            toolkit.switch_now(group, now_ms)
-            self._unaware = set(toolkit.responsive_peers(group, now_ms))
-            for peer in toolkit.responsive_peers(group, now_ms):
-                hello.send(group, now_ms, peer, partial(self._on_acknowledgement, peer))
-        elif not attempt.is_active:
-            self.resume(now_ms)
-            if group.vote.leader == group.my_id:  # a real failure must not wait for this attempt
-                group.last_attempt_ms = None
-
-    def resume(self, now_ms: int) -> None:
-        """Lift our pause of the old primary; if it has been replaced, release its clients first."""
-        old = self.group.failover.old_primary
-        if old is not None and old.writes_paused:
-            if old is not self.group.primary:
-                self.release(now_ms, old)
-            old.link.request("CLIENT", "UNPAUSE")
-            old.writes_paused = False
-
-    def _on_acknowledgement(self, peer: Peer, now_ms: int, reply: Reply) -> None:
-        self._unaware.discard(peer)
-        self.group.schedule_rules()
-
-
-class CoordinatedFailover(PlannedSwitch):
-    """The handover of one group's primary."""
-
-    mode = Mode.COORDINATED
-    _is_handing_over = False  # the primary may be executing our FAILOVER command
-    _aborted_ms: int | None = None  # when we sent FAILOVER ABORT
-
-    def advance(self, now_ms: int) -> None:
-        group, state = self.group, self.group.failover.state
-        if state is State.WAIT_PROMOTION and self._is_complete():
-            failover.commit(group, now_ms)
-        elif group.odown_since_ms is not None:  # a primary that is down cannot hand over
-            self.resume(now_ms)
-            group.failover.mode = Mode.AUTOMATIC
-            if group.failover.target is not None:
-                group.change_state(now_ms, Transition.TARGET_LOST)
-        elif state is State.WAIT_START:
-            toolkit.request_votes(group, now_ms)
-        elif state is State.SEND_SLAVEOF_NOONE:
-            self._start_handover(now_ms)
-        elif state is State.WAIT_PROMOTION:
-            self._watch_handover(now_ms)
 
     def delay(self, now_ms: int) -> Delay | None:
         # No client waits yet, so there is time to learn a priority that the operator has just set.
@@ -141,24 +77,66 @@ class CoordinatedFailover(PlannedSwitch):
         return None
 
     def revise(self, now_ms: int, selection: Selection) -> None:
-        if selection.mode is self.mode:  # a primary hands over only to a replica that it feeds
+        if (
+            selection.mode is Mode.COORDINATED
+        ):  # a primary hands over only to a replica that it feeds
             for node in self.group.replicas.values():
                 if not node.report.is_synced:
                     selection.exclude(node, Ineligibility.NOT_SYNCED)
 
-    def release(self, now_ms: int, old: MonitoredNode) -> None:
-        old.transact(now_ms, *node_commands.KILL_CLIENTS)  # its own command has made it a replica
+    def on_transition(self, now_ms: int, transition: Transition) -> None:
+        group, attempt = self.group, self.group.failover
+        if attempt.mode is not Mode.COORDINATED:
+            return
+        if transition is Transition.PROMOTION_SENT:  # behind the command, so it shows the result
+            monitoring.request_info(group, now_ms, group.target)
+        elif transition is Transition.PROMOTED:
+            toolkit.switch_now(group, now_ms)
+            self._unaware = set(toolkit.responsive_peers(group, now_ms))
+            for peer in toolkit.responsive_peers(group, now_ms):
+                hello.send(group, now_ms, peer, partial(self._on_acknowledgement, peer))
+        elif not attempt.is_active:
+            self._resume(now_ms)
+            if group.vote.leader == group.my_id:  # a real failure must not wait for this attempt
+                group.last_attempt_ms = None
 
-    def resume(self, now_ms: int) -> None:
+    def _resume(self, now_ms: int) -> None:
+        """Lift our pause of the old primary. If it has been replaced, disconnect its clients."""
         group, old = self.group, self.group.failover.old_primary
         if self._is_handing_over and old is group.primary:
             old.link.request("FAILOVER", "ABORT")
-        has_switched = old is not None and old.writes_paused and old is not group.primary
         self._is_handing_over = False
-        super().resume(now_ms)
-        if old is not None and has_switched:  # last, so that no client waits for the disks
+        if old is None or not old.writes_paused:
+            return
+        is_replaced = old is not group.primary
+        if is_replaced:  # Its own FAILOVER command has made it a replica.
+            old.transact(now_ms, *node_commands.KILL_CLIENTS)
+        old.link.request("CLIENT", "UNPAUSE")
+        old.writes_paused = False
+        if is_replaced:  # The files come last, so that no client waits for the disks.
             for node in (old, group.primary):
                 node.link.request("CONFIG", "REWRITE")
+
+    def _on_acknowledgement(self, peer: Peer, now_ms: int, reply: Reply) -> None:
+        self._unaware.discard(peer)
+        self.group.schedule_rules()
+
+    def _advance(self, now_ms: int) -> None:
+        """Do the work of the current state, before the promotion."""
+        group, state = self.group, self.group.failover.state
+        if state is State.WAIT_PROMOTION and self._is_complete():
+            failover.commit(group, now_ms)
+        elif group.odown_since_ms is not None:  # a primary that is down cannot hand over
+            self._resume(now_ms)
+            group.failover.mode = Mode.AUTOMATIC
+            if group.failover.target is not None:
+                group.change_state(now_ms, Transition.TARGET_LOST)
+        elif state is State.WAIT_START:
+            toolkit.request_votes(group, now_ms)
+        elif state is State.SEND_SLAVEOF_NOONE:
+            self._start_handover(now_ms)
+        elif state is State.WAIT_PROMOTION:
+            self._watch_handover(now_ms)
 
     def _start_handover(self, now_ms: int) -> None:
         """Send FAILOVER TO to the primary, in place of SLAVEOF NO ONE to the target."""
@@ -200,7 +178,7 @@ class CoordinatedFailover(PlannedSwitch):
                 primary.transact(now_ms, ("FAILOVER", "ABORT"))
         elif not is_running and target.is_down:  # another replica may do better
             self._is_handing_over = False
-            self.resume(now_ms)
+            self._resume(now_ms)
             group.change_state(now_ms, Transition.TARGET_LOST)
         elif not is_running or now_ms >= (self._aborted_ms or 0) + MARGIN_MS:
             self._is_handing_over = False

@@ -181,9 +181,6 @@ class Sentinel:
             due_ms = min(due_ms, self._iteration_ms)
         if self.tilt.check(now_ms, self._clock.now_ms(), due_ms):
             for group in self.groups.values():
-                if self.shared.in_tilt:
-                    for extension in group.extensions.active:
-                        extension.on_tilt(now_ms)
                 group.schedule_rules()
         new_ms = now_ms - self._discounted_ms  # each interval is subtracted once
         late_ms = min(self.tilt.stalled_ms, new_ms)

@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from pyredis.base.quorum import is_split
 from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.sentinel.model.attachment import Delay
 from pyredis.sentinel.model.events import SwitchReason
@@ -12,12 +11,6 @@ from pyredis.sentinel.rules import election, hello, monitoring
 
 INFO_WAIT_MS: Final = 200  # longest wait for a fresh INFO; after that, the previous one is used
 TURN_MS: Final = 50  # between two Sentinels' turns: enough to save a vote and send a request
-TURN_MAX_MS: Final = 2000  # on a slow disk
-
-
-def turn_length_ms(group: Group) -> int:
-    """Return the time in which a peer can save its vote and ask for ours, judged by our disk."""
-    return min(max(TURN_MS, 2 * group.shared.save_duration_ms), TURN_MAX_MS)
 
 
 # INFO
@@ -100,25 +93,6 @@ def request_votes(group: Group, now_ms: int) -> None:
         for peer in group.peers.values():
             if peer.asked_epoch < epoch or peer.asked_ms < peer.link.commands.since_ms:
                 election.ask(group, now_ms, peer)
-
-
-def is_election_open(group: Group, now_ms: int) -> bool:
-    """Return whether the votes that can still be expected may decide our election."""
-    epoch = group.failover.epoch
-    tally = election.tally(group)
-    if epoch < group.shared.current_epoch or group.vote.epoch < epoch:
-        return True  # our own vote is yet to be cast
-    outstanding = sum(
-        peer.answered_epoch < epoch
-        and (group.is_responsive(now_ms, peer) or _may_be_saving(group, now_ms, peer))
-        for peer in group.peers.values()
-    )
-    return tally.winner is None and not is_split(tally.votes, outstanding, tally.needed)
-
-
-def _may_be_saving(group: Group, now_ms: int, peer: Peer) -> bool:
-    """Return whether a disk as slow as ours explains a peer's silence: it saves, and then votes."""
-    return peer.link.is_open and peer.link.silence_ms(now_ms) < 2 * group.shared.save_duration_ms
 
 
 # The switch

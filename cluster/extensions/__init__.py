@@ -1,4 +1,4 @@
-"""Improvements on the rules of Redis, each for a situation in which it loses data or stays down.
+"""Optional changes to Redis' rules, each for a situation in which it loses data or stays down.
 
 ``ha-extensions`` selects them by name, and ``model/attachment.py`` defines where they attach.
 """
@@ -6,10 +6,8 @@
 from typing import Final
 
 from pyredis.cluster.extensions.addresses import Addresses
-from pyredis.cluster.extensions.best_copy import BestCopy
 from pyredis.cluster.extensions.fast_detection import FastDetection
 from pyredis.cluster.extensions.fast_election import FastElection
-from pyredis.cluster.extensions.fencing import Fencing
 from pyredis.cluster.extensions.full_disk import FullDisk
 from pyredis.cluster.extensions.keep_keys import KeepKeys
 from pyredis.cluster.extensions.open_slots import OpenSlots
@@ -23,8 +21,6 @@ EXTENSIONS: Final[tuple[type[Extension], ...]] = (
     KeepKeys,
     OpenSlots,
     FastDetection,
-    BestCopy,
     FastElection,
-    Fencing,
 )
 ha_extensions.check_registered("cluster", ha_extensions.CLUSTER, [each.name for each in EXTENSIONS])

@@ -86,11 +86,8 @@ class FastDetection(Extension):
         self._had_voters = bool(cluster.voters())
         cleared_ms = now_ms - 2 * timeout_ms
         for node in cluster.nodes.values():
-            if (link := node.link) is None:
+            if node.link is None:
                 continue
-            # An attempt that began during a partition must not last until the node is flagged.
-            if not link.is_open and now_ms - link.since_ms >= timeout_ms // 2:
-                cluster.drop_link(link)
             # Only a PONG clears FAIL, and none may be due for half a node timeout.
             is_clearable = node.health is Health.FAIL and node.health_since_ms < cleared_ms
             if is_clearable and node.ping_pending_since_ms is None:

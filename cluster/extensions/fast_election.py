@@ -38,7 +38,6 @@ if TYPE_CHECKING:
 BASE_MAX_MS: Final = 500
 NO_DATA_MS: Final = 500
 TIMEOUT_MIN_MS: Final = 200  # shortest election timeout; voters must sync their votes to disk
-WRITES_PER_ELECTION: Final = 4  # ours, a voter's, and two with which that voter may be busy
 
 
 class _LastVote(NamedTuple):
@@ -118,9 +117,7 @@ class FastElection(Extension):
             return NEVER
         unit_ms = int(max(TIMEOUT_MIN_MS, 2 * self._base_ms()) * (1 + self._jitter))
         retries = len(self._attempts) - 1
-        # On slow disks, an early retry would only give every node one more file to write first.
-        writing_ms = WRITES_PER_ELECTION * self.cluster.sync_duration_ms
-        timeout_ms = min(max(unit_ms << retries, writing_ms), election.timeout_ms(self.cluster))
+        timeout_ms = min(unit_ms << retries, election.timeout_ms(self.cluster))
         return self._attempts[-1].start_ms + timeout_ms
 
     def _base_ms(self) -> int:
@@ -146,13 +143,13 @@ class FastElection(Extension):
         )
         if steps == 0 and knows_offsets:
             return 0
-        no_data_ms = 0 if cluster.offset() else NO_DATA_MS
+        no_data_ms = 0 if cluster.server.offset() else NO_DATA_MS
         return int(self._base_ms() * (1 + self._jitter + steps)) + no_data_ms
 
     def _replica_rank(self, rivals: list[KnownNode]) -> int:
         """Return how many rivals have more data than we do, or as much and a smaller ID."""
         cluster = self.cluster
-        ties = sum(n.offset == cluster.offset() and n.id < cluster.myself.id for n in rivals)
+        ties = sum(n.offset == cluster.server.offset() and n.id < cluster.myself.id for n in rivals)
         return election.rank(cluster, rivals) + ties
 
     def _shard_rank(self) -> int:

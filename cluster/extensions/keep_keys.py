@@ -6,22 +6,20 @@ resharding that claim can be early, late or second-hand, and the keys exist nowh
 
 **Here** the keys stay in these cases:
 
-1. The target claims a slot before it has all keys. The source marks the slot IMPORTING, so that
-   ``--cluster check`` reports it and ``fix`` moves the rest. While it has such keys, a primary does
-   not become a replica.
+1. The target claims a slot before it has all keys, as ``redis-cli --cluster fix`` makes it do. The
+   source marks the slot IMPORTING, so that ``check`` reports it and ``fix`` moves the rest. While
+   it has such keys, a primary does not become a replica.
 2. The source still claims a slot that has just moved, with an epoch that it took for another
    reason. The target outbids it, for one node timeout at most.
 3. The claim is an UPDATE, in which a third node can pair a new epoch with old slots. It changes the
    routing, but the slots are *unconfirmed* until their owner sends its own claim.
 4. A replica would inherit a slot that its primary has released, and win it back with its new epoch.
    It leaves such slots out.
-5. ``redis-cli --cluster fix`` lets the new owner claim a slot before it makes the old one release
-   it. So a node that takes a slot with keys, other than by an import, broadcasts nothing for 1 s.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from pyredis.base.timers import NEVER
 from pyredis.cluster.model import events, slots
@@ -31,8 +29,6 @@ from pyredis.cluster.rules import epochs, heartbeats
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
-
-QUIET_MS: Final = 1000
 
 
 class KeepKeys(Extension):
@@ -45,7 +41,6 @@ class KeepKeys(Extension):
         self.unconfirmed = 0  # the slots that we have lost only according to an UPDATE
         self._unconfirmed_epoch = 0  # our config epoch when the first of these was lost
         self._slots = 0  # our slots when we last looked, in order to notice a change
-        self._quiet_until_ms: int | None = None  # set while broadcasts are held back
         self._released = 0  # the slots that our primary has released
         self._claim_epoch = 0  # of the claim that is being applied
         self._imported: dict[KnownNode, tuple[int, int]] = {}  # source -> slots, time of the last
@@ -58,9 +53,6 @@ class KeepKeys(Extension):
             self._imported[source] = imported, self.cluster.now_ms
         elif isinstance(decision, events.RoleChanged) and decision.primary_id is not None:
             self.unconfirmed = 0
-        if isinstance(decision, events.SlotImported | events.RoleChanged):
-            self._slots = self.cluster.myself.slots
-            self._quiet_until_ms = None
 
     def _just_imported(self, source: KnownNode) -> int:
         """Return our slots that came from ``source`` within a node timeout and are not leaving."""
@@ -77,7 +69,8 @@ class KeepKeys(Extension):
         own_epoch = self.cluster.myself.config_epoch
         self._claim_epoch = config_epoch
         if config_epoch > own_epoch and claimed & self._just_imported(claimant):
-            epochs.bump(self.cluster)
+            if epochs.bump(self.cluster):
+                self.cluster.must_announce = True
         elif config_epoch < own_epoch and claimant in self._imported:
             # What it has released cannot come back in a delayed header now. A later claim is
             # deliberate, and outbidding it would make both nodes raise their epochs in turn.
@@ -137,32 +130,15 @@ class KeepKeys(Extension):
         return not self.unconfirmed and not any(map(cluster.server.count_keys, cluster.importing))
 
     def advance(self) -> int:
-        """Track the slots that our shard gains and releases, and delay broadcasts (case 5)."""
+        """Track the slots that our shard gains and releases."""
         cluster, myself = self.cluster, self.cluster.myself
-        if self._slots != myself.slots:
-            self._note_changed_slots()
-        if self._quiet_until_ms is not None:
-            cluster.must_announce = cluster.now_ms >= self._quiet_until_ms
-            if cluster.must_announce:
-                self._quiet_until_ms = None
+        if self._slots & ~myself.slots:  # A target stops outbidding us when it sees the release.
+            cluster.must_announce = True
+        self._slots = myself.slots
         if self.unconfirmed:
             self.unconfirmed &= ~myself.shard.slots
         self._released = myself.shard.released
         return NEVER
-
-    def _note_changed_slots(self) -> None:
-        """Keep quiet about a new slot that has keys (case 5), and announce released slots."""
-        cluster, myself = self.cluster, self.cluster.myself
-        gained = myself.slots & ~self._slots
-        released = self._slots & ~myself.slots
-        is_from_nodes_conf = cluster.cron_runs == 0
-        if gained.bit_count() == 1 and not is_from_nodes_conf:
-            [slot] = slots.members(gained)
-            if cluster.server.count_keys(slot):
-                self._quiet_until_ms = cluster.now_ms + QUIET_MS
-        if released:  # A target stops outbidding us when it sees that.
-            cluster.must_announce = True
-        self._slots = myself.slots
 
     def on_promotion(self, old: KnownNode) -> None:
         """Case 4: do not claim the slots that ``old`` had released."""

@@ -42,12 +42,6 @@ class ResumeWrites(NamedTuple):
     """An action: end the pause that ``PauseWrites`` began."""
 
 
-class DeferWrites(NamedTuple):
-    """An action: start or stop holding back writes after a stall (``extensions/fencing.py``)."""
-
-    is_on: bool
-
-
 class DropKeys(NamedTuple):
     """An action: delete the keys of slots that this shard has lost, here and on the replicas."""
 
@@ -81,7 +75,6 @@ Action = (
     | StopReplicating
     | PauseWrites
     | ResumeWrites
-    | DeferWrites
     | DropKeys
     | DropData
     | Deliver

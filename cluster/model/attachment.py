@@ -42,25 +42,11 @@ class Extension:
     def on_link_lost(self, link: Link, node: KnownNode) -> None:
         """Handle the loss of our link to ``node``, or a failed attempt to open it."""
 
-    def on_resume(self, idle_ms: int) -> None:
-        """Handle the end of a time in which this process did not run, although a timer was due."""
-
-    def stop(self) -> None:
-        """Release what this extension holds, because CONFIG SET has turned it off."""
-
     # Called by the rules
 
     def extend_heartbeat(self, receiver: KnownNode, body: Heartbeat) -> Heartbeat:
         """Return the gossip and the ping extensions to send to ``receiver``."""
         return body
-
-    def revise_offset(self, offset: int) -> int:
-        """Return the replication offset that this node announces, and is ranked by."""
-        return offset
-
-    def why_postponed(self) -> str:
-        """Return why this replica should not request votes yet; empty if it may."""
-        return ""
 
     def waives_vote_interval(self, candidate: KnownNode) -> bool:
         """Return whether ``candidate`` may get a vote despite a recent one for its shard."""

@@ -106,7 +106,6 @@ class Ineligibility(Enum):
     PRIMARY_NOT_FAILED = auto()
     NO_FAILOVER = auto()  # cluster-replica-no-failover
     DATA_TOO_OLD = auto()  # cluster-replica-validity-factor
-    POSTPONED = auto()  # by an extension
 
 
 @dataclass(frozen=True, slots=True)
@@ -346,7 +345,6 @@ class DownReason(Enum):
     NO_MAJORITY = auto()
     UNASSIGNED_SLOTS = auto()
     FAILED_OWNER = auto()
-    STALL = auto()  # this primary may have been replaced while its process was stalled
 
 
 @dataclass(frozen=True, slots=True)

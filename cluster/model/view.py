@@ -48,7 +48,6 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Send
     from pyredis.cluster.model.attachment import Extension
     from pyredis.config.config import Config
-    from pyredis.replication.copies import Holding
 
 VOTE_HISTORY_MAX = 50
 SAVE_DELAY_MS = 500
@@ -78,12 +77,6 @@ class ServerQueries(Protocol):
 
     def is_loading(self) -> bool:
         """Return whether the dataset is still being loaded."""
-
-    def is_linked(self) -> bool:
-        """Return whether this replica is receiving its primary's stream."""
-
-    def holding(self) -> Holding:
-        """Return whose data this replica has, if any."""
 
     def slots_with_keys(self) -> int:
         """Return the bitmap of the slots that have at least one key on this node."""
@@ -143,7 +136,6 @@ class Cluster:
 
         # Whether clients are served (availability.py)
         self.is_ok = False  # cluster_state
-        self.started_ms = 0
         self.writable_ms = 0  # the end of the delay after the start
         self.minority_ms: int | None = None  # when it last reached no majority of the voters
 
@@ -158,7 +150,6 @@ class Cluster:
         self.save_at_ms = NEVER
         self.sync_at_ms = NEVER  # when to fsync an unsynced write
         self.must_sync = False  # whether the next write needs an fsync
-        self.sync_duration_ms = 0  # of the last synced write; the driver sets it
         self.after_save: dict[int, Send] = {}  # link -> vote to send once it is on disk
         self._header: Header | None = None
         self._header_version = 0  # the ``version`` that ``_header`` describes
@@ -308,14 +299,9 @@ class Cluster:
     def message(self, kind: int, body: Body = None, message_flags: int = 0) -> Message:
         """Build a bus message of type ``kind`` with our header and the flags ``message_flags``."""
         message_flags |= EXT_DATA | PYREDIS | (PAUSED if self.manual_failover.is_pausing else 0)
-        return Message(kind, self.header(), self.current_epoch, self.offset(), message_flags, body)
-
-    def offset(self) -> int:
-        """Return the replication offset that this node announces, and is ranked by."""
-        offset = self.server.offset()
-        for extension in self.extensions:
-            offset = extension.revise_offset(offset)
-        return offset
+        return Message(
+            kind, self.header(), self.current_epoch, self.server.offset(), message_flags, body
+        )
 
     def send(
         self, nodes: Iterable[KnownNode], kind: int, body: Body = None, message_flags: int = 0

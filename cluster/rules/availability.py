@@ -55,10 +55,10 @@ def update(cluster: Cluster) -> None:
     if reason is DownReason.NO_MAJORITY and not is_starting:
         cluster.minority_ms = cluster.now_ms
     if reason is not None or cluster.now_ms >= ready_ms(cluster):
-        set_state(cluster, reason)
+        _set_state(cluster, reason)
 
 
-def set_state(cluster: Cluster, reason: DownReason | None) -> None:
+def _set_state(cluster: Cluster, reason: DownReason | None) -> None:
     """Set the cluster state to ``fail`` for ``reason``, or to ``ok`` if that is None."""
     is_ok = reason is None
     if is_ok != cluster.is_ok:

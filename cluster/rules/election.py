@@ -83,8 +83,6 @@ def why_ineligible(cluster: Cluster) -> Ineligibility | None:
         # Every write since the last contact would be lost. The operator prefers an outage to that.
         if is_data_too_old(cluster):
             return Ineligibility.DATA_TOO_OLD
-    if any(each.why_postponed() for each in cluster.extensions):
-        return Ineligibility.POSTPONED
     return None
 
 
@@ -116,7 +114,7 @@ def rank(cluster: Cluster, rivals: list[KnownNode] | None = None) -> int:
     """Return how many ``rivals``, by default the siblings, have a larger replication offset."""
     if rivals is None:
         rivals = siblings(cluster)
-    own_offset = cluster.offset()
+    own_offset = cluster.server.offset()
     return sum(node.offset > own_offset for node in rivals)
 
 
@@ -132,7 +130,9 @@ def schedule(cluster: Cluster, delay_ms: int) -> Election:
     """Plan to request votes after ``delay_ms``, and tell the siblings our offset."""
     primary = cluster.myself.shard
     election = cluster.election = Election(primary, cluster.now_ms, delay_ms, rank(cluster))
-    cluster.emit(events.ElectionScheduled(primary.id, cluster.offset(), election.rank, delay_ms))
+    cluster.emit(
+        events.ElectionScheduled(primary.id, cluster.server.offset(), election.rank, delay_ms)
+    )
     heartbeats.announce(cluster, cluster.replicas(primary))
     return election
 

@@ -74,7 +74,6 @@ def set_own_config_epoch(cluster: Cluster, epoch: int) -> None:
     """Claim our slots with ``epoch`` from now on."""
     adopt(cluster, epoch)  # A later election needs a larger number, to beat this claim.
     cluster.myself.config_epoch = epoch
-    cluster.must_announce = True
     cluster.changed(is_urgent=True)
 
 
@@ -104,6 +103,7 @@ def resolve_collision(cluster: Cluster, other: KnownNode) -> None:
     # nodes take a new epoch. Which one does not matter, as long as they have no slot in common.
     if myself.id < other.id:
         set_own_config_epoch(cluster, cluster.current_epoch + 1)
+        cluster.must_announce = True
         cluster.emit(EpochCollisionResolved(other.id, other.config_epoch, myself.config_epoch))
 
 

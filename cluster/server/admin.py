@@ -200,11 +200,16 @@ def _set_owner(cluster: Cluster, slot: int, owner: KnownNode) -> None:
         roles.become_replica(cluster, owner, RoleReason.LOST_LAST_SLOT)
 
 
-# Epochs and the file
+# Epochs
 
 
 def bumpepoch(cluster: Cluster) -> Reply:
-    """Take a new config epoch without a vote, unless ours is the largest: CLUSTER BUMPEPOCH."""
+    """Take a new config epoch without a vote, unless ours is the largest: CLUSTER BUMPEPOCH.
+
+    As in Redis 7.4, only the next heartbeats announce it. ``redis-cli --cluster fix`` sends this
+    command before it makes the old owner release a slot. Redis 8.8 broadcasts the claim at once,
+    and the old owner then deletes the keys that have not moved yet.
+    """
     word = "BUMPED" if epochs.bump(cluster) else "STILL"
     return Simple(f"{word} {cluster.myself.config_epoch}".encode())
 
@@ -222,12 +227,6 @@ def set_config_epoch(cluster: Cluster, text: bytes) -> Reply:
     if cluster.myself.config_epoch:
         raise Error("ERR Node config epoch is already non-zero")
     epochs.set_own_config_epoch(cluster, epoch)
-    return OK
-
-
-def saveconfig(cluster: Cluster) -> Reply:
-    """Schedule a synced write of ``nodes.conf``: CLUSTER SAVECONFIG."""
-    cluster.save(is_urgent=True)
     return OK
 
 

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from pyredis.cluster import configuration
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import Publication
 from pyredis.cluster.model.slots import slot_of
@@ -171,11 +172,15 @@ def _setslot(ctx: ClusterContext, *arguments: bytes) -> Reply:
 
 
 def _saveconfig(ctx: ClusterContext) -> Reply:
-    reply = _perform(ctx, admin.saveconfig)
-    ctx.node.flush()  # the reply reports the result of the write
-    if reason := ctx.node.service.save_error:
-        raise Error(f"ERR error saving the cluster node config: {reason}")
-    return reply
+    """Write ``nodes.conf`` now. As in Redis, this is the one failed write that is not fatal."""
+    service = ctx.node.service
+    ctx.node.flush()  # The file must not be ahead of the AOF.
+    try:
+        service.shell.save(configuration.write(service.cluster), is_synced=True)
+    except OSError as error:
+        reason = error.strerror or error
+        raise Error(f"ERR error saving the cluster node config: {reason}") from error
+    return OK
 
 
 def _perform(ctx: ClusterContext, function: Callable[..., Reply], *arguments: bytes) -> Reply:

@@ -11,7 +11,6 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.quorum import majority
-from pyredis.cluster.extensions.fencing import Fencing
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.events import DownReason, Ineligibility
 from pyredis.cluster.model.nodes import Health, KnownNode
@@ -72,9 +71,6 @@ def seconds(duration_ms: int) -> str:
 
 
 def _state(cluster: Cluster) -> str:
-    for extension in cluster.extensions:
-        if isinstance(extension, Fencing) and (wait := extension.describe()):
-            return f"{'ok, but' if cluster.is_ok else 'fail:'} {wait}"
     if cluster.is_ok:
         return "ok: this node serves clients"
     reason = availability.why_down(cluster)
@@ -98,8 +94,6 @@ def _no_majority(cluster: Cluster) -> str:
 
 
 def _ineligible(cluster: Cluster, reason: Ineligibility) -> str:
-    if reason is Ineligibility.POSTPONED:
-        return "".join(extension.why_postponed() for extension in cluster.extensions)
     if reason is Ineligibility.DATA_TOO_OLD:
         if (age_ms := cluster.server.silence_ms()) is None:
             return "it has not synchronized with its primary"
@@ -152,7 +146,7 @@ def _replicas(cluster: Cluster) -> list[str]:
     nodes = [node for node in election.siblings(cluster) if node.health is Health.OK]
     if cluster.myself.is_replica:
         nodes.append(cluster.myself)
-    offsets = {node: node.offset for node in nodes} | {cluster.myself: cluster.offset()}
+    offsets = {node: node.offset for node in nodes} | {cluster.myself: cluster.server.offset()}
     nodes.sort(key=lambda node: (-offsets[node], node.id))
     return [
         f"{rank}. {name(node)}: offset {offsets[node]}, id {node.id}"

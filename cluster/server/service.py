@@ -22,7 +22,6 @@ from pyredis.cluster.extensions import addresses
 from pyredis.cluster.machine import Machine
 from pyredis.cluster.model.actions import (
     OVERFLOW,
-    DeferWrites,
     Deliver,
     DropData,
     DropKeys,
@@ -49,7 +48,6 @@ from pyredis.node.context import DataContext
 from pyredis.node.node import DataNode
 from pyredis.node.shutdown import FAILED, ShutdownOptions
 from pyredis.protocol.resp import Error, PushReply, encode
-from pyredis.replication.copies import Holding
 from pyredis.replication.failover import PAUSE
 from pyredis.replication.role import Hooks
 
@@ -61,8 +59,6 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
     from pyredis.engine.engine import Engine
 
-STALL_PAUSE: Final = "cluster stall"
-UNTIL_LIFTED_MS: Final = 1 << 48  # the length of a pause that has no timeout
 SETTINGS: Final = tuple(
     row.name
     for row in TABLE
@@ -104,7 +100,6 @@ class Service(StateMachineComponent):
             StopReplicating: self._stop_replicating,
             PauseWrites: self._pause,
             ResumeWrites: self._resume,
-            DeferWrites: self._defer_writes,
             Deliver: self._publish,
             DropKeys: self._drop_keys,
             DropData: self._drop_data,
@@ -210,10 +205,7 @@ class Service(StateMachineComponent):
 
     def write_state(self, action: Persist[str]) -> None:
         """Write ``nodes.conf``. Raises OSError."""
-        start_ns = self.engine.clock_ns()
         self.shell.save(action.content, action.is_synced)
-        if action.is_synced:
-            self.cluster.sync_duration_ms = (self.engine.clock_ns() - start_ns) // 1_000_000
 
     def on_save_error(self, action: Persist[str]) -> None:
         """Handle a failed write of ``nodes.conf``: exit, as Redis does, or go on without voting.
@@ -256,15 +248,6 @@ class Service(StateMachineComponent):
 
     def _resume(self, action: ResumeWrites) -> None:
         self.engine.unblocker.lift_pause(PAUSE)
-
-    def _defer_writes(self, action: DeferWrites) -> None:
-        unblocker = self.engine.unblocker
-        if action.is_on:
-            unblocker.set_pause(
-                STALL_PAUSE, self.engine.monotonic_ms + UNTIL_LIFTED_MS, all_commands=False
-            )
-        else:
-            unblocker.lift_pause(STALL_PAUSE)
 
     def _publish(self, action: Deliver) -> None:
         pubsub = self.engine.pubsub
@@ -353,18 +336,6 @@ class Service(StateMachineComponent):
     def is_loading(self) -> bool:
         """Return whether the dataset is still being loaded."""
         return self.engine.loading
-
-    def is_linked(self) -> bool:
-        """Return whether this replica is receiving its primary's stream."""
-        return self.node.replication.link_up
-
-    def holding(self) -> Holding:
-        """Return whose data this replica has, if any."""
-        if not self.engine.ks.dbs[0].data:
-            return Holding.EMPTY
-        if self._copy.poll_complete():
-            return Holding.HISTORY
-        return Holding.FOREIGN if self._copy.is_from_other_shard else Holding.OLD_DATA
 
     def slots_with_keys(self) -> int:
         """Return the bitmap of the slots that have keys on this node."""

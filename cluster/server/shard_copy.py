@@ -18,8 +18,6 @@ class ShardCopy:
     """The origin of one node's dataset."""
 
     def __init__(self, replication: Replication) -> None:
-        self.is_from_other_shard = False
-        """Whether the copy, while it is incomplete, holds the data of the node's former shard."""
         self._replication = replication
         self._shard_id = ""
         self._primary: KnownNode | None = None  # the node that this replica followed last
@@ -40,7 +38,6 @@ class ShardCopy:
         if was_primary or is_other_shard:
             self._has_synced = False
             self._joined_ms = now_ms
-            self.is_from_other_shard = is_other_shard
         self._shard_id = myself.shard_id
         self._primary = myself.primary
 

@@ -114,7 +114,7 @@ def _slots_entry(cluster: Cluster, node: KnownNode, *, is_tls: bool) -> Reply:
 
 def offset(cluster: Cluster, node: KnownNode) -> int:
     """Return a node's replication offset, as last reported if it is another node."""
-    return cluster.offset() if node is cluster.myself else node.offset
+    return cluster.server.offset() if node is cluster.myself else node.offset
 
 
 def shards(cluster: Cluster, *, is_encoded: bool = False) -> Reply:

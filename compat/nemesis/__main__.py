@@ -115,7 +115,7 @@ def parse() -> argparse.Namespace:
         metavar="MS",
         help="the failure detection timeout (default: 2000)",
     )
-    add("--extensions", default="all", help="ha-extensions of pyredis (default: all)")
+    add("--extensions", default="none", help="ha-extensions of pyredis (default: none)")
     add("--history", action="store_true", help="require a linearizable history of Sentinel, too")
     add("--jobs", type=int, default=2, help="runs at a time (default: 2)")
     add(
@@ -147,7 +147,7 @@ def main() -> int:
         Plan(
             *(kind, side, seed, options.seconds),
             sorted(options.faults or FAULTS[kind]),
-            *(options.timeout, "all" if side == "redis" else options.extensions),
+            *(options.timeout, "none" if side == "redis" else options.extensions),
             checks_history=options.history and kind == "sentinel",
         )
         for kind, seed, side in itertools.product(options.kind, options.seeds, options.side)

@@ -55,7 +55,7 @@ class Plan:
 def run(plan: Plan, folder: Path) -> Result:
     """Carry out a plan, with the servers' files in ``folder``, and leave the logs beside that."""
     programs = [local.PYREDIS if e == "pyredis" else (redis_server(),) for e in SIDES[plan.side]]
-    directives = [] if plan.extensions == "all" else [f"ha-extensions {plan.extensions}"]
+    directives = [] if plan.extensions == "none" else [f"ha-extensions {plan.extensions}"]
     deployment = KINDS[plan.kind](programs, directives)
     deployment.create(folder, plan.timeout_ms, plan.seed)
     try:

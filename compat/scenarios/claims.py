@@ -34,7 +34,7 @@ from pyredis.lab.world.trace import Trace
 from pyredis.testbed.run import RealRun, Setup
 
 ANSWERS = Path(__file__).parents[2] / "docs/answers"
-_ABOUT_PYREDIS = "it is about an extension or a disabled safeguard, not about Redis"
+_ABOUT_PYREDIS = "it is about a disabled safeguard, not about Redis"
 
 
 class Claim(NamedTuple):
@@ -78,7 +78,7 @@ def _answer(prediction: Prediction, result: Result) -> Claim:
 def _obstacle(document: Document, name: str) -> str:
     """Return why a run on Redis would say nothing about an experiment, or ""."""
     text = scenario_text(document, name, with_expectations=False)
-    if document["experiments"][name]["without"] or "ha-extensions" in text:
+    if document["experiments"][name]["without"]:
         return _ABOUT_PYREDIS
     actions = [step.action for step in parse_scenario(text).steps]
     if any(isinstance(each, PowerOff) and Start(each.node) in actions for each in actions):

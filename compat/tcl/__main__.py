@@ -4,7 +4,7 @@
     python -m compat.tcl --quick                      a few short files
     python -m compat.tcl --suite sentinel --jobs 4
     python -m compat.tcl --file unit/wait --file 02-failover
-    python -m compat.tcl --suite cluster --extensions none
+    python -m compat.tcl --suite cluster --extensions all
     python -m compat.tcl --source redis-8.6.3         that tree's tests, compared with Redis 8.8
 
 A test that passes on redis-server must pass on pyredis or have a row in ``known.py``. The exit
@@ -76,7 +76,7 @@ class Check:
             for name, message in reference.items()
             if message
         ]
-        arguments = [] if self.extensions == "all" else ["--ha-extensions", self.extensions]
+        arguments = [] if self.extensions == "none" else ["--ha-extensions", self.extensions]
         for attempt in range(1, self.attempts + 1):
             folder, start_s = self.logs / f"{_flat(file)}.{attempt}", time.monotonic()
             ours = self.runner.run(file, pyredis_command(), folder, KNOWN, arguments)
@@ -136,7 +136,7 @@ def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
     add("--suite", action="append", choices=SUITES, help="only this suite; may be repeated")
     add("--file", action="append", help="only files with this name suffix; may be repeated")
     add("--quick", action="store_true", help="only a few short files")
-    add("--extensions", default="all", help="ha-extensions of pyredis (default: all)")
+    add("--extensions", default="none", help="ha-extensions of pyredis (default: none)")
     add("--source", type=Path, help="a source tree of Redis 8, whose tests replace Debian's")
     add("--list", action="store_true", help="print the names of the files and exit")
     add("--jobs", type=int, default=2, help="files to run in parallel (default: 2)")

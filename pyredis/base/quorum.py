@@ -1,4 +1,4 @@
-"""Vote counting for elections: majorities, winners and split votes.
+"""Vote counting for elections: majorities and winners.
 
 Any two majorities share a voter, and each voter votes once per epoch, so an epoch has at most one
 winner. Unreachable nodes still count as voters. Otherwise a partitioned minority could declare the
@@ -26,11 +26,6 @@ def winner(votes: Iterable[str], needed: int) -> str | None:
         if count >= needed:
             return candidate
     return None
-
-
-def is_split(votes: Iterable[str], outstanding: int, needed: int) -> bool:
-    """Return whether no candidate can reach ``needed``, even with all ``outstanding`` votes."""
-    return max(Counter(votes).values(), default=0) + outstanding < needed
 
 
 def epoch_limit(known_epoch: int) -> int:

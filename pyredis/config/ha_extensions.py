@@ -1,8 +1,8 @@
-"""The directive ``ha-extensions``, which selects the improvements on Redis' high availability.
+"""The directive ``ha-extensions``, which selects optional changes to Redis' failover algorithms.
 
-With ``none``, replication, Sentinel and cluster run Redis' algorithms as they are. An *extension*
-changes them for one situation in which Redis loses data or stays down. Every process accepts every
-name and uses those of its own kind, so that one value serves a whole group.
+With ``none``, the default, Sentinel and the cluster run Redis' algorithms as they are. An
+*extension* changes them for one situation in which Redis loses data or stays down. Every process
+accepts every name and uses those of its own kind, so that one value serves a whole group.
 """
 
 from collections.abc import Iterable, Sequence
@@ -10,16 +10,10 @@ from typing import Final
 
 from pyredis.config.kinds import ConfigError, Kind
 
-REPLICATION: Final[tuple[str, ...]] = ("repair",)
-"""The extensions of every data node: see ``pyredis/replication/README.md``."""
-
 SENTINEL: Final[tuple[str, ...]] = (
     "fast-failover",
-    "quick-retry",
     "best-copy",
     "early-demotion",
-    "lossless-switch",
-    "failed-handover",
     "addresses",
 )
 """The modules in ``sentinel/extensions/``."""
@@ -27,8 +21,6 @@ SENTINEL: Final[tuple[str, ...]] = (
 CLUSTER: Final[tuple[str, ...]] = (
     "fast-detection",
     "fast-election",
-    "best-copy",
-    "fencing",
     "open-slots",
     "keep-keys",
     "addresses",
@@ -36,7 +28,7 @@ CLUSTER: Final[tuple[str, ...]] = (
 )
 """The modules in ``cluster/extensions/``."""
 
-ALL: Final = frozenset((*REPLICATION, *SENTINEL, *CLUSTER))
+ALL: Final = frozenset((*SENTINEL, *CLUSTER))
 
 
 def check_registered(package: str, names: Iterable[str], implemented: Iterable[str]) -> None:

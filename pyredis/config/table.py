@@ -17,7 +17,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple, TypedDict, Unpack
 
 from pyredis.config import checks as check
-from pyredis.config.ha_extensions import ALL, Extensions
+from pyredis.config.ha_extensions import Extensions
 from pyredis.config.kinds import (
     INT_MAX,
     INT_MIN,
@@ -448,14 +448,14 @@ class Settings:
     repl_backlog_ttl: int = number(3600, 0, LONG_MAX)
     ha_extensions: frozenset[str] = special(
         Extensions(),
-        ALL,
-        note="The improvements on Redis' algorithms: all, none, or names with commas.",
+        frozenset(),
+        note="Changes to Redis' failover algorithms: none, all, or names with commas.",
     )
     ha_data_wait: int = number(  # see replication/copies.py
         -1,
         -1,
-        note="How many milliseconds a failover waits for a server with better data; "
-        "-1 is ten times the failure timeout.",
+        note="How many milliseconds `best-copy` waits for a server with better data; "
+        "-1 is ten times down-after-milliseconds.",
     )
     startup_guard: bool = yes_no(  # see replication/guard.py
         default=False, note="A primary that has started empty does not empty its replicas."
@@ -506,7 +506,7 @@ class Settings:
     propagation_error_behavior: str = choice(
         "ignore",
         "ignore panic panic-on-replicas",
-        note="With ignore, the extension `repair` still makes a replica stop and synchronize anew.",
+        note="With ignore, a replica still stops at the command, and requests a full sync.",
     )
     close_on_replica_write: bool = yes_no(
         default=False,

@@ -4,7 +4,7 @@ Promoting a server replaces the data of all the others with its own. Redis promo
 answers and has the best priority or offset, even if it has just restarted empty. When the old
 primary returns a moment later, with all its data on disk, it is emptied too.
 
-The extension ``best-copy``, of Sentinel and of the cluster, applies one rule instead:
+Sentinel's extension ``best-copy`` applies one rule instead:
 
 1. Rank the replicas that Redis could promote by what they provably hold (``rank``).
 2. If the best is empty, foreign or from before a restart, and a server that is known to have the
@@ -60,14 +60,6 @@ class Wait(NamedTuple):
     best: Copy
     holder: str  # the name of the server that may come back
     until_ms: int
-
-    def describe(self, now_ms: int, way_out: str) -> str:
-        """Return the reason, the time left, and that the command ``way_out`` ends the wait."""
-        left_s = max(0, self.until_ms - now_ms) / 1000
-        return (
-            f"{self.best.name} {self.best.defect}, and {self.holder} may come back with the data: "
-            f"waiting for it for {left_s:.1f} more seconds (ha-data-wait). {way_out} promotes now."
-        )
 
 
 def rank(copies: Iterable[Copy]) -> list[Copy]:

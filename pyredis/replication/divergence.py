@@ -1,4 +1,4 @@
-"""The extension ``repair``: a replica stops at a command that fails on it, and never skips one.
+"""Divergence: a replica stops at a command that fails on it, and never skips one.
 
 Redis logs such an error and goes on. Its replica then differs from the primary for good, although
 the offsets are equal, and a failover makes the difference the group's data.
@@ -77,8 +77,6 @@ class Divergence:
                 f"the command '{command}'",
             )
             engine.jobs.end(1, send_replies=False)
-        if "repair" not in config.ha_extensions:
-            return
         # A replica that accepts writes or evicts keys differs by configuration: WRONGTYPE or
         # "no such key" are expected there, and would recur after a full sync.
         evicts = config.maxmemory > 0 and not config.replica_ignore_maxmemory

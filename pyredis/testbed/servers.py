@@ -16,7 +16,6 @@ from pyredis.lab.scenario.configuration import (
     ADDRESS_COMMANDS,
     CLUSTER_DEFAULTS,
     LAB_DIRECTIVES,
-    REDIS_RULES,
 )
 from pyredis.lab.scenario.model import Scenario
 from pyredis.local import PYREDIS, Member, NodeSpec
@@ -29,7 +28,7 @@ from pyredis.testbed.proxies.network import RealNetwork
 from pyredis.testbed.routes import between
 
 _SYNCS: Final = {"full-syncs": "sync_full", "partial-syncs": "sync_partial_ok"}
-_AS_REDIS: Final = (REDIS_RULES, "startup-guard no")
+_AS_REDIS: Final = ("ha-extensions none", "startup-guard no")
 """Lines that ask for what Redis does anyway, and with which it would not start."""
 
 
@@ -91,7 +90,7 @@ class Servers(ObservedGroup):
 
     def _directives(self, name: str) -> list[str]:
         host = self.network.host(name)
-        lines = [REDIS_RULES, *map(self._resolve, self.scenario.directives(name))]
+        lines = [self._resolve(line) for line in self.scenario.directives(name)]
         if self.scenario.is_cluster:
             lines = [*CLUSTER_DEFAULTS, f"cluster-announce-ip {host.address}", *lines]
             lines.append("cluster-enabled yes")

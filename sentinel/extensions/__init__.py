@@ -1,4 +1,4 @@
-"""The improvements on Redis' algorithm, which the directive ``ha-extensions`` selects by name.
+"""Optional changes to Redis' algorithm, which the directive ``ha-extensions`` selects by name.
 
 Each module begins with the situation in which Redis loses data or stays down, and names the
 scenario that shows it. ``model/attachment.py`` has the points at which they are attached.
@@ -7,24 +7,18 @@ scenario that shows it. ``model/attachment.py`` has the points at which they are
 from typing import Final
 
 from pyredis.config import ha_extensions
-from pyredis.sentinel.coordinated import CoordinatedFailover, PlannedSwitch
+from pyredis.sentinel.coordinated import CoordinatedFailover
 from pyredis.sentinel.extensions.addresses import Addresses
 from pyredis.sentinel.extensions.best_copy import BestCopy
 from pyredis.sentinel.extensions.early_demotion import EarlyDemotion
-from pyredis.sentinel.extensions.failed_handover import FailedHandover
 from pyredis.sentinel.extensions.fast_failover import FastFailover
-from pyredis.sentinel.extensions.lossless_switch import LosslessSwitch
-from pyredis.sentinel.extensions.quick_retry import QuickRetry
 from pyredis.sentinel.model.attachment import Extension
 from pyredis.sentinel.model.group import Group
 
 EXTENSIONS: Final[tuple[type[Extension], ...]] = (
-    # The order is that of the calls. These two add candidates, so they precede those that exclude.
+    # The order is that of the calls.
     BestCopy,
-    FailedHandover,
     Addresses,
-    QuickRetry,
-    LosslessSwitch,
     EarlyDemotion,
     FastFailover,  # last: its election delay begins when no other wait is left
 )
@@ -39,8 +33,5 @@ def attach(group: Group) -> None:
     present = {type(each): each for each in group.extensions.active}
     # SENTINEL FAILOVER COORDINATED uses the same points, but only acts on that command.
     kinds: list[type[Extension]] = [CoordinatedFailover, *selected]
-    for kind, extension in present.items():
-        if kind not in kinds and isinstance(extension, PlannedSwitch):
-            extension.resume(group.failover.state_ms)  # or the primary would stay paused
     group.extensions.active = [present.get(kind) or kind(group) for kind in kinds]
     group.schedule_rules()

@@ -10,7 +10,7 @@ from being slow must then be arranged:
 
 - All Sentinels notice a crash at the same instant, and each would vote for itself. So they take
   turns: the first in ``toolkit.rank`` starts at once, the second 50 ms later unless it has voted
-  by then, and so on. On a slow disk, the turns are longer.
+  by then, and so on.
 - The leader could select a replica before the offsets have arrived, so it waits for them.
 
 **The price:** a primary that would have returned a second later is replaced, and ``+switch-master``
@@ -35,7 +35,7 @@ HELLO_DELAY_MS: Final = 200  # before Redis' Sentinels are told of a dead primar
 
 def turn_ms(group: Group, rank: int) -> int:
     """Return how long the Sentinel of this rank waits before it becomes a candidate."""
-    return rank * toolkit.turn_length_ms(group)
+    return rank * toolkit.TURN_MS
 
 
 class FastFailover(Extension):

@@ -70,9 +70,6 @@ class Extension:
     def on_question(self, now_ms: int) -> None:
         """React to a peer's IS-MASTER-DOWN-BY-ADDR, which the rules have answered."""
 
-    def on_tilt(self, now_ms: int) -> None:
-        """React to the beginning of TILT mode, in which ``act`` is not called."""
-
 
 class Extensions:
     """A group's extensions, as the rules see them. The ``on_...`` points are outside the rules."""

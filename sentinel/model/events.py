@@ -219,7 +219,6 @@ class Ineligibility(Enum):
     IS_PRIMARY = "it is the primary under another name"
     LINK_DOWN_TOO_LONG = "it has been disconnected from its primary for too long"
     NOT_SYNCED = "its replication link is down"  # excludes it from a coordinated failover only
-    PROMOTION_FAILED = "its promotion has failed in this attempt"
 
 
 class Rating(NamedTuple):
@@ -271,12 +270,10 @@ class AbortReason(Enum):
 
     NOT_ELECTED = auto()
     NO_ELIGIBLE_REPLICA = auto()
-    ALL_TARGETS_FAILED = auto()  # each eligible replica was tried
     DISCONNECTED = auto()  # no link to send the command on, for all of failover-timeout
     PROMOTION_TIMEOUT = auto()
     HANDOVER_REJECTED = auto()  # the primary replied to FAILOVER TO with an error
     HANDOVER_INCOMPLETE = auto()
-    TILT = auto()
     SUPERSEDED = auto()  # by a later configuration, SENTINEL RESET or SENTINEL REMOVE
 
 

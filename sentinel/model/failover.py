@@ -70,7 +70,7 @@ TRANSITIONS: Final[dict[State, dict[Transition, State]]] = {
 
 FROM_ANY_STATE: Final = {
     Transition.ABANDONED: State.NONE,  # a later election or SENTINEL RESET
-    Transition.TARGET_LOST: State.SELECT_SLAVE,  # not in the plain rules
+    Transition.TARGET_LOST: State.SELECT_SLAVE,  # only in a coordinated failover
 }
 
 

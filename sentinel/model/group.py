@@ -45,8 +45,6 @@ PAUSE_MAX_MS = 7000  # no leader pauses the primary's writes for longer (``coord
 _ABORTS = {
     AbortReason.NOT_ELECTED: Transition.NOT_ELECTED,
     AbortReason.NO_ELIGIBLE_REPLICA: Transition.NO_REPLICA,
-    AbortReason.ALL_TARGETS_FAILED: Transition.NO_REPLICA,
-    AbortReason.TILT: Transition.ABANDONED,
     AbortReason.SUPERSEDED: Transition.ABANDONED,
 }
 

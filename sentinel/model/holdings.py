@@ -26,7 +26,7 @@ INITIAL_OFFSET: Final = 1  # a replica that has received nothing reports at most
 
 def copy_of(group: Group, node: MonitoredNode) -> Copy:
     """Describe a server's data for the rule of the best copy."""
-    if node is group.primary or has_taken_over(group, node):
+    if has_taken_over(group, node):
         return Copy(node.name, Holding.HISTORY, node.report.offset)
     held = holding(group, node)
     if held is Holding.HISTORY and _is_superseded(group, node):

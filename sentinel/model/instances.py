@@ -194,7 +194,6 @@ class Peer(Instance):
         self.answered_ms = now_ms
         self.reports_sdown = False  # its last reply reported the primary as SDOWN
         self.reported_vote = Vote()  # its last vote that we know of
-        self.answered_epoch = 0  # the latest epoch in which it has answered our vote request
 
 
 def node_name(host: str, port: int) -> str:

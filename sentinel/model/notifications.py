@@ -36,7 +36,6 @@ _STATE_CHANNELS: Final = {
 _ABORT_CAUSES: Final = {
     AbortReason.NOT_ELECTED: "not-elected",
     AbortReason.NO_ELIGIBLE_REPLICA: "no-good-slave",
-    AbortReason.TILT: "tilt",
 }
 _RECONFIGURATION_CHANNELS: Final = {
     ReconfigurationReason.NEW_PRIMARY: "+slave-reconf-sent",

@@ -9,8 +9,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from pyredis.config import ha_extensions
-
 PORT_MAX: Final = 65535
 
 
@@ -67,7 +65,7 @@ class Settings:
     resolve_hostnames: bool = False
     announce_hostnames: bool = False
     deny_scripts_reconfig: bool = True
-    ha_extensions: frozenset[str] = ha_extensions.ALL
+    ha_extensions: frozenset[str] = frozenset()
     ha_data_wait: int = -1  # in milliseconds; -1: ten times down-after-milliseconds
 
 

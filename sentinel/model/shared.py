@@ -61,7 +61,6 @@ class Shared:
         self.due_groups: list[Group] = []  # groups whose rules must run in this step
         self.peer_links: dict[tuple[str, str, int], Link] = {}  # by id, host and port
         self.owner = sentinel
-        self.save_duration_ms = 0  # of the last save; the driver sets it
         self.save_error = ""  # why the last save failed; empty if it succeeded
         self.crash_after_election = False  # SENTINEL SIMULATE-FAILURE
         self.crash_after_promotion = False

@@ -115,7 +115,6 @@ def _on_reply(
         return
     is_down, voted_for, vote_epoch = reply
     peer.answered_ms = now_ms
-    peer.answered_epoch = max(peer.answered_epoch, epoch)
     peer.reports_sdown = is_down == 1
     group.record_peer_vote(peer, epoch, Vote(voted_for.decode("latin-1"), vote_epoch))
     group.schedule_rules()

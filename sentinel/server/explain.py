@@ -11,7 +11,6 @@ from pyredis.base.timers import NEVER
 from pyredis.config.config import encode
 from pyredis.sentinel import toolkit
 from pyredis.sentinel.extensions.best_copy import has_lost_data
-from pyredis.sentinel.extensions.failed_handover import has_no_successor
 from pyredis.sentinel.model.events import Ineligibility, TiltReason
 from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.group import Group
@@ -112,8 +111,8 @@ def _failure_cause(group: Group) -> str:
             "; the primary has restarted empty, and startup-guard protects its replicas (promote "
             "one that has keys, or erase these with CONFIG SET startup-guard no on the primary)"
         )
-    if has_no_successor(group):
-        return "; the primary is now a replica of a server that is down or that follows it"
+    if not primary.report.is_primary:
+        return "; the primary reports that it is a replica"
     if primary.is_down and primary.info_ms is None:
         return f"; {primary.name} has not answered since this Sentinel started monitoring it"
     return ""

@@ -108,9 +108,7 @@ class Service(StateMachineComponent):
 
     def write_state(self, action: Persist[Lines]) -> None:
         """Rewrite the configuration file. Raise OSError on failure."""
-        start_ns = self.engine.clock_ns()
         self._write_file(action.content)
-        self.machine.shared.save_duration_ms = (self.engine.clock_ns() - start_ns) // 1_000_000
         self.machine.saved()
         self.engine.log("notice", "Sentinel new configuration saved on disk")
 

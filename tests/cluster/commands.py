@@ -26,7 +26,6 @@ COMMANDS: dict[str, Callable[..., Any]] = {
             "meet",
             "replicate",
             "reset",
-            "saveconfig",
             "set_config_epoch",
             "setslot",
         )

@@ -544,9 +544,6 @@ def test_assigning_and_releasing_slots_by_command() -> None:
     assert rig.primary_a.slots == SLOT_0
     assert cluster.importing == {}
     assert cluster.must_sync
-    rig.clear()
-    admin.saveconfig(cluster)
-    assert cluster.must_sync
 
 
 def test_replicate_moves_a_replica_with_keys_and_can_be_repeated() -> None:

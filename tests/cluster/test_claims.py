@@ -11,16 +11,17 @@ from pyredis.cluster import configuration
 from pyredis.cluster.model.messages import Update
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import span
-from pyredis.cluster.rules import claims
+from pyredis.cluster.rules import claims, heartbeats
 from pyredis.cluster.rules.redirects import stable_slots
+from pyredis.config import ha_extensions
 from tests.cluster.commands import run
 from tests.cluster.world import StubNode, World
 
 SLOT = 1  # as a set: slot 0, of the first member
 
 
-def formed() -> World:
-    world = World(node_timeout_ms=5000)
+def formed(extensions: str = "all") -> World:
+    world = World(node_timeout_ms=5000, ha_extensions=ha_extensions.parse(extensions))
     world.form()
     return world
 
@@ -36,6 +37,12 @@ def move(world: World, slot: int, source: StubNode, target: StubNode) -> None:
     for member in (target, source):
         run(member, "SETSLOT", slot, "NODE", target.id)
     world.run(50)
+
+
+def announce(world: World, member: StubNode) -> None:
+    """Spread a node's claim now, instead of with its next heartbeats."""
+    member.command(lambda: heartbeats.announce(member.cluster, member.cluster.nodes.values()))
+    world.run(10)
 
 
 def report(member: StubNode, claimant: StubNode, slots: int) -> None:
@@ -228,14 +235,15 @@ def test_the_successor_of_a_dead_source_keeps_the_keys_that_have_not_moved() -> 
     assert successor.cluster.importing == {0: seen_by(successor, target)}
 
 
-def test_a_slot_with_keys_is_not_announced_between_two_commands_of_fix() -> None:
-    world = formed()
+@pytest.mark.parametrize("extensions", ["none", "all"])
+def test_a_slot_with_keys_is_not_announced_between_two_commands_of_fix(extensions: str) -> None:
+    world = formed(extensions)
     source, target = half_moved(world)
     for words in (["DELSLOTS", 0], ["ADDSLOTS", 0], ["BUMPEPOCH"]):
         run(target, *words)
     world.run(20)
     assert source.cluster.myself.slots & SLOT
-    assert world.run(1100, world.is_settled)
+    assert world.run(3000, world.is_settled)
     assert target.cluster.myself.slots & SLOT
 
 
@@ -301,9 +309,9 @@ def test_moved_keys_survive_when_the_claim_of_their_target_was_never_received(
         source = world.members[3]
     for _ in range(2):  # an epoch above that of the target
         run(world.members[2], "BUMPEPOCH")
-        world.run(10)
+        announce(world, world.members[2])
         run(source, *(["BUMPEPOCH"] if source.is_primary else ["FAILOVER", "TAKEOVER"]))
-        world.run(10)
+        announce(world, source)
     world.heal()
     target.start()
     assert world.run(10_000, world.is_settled)

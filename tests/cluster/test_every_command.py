@@ -143,6 +143,7 @@ def test_readonly_allows_only_reads_and_ends_with_reset() -> None:
 
 def test_saveconfig_reports_a_failed_write() -> None:
     client = start()
+    client.node.flush()
     client.node.service.shell.is_full = True
     assert "node config: No space left on device" in str(client("CLUSTER", "SAVECONFIG"))
     client.node.service.shell.is_full = False

@@ -11,7 +11,6 @@ from pyredis.base.timers import NEVER
 from pyredis.cluster.extensions.fast_detection import FastDetection
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.events import (
-    ClusterStateChanged,
     ElectionStarted,
     FailCleared,
     FailoverMode,
@@ -24,13 +23,12 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import (
     election,
     health,
-    heartbeats,
     manual_failover,
     roles,
     votes,
 )
 from pyredis.cluster.server import admin, status
-from tests.cluster.world import TICK, StubNode, World, formed
+from tests.cluster.world import StubNode, World, formed
 
 
 def shard(world: World, primary: StubNode) -> list[StubNode]:
@@ -159,9 +157,6 @@ def test_a_stalled_primary_returns_as_a_replica() -> None:
     world.freeze(victim)
     assert world.run(6000, lambda: shard(world, victim) == [] and world.is_served())
     world.thaw(victim)
-    assert victim.server.is_deferring or not victim.is_primary, (
-        "it must first learn whether it was replaced"
-    )
     assert world.run(10_000, world.is_settled)
     assert not victim.is_primary
 
@@ -254,7 +249,7 @@ def test_a_loading_replica_is_not_elected() -> None:
 
 
 @pytest.mark.sample(1)
-@pytest.mark.parametrize("extensions", [frozenset(), frozenset({"best-copy"})])
+@pytest.mark.parametrize("extensions", [frozenset(), frozenset({"fast-election"})])
 def test_a_replica_with_stale_data_is_not_elected(
     extensions: frozenset[str],
 ) -> None:
@@ -377,67 +372,6 @@ def test_a_replaced_primary_is_listed_in_its_shard() -> None:
     assert [len(each[b"nodes"]) for each in shards] == [2, 2, 2]
     (own,) = [each for each in shards if each[b"slots"] == [0, 5460]]
     assert [node[b"health"] for node in own[b"nodes"]] == [b"online", b"fail"]
-
-
-@pytest.mark.parametrize(("replicas", "stopped"), [(0, 1), (0, 3), (1, 6)])
-def test_writes_resume_one_round_trip_after_a_stall(replicas: int, stopped: int) -> None:
-    """A primary that stalled but was not replaced accepts writes again after one round trip.
-
-    Examples of such a stall are a long script and a laptop that sleeps.
-    """
-    world = World(replicas=replicas)
-    world.form()
-    member = world.members[0]
-    for each in world.members[:stopped]:
-        world.freeze(each)
-    world.run(6000)
-    member.decisions.clear()
-    world.heal()
-    assert member.server.is_deferring
-    assert world.run(20, lambda: not member.server.is_deferring)
-    assert member.cluster.is_ok
-    assert not member.decided(ClusterStateChanged)
-
-
-@pytest.mark.parametrize("is_cut_off", [False, True])
-def test_a_stalled_primary_that_was_replaced_accepts_no_write(is_cut_off: bool) -> None:
-    """A primary that was replaced during a stall accepts no write when it resumes.
-
-    It receives only old, buffered PONGs and the answers to its new pings.
-    """
-    world = formed()
-    victim, successor = world.members[0], world.members[3]
-    for node in victim.cluster.voters():
-        victim.command(lambda n=node: heartbeats.ping(victim.cluster, n))
-    world.freeze(victim)
-    world.run(10)
-    world.partition([victim], world.members)
-    assert world.run(6000, lambda: successor.is_primary)
-    if not is_cut_off:
-        world.cuts.clear()
-        world.partition([victim], [successor])
-    world.thaw(victim)
-
-    def takes_writes() -> bool:
-        return victim.is_primary and victim.cluster.is_ok and not victim.server.is_deferring
-
-    assert not world.run(6000, takes_writes)
-    assert not victim.server.is_deferring, "the deferred writes get a reply eventually"
-
-
-@pytest.mark.parametrize("phase_ms", range(0, 1000, 125))
-def test_a_stall_of_exactly_one_node_timeout_is_detected(phase_ms: int) -> None:
-    """A node detects a stall of exactly one node timeout, even if its next timer was not
-    yet due.
-    """
-    world = formed(node_timeout_ms=2000)
-    victim = world.members[0]
-    world.run(phase_ms)
-    world.freeze(victim)
-    world.run(2000)
-    victim.is_frozen = False
-    victim.event(TICK)
-    assert victim.server.is_deferring
 
 
 def test_an_idle_node_detects_no_stall() -> None:

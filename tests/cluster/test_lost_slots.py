@@ -95,6 +95,7 @@ def test_keys_are_deleted_before_the_loss_of_their_slots_is_saved(
 
 def test_a_promoted_replica_deletes_what_its_primary_has_not() -> None:
     node, _ = serving()
+    node.engine.config.set([("ha-extensions", "open-slots")])
     cluster, old = node.service.cluster, add_known_node(node, "b")
     cluster.assign(ALL, old)
     node.service.finish()

@@ -368,7 +368,7 @@ def test_a_temporary_file_left_by_a_crash_is_reused(
 
 
 def test_a_node_that_cannot_write_nodes_conf_logs_it_and_continues(tmp_path: Path) -> None:
-    with nodes(tmp_path, [OURS]) as (node,):
+    with nodes(tmp_path, [OURS], "ha-extensions full-disk") as (node,):
         path = node.folder / "nodes.conf"
         path.unlink()
         path.mkdir()

@@ -75,19 +75,6 @@ def test_a_stalled_process_is_not_expected_to_fsync() -> None:
     run(WRITERS + text)
 
 
-def test_a_primary_that_starts_in_a_minority_serves_no_client() -> None:
-    text = """
-        config a1: cluster-node-timeout 15000
-        at 3s kill a1
-        at 5s partition a1 from {a2,b1,b2,c1,c2}
-        at 5s start a1
-        always from 6s until 10s a1: CLUSTER INFO contains "cluster_state:fail"
-        expect a1: CLUSTER WHY contains "has answered since this node started"
-        end 10s
-    """
-    run(text)
-
-
 @pytest.mark.slow
 def test_a_repair_keeps_the_copy_that_clients_have_used() -> None:
     text = """

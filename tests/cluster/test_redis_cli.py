@@ -12,9 +12,12 @@ from pyredis.cluster.model.slots import slot_of
 from pyredis.local.cluster import is_served
 from tests.cluster.groups import cli, create, is_agreed, my_id, nodes, place, run_cli
 from tests.sentinel.groups import OURS, REDIS, Process, until
+from tests.support import ROOT
 
 HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 KEYS = [f"key:{number}" for number in range(60)]
+SLOT = slot_of(b"b")
+SLOT_KEYS = [f"{{b}}{number}" for number in range(5)]
 
 
 class CliSession:
@@ -165,25 +168,59 @@ def ignore_heartbeats(group: list[Process]) -> None:
         assert node("DEBUG", "DROP-CLUSTER-PACKET-FILTER", ping_type) == b"OK"
 
 
+def move_most_keys(source: Process, target: Process) -> None:
+    """Write ``SLOT_KEYS``, begin to move their slot, and stop after three of the five keys."""
+    for key in SLOT_KEYS:
+        assert source("SET", key, "value") == b"OK"
+    target("CLUSTER", "SETSLOT", SLOT, "IMPORTING", my_id(source))
+    source("CLUSTER", "SETSLOT", SLOT, "MIGRATING", my_id(target))
+    assert source("MIGRATE", target.host, target.port, "", 0, 5000, "KEYS", *SLOT_KEYS[:3]) == b"OK"
+
+
 @pytest.mark.needs("redis-server", "redis-cli")
-@pytest.mark.parametrize("kinds", [(REDIS, OURS), (OURS, REDIS)], ids="-to-".join)
-def test_fix_keeps_all_keys_of_a_half_moved_slot(tmp_path: Path, kinds: tuple[str, str]) -> None:
-    """The target has most of the keys, so redis-cli gives it the slot before it moves the rest."""
-    with nodes(tmp_path, [*kinds, kinds[0]], "enable-debug-command yes") as group:
+@pytest.mark.parametrize("kind", [REDIS, OURS])
+def test_fix_keeps_the_keys_of_a_half_moved_slot_between_heartbeats(
+    tmp_path: Path, kind: str
+) -> None:
+    """The target has most of the keys, so redis-cli lets it claim the slot before the rest moves.
+
+    The source deletes its keys if it hears of that claim too early. Without heartbeats, only a
+    broadcast of the target could cause that. The next test covers a heartbeat at that moment.
+    """
+    with nodes(tmp_path, [kind, OURS, kind], "enable-debug-command yes") as group:
         source, target, _ = group
         create(group)
-        if kinds[0] == REDIS:
-            # Redis deletes its keys if any packet brings the target's claim before redis-cli has
-            # made it release the slot. A heartbeat can do so by chance, also among Redis nodes.
-            # Without heartbeats, only a premature broadcast of the target can.
-            ignore_heartbeats(group)
-        keys = [f"{{b}}{number}" for number in range(5)]
-        slot = slot_of(b"b")
-        for key in keys:
-            assert source("SET", key, "value") == b"OK"
-        target("CLUSTER", "SETSLOT", slot, "IMPORTING", my_id(source))
-        source("CLUSTER", "SETSLOT", slot, "MIGRATING", my_id(target))
-        source("MIGRATE", target.host, target.port, "", 0, 5000, "KEYS", *keys[:3])
+        ignore_heartbeats(group)
+        move_most_keys(source, target)
         cli("fix", place(target), "--cluster-yes")
-        until(lambda: is_agreed(source), 30)
-        assert target("MGET", *keys) == [b"value"] * 5
+        assert target("EXISTS", *SLOT_KEYS) == len(SLOT_KEYS)
+
+
+@pytest.mark.needs("redis-cli")
+@pytest.mark.parametrize(("omitted", "kept"), [("", 5), ("keep-keys", 3)])
+def test_the_cluster_of_deploy_needs_keep_keys_if_a_heartbeat_interrupts_fix(
+    tmp_path: Path, omitted: str, kept: int
+) -> None:
+    files = [f'include "{ROOT}/deploy/conf/{name}.conf"' for name in ("node", "cluster")]
+    on_one_host = "bind 127.0.0.1", "metrics-port 0", "cluster-preferred-endpoint-type ip"
+    with nodes(tmp_path, [OURS] * 3, *files, *on_one_host) as group:
+        source, target, _ = group
+        for node in group:
+            _, names = node("CONFIG", "GET", "ha-extensions")
+            others = set(names.decode().split(",")) - {omitted}
+            assert node("CONFIG", "SET", "ha-extensions", ",".join(others)) == b"OK"
+        create(group)
+        move_most_keys(source, target)
+        for step in (("DELSLOTS", SLOT), ("ADDSLOTS", SLOT), ("BUMPEPOCH",)):  # as fix begins
+            target("CLUSTER", *step)
+        until(lambda: all(_owner_port(node) == target.port for node in group), 30)
+        cli("fix", place(target), "--cluster-yes")
+        assert target("EXISTS", *SLOT_KEYS) == kept
+
+
+def _owner_port(node: Process) -> int | None:
+    """Return the port of the owner of ``SLOT`` in a node's view."""
+    for first, last, (_, port, *_) in node("CLUSTER", "SLOTS"):
+        if first <= SLOT <= last:
+            return int(port)
+    return None

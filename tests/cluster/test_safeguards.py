@@ -15,7 +15,6 @@ CHECKS = {
     "quorum": "false-alarm",
     "minority-stops": "minority",
     "rejoin-delay": "replaced",
-    "suspension": "expectation",
     "best-offset": "lost-write",
     "validity": "choice",
     "no-failover": "choice",
@@ -26,7 +25,6 @@ CHECKS = {
     "pause": "lost-write",
     "open-slots": "moved-write",
     "diverged-copy": "expectation",
-    "bounded-wait": "expectation",
 }
 """The check that each safeguard's built-in scenario fails without it."""
 

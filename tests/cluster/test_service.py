@@ -142,6 +142,7 @@ def test_a_pending_write_of_nodes_conf_is_done_at_shutdown() -> None:
 
 def test_a_write_that_failed_is_tried_again() -> None:
     node, clock = make_node()
+    node.engine.config.set([("ha-extensions", "full-disk")])
     service, shell = node.service, node.service.shell
     assert isinstance(shell, Shell)
     service.start()
@@ -278,6 +279,7 @@ def test_replicate_restarts_a_replica_that_has_stopped() -> None:
 @pytest.mark.parametrize(("behavior", "status_"), [("best-effort", None), ("sync", 1)])
 def test_a_failed_write_ends_the_node_on_request(behavior: str, status_: int | None) -> None:
     node, _ = make_node()
+    node.engine.config.set([("ha-extensions", "full-disk")])
     node.start()
     node.engine.config.cluster_config_save_behavior = behavior
     assert isinstance(node.service.shell, Shell)

@@ -32,7 +32,6 @@ from pyredis.base.interfaces.machine import (
 from pyredis.cluster.machine import Machine
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.actions import (
-    DeferWrites,
     DropKeys,
     PauseWrites,
     ReplicateFrom,
@@ -45,8 +44,8 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import members, roles
 from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.cluster.server.admin import set_config_epoch
+from pyredis.config import ha_extensions
 from pyredis.config.config import Config
-from pyredis.replication.copies import Holding
 from tests.support.stubs import Endpoint, Host, Network
 
 TICK = Tick()
@@ -62,7 +61,7 @@ class StubServer:
         self.last_contact_ms = 0
         self.has_synced = True
         self.keys = 0  # the bitmap of the slots that have keys
-        self.is_paused = self.is_deferring = False
+        self.is_paused = False
         self.loading = False
 
     def wall_ms(self) -> int:
@@ -79,12 +78,6 @@ class StubServer:
 
     def is_loading(self) -> bool:
         return self.loading
-
-    def is_linked(self) -> bool:
-        return self.has_synced and self.last_contact_ms > 0
-
-    def holding(self) -> Holding:
-        return Holding.OLD_DATA if self.keys else Holding.EMPTY
 
     def slots_with_keys(self) -> int:
         return self.keys
@@ -107,6 +100,7 @@ class StubNode(Host):
         self.world = world
         self.config = Config()
         self.config.port = port
+        self.config.ha_extensions = ha_extensions.ALL
         for name, value in options.items():
             setattr(self.config, name, value)
         self.file = ""
@@ -124,7 +118,7 @@ class StubNode(Host):
         self.endpoints, self.backlog = {}, []
         self.accepted = 0
         self.tick_ms = -1
-        self.server.primary, self.server.is_deferring = None, False
+        self.server.primary = None
         self.server.last_contact_ms = world.now_ms
         self.machine = Machine(self.config, Random(world.rng.random()), self.server, self.file)
         self.cluster = self.machine.cluster
@@ -212,8 +206,6 @@ class StubNode(Host):
                 self.server.is_paused = True
             elif kind is ResumeWrites:
                 self.server.is_paused = False
-            elif kind is DeferWrites:
-                self.server.is_deferring = action.is_on
             elif kind is RoutesChanged:
                 self.routes = self.served()
             elif kind is DropKeys:
@@ -269,9 +261,15 @@ class World(Network):
     def connect(self, member: StubNode, action: Connect) -> None:
         endpoint = member.endpoints[action.link] = Endpoint(member, action.link)
         other = self.by_port.get(action.port - 10_000)
-        if other is None or self.is_cut(member, other):
-            return
-        self.at(self.now_ms + self.delay_ms(), self.accept, endpoint, other)
+        if other is not None:
+            self.send_syn(endpoint, other)
+
+    def send_syn(self, endpoint: Endpoint, other: StubNode) -> None:
+        """Open a connection. During a partition, try again after a second, as TCP does."""
+        if not self.is_cut(endpoint.owner, other):
+            self.at(self.now_ms + self.delay_ms(), self.accept, endpoint, other)
+        elif endpoint.is_open:
+            self.at(self.now_ms + 1000, self.send_syn, endpoint, other)
 
     def accept(self, endpoint: Endpoint, other: StubNode) -> None:
         if not endpoint.is_open:
@@ -329,7 +327,6 @@ class World(Network):
         for member in self.members:
             cluster = member.cluster
             can_write = cluster.is_ok and cluster.myself.slots and not member.server.is_paused
-            can_write = can_write and not member.server.is_deferring
             if member.is_up and member.is_primary and can_write:
                 member.server.written += 1
         for member in self.members:

@@ -58,19 +58,10 @@ def test_each_lesson_has_all_parts() -> None:
             assert f"## {heading}" in prose, lesson["name"]
 
 
-def test_only_the_end_of_a_lesson_uses_extensions_and_compares_them_with_redis() -> None:
+def test_lessons_and_pitfalls_run_the_rules_of_redis() -> None:
     for document in LESSONS + PITFALLS:
-        extended = [
-            name
-            for name in document["experiments"]
-            if "ha-extensions" in scenario_text(document, name)
-        ]
-        pairs = [block["experiments"] for block in blocks(document, "compare")]
-        assert extended == [other for one, other in pairs if other in extended]
-        assert not {one for one, _ in pairs} & set(extended)
-        if extended:
-            texts = (block["markdown"] for block in blocks(document, "text"))
-            assert "cost" in next(each for each in texts if each.startswith("## Questions"))
+        for name in document["experiments"]:
+            assert "ha-extensions" not in scenario_text(document, name)
 
 
 def test_the_exercises_that_lessons_name_exist() -> None:

@@ -66,14 +66,5 @@ def test_neither_a_retired_server_nor_a_flapping_one_prolongs_the_wait() -> None
     assert wait_for(EMPTY, {"flapping": 1499}, 1000, 500, 1500) is None
 
 
-def test_a_wait_names_its_reason_the_time_left_and_the_way_out() -> None:
-    wait = wait_for(EMPTY, {"a": 0}, 0, 20_000, 1500)
-    assert wait is not None
-    assert wait.describe(1500, "SENTINEL FAILOVER") == (
-        "e is empty, and a may come back with the data: waiting for it for 18.5 more seconds "
-        "(ha-data-wait). SENTINEL FAILOVER promotes now."
-    )
-
-
 def test_the_default_limit_is_ten_failure_timeouts() -> None:
     assert [wait_limit_ms(each, 2000) for each in (-1, 0, 7)] == [20_000, 0, 7]

@@ -18,7 +18,7 @@ def diverge(primary: GroupNode, replica: GroupNode) -> None:
 
 
 def test_sentinels_pass_over_a_diverged_replica_with_the_best_priority() -> None:
-    with SentinelGroup(sentinels=1, down_after_milliseconds=1000, ha_extensions="all") as group:
+    with SentinelGroup(sentinels=1, down_after_milliseconds=1000) as group:
         primary, (diverged, intact) = group.primary, group.replicas
         diverged.client().config_set("replica-priority", 1)
         primary.client().set("{key}old", "value")
@@ -29,7 +29,7 @@ def test_sentinels_pass_over_a_diverged_replica_with_the_best_priority() -> None
 
 
 def test_a_diverged_cluster_node_is_ranked_by_its_offset() -> None:
-    with Cluster(replicas=2, cluster_node_timeout=1000, ha_extensions="all") as cluster:
+    with Cluster(replicas=2, cluster_node_timeout=1000) as cluster:
         primary = cluster.primary_of("key")
         stale, replica = cluster.replicas_of(primary)
         stale.client().config_set("masterauth", "wrong", "masteruser", "nobody")

@@ -238,14 +238,6 @@ def test_a_diverged_replica_reports_the_offset_of_the_failed_command(
     assert int(replica("GET", "n") or 0) == count
 
 
-def test_without_the_extension_a_replica_skips_the_command_as_redis_does() -> None:
-    primary, replica = Group().pair(ha_extensions="none")
-    inject(primary, "RENAME none x|SET after 1")
-    assert replica.logged("== CRITICAL == This replica is sending an error to its master")
-    assert replica("GET", "after") == b"1"
-    assert replica.replication.link_up
-
-
 def test_a_restart_as_a_primary_ends_the_divergence() -> None:
     primary, replica = Group().pair()
     primary("CONFIG", "SET", "requirepass", "secret")

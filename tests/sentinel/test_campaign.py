@@ -185,7 +185,6 @@ def test_the_campaign_includes_operator_commands() -> None:
         "rename-command",
         "masterauth",
         "primary of group_",
-        " 180000",
     ):
         assert sum(words in text for text in texts) >= 4, words
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.base.interfaces.machine import Tick
 from pyredis.base.interfaces.system import ManualClock
 from pyredis.config.config import Config, LineError, SentinelLine
 from pyredis.config.file import DiskFiles, Loader, parse_command_line, rewrite_file
@@ -232,7 +233,8 @@ def test_no_setting_makes_the_file_unreadable() -> None:
     assert_it_starts_again(sentinel)
     sentinel.start(0)
     sentinel.step(0, Resolved("nowhere", ("10.0.0.1",)))
-    admin.set_settings(sentinel, 0, ["resolve-hostnames", "no"])
+    sentinel.step(100, Tick())
+    admin.set_settings(sentinel, 100, ["resolve-hostnames", "no"])
     assert_it_starts_again(sentinel)
 
 

@@ -9,12 +9,10 @@ import pytest
 from pyredis.protocol.client.replies import Failure
 from pyredis.sentinel import scheduler, toolkit
 from pyredis.sentinel.extensions import best_copy
-from pyredis.sentinel.extensions.failed_handover import FailedHandover
 from pyredis.sentinel.extensions.fast_failover import FastFailover
-from pyredis.sentinel.extensions.quick_retry import QuickRetry
 from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.events import SwitchReason, VoteReceived
-from pyredis.sentinel.model.instances import DUE_NOW, MonitoredNode
+from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.model.links import PENDING_MAX
 from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.model.votes import Vote
@@ -122,57 +120,11 @@ def test_a_script_is_killed_once_when_its_server_is_down(rig: Rig) -> None:
     assert rig.sent(rig.replica2) == []
 
 
-def demote_primary(rig: Rig, follows: tuple[str, int], **facts: Any) -> None:
-    """Make the primary report, from now on, that it is a replica of ``follows``."""
+def test_a_primary_that_reports_the_replica_role_gets_two_more_info_periods(rig: Rig) -> None:
     rig.primary.role_since_ms = rig.now
-    rig.report(rig.primary, is_primary=False, primary=follows, **facts)
-
-
-def time_to_sdown_ms(rig: Rig) -> int:
+    rig.report(rig.primary, is_primary=False, primary=address(rig.replica1))
     down_at_ms, _ = detection.down_at(rig.group, rig.primary)
-    return down_at_ms - rig.now
-
-
-def test_a_primary_that_follows_a_stranger_gets_two_more_info_periods(rig: Rig) -> None:
-    demote_primary(rig, ("10.9.9.9", 1))
-    assert time_to_sdown_ms(rig) == DOWN_AFTER_MS + 2 * INFO_PERIOD_MS
-
-
-def test_a_primary_that_follows_its_own_replica_is_down_after_the_usual_time(rig: Rig) -> None:
-    demote_primary(rig, address(rig.replica1))
-    assert time_to_sdown_ms(rig) == DOWN_AFTER_MS
-
-
-def test_a_primary_that_is_handing_over_gets_two_more_info_periods(rig: Rig) -> None:
-    demote_primary(rig, address(rig.replica1), failover="failover-in-progress")
-    assert time_to_sdown_ms(rig) == DOWN_AFTER_MS + 2 * INFO_PERIOD_MS
-
-
-def test_a_primary_that_hands_over_to_a_dead_replica_is_down_at_once(rig: Rig) -> None:
-    demote_primary(rig, address(rig.replica1), failover="failover-in-progress")
-    rig.replica1.down_since_ms = rig.now
-    assert time_to_sdown_ms(rig) == 0
-
-
-def test_a_primary_that_reaches_a_successor_that_we_do_not_gets_two_more_periods(rig: Rig) -> None:
-    demote_primary(rig, address(rig.replica1), is_synced=True)
-    rig.replica1.down_since_ms = rig.now
-    assert time_to_sdown_ms(rig) == DOWN_AFTER_MS + 2 * INFO_PERIOD_MS
-
-
-def test_a_primary_that_has_handed_over_is_down_unless_a_hello_announces_that(rig: Rig) -> None:
-    demote_primary(rig, address(rig.replica1), is_synced=True)
-    rig.report(rig.replica1, is_primary=True)
-    assert time_to_sdown_ms(rig) == 4 * HELLO_PERIOD_MS
-
-
-def test_a_primary_that_has_handed_over_is_down_at_once_if_the_leader_has_stopped(rig: Rig) -> None:
-    demote_primary(rig, address(rig.replica1), is_synced=True)
-    rig.report(rig.replica1, is_primary=True)
-    election.vote(rig.group, rig.now, 1, "x")
-    rig.group.last_attempt_ms = None  # We no longer wait for the leader that we voted for.
-    rig.extension(FailedHandover).act(rig.now)
-    assert time_to_sdown_ms(rig) == 0
+    assert down_at_ms == rig.now + DOWN_AFTER_MS + 2 * INFO_PERIOD_MS
 
 
 def test_an_empty_primary_is_down_only_for_a_live_replica_with_data(rig: Rig) -> None:
@@ -273,15 +225,11 @@ def test_a_candidate_votes_for_the_one_that_is_ahead_and_follows_the_epoch(rig: 
     assert rig.group.failover.epoch == 4
 
 
-@pytest.mark.parametrize("extensions", ["none", "quick-retry"])
-def test_a_candidate_that_has_voted_for_a_later_one_yields_with_quick_retry(
-    extensions: str,
-) -> None:
-    rig = Rig(extensions)
+def test_a_candidate_that_has_voted_for_a_later_one_keeps_its_attempt(rig: Rig) -> None:
     rig.stand()
     assert election.vote(rig.group, rig.now, 2, "x") == Vote("x", 2)
     rig.step()
-    assert rig.group.failover.is_active == (extensions == "none")
+    assert rig.group.failover.is_active
 
 
 def candidate_in_epoch_5() -> Rig:
@@ -295,15 +243,6 @@ def test_a_vote_of_an_earlier_epoch_does_not_count() -> None:
     rig = candidate_in_epoch_5()
     rig.peer1.reported_vote = Vote(rig.my_id, 4)
     assert election.tally(rig.group).votes == (rig.my_id,)
-    assert toolkit.is_election_open(rig.group, rig.now)
-
-
-def test_an_election_is_open_while_enough_votes_are_outstanding() -> None:
-    rig = candidate_in_epoch_5()
-    rig.group.vote = rig.peer2.reported_vote = Vote("", 5)  # A restart forgets who got a vote.
-    assert toolkit.is_election_open(rig.group, rig.now)
-    rig.peer1.answered_epoch = 5
-    assert not toolkit.is_election_open(rig.group, rig.now)
 
 
 def test_the_votes_of_our_epoch_can_elect_another_candidate() -> None:
@@ -323,76 +262,6 @@ def test_a_peer_query_triggers_our_own_only_before_odown(rig: Rig) -> None:
     rig.extension(FastFailover).on_question(rig.now)
     assert len(rig.sent(rig.peer1, ASK)) == 1
     assert rig.sent(rig.peer2) == []
-
-
-# Waiting for a leader
-
-
-@pytest.mark.parametrize(
-    ("reply", "is_idle"),
-    [
-        ([b"config-epoch", b"0", b"flags", b"master"], True),
-        ([b"config-epoch", b"0", b"flags", b"master,failover_in_progress"], False),
-        ([b"config-epoch", b"1", b"flags", b"master"], False),
-        ([b"flags", b"master"], False),
-        ([b"config-epoch", 0], False),
-        (None, False),
-        (Failure("ERR No such master with that name"), True),
-        (Failure("NOPERM"), False),
-    ],
-)
-def test_a_voter_waits_until_its_leader_is_idle(reply: Any, is_idle: bool) -> None:
-    rig = voter_for_peer1()
-    assert not rig.sent(rig.peer1), "most failovers end sooner"
-    rig.step(500)
-    rig.reply(rig.peer1, "SENTINEL MASTER", reply)
-    assert (rig.group.last_attempt_ms is None) == is_idle
-    assert (rig.replica1.info_requested_ms == DUE_NOW) == is_idle
-
-
-def voter_for_peer1() -> Rig:
-    rig = Rig("quick-retry")
-    election.vote(rig.group, rig.now, 1, rig.peer1.run_id)
-    rig.step()
-    return rig
-
-
-def test_an_idle_reply_does_not_end_the_wait_for_a_later_leader() -> None:
-    rig = voter_for_peer1()
-    rig.step(500)
-    election.vote(rig.group, rig.now + 501, 2, rig.peer2.run_id)
-    rig.step(501)
-    rig.reply(rig.peer1, "SENTINEL MASTER", Failure("ERR No such master"))
-    assert rig.extension(QuickRetry).leader == rig.peer2.run_id
-
-
-def test_a_leader_that_is_down_is_not_waited_for() -> None:
-    rig = voter_for_peer1()
-    assert rig.group.last_attempt_ms is not None
-    rig.peer1.down_since_ms = rig.now
-    rig.step()
-    assert rig.group.last_attempt_ms is None
-
-
-def test_an_unknown_leader_is_waited_for_during_two_hello_periods() -> None:
-    rig = Rig("quick-retry")
-    election.vote(rig.group, rig.now, 1, "unknown")
-    rig.step()
-    rig.step(2 * HELLO_PERIOD_MS - 1)
-    assert rig.group.last_attempt_ms is not None
-    rig.step(2 * HELLO_PERIOD_MS)
-    assert rig.group.last_attempt_ms is None
-
-
-def test_an_election_without_enough_voters_is_put_off_for_no_longer_than_redis_waits() -> None:
-    rig = Rig("quick-retry")
-    rig.fail_primary()
-    rig.peer1.link.commands.is_open = False
-    rig.peer2.link.ping_pending_since_ms = rig.now - DOWN_AFTER_MS // 2 - 1
-    assert rig.group.extensions.delay(rig.now + RETRY_MS - 1)
-    assert not rig.group.extensions.delay(rig.now + RETRY_MS)
-    rig.peer2.link.ping_pending_since_ms = None
-    assert not rig.group.extensions.delay(rig.now)
 
 
 def test_the_wait_after_an_attempt_is_logged_once(rig: Rig) -> None:

@@ -92,17 +92,6 @@ def test_a_voter_waits_while_the_failover_is_in_progress() -> None:
             assert b"it has voted for" in why_reply(voter)[b"failover"]
 
 
-def test_a_vote_for_an_unknown_candidate_delays_a_failover_only_briefly() -> None:
-    world = ready()
-    old = world.primary()
-    for sentinel in world.sentinels:
-        sentinel.machine.is_master_down(world.now_ms, *old.address, 1, "x" * 40)
-        sentinel.serve()
-    world.kill(old)
-    assert not world.run(3900, world.has_converged)
-    assert world.run(300, world.has_converged)
-
-
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("epoch", [2**63 - 1, 2**63 - 2000, EPOCH_CEILING])
 @pytest.mark.parametrize(
@@ -169,24 +158,6 @@ def test_an_endless_script_is_killed() -> None:
 
     primary.run = busy  # type: ignore[method-assign]
     assert world.run(2500, lambda: ["SCRIPT", "KILL"] in seen)
-
-
-@pytest.mark.parametrize("fault", ["order lost", "restart"])
-def test_a_promotion_that_did_not_happen_is_not_waited_for(fault: str) -> None:
-    world = ready()
-    old, best, other = world.data
-    best.priority = 1
-    world.kill(old)
-    assert world.run(2000, lambda: any(each.group.failover.target for each in world.sentinels))
-    run_id = best.run_id
-    world.kill(best)
-    world.start(best)
-    if fault == "restart":
-        best.primary = None  # its configuration file makes it a primary
-    else:
-        best.run_id = run_id
-    assert world.run(300, world.has_converged)
-    assert world.primary() is (other if fault == "restart" else best)
 
 
 @pytest.mark.slow

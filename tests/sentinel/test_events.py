@@ -13,7 +13,7 @@ from pyredis.sentinel.model.events import AbortReason, Ineligibility, SdownReaso
 from pyredis.sentinel.model.failover import Mode, State, Transition
 from pyredis.sentinel.model.votes import Refusal, Vote
 from pyredis.sentinel.rules import detection, election
-from tests.sentinel.rig import Rig, reach
+from tests.sentinel.rig import DESYNC_MS, ELECTION_TIMEOUT_MS, Rig, reach
 from tests.sentinel.world import NAME, ready
 
 E = TypeVar("E")
@@ -130,8 +130,7 @@ def test_a_split_vote_is_reported_with_its_tally() -> None:
     rig.stand()
     for peer in (rig.peer1, rig.peer2):
         peer.reported_vote = Vote(peer.run_id, 1)
-        peer.answered_epoch = 1
-    rig.step()
+    rig.step(ELECTION_TIMEOUT_MS + DESYNC_MS)
     tally = only(events.ElectionLost, rig.decisions).tally
     assert len(set(tally.votes)) == 3
     assert tally.needed == 2

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from itertools import pairwise
-
 import pytest
 
 from pyredis.protocol.resp import Error
-from pyredis.sentinel import toolkit
 from pyredis.sentinel.extensions import fast_failover
 from pyredis.sentinel.model.failover import TRANSITIONS, State
 from pyredis.sentinel.server.admin import failover, remove, reset
-from tests.sentinel.rig import Rig
+from tests.sentinel.rig import RETRY_MS, Rig
 from tests.sentinel.world import NAME, StubNode, leader, names, ready
 from tests.support import ROOT
 
@@ -138,7 +135,7 @@ def test_no_failover_without_the_quorum() -> None:
     assert world.primary() is old
 
 
-def test_no_failover_without_a_majority_but_right_after_it_is_back() -> None:
+def test_no_failover_without_a_majority_until_it_is_back() -> None:
     world = ready(sentinels=5)
     gone = world.sentinels[2:]
     for sentinel in gone:
@@ -147,11 +144,8 @@ def test_no_failover_without_a_majority_but_right_after_it_is_back() -> None:
     world.kill(old)
     world.run(30_000)
     assert world.primary() is old
-    assert world.sentinels[0].machine.shared.current_epoch == 0, (
-        "elections were started that cannot be won"
-    )
     world.start(gone[0])
-    assert world.run(5000, lambda: world.primary() is not old)
+    assert world.run(RETRY_MS, lambda: world.primary() is not old)
 
 
 def test_a_sentinel_that_was_away_learns_of_the_new_primary() -> None:
@@ -213,7 +207,7 @@ def test_a_leader_that_crashes_is_replaced(when: str) -> None:
     assert crashed.exit_status == 99
     for sentinel in world.sentinels:
         setattr(sentinel.machine.shared, f"crash_after_{when}", False)
-    assert world.run(5000, world.has_converged), "the others wait for a leader that is gone"
+    assert world.run(RETRY_MS + 5000, world.has_converged)
     assert world.primary() is not old
     world.start(crashed)
     assert world.run(3000, world.has_converged)
@@ -225,21 +219,6 @@ def test_a_turn_leaves_time_to_save_a_vote(save_ms: int, turn_ms: int) -> None:
     group = Rig().group
     group.shared.save_duration_ms = save_ms
     assert fast_failover.turn_ms(group, rank=1) == turn_ms
-
-
-def test_a_split_vote_is_followed_by_another_election_soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """If the two remaining Sentinels both stand for election at once, a new election
-    follows soon.
-    """
-    monkeypatch.setattr(toolkit, "rank", lambda group, now_ms: 0)
-    splits = 0
-    for seed in range(10):
-        world = ready(seed=seed)
-        world.kill(world.sentinels[2])
-        world.kill(world.primary())
-        assert world.run(1500, world.has_converged)
-        splits += world.sentinels[0].machine.shared.current_epoch > 1
-    assert splits > 2, "too few split votes to test the retry"
 
 
 @pytest.mark.slow
@@ -352,21 +331,6 @@ def test_a_primary_that_dies_while_it_hands_over() -> None:
     assert world.primary() is not old
 
 
-def test_a_forced_failover_loses_almost_no_writes() -> None:
-    world = ready()
-    old, one = world.primary(), world.sentinels[0]
-    failover(one.machine, world.now_ms, NAME)
-    one.serve()
-    while world.primary() is old:
-        if not old.is_paused:
-            old.write()
-        world.run(1)
-    assert world.primary().offset == old.offset > 0
-    world.run(100)
-    assert world.has_converged()
-    assert not old.is_paused
-
-
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("sentinels", [2, 3, 5])
 def test_two_forced_failovers_at_once_make_one_primary(sentinels: int) -> None:
@@ -387,7 +351,7 @@ def test_a_forced_failover_needs_no_majority() -> None:
     failover(one.machine, world.now_ms, NAME)
     one.serve()
     assert world.run(500, lambda: world.primary() is not world.data[0])
-    assert one.group.config_epoch > 1, "others may have held an election for the next one"
+    assert one.group.config_epoch == 1
 
 
 def test_every_vote_is_on_disk_before_it_is_sent() -> None:
@@ -462,7 +426,7 @@ def test_writes_resume_when_the_group_is_reset_or_removed(command: str) -> None:
     assert any(b"UNPAUSE" in getattr(action, "data", b"") for action in machine.take())
 
 
-def test_failed_promotions_are_retried_with_exponential_backoff() -> None:
+def test_a_failed_attempt_is_repeated_after_twice_the_failover_timeout() -> None:
     world = ready(sentinels=1, quorum=1, replicas=1)
     (sentinel,), (primary, replica) = world.sentinels, world.data
     replica.priority = 0
@@ -470,7 +434,6 @@ def test_failed_promotions_are_retried_with_exponential_backoff() -> None:
     assert world.run(3000, lambda: "-failover-abort-no-good-slave" in names(sentinel))
     replica.priority = 100
     replica.follow = lambda primary: None  # type: ignore[method-assign]
-    assert world.run(25_000, lambda: "-failover-abort-slave-timeout" in names(sentinel))
-    world.run(10_000)
-    tries = [at_ms for at_ms, name, _ in sentinel.events if name == "+try-failover"][1:]
-    assert [(after - before) // 1000 for before, after in pairwise(tries)] == [1, 2, 4]
+    assert world.run(2 * RETRY_MS, lambda: "-failover-abort-slave-timeout" in names(sentinel))
+    first_ms, second_ms = [at_ms for at_ms, name, _ in sentinel.events if name == "+try-failover"]
+    assert RETRY_MS <= second_ms - first_ms < RETRY_MS + 2000

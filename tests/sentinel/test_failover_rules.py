@@ -10,13 +10,11 @@ from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.resp import Error
 from pyredis.replication.copies import Holding
 from pyredis.sentinel.extensions import early_demotion
-from pyredis.sentinel.extensions.quick_retry import QuickRetry
 from pyredis.sentinel.model import histories, holdings
 from pyredis.sentinel.model.actions import Exit
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.instances import MonitoredNode, Reconf
-from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import election, reconfigure, selection
 from pyredis.sentinel.server import admin
 from tests.sentinel.rig import (
@@ -34,7 +32,6 @@ from tests.sentinel.rig import (
 )
 
 INFO_WAIT_MS = 200  # for the offsets of the replicas
-VOTE_WAIT_MS = 200  # of a forced failover
 HELLO_WAIT_MS = 200  # for the peers to acknowledge a new primary
 EXTERNAL = ("10.9.9.9", 1)
 EMPTY = {"is_empty": True, "has_never_synced": True}
@@ -42,7 +39,7 @@ EMPTY = {"is_empty": True, "has_never_synced": True}
 
 @pytest.fixture
 def rig() -> Rig:
-    return Rig("best-copy,quick-retry,lossless-switch,failed-handover")
+    return Rig("best-copy")
 
 
 def candidates(rig: Rig, mode: Mode = Mode.AUTOMATIC) -> list[MonitoredNode]:
@@ -182,51 +179,6 @@ def test_an_election_without_result_times_out() -> None:
 
 
 @pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
-def test_a_candidate_that_has_lost_waits_for_the_winner(rig: Rig, mode: Mode) -> None:
-    rig.stand(mode)
-    rig.peer1.reported_vote = rig.peer2.reported_vote = Vote("z", 1)
-    rig.step()
-    assert not rig.group.failover.is_active
-    assert rig.extension(QuickRetry).leader == ("z" if mode is Mode.AUTOMATIC else "")
-
-
-def test_a_forced_failover_waits_for_a_rival_with_a_smaller_id(rig: Rig) -> None:
-    rig.stand(Mode.FORCED)
-    rig.peer1.reported_vote = Vote("0", 1)
-    rig.step(VOTE_WAIT_MS)
-    assert rig.group.failover.state is State.WAIT_START
-    assert rig.shared.current_epoch == 1
-    assert rig.events.count("+vote-for-leader") == 1
-
-
-def test_a_forced_failover_overtakes_a_rival_with_a_larger_id_in_a_distant_epoch(rig: Rig) -> None:
-    rig.stand(Mode.FORCED)
-    rig.peer1.reported_vote = Vote("z", 1)
-    rig.step(VOTE_WAIT_MS)
-    assert rig.group.failover.state is State.SELECT_SLAVE
-    assert rig.shared.current_epoch > 1000
-    assert rig.events.count("+vote-for-leader") == 2
-
-
-def test_a_forced_failover_waits_until_the_replica_has_all_writes(rig: Rig) -> None:
-    reach(rig, State.SELECT_SLAVE, Mode.FORCED)
-    assert rig.sent(rig.primary, "CLIENT") == ["CLIENT PAUSE 1000 WRITE"]
-    rig.step()
-    rig.reply(rig.primary, "INFO", Failure("NOPERM"))
-    rig.group.rules_are_due = False
-    rig.reply(rig.primary, "INFO", b"role:master\r\nmaster_repl_offset:7\r\n")
-    assert rig.group.rules_are_due
-    rig.step()
-    assert rig.group.failover.target is None
-    rig.report(rig.replica1, offset=7)
-    rig.step()
-    assert rig.group.failover.target is rig.replica1
-    rig.group.abandon(rig.now)
-    assert orders(rig, rig.primary)[-1] == "CLIENT UNPAUSE"
-    assert orders(rig, rig.replica1) == []
-
-
-@pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
 def test_the_selection_waits_only_briefly_for_info(mode: Mode) -> None:
     rig = Rig()
     reach(rig, State.SELECT_SLAVE, mode)
@@ -238,35 +190,13 @@ def test_the_selection_waits_only_briefly_for_info(mode: Mode) -> None:
 
 
 @pytest.mark.parametrize("state", [State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION])
-def test_a_target_that_is_down_is_replaced(rig: Rig, state: State) -> None:
-    reach(rig, state)
-    rig.replica1.down_since_ms = rig.now
-    rig.replica1.link.commands.is_open = False
-    rig.extension(QuickRetry).act(rig.now)
-    assert rig.group.failover.state == State.SELECT_SLAVE
-    assert rig.group.primary == rig.primary
-
-
-@pytest.mark.parametrize("state", [State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION])
-def test_a_target_that_has_restarted_as_a_primary_is_replaced(rig: Rig, state: State) -> None:
-    reach(rig, state)
-    rig.replica1.run_id = "restarted"
-    rig.report(rig.replica1, is_primary=True)
-    rig.extension(QuickRetry).act(rig.now)
-    assert rig.group.failover.state == State.SELECT_SLAVE
-    assert rig.group.primary == rig.primary
-
-
-@pytest.mark.parametrize("state", [State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION])
-def test_a_promotion_times_out_and_backs_off(rig: Rig, state: State) -> None:
+def test_a_promotion_times_out(rig: Rig, state: State) -> None:
     reach(rig, state)
     rig.replica1.link.commands.is_open = False
     rig.step()
     assert rig.group.failover.state is state
     rig.step(FAILOVER_TIMEOUT_MS + 1)
     assert rig.events[-1] == "-failover-abort-slave-timeout"
-    aborted_ms = rig.now + FAILOVER_TIMEOUT_MS + 1
-    assert rig.extension(QuickRetry).retry_ms == aborted_ms + 1000
 
 
 def test_an_info_from_before_the_order_does_not_show_a_promotion(rig: Rig) -> None:
@@ -277,52 +207,10 @@ def test_an_info_from_before_the_order_does_not_show_a_promotion(rig: Rig) -> No
     assert rig.group.failover.state is State.WAIT_PROMOTION
 
 
-def test_a_replica_that_rejects_the_order_is_not_chosen_again(rig: Rig) -> None:
+def test_the_error_of_a_replica_that_rejects_the_order_is_kept(rig: Rig) -> None:
     reach(rig, State.WAIT_PROMOTION)
     rig.reply(rig.replica1, "EXEC", [Failure("ERR no"), Failure("ERR no file"), 0, 0])
     assert rig.replica1.command_error == "ERR no"
-    rig.step()
-    assert rig.group.failover.target is rig.replica1, "only a later INFO shows the result"
-    rig.report(rig.replica1)
-    rig.step()
-    assert rig.group.failover.target is rig.replica2
-
-
-@pytest.mark.parametrize(("later_ms", "repeats"), [(2, True), (FAILOVER_TIMEOUT_MS + 1, False)])
-def test_an_order_lost_with_its_connection_is_repeated(
-    rig: Rig, later_ms: int, repeats: bool
-) -> None:
-    reach(rig, State.WAIT_PROMOTION)
-    rig.replica1.link.commands.since_ms = rig.now + 1
-    rig.step(1)
-    rig.replica1.info_ms = rig.now + 2
-    rig.step(later_ms)
-    assert rig.group.failover.state is (State.SEND_SLAVEOF_NOONE if repeats else State.NONE)
-
-
-@pytest.mark.parametrize(
-    "state", [State.WAIT_START, State.SELECT_SLAVE, State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION]
-)
-def test_tilt_ends_a_failover_that_has_no_result(rig: Rig, state: State) -> None:
-    reach(rig, state)
-    rig.clear()
-    rig.extension(QuickRetry).on_tilt(rig.now)
-    assert not rig.group.failover.is_active
-    assert rig.events == ["-failover-abort-tilt"]
-
-
-def test_tilt_does_not_end_a_failover_after_the_promotion(rig: Rig) -> None:
-    reach(rig, State.RECONF_SLAVES)
-    rig.clear()
-    rig.extension(QuickRetry).on_tilt(rig.now)
-    assert rig.group.failover.is_active
-    assert rig.events == []
-
-
-def test_tilt_without_a_failover_reports_no_abort(rig: Rig) -> None:
-    rig.extension(QuickRetry).on_tilt(rig.now)
-    assert not rig.group.failover.is_active
-    assert rig.events == []
 
 
 @pytest.mark.parametrize("parallel_syncs", [1, 2])
@@ -381,30 +269,6 @@ def test_a_replica_is_reconfigured_when_its_link_to_the_target_is_up(rig: Rig) -
     rig.step()
     assert rig.group.primary == rig.replica1
     assert not rig.group.failover.is_active
-
-
-def test_reconfiguration_ends_when_the_new_primary_is_down(rig: Rig) -> None:
-    reach(rig, State.RECONF_SLAVES)
-    rig.replica1.down_since_ms = rig.now
-    rig.extension(QuickRetry).act(rig.now)
-    rig.group.odown_since_ms = rig.now
-    rig.step()
-    assert not rig.group.failover.is_active
-    assert rig.group.primary == rig.replica1
-
-
-def test_a_primary_without_a_successor_is_restored_in_a_new_epoch(rig: Rig) -> None:
-    rig.report(rig.primary, is_primary=False, primary=address(rig.replica1), priority=1)
-    rig.replica1.down_since_ms = rig.now
-    reach(rig, State.WAIT_PROMOTION)
-    rig.clear()
-    rig.report(rig.primary, is_primary=True)
-    rig.step()
-    assert rig.events[0] == "+promoted-slave"
-    assert rig.group.config_epoch == 1
-    assert rig.group.primary == rig.primary
-    assert rig.is_saved
-    assert rig.peer1.hello_due_ms == 0
 
 
 # Coordinated failover
@@ -619,7 +483,7 @@ def test_abandoning_keeps_the_outcome_of_a_promotion(rig: Rig, has_result: bool)
     assert ("superseded" in rig.group.failover.outcome) != has_result
 
 
-def test_without_a_replica_no_election_starts_until_one_is_eligible(rig: Rig) -> None:
+def test_without_an_eligible_replica_the_attempt_ends_with_the_reasons(rig: Rig) -> None:
     reach(rig, State.SELECT_SLAVE)
     rig.report(rig.replica1, priority=0)
     rig.replica2.link.valid_reply_ms = rig.now - REPLY_VALID_MS - 1
@@ -627,10 +491,6 @@ def test_without_a_replica_no_election_starts_until_one_is_eligible(rig: Rig) ->
     assert rig.events[-1] == "-failover-abort-no-good-slave"
     reasons = [line.split(": ")[1] for line in rig.group.failover.ranking]
     assert reasons == ["its priority is 0", "it has not answered PING recently"]
-    assert rig.group.extensions.delay(rig.now)
-    rig.report(rig.replica1, priority=1)
-    assert not rig.group.extensions.delay(rig.now)
-    assert election.next_attempt_ms(rig.group) == 0
 
 
 @pytest.mark.parametrize(

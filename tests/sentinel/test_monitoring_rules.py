@@ -391,12 +391,12 @@ def test_a_stall_is_discounted_except_for_servers_that_are_down(rig: Rig) -> Non
     assert rig.events == []
 
 
-def test_tilt_begins_once_and_interrupts_a_failover(rig: Rig) -> None:
+def test_tilt_begins_once_and_aborts_no_failover(rig: Rig) -> None:
     rig.stand()
     rig.clear()
     for later_ms in (5000, 10_000):
         rig.machine.is_master_down(rig.now + later_ms, "10.0.0.2", 1, 0, "*")
-    assert rig.events == ["+tilt", "-failover-abort-tilt"]
+    assert rig.events == ["+tilt"]
     assert rig.machine.tilt.ends_ms == rig.now + 40_000
 
 

@@ -8,7 +8,6 @@ from pyredis.base.interfaces.machine import Log, Tick
 from pyredis.base.timers import NEVER, next_retry_ms
 from pyredis.protocol.resp import Error
 from pyredis.sentinel import toolkit
-from pyredis.sentinel.extensions.lossless_switch import forced_epoch
 from pyredis.sentinel.model.actions import Publish
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.failover import Mode
@@ -200,7 +199,7 @@ def test_a_failover_command_on_the_primary_is_accepted() -> None:
     other.offset = 1_000_000  # it would be the first choice
     old.hand_over(new)
     other.follow(new.address)
-    assert world.run(10_000, lambda: world.primary() is new and world.has_converged())
+    assert world.run(35_000, lambda: world.primary() is new and world.has_converged())
 
 
 # Elections
@@ -281,7 +280,7 @@ def test_members_are_rediscovered_after_a_reset() -> None:
     [
         (3, 0, b"the primary answers"),
         (3, 2, b"1 of 3 Sentinels see the primary as down; the quorum is 2"),
-        (5, 3, b"2 of 5 Sentinels can vote; 3 votes are needed"),
+        (5, 3, b"only 2 of 5 Sentinels can vote"),
     ],
 )
 def test_why_there_is_no_failover(sentinels: int, kill: int, answer: bytes) -> None:
@@ -354,8 +353,3 @@ def test_an_event_is_logged_and_published() -> None:
     find(one, NAME).notify("warning", "+x", find(one, NAME).primary)
     text = "master mymaster 10.0.0.1 7000"
     assert one.take() == [Log("warning", f"+x {text}"), Publish("+x", text)]
-
-
-def test_no_two_sentinels_force_the_same_epoch() -> None:
-    drawn = [{forced_epoch(each.group) for _ in range(200)} for each in ready().sentinels]
-    assert len(set().union(*drawn)) == sum(map(len, drawn))

@@ -26,7 +26,7 @@ CHECKS = {
     "fresh-info": "lost-write",
     "never-promote": "choice",
     "new-epoch": "config-epoch",
-    "turns": "split-vote",
+    "turns": "failover-time",
     "config-order": "config-epoch",
     "config-epoch": "config-epoch",
     "config-updates": "expectation",

@@ -102,34 +102,6 @@ end 4800ms
 
 
 @pytest.mark.slow
-def test_a_leader_that_enters_tilt_does_not_hold_up_the_others() -> None:
-    steps = f"""
-config b: replica-priority 1
-at 2900ms hold a -> b
-at 2950ms a: SET k w
-{PLANNED}
-at 3250ms pause s
-at 3260ms release a -> b
-at 7s resume s
-expect at 8500ms events -failover-abort-tilt == 1
-expect at 8500ms primary m == b
-end 8500ms
-"""
-    play(steps, down_after="30s")
-
-
-@pytest.mark.slow
-def test_the_next_replica_is_promoted_if_the_best_rejects_the_command() -> None:
-    play("""
-config b: replica-priority 1
-config b: rename-command CONFIG ""
-at 3s kill a
-expect at 3650ms primary m == c
-end 3650ms
-""")
-
-
-@pytest.mark.slow
 def test_why_names_the_command_that_every_replica_rejects() -> None:
     play("""
 config {b,c}: rename-command CONFIG ""

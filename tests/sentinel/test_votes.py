@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import itertools
-
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
-from pyredis.base.quorum import is_split, majority, winner
+from pyredis.base.quorum import majority
 from pyredis.sentinel.model.votes import Refusal, Vote
 from pyredis.sentinel.rules.election import why_refused
 
@@ -16,17 +12,6 @@ from pyredis.sentinel.rules.election import why_refused
 def test_two_majorities_share_a_voter() -> None:
     for voters in range(1, 20):
         assert 2 * majority(voters) > voters >= majority(voters)
-
-
-@given(st.lists(st.sampled_from("abc"), max_size=5), st.integers(0, 3), st.integers(1, 6))
-def test_a_vote_is_split_if_no_outstanding_votes_can_produce_a_winner(
-    votes: list[str], outstanding: int, needed: int
-) -> None:
-    possible = any(
-        winner([*votes, *more], needed) is not None
-        for more in itertools.product("abcd", repeat=outstanding)
-    )
-    assert is_split(votes, outstanding, needed) is not possible
 
 
 @pytest.mark.parametrize(

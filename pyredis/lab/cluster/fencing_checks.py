@@ -169,8 +169,8 @@ class ReplacedCheck:
 
 
 def _could_know_us(node: SimClusterNode, since_us: int) -> int:
-    """Return since when a node could notice a change; only ``fencing`` covers pauses and starts."""
-    return since_us if uses("fencing", node) else max(since_us, node.fault_free_us)
+    """Return since when a node could notice a change: not while it was paused or down."""
+    return max(since_us, node.fault_free_us)
 
 
 def _output_delay_us(node: SimClusterNode) -> int:

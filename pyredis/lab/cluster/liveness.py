@@ -23,8 +23,7 @@ all routes work, and the operator sends nothing. ``repair`` waits until the firs
 At T = 5 s that is 13.75 s for the owners and 23.75 s for service. Three cases add to a bound:
 
 - A primary is lost permanently, so an election is needed: 1.5 T to detect it, 2 T for which voters
-  refuse a second replica, and the longest backoff between attempts, 4 max(2 s, 2 T). If a replica
-  of it has restarted, ``best-copy`` adds ``ha-data-wait``.
+  refuse a second replica, and the longest backoff between attempts, 4 max(2 s, 2 T).
 - Without ``fast-detection``, FAIL stays until the next regular PONG: T/2.
 - Writes are paused for a planned failover: the limit of that pause.
 
@@ -49,7 +48,6 @@ from pyredis.cluster.rules.manual_failover import pause_ms
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.cluster.checked_cluster import SLACK_US, uses
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
-from pyredis.replication.copies import wait_limit_ms
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
@@ -344,15 +342,7 @@ class _Survey:
             if kind != "one-owner":  # A slot has an owner even while writes are paused.
                 bound_ms += _pause_ms(node)
             slowest_ms = max(slowest_ms, bound_ms)
-        waits_ms = [data_wait_ms(node) for node in nodes if self._waits_for_better_copy(node)]
-        return slowest_ms + max(waits_ms, default=0)
-
-    def _waits_for_better_copy(self, node: SimClusterNode) -> bool:
-        """Return whether ``best-copy`` delays a node: it has restarted, and its primary is lost."""
-        if node.cluster.myself.shard.id in self._members:
-            return False
-        has_restarted = node.cluster.server.silence_ms() is None
-        return has_restarted and _is_electable(node) and uses("best-copy", node)
+        return slowest_ms
 
     def ownership(self) -> str:
         """Check that each slot has one owner, on which all nodes agree (``one-owner``)."""
@@ -474,11 +464,6 @@ def is_fresh(node: SimClusterNode, after_ms: int = 0) -> bool:
     oldest_ms = (1 + factor) * config.cluster_node_timeout + 1000 * ping_period_s
     age_ms = node.cluster.server.silence_ms()
     return not factor or (age_ms is not None and age_ms + after_ms <= oldest_ms)
-
-
-def data_wait_ms(node: SimClusterNode) -> int:
-    """Return how long ``best-copy`` makes a restarted replica wait."""
-    return wait_limit_ms(node.engine.config.ha_data_wait, node.engine.config.cluster_node_timeout)
 
 
 def _is_electable(node: SimClusterNode) -> bool:

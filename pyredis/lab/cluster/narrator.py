@@ -135,11 +135,6 @@ _REQUIREMENTS: Final = (
         "was no candidate, since its data was too old",
         is_automatic=True,
     ),
-    _eligibility(
-        Ineligibility.POSTPONED,
-        "it waits for no better copy",
-        "waited for a node with a better copy",
-    ),
     Requirement(
         explain.Wait.DELAY,
         "its election delay is over",

@@ -13,8 +13,6 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.cluster import configuration
-from pyredis.cluster.extensions.best_copy import BestCopy
-from pyredis.cluster.extensions.fencing import Fencing
 from pyredis.cluster.extensions.open_slots import OpenSlots
 from pyredis.cluster.model.actions import PauseWrites
 from pyredis.cluster.model.events import ClaimReason, Ineligibility, Refusal, VoteRefused
@@ -29,7 +27,7 @@ from pyredis.cluster.rules import (
     votes,
 )
 from pyredis.cluster.server.shutdown_failover import ShutdownFailover
-from pyredis.lab.run.safeguards import BOUNDED_WAIT, Safeguard
+from pyredis.lab.run.safeguards import Safeguard
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Message
@@ -39,7 +37,6 @@ if TYPE_CHECKING:
 _write = configuration.write
 _why_refused = votes.why_refused
 _why_ineligible = election.why_ineligible
-_why_postponed = BestCopy.why_postponed
 
 
 def omit_last_vote(cluster: Cluster) -> str:
@@ -79,10 +76,6 @@ def assume_majority(cluster: Cluster) -> bool:
 def no_rejoin_delay(cluster: Cluster) -> int:
     """Return no rejoin delay, so that a primary serves as soon as it sees a majority."""
     return 0
-
-
-def ignore_suspension(fencing: Fencing, idle_ms: int) -> None:
-    """Ignore a process stall, so that a replaced primary keeps accepting writes."""
 
 
 def equal_ranks(cluster: Cluster, rivals: object = None) -> int:
@@ -129,11 +122,11 @@ def inherit_no_open_slots(open_slots: OpenSlots, primary: KnownNode) -> None:
     """Inherit no migrating or importing slots, so that a failover forgets a migration."""
 
 
-def veto_diverged(extension: BestCopy) -> str:
+def veto_diverged(cluster: Cluster) -> Ineligibility | None:
     """Hold no election on a replica that has stopped at a command of its primary."""
-    server: Any = extension.cluster.server
+    server: Any = cluster.server
     has_diverged = server.node.replication.divergence.is_detected
-    return "it has diverged" if has_diverged else _why_postponed(extension)
+    return Ineligibility.DATA_TOO_OLD if has_diverged else _why_ineligible(cluster)
 
 
 SAFEGUARDS: Final = (
@@ -185,13 +178,6 @@ SAFEGUARDS: Final = (
         place=availability,
         function="ready_ms",
         unprotected=no_rejoin_delay,
-    ),
-    Safeguard(
-        "suspension",
-        "A process that was paused confirms its majority before it serves clients again.",
-        place=Fencing,
-        function="on_resume",
-        unprotected=ignore_suspension,
     ),
     Safeguard(
         "best-offset",
@@ -260,9 +246,8 @@ SAFEGUARDS: Final = (
     Safeguard(
         "diverged-copy",
         "A replica that has stopped at a failed command can be elected, or its shard stays down.",
-        place=BestCopy,
-        function="why_postponed",
+        place=election,
+        function="why_ineligible",
         unprotected=veto_diverged,
     ),
-    BOUNDED_WAIT,
 )

@@ -7,14 +7,9 @@ and the replacement is patched in for the duration of the run.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from typing import Any, Final, NamedTuple
-
-from pyredis.replication import copies
-
-_wait_for: Final = copies.wait_for
-_YEAR_MS: Final = 365 * 86_400_000
+from typing import Any, NamedTuple
 
 Patch = tuple[Any, str, Any]
 """A replacement: a module or class, the name of its attribute, and the new value."""
@@ -29,23 +24,6 @@ class Safeguard(NamedTuple):
     function: str
     unprotected: Callable[..., Any]
     also: tuple[Patch, ...] = ()  # more replacements
-
-
-def _wait_without_end(
-    best: copies.Copy, holders: Mapping[str, int], failed_ms: int, limit_ms: int, now_ms: int
-) -> copies.Wait | None:
-    """Wait for a server that has the data, however long it stays away."""
-    return _wait_for(best, holders, failed_ms, _YEAR_MS, now_ms)
-
-
-BOUNDED_WAIT: Final = Safeguard(
-    "bounded-wait",
-    "The wait for a better copy ends, or a host that never returns keeps the others down.",
-    copies,
-    "wait_for",
-    _wait_without_end,
-)
-"""The safeguard that Sentinel and cluster have in common."""
 
 
 def without(safeguards: Iterable[Safeguard]) -> AbstractContextManager[None]:

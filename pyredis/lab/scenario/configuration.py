@@ -11,8 +11,6 @@ from pyredis.lab.world.dns import expand_addresses, initial_address
 
 LAB_DIRECTIVES: Final = ("enable-debug-command yes",)
 """Lines that the lab adds for every data node, in the simulator and on real processes."""
-REDIS_RULES: Final = "ha-extensions none"
-"""Precedes the scenario's lines for every server, so a scenario must ask for extensions."""
 CLUSTER_DEFAULTS: Final = ("repl-diskless-sync-delay 0",)
 SENTINEL_DIRECTIVES: Final = (f"port {SENTINEL_PORT}",)
 SENTINEL_DEFAULTS: Final = (
@@ -43,7 +41,7 @@ def directives(scenario: Scenario, name: str) -> list[str]:
 
     In scenarios with Sentinels, nodes announce host names, which are easier to read than addresses.
     """
-    lines = [REDIS_RULES, *(resolve(each, scenario) for each in scenario.directives(name))]
+    lines = [resolve(each, scenario) for each in scenario.directives(name)]
     if scenario.is_cluster:
         return ["hz 1", *CLUSTER_DEFAULTS, *lines, *LAB_DIRECTIVES, "cluster-enabled yes"]
     if scenario.is_raft:

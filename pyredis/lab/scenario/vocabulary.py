@@ -84,7 +84,7 @@ SENTINEL_EVENTS: Final = """
     +failover-state-wait-promotion +promoted-slave +failover-state-reconf-slaves +slave-reconf-sent
     +slave-reconf-sent-be -slave-reconf-sent-timeout +slave-reconf-inprog +slave-reconf-done
     +failover-end +failover-end-for-timeout +switch-master +config-update-from +convert-to-slave
-    +fix-slave-config -failover-abort-not-elected -failover-abort-no-good-slave -failover-abort-tilt
+    +fix-slave-config -failover-abort-not-elected -failover-abort-no-good-slave
     -failover-abort-master-timeout -failover-abort-slave-timeout +monitor -monitor +reset-master
     +set +slave -dup-slave +sentinel -dup-sentinel +sentinel-address-switch +sentinel-invalid-addr
     +reboot +tilt -tilt -script-error -script-timeout

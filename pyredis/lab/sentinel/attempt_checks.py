@@ -1,4 +1,4 @@
-"""The checks ``quorum``, ``split-vote`` and ``false-alarm``: each automatic attempt has a reason.
+"""The checks ``quorum`` and ``false-alarm``: each automatic attempt has a reason.
 
 All three are made when a Sentinel starts an election that no operator has asked for.
 """
@@ -23,9 +23,6 @@ if TYPE_CHECKING:
 
 _SDOWN_VALIDITY_US: Final = 6 * US_PER_S
 """How long an ended SDOWN may count toward ODOWN: 5 s for which a report is valid, and a margin."""
-_SPLITS_MAX: Final = 3  # elections without a winner that are tolerated within the window
-_SPLIT_WINDOW_US: Final = US_PER_S
-_CALM_US: Final = 2 * _SPLIT_WINDOW_US  # A fault just before the window can cause splits in it.
 _HEALTHY_AFTER_PERIODS: Final = 2
 """In units of down-after: one for a fault to cause SDOWN, and one for a new link to end it."""
 
@@ -72,42 +69,6 @@ class QuorumCheck:
         if len(agreeing) < group.settings.quorum:
             detail = f"only {', '.join(agreeing)} saw SDOWN (quorum: {group.settings.quorum})"
             self._checkers.fail("quorum", f"{node.name} wants to replace {primary}, but {detail}")
-
-
-class SplitVoteCheck:
-    """The record of recent elections without a winner, and the check of their number."""
-
-    def __init__(
-        self, run: Simulation, faults: FaultTimeline, sentinels: Sequence[SimSentinelNode]
-    ) -> None:
-        self._checkers = run.checkers
-        self._world = run.world
-        self._faults = faults
-        self._sentinels = sentinels
-        self._attempts: dict[str, dict[int, int]] = {}  # by group and epoch: when each began
-
-    def on_leader(self, group: Group) -> None:
-        """Record that an election has had a winner."""
-        self._attempts.pop(group.name, None)
-
-    def check(self, node: SimSentinelNode, group: Group, epoch: int) -> None:
-        """Check that split votes, which can happen occasionally, do not keep repeating."""
-        now_us = self._world.now_us
-        before = self._attempts.get(group.name, {})
-        attempts = {
-            each: at_us for each, at_us in before.items() if at_us > now_us - _SPLIT_WINDOW_US
-        }
-        attempts.setdefault(epoch, now_us)
-        self._attempts[group.name] = attempts
-        fault_free_us = max(
-            self._faults.fault_free_since_us(each, self._sentinels) for each in self._sentinels
-        )
-        if self._faults.is_lossy or fault_free_us > now_us - _CALM_US:
-            return
-        self._checkers.checks_made["split-vote"] += 1
-        if len(attempts) > _SPLITS_MAX:
-            detail = f"epoch {epoch}, although no candidate has won {sorted(attempts)[:-1]}"
-            self._checkers.fail("split-vote", f"{node.name} asks for votes in {detail}")
 
 
 class FalseAlarmCheck:

@@ -3,14 +3,12 @@
     vote           A Sentinel votes at most once per group and epoch, even across restarts
                    unless its disk has failed.
     candidacy      A vote goes to a Sentinel that is a candidate for that group in that epoch.
-    leader         An epoch has at most one leader, unless an operator has forced a failover
-                   without the extension ``lossless-switch``.
+    leader         An epoch has at most one leader, unless an operator has forced a failover.
     majority       A leader has the votes of a majority of the Sentinels that it has discovered,
                    unless an operator has forced the failover.
     config-epoch   A Sentinel's config epoch never decreases, and an epoch has one primary.
     quorum         No automatic failover starts before a quorum has seen the primary as SDOWN.
     false-alarm    No automatic failover starts while the primary is healthy.
-    split-vote     Healthy Sentinels do not split their votes repeatedly.
     choice         No replica with priority 0 is promoted.
 
 This module checks ``choice``, and passes the events of the Sentinels on to ``election_checks.py``
@@ -28,7 +26,7 @@ from typing import TYPE_CHECKING, cast
 
 from pyredis.lab.checks.fault_timeline import FaultTimeline
 from pyredis.lab.scenario.vocabulary import GROUP_CHECKS
-from pyredis.lab.sentinel.attempt_checks import FalseAlarmCheck, QuorumCheck, SplitVoteCheck
+from pyredis.lab.sentinel.attempt_checks import FalseAlarmCheck, QuorumCheck
 from pyredis.lab.sentinel.election_checks import EpochChecks, MajorityCheck, VoteChecks
 from pyredis.lab.sentinel.liveness import GroupLiveness
 from pyredis.lab.sentinel.process import SimSentinelNode
@@ -72,7 +70,6 @@ class GroupChecks:
         self._majority = MajorityCheck(run, len(sentinels))
         self._epochs = EpochChecks(run.checkers, self._liveness)
         self._quorum = QuorumCheck(run)
-        self._split_votes = SplitVoteCheck(run, faults, sentinels)
         self._false_alarms = FalseAlarmCheck(run, faults, sentinels)
         for node in sentinels:
             node.on_change = self._on_change
@@ -130,7 +127,6 @@ class GroupChecks:
         if event.mode is not Mode.AUTOMATIC:
             return
         self._quorum.check(node, group, self._primary_name(group))
-        self._split_votes.check(node, group, event.epoch)
         primary = self._server(event.primary)
         if primary is not None:
             self._false_alarms.check(node, group, primary)
@@ -138,7 +134,6 @@ class GroupChecks:
     def _on_leader(self, node: SimSentinelNode, group: Group, epoch: int) -> None:
         is_forced = self._modes.get((node.name, group.name)) is Mode.FORCED
         self._epochs.check_leader(node, group, epoch, is_forced=is_forced)
-        self._split_votes.on_leader(group)
         if not is_forced:
             self._majority.check(node, group, epoch)
 

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.base.quorum import majority
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.sentinel.group_view import extensions_of
 from pyredis.lab.sentinel.liveness import GroupLiveness
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.sentinel.model.events import (
@@ -182,7 +181,7 @@ class EpochChecks:
         self._checkers.checks_made["leader"] += 1
         election = _Election(group.name, epoch)
         result = self._results[election]
-        if is_forced and "lossless-switch" not in extensions_of(group):
+        if is_forced:
             result.is_unelected = True
         if result.leader is None:
             result.leader = node.name

@@ -76,13 +76,13 @@ class SentinelFailoverModel(FailoverModel):
         """Return the selection whose leader took a restart of ``node`` for its promotion, or None.
 
         Redis' leader waits for the primary role in INFO, which a target also reports if it restarts
-        without ``replicaof`` in its file. Only ``quick-retry`` notices that it is another process.
+        without ``replicaof`` in its file.
         """
         selection = self._selection(node, 0)
         if selection is None or selection in self._used or node.incarnation == 1:
             return None
         leader = selection.leader
-        is_mistaken = "quick-retry" not in leader.sentinel.settings.ha_extensions and any(
+        is_mistaken = any(
             isinstance(event, ReplicaPromoted) and self._name_of(event.replica) == node.name
             for time_us, event in leader.decisions
             if time_us >= max(selection.time_us, node.booted_us)

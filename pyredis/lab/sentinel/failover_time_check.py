@@ -8,7 +8,7 @@ and makes the check. ``liveness.py`` derives the limit.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.nodes.node import ProcessState
@@ -20,15 +20,15 @@ from pyredis.lab.sentinel.group_view import (
     GroupViews,
     extensions_of,
 )
+from pyredis.lab.world.world import US_PER_MS
+from pyredis.sentinel.rules.election import next_attempt_ms
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.fault_timeline import FaultTimeline
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.simulation import Simulation
-
-
-_FAST_EXTENSIONS: Final = frozenset(("fast-failover", "quick-retry"))
+    from pyredis.sentinel.model.group import Group
 
 
 class _Baseline(NamedTuple):
@@ -71,7 +71,7 @@ class FailoverTimeCheck:
     def _check(self, record: GroupRecord, *, is_replaced: bool) -> None:
         baseline = self._baselines.pop(record.name)
         view = self._views.of_running(record)
-        is_fast = all(extensions_of(each) >= _FAST_EXTENSIONS for each in view.groups.values())
+        is_fast = all("fast-failover" in extensions_of(each) for each in view.groups.values())
         if not view.groups or not is_fast or not self._is_single_failure(view, baseline):
             return
         self._run.checkers.checks_made["failover-time"] += 1
@@ -114,6 +114,8 @@ class FailoverTimeCheck:
         groups = view.groups.values()
         if not view.has_majority or any(each.failover.is_active for each in groups):
             return False
+        if all(_waits_after_attempt(node, group) for node, group in view.groups.items()):
+            return False
         if any(len(each.peers) + 1 < len(view.groups) for each in groups) or view.outage():
             return False
         primary = view.primary_name
@@ -123,6 +125,11 @@ class FailoverTimeCheck:
             if node.engine.config.replica_priority and view.follows(node, primary)
         ]
         return all(any(node in ready for node in self._views.known(each)) for each in groups)
+
+
+def _waits_after_attempt(sentinel: SimNode, group: Group) -> bool:
+    """Return whether an election without a promotion still keeps a Sentinel from starting one."""
+    return sentinel.clock.monotonic_us() < next_attempt_ms(group) * US_PER_MS
 
 
 def _failover_limit_us(view: GroupView) -> int:

@@ -18,6 +18,7 @@ while servers stay down, provided that a replica can be promoted. Nothing has to
     liveness       INFO period (10 s)                   a primary is seen to report the wrong role
                    + down-after + 2 INFO periods (20 s) it is SDOWN for that
                    + election timeout (at most 10 s)    an election in progress ends without result
+                   + 2 x (2 x failover-timeout + 1 s)   the waits after two failed attempts
                    + 1.5 s                              as above
 
     agreement      liveness + failover-timeout          a replica that follows the wrong server is
@@ -29,9 +30,8 @@ A second primary is demoted after an INFO period and four hello periods (18 s), 
 Only TILT postpones the start of a bound, and only on a Sentinel that the scenario has stalled or
 whose clock it has changed.
 
-**Extensions** change the bounds. ``best-copy`` adds ``ha-data-wait`` to the last two. Without
-``quick-retry``, any attempt may fail and cost twice ``failover-timeout``; the bounds then allow for
-two such attempts. ``failover-time`` applies only with ``fast-failover`` and ``quick-retry``.
+**Extensions:** ``best-copy`` adds ``ha-data-wait`` to the last two bounds, and ``failover-time``
+applies only with ``fast-failover``.
 """
 
 from __future__ import annotations
@@ -290,8 +290,7 @@ def _liveness_bound_us(group: Group) -> int:
     bound_ms += min(periods.election_ms, settings.failover_timeout_ms)
     if "best-copy" in extensions_of(group):
         bound_ms += wait_limit_ms(group.shared.settings.ha_data_wait, settings.down_after_ms)
-    if "quick-retry" not in extensions_of(group):
-        bound_ms += 2 * (2 * settings.failover_timeout_ms + DESYNC_MS)
+    bound_ms += 2 * (2 * settings.failover_timeout_ms + DESYNC_MS)
     return bound_ms * US_PER_MS + SLACK_US
 
 

@@ -9,12 +9,14 @@ says which. With any of them in place, the simulator's checks eventually report 
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.quorum import majority
-from pyredis.lab.run.safeguards import BOUNDED_WAIT, Safeguard
+from pyredis.lab.run.safeguards import Safeguard
+from pyredis.replication import copies
 from pyredis.sentinel import configuration, toolkit
-from pyredis.sentinel.extensions import fast_failover, quick_retry
+from pyredis.sentinel.extensions import fast_failover
 from pyredis.sentinel.model import holdings
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.instances import Instance
@@ -34,6 +36,9 @@ _check_odown = detection.check_odown
 _why_refused = election.why_refused
 _why_ineligible = selection.why_ineligible
 _vote = election.vote
+_wait_for = copies.wait_for
+
+_YEAR_MS: Final = 365 * 86_400_000
 
 
 def without_votes(sentinel: Sentinel) -> list[tuple[str, str]]:
@@ -127,19 +132,26 @@ def compare_address_text(instance: Instance, host: str, port: int, run_id: str =
 
 
 def veto_diverged(group: Group, now_ms: int, replica: MonitoredNode) -> Ineligibility | None:
-    """With any extension, treat a replica that has diverged like one with priority 0."""
-    if group.shared.settings.ha_extensions and replica.report.has_diverged:
+    """Treat a replica that has diverged like one with priority 0."""
+    if replica.report.has_diverged:
         return Ineligibility.PRIORITY_ZERO
     return _why_ineligible(group, now_ms, replica)
 
 
 def veto_unsaved(group: Group, now_ms: int, epoch: int, candidate: str) -> Vote:
-    """With any extension, give no vote in an epoch that has not been saved."""
+    """Give no vote in an epoch that has not been saved."""
     is_saved = epoch <= group.shared.current_epoch and not group.shared.save_error
     epochs.advance(group, epoch)
-    if group.shared.settings.ha_extensions and not is_saved:
+    if not is_saved:
         return Vote("", 0)
     return _vote(group, now_ms, epoch, candidate)
+
+
+def wait_without_end(
+    best: copies.Copy, holders: Mapping[str, int], failed_ms: int, limit_ms: int, now_ms: int
+) -> copies.Wait | None:
+    """Wait for a server that has the data, however long it stays away."""
+    return _wait_for(best, holders, failed_ms, _YEAR_MS, now_ms)
 
 
 SAFEGUARDS: Final = (
@@ -191,7 +203,6 @@ SAFEGUARDS: Final = (
         place=fast_failover,
         function="turn_ms",
         unprotected=no_election_delay,
-        also=((toolkit, "TURN_MS", 1), (quick_retry, "SPLITS_MAX", 0)),  # nor a random delay
     ),
     Safeguard(
         "quorum",
@@ -278,5 +289,11 @@ SAFEGUARDS: Final = (
         function="vote",
         unprotected=veto_unsaved,
     ),
-    BOUNDED_WAIT,
+    Safeguard(
+        "bounded-wait",
+        "The wait for a better copy ends, or a host that never returns keeps the others down.",
+        place=copies,
+        function="wait_for",
+        unprotected=wait_without_end,
+    ),
 )

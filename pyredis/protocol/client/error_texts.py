@@ -6,9 +6,6 @@ Redis, so they cannot rely on a more specific code.
 
 from typing import Final
 
-UNKNOWN_GROUP: Final = "No such"
-"""SENTINEL MASTER: the Sentinel does not monitor a group of that name."""
-
 FAILOVER_IN_PROGRESS: Final = "already in progress"
 """FAILOVER: an earlier FAILOVER has not ended."""
 

@@ -339,7 +339,6 @@ class InProcessGroup(Closing):
         """Build and form the group. ``settings`` are the directives for every data node."""
         check_directives(settings)
         check_count("speed", speed, 1)
-        settings.setdefault("ha-extensions", "none")  # a program must work with Redis' algorithms
         super().__init__()
         self._fault_owner = self._runtime = GroupRuntime(self, speed)
         self._network = self._runtime.network

@@ -59,7 +59,8 @@ HELP: Final = f"""\
 A command gets free ports unless you give --port, the variables of "up env" such
 as REDIS_URL, and pyredis as redis-server, redis-sentinel and redis-cli.
 
-With --production, a group has TLS, users, metrics, Prometheus and HAProxy.
+With --production, a group has TLS, users, metrics, Prometheus and HAProxy, and the
+ha-extensions of deploy/. Otherwise a failover goes as it does on Redis.
 Any directive of redis.conf applies to all data servers: --maxmemory 10mb.
 Ctrl-C ends a group, and leaves nothing behind. From a second terminal:
 

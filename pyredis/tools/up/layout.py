@@ -23,6 +23,7 @@ from pyredis.tools.console import ToolError, reason
 
 SENTINEL_PORT_OFFSET: Final = 20_000
 PORT_MAX: Final = 65_535
+FAILOVER_TIMEOUT_MS: Final = 3000  # After a split vote, Sentinels wait for twice this time.
 _DIRECTIVES: Final = ("appendonly yes",)  # so that acknowledged writes survive ``kill``
 _HA_PREFIX: Final = "ha-"
 _SHARED_PREFIXES: Final = (_HA_PREFIX, "loglevel ", "log-", "syslog-", "hide-user-data-from-log ")
@@ -126,7 +127,7 @@ def monitored(
         servers,
         quorum,
         down_after_ms,
-        failover_timeout_ms=timeout_ms or max(10_000, 5 * down_after_ms),
+        failover_timeout_ms=timeout_ms or FAILOVER_TIMEOUT_MS,
         options=[f"parallel-syncs {GROUP_NAME} {parallel_syncs}"] if parallel_syncs else [],
     )
     return Layout("sentinel", (*servers, *monitors))

@@ -81,7 +81,7 @@ KINDS: Final[dict[str, dict[str, Option]]] = {
         "sentinels": Option(3, 1, 50, "number of Sentinels"),
         "quorum": Option(None, 1, 50, "Sentinels needed for ODOWN (default: a majority)"),
         "down-after": _time(2000, "time without a reply until SDOWN"),
-        "failover-timeout": _time(None, "time for a failover (default: 10s, or 5 x down-after)"),
+        "failover-timeout": _time(None, "time for a failover (default: 3s)"),
         "parallel-syncs": Option(None, 1, 50, "replicas that are redirected at once (default: 1)"),
     },
     "cluster": {

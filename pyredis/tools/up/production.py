@@ -1,7 +1,8 @@
 """``--production``: gives a layout the settings of a real deployment.
 
 Every connection uses TLS, with a certificate from an authority that is made for this group. The
-user ``default`` is off, and each party has a user with only the commands that it needs.
+user ``default`` is off, and each party has a user with only the commands that it needs. Sentinel
+and the cluster run with extensions, so a failover differs from that of Redis.
 """
 
 from __future__ import annotations
@@ -56,6 +57,11 @@ _SERVER_DIRECTIVES: Final = (
     "maxmemory-policy volatile-lru",  # a key without a TTL, such as a queue, is never evicted
     "tcp-keepalive 60",
 )
+EXTENSIONS: Final = {
+    "sentinel": "addresses,best-copy,early-demotion",
+    "cluster": "addresses,fast-election,full-disk,keep-keys,open-slots",
+}
+"""The value of ``ha-extensions`` for each kind of group, as in ``deploy/conf/``."""
 _LIBRARIES: Final = {"trustme": "trustme", "prometheus_client": "prometheus-client"}
 
 
@@ -76,6 +82,8 @@ def secured(layout: Layout, folder: Path) -> Layout:
 
     def secure(node: NodeSpec) -> NodeSpec:
         lines = [*_tls(node, folder)]
+        if layout.kind in EXTENSIONS:
+            lines.append(f"ha-extensions {EXTENSIONS[layout.kind]}")
         # What the user has set for the servers comes last. Sentinel must know its group first.
         if node.is_sentinel:
             lines += (*node.directives, *_for_sentinel(passwords))

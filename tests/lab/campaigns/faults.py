@@ -41,14 +41,14 @@ class Extensions(NamedTuple):
 
     @classmethod
     def draw(cls, seed: int, own: Sequence[str]) -> Extensions:
-        """Choose all, none, or some of replication's extensions and of a deployment's ``own``.
+        """Choose all, none, or some of a deployment's ``own`` extensions.
 
         The choice has its own random numbers, so that a new extension changes no other choice.
         """
         rng = World(seed).stream("extensions")
         share = rng.randrange(5)
         wait_ms = (-1, -1, -1, 0, 2000)[rng.randrange(5)]
-        some = frozenset(name for name in (*ha_extensions.REPLICATION, *own) if rng.randrange(2))
+        some = frozenset(name for name in own if rng.randrange(2))
         return cls((ha_extensions.ALL, ha_extensions.ALL, frozenset(), some, some)[share], wait_ms)
 
     def directives(self, servers: Iterable[str]) -> Iterator[NodeDirective]:

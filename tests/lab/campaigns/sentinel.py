@@ -55,7 +55,6 @@ _DISCOVERED_US: Final = 10 * US_PER_S  # the second INFO also shows the replicas
 _REDISCOVERY_US: Final = 2500 * US_PER_MS  # a hello period, and some slack
 _LAG_US: Final = 500 * US_PER_MS  # several writes of a client
 _SETTLE_US: Final = 300 * US_PER_S  # longer than every bound of the liveness checks
-_SHORT_TIMEOUT_MS: Final = 8000
 _NO_FAILOVER: Final = EventCount("+switch-master", Comparison("==", "0"))
 _ACL: Final = ("ACL", "SETUSER", "default")
 _OBSTACLES: Final = {
@@ -87,8 +86,6 @@ class _ScenarioGenerator(Deployment):
     def scenario(self, seed: int) -> Scenario:
         """Generate all phases and return the scenario."""
         extensions = Extensions.draw(seed, ha_extensions.SENTINEL)
-        if "quick-retry" not in extensions.names:  # or a split vote would cost six minutes
-            self.timeout_ms = min(self.timeout_ms, _SHORT_TIMEOUT_MS)
         steps = [*self.initial_steps(), *(self._phases(seed) if seed % 5 else self._poor_choice())]
         scenario = Scenario(
             source=f"group, seed {seed}",

@@ -37,7 +37,7 @@ _PERSISTENCE: Final = (
     (*_AOF, "appendfsync always"),
     (*_AOF, "appendfsync no"),
 )
-_DEFAULT_TIMEOUT_MS: Final = 180_000
+_LONG_TIMEOUT_MS: Final = 8000  # With the default, a split vote would cost six minutes.
 _ATTACH_US: Final = 100 * US_PER_MS  # when replicas without a ``replicaof`` line get the command
 
 
@@ -54,7 +54,7 @@ class Deployment(FaultGenerator):
         self.majority = count // 2 + 1
         self.quorum = self.one_of(self.majority, 1 + rng.randrange(count))
         self.down_after_ms = self.one_of(1000, 1000, 3000, 300 if len(self.groups) == 1 else 2000)
-        self.timeout_ms = self.one_of(_DEFAULT_TIMEOUT_MS, *rng.sample(range(2000, 8000, 1000), 2))
+        self.timeout_ms = self.one_of(_LONG_TIMEOUT_MS, *rng.sample(range(2000, 8000, 1000), 2))
         self.naming = self.one_of("name", "name", "address", "aliases", "aliases", "ipv6", "any")
         self.delay_us = self.one_of(50, 200, 2000, 5000)
         self.is_lossy = self.chance(1, 8)

@@ -24,12 +24,13 @@ class GroupView:
         self.name = "g"
         self.vote = ("", 0)
         self.config_epoch = 0
+        self.last_attempt_ms = None
         self.primary = Stub(host=primary_host, port=6379, is_down=False)
         self.replicas = ["b", "c"]
         self.peers = ["one", "another"]
-        self.settings = Stub(quorum=2, down_after_ms=2000, failover_timeout_ms=20_000)
+        self.settings = Stub(quorum=2, down_after_ms=2000, failover_timeout_ms=5000)
         self.shared = Stub(
-            periods=Stub(info_ms=10_000, election_ms=10_000),
+            periods=Stub(info_ms=5000, election_ms=3000),
             settings=Stub(ha_extensions=ALL - {"best-copy"}, ha_data_wait=-1),
         )
         self.failover = Stub(is_active=False)
@@ -55,6 +56,7 @@ class SentinelRun(StubRun):
         self.sentinels = [self.s, self.t, self.u]
         for node in self.sentinels:
             node.group = GroupView(self.a.host.address)
+            node.clock = Stub(monotonic_us=lambda: self.world.now_us)
             node.sentinel = Stub(
                 settings=Stub(ha_extensions=ALL, my_id=node.name * 9),
                 groups={"g": node.group},

@@ -444,7 +444,7 @@ class TestWhatOnlyAnOperatorCanFixIsExempt:
         check_at(run, NOW)
         assert_never_fails(run)
 
-    def test_the_replica_has_never_synced_and_lacks_best_copy(self, run: ClusterRun) -> None:
+    def test_the_replica_has_never_synced_and_has_only_addresses(self, run: ClusterRun) -> None:
         erase_a(run)
         run.d.cluster.data_age_ms = None
         run.d.config.ha_extensions = ("addresses",)
@@ -456,13 +456,6 @@ class TestWhatOnlyAnOperatorCanFixIsExempt:
         run.e.cluster.data_age_ms = None
         check_at(run, NOW)
         assert_fails_after_bound(run, TO_ELECT)
-
-    def test_a_restarted_replica_waits_for_a_better_copy(self, run: ClusterRun) -> None:
-        erase_a(run)
-        run.d.cluster.data_age_ms = None
-        run.d.config.cluster_replica_validity_factor = 0
-        check_at(run, NOW)
-        assert_fails_after_bound(run, unclaimed(SLOT, ELECTION_MS + 20_000))
 
     # Nodes that are no members
 

@@ -22,7 +22,7 @@ from pyredis.sentinel.model.events import (
 )
 from pyredis.sentinel.model.failover import Mode
 from tests.lab.checks.sentinels import PRIMARY, SentinelRun, member
-from tests.lab.checks.stubs import DOWN, NOW, PASSED, SKIPPED, S, Stub, StubHost
+from tests.lab.checks.stubs import NOW, PASSED, SKIPPED, S, Stub, StubHost
 
 
 @pytest.fixture
@@ -51,7 +51,7 @@ def test_all_checks_are_listed_before_they_are_made(run: SentinelRun) -> None:
     run.s.decisions.append((NOW, TiltExited()))
     run.s.on_change(run.s)
     assert set(run.checkers.checks_made.values()) == {0}
-    assert "split-vote" in run.checkers.checks_made
+    assert "quorum" in run.checkers.checks_made
 
 
 class TestOneVotePerEpoch:
@@ -481,64 +481,6 @@ class TestHealthyPrimaryIsNotReplaced:
         run.u.sentinel = None
         start_election(run)
         assert run.result("false-alarm") == ALARM
-
-
-SPLIT = "split-vote: s asks for votes in epoch 4, although no candidate has won [1, 2, 3]"
-
-
-class TestSplitVotes:
-    """Three elections without a winner are tolerated within a second."""
-
-    @pytest.fixture(autouse=True)
-    def set_up(self, run: SentinelRun) -> None:
-        reach_quorum(run)
-        run.a.replies["PING"] = None
-
-    def test_four_within_a_second(self, run: SentinelRun) -> None:
-        assert hold_four_elections(run) == SPLIT
-
-    def test_the_first_is_a_second_old(self, run: SentinelRun) -> None:
-        assert hold_four_elections(run, first_us=NOW - S) == "checks made: 4"
-
-    def test_an_epoch_counts_once(self, run: SentinelRun) -> None:
-        assert hold_four_elections(run, epochs=(2, 3, 3)) == "checks made: 4"
-
-    def test_a_winner_resets_the_count(self, run: SentinelRun) -> None:
-        assert hold_four_elections(run, is_won=True) == "checks made: 4"
-
-    def test_a_lossy_network(self, run: SentinelRun) -> None:
-        run.network.settings.loss_ppm = 1
-        assert hold_four_elections(run) == SKIPPED
-
-    def test_an_old_fault(self, run: SentinelRun) -> None:
-        run.route(run.s, run.t).fault_free_us = NOW - 2 * S
-        assert hold_four_elections(run) == SPLIT
-
-    def test_a_recent_fault(self, run: SentinelRun) -> None:
-        run.route(run.s, run.t).fault_free_us = NOW - 2 * S + 1
-        assert hold_four_elections(run) == SKIPPED
-
-    def test_a_sentinel_is_down(self, run: SentinelRun) -> None:
-        run.u.state = DOWN
-        assert hold_four_elections(run) == SKIPPED
-
-
-def hold_four_elections(
-    run: SentinelRun,
-    *,
-    first_us: int = NOW - S + 1,
-    is_won: bool = False,
-    epochs: Sequence[int] = (2, 3, 4),
-) -> str:
-    """Hold an election in epoch 1, which may be won, and now three more. Return the result."""
-    run.world.now_us = first_us
-    start_election(run, 1)
-    if is_won:
-        run.decide(run.s, Elected, epoch=1)
-    run.world.now_us = NOW
-    for epoch in epochs:
-        start_election(run, epoch)
-    return run.result("split-vote")
 
 
 PRIORITY_0 = "choice: s promotes b, whose priority is 0"

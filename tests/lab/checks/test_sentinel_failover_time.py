@@ -145,6 +145,11 @@ class TestOnlyAHealthyGroupMustBeFast:
     def test_a_healthy_group(self, run: SentinelRun) -> None:
         assert never_fail_over(run) == SLOW
 
+    def test_all_sentinels_wait_after_a_failed_attempt(self, run: SentinelRun) -> None:
+        for node in run.sentinels:
+            node.group.last_attempt_ms = NOW // 1000
+        assert never_fail_over(run) == SKIPPED
+
     def test_one_sentinel_is_down(self, run: SentinelRun) -> None:
         run.u.state = DOWN
         assert never_fail_over(run) == SLOW

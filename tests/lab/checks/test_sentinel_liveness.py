@@ -14,9 +14,9 @@ from tests.lab.checks.sentinels import SentinelRun
 from tests.lab.checks.stubs import DOWN, MS, NOW, PASSED, PAUSED, SKIPPED, S, StubDataNode
 
 TICK_US = NOW + S  # the first periodic check; the others follow every second
-# The bounds, with down-after 2 s and failover-timeout 20 s
+# The bounds, with down-after 2 s, failover-timeout 5 s, INFO every 5 s and elections of 3 s
 LIVENESS_US = 43_500 * MS
-AGREEMENT_US = 63_500 * MS
+AGREEMENT_US = 48_500 * MS
 
 
 @pytest.fixture
@@ -30,7 +30,7 @@ def outage(problem: str, bound: str = "43.500") -> str:
 
 TWO_PRIMARIES = "all Sentinels name a, but c is a primary too"
 DISAGREED = (
-    "agreement: g, 63.500 s after the last fault: "
+    "agreement: g, 48.500 s after the last fault: "
     "a is the primary, but the ROLE of c is slave b 6379 connected 0"
 )
 
@@ -124,9 +124,9 @@ class TestRecovery:
     def test_the_failover_timeout_limits_an_election(self, run: SentinelRun) -> None:
         run.c.engine.role = "master"
         for node in run.sentinels:
-            node.group.settings.failover_timeout_ms = 9000
+            node.group.settings.failover_timeout_ms = 2000
         run.world.run(TICK_US)
-        assert run.violations == [outage(TWO_PRIMARIES, "42.500")]
+        assert run.violations == [outage(TWO_PRIMARIES, "30.500")]
 
     # A majority of the Sentinels is enough.
 
@@ -195,7 +195,6 @@ def restart_without_link(node: StubDataNode) -> None:
 def name_unknown_primary(run: SentinelRun) -> None:
     for node in run.sentinels:
         node.group.primary.host = "gone"
-    run.t.group.settings.failover_timeout_ms = 180_000  # so that agreement is not due
 
 
 def decide_everywhere(run: SentinelRun, kind: type) -> None:
@@ -326,6 +325,7 @@ class TestPrimaryThatStaysDown:
         run.c.config.replica_priority = 0
         name_unknown_primary(run)
         run.b.link_down_s = 59
+        run.b.fault_free_us = TICK_US - LIVENESS_US  # so that agreement is not due
         run.world.run(TICK_US)
         assert run.result("liveness") == SKIPPED
 

@@ -50,7 +50,6 @@ _CODES = {
     "did not see its primary flagged": "PRIMARY_NOT_FAILED",
     "cluster-replica-no-failover": "NO_FAILOVER",
     "too old": "DATA_TOO_OLD",
-    "better copy": "POSTPONED",
     "its turn": "DELAY",
     "that would vote for it": "PRE_VOTES",
     "no majority": "NO_MAJORITY",
