@@ -16,6 +16,7 @@ from compat.recording.tape import Case, Tape
 from compat.servers import NoReplyError
 
 SHARES = 24
+QUICK_SHARES = 6  # The gate replays the others.
 # The last bit of a distance, and Lua's reading of a damaged number, come from the C library.
 OF_THE_C_LIBRARY = re.compile("STOREDIST|0xfz")
 
@@ -25,7 +26,13 @@ def tapes() -> list[Tape]:
     return [each for part in tape.load().values() for each in part]
 
 
-@pytest.mark.parametrize("share", range(SHARES))
+@pytest.mark.parametrize(
+    "share",
+    [
+        share if share < QUICK_SHARES else pytest.param(share, marks=pytest.mark.gate)
+        for share in range(SHARES)
+    ],
+)
 def test_pyredis_answers_as_recorded(tapes: list[Tape], share: int) -> None:
     assert len(tapes) > 500
     for each in tapes[share::SHARES]:

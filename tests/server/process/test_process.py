@@ -19,6 +19,8 @@ from pyredis.config.config import Config, ConfigError
 from pyredis.server.process.process import OomScore
 from tests.support import ROOT, PyredisProcess, WireClient, free_port
 
+pytestmark = pytest.mark.gate  # Each test starts a process.
+
 
 @contextlib.contextmanager
 def running(*options: str, stdin: bytes | None = None) -> Iterator[PyredisProcess]:
