@@ -22,12 +22,12 @@ def importing(*, freeze: bool = False, is_guarded: bool = True) -> Iterator[None
     a program to decide, never for a library. Without ``is_guarded``, only the collector is paused.
     """
     with ExitStack() as stack:
-        if is_guarded:
-            for guard in guards:
-                stack.enter_context(guard())
         if gc.isenabled():
             gc.disable()
             stack.callback(gc.enable)
+        if is_guarded:  # a guard may hold a lock, under which no finalizer must run
+            for guard in guards:
+                stack.enter_context(guard())
         yield
         if freeze:
             gc.freeze()

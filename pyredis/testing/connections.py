@@ -26,6 +26,16 @@ class Clients:
     def _check_open(self) -> None:
         """Raise UsageError if the server or the group has been closed."""
 
+    def _end_retries(self) -> None:
+        """Let the clients fail at once, since their server is about to end for good.
+
+        Otherwise, each finalizer that still sends a command would try again for seconds.
+        """
+        for client in list(self._clients):
+            with contextlib.suppress(Exception):  # a test may have replaced any part of a client
+                backoff = require("redis.backoff", "A client").NoBackoff()
+                client.set_retry(require("redis.retry", "A client").Retry(backoff, 0))
+
     def _close_clients(self) -> None:
         for client in list(self._clients):
             client.close()

@@ -5,7 +5,8 @@ so a socket client and a socket-less client are the same to the node. The thread
 runtime's timers. It holds the runtime's lock except while it waits in ``select``.
 
 The garbage collector may start in that thread, and run a finalizer that sends a command. The thread
-would then wait for itself, so a second one stands by and looks at the sockets now and then.
+would then wait for itself. So a second thread stands by, and the two swap roles whenever it finds a
+collection in progress. Only one collection runs at a time, so one of them is always free.
 """
 
 from __future__ import annotations
@@ -13,11 +14,13 @@ from __future__ import annotations
 import _socket
 import contextlib
 import errno
+import gc
 import selectors
+from _queue import SimpleQueue
 from _ssl import SSLWantReadError, SSLWantWriteError
 from os import chmod, unlink
 from time import sleep
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal, cast
 
 from pyredis.base.interfaces.machine import (
     Address,
@@ -50,7 +53,6 @@ if TYPE_CHECKING:
 _READ_BYTES: Final = 64 * 1024  # for a larger buffer, malloc would map new memory at each read
 _BACKLOG: Final = 511
 _FILLERS: Final = 3  # more connections than any system queues for a backlog of 1
-_STANDBY_S: Final = 0.05
 _NO_TLS: Final = "a server inside a test cannot connect to others with TLS"
 _WOULD_BLOCK: Final = (BlockingIOError, SSLWantReadError, SSLWantWriteError)
 
@@ -82,8 +84,13 @@ class Listener:
         self._selector.register(self._alarm, selectors.EVENT_READ)
         self._wakes_ms = 0  # the monotonic time at which ``select`` times out; 0 while awake
         self._stopped = False
-        self._thread = Thread(self._loop)  # it waits for the lock, which the caller holds
-        self._standby = Thread(self._stand_by)
+        self._collector_phases: SimpleQueue[str] = SimpleQueue()  # "start" and "stop"
+        # A callback written in Python would swallow a Ctrl-C that arrives during a collection.
+        self._on_collection = cast(Any, self._collector_phases.put)
+        gc.callbacks.append(self._on_collection)
+        # The threads wait for the lock, which the caller holds.
+        self._threads = [Thread(self._take_turns), Thread(self._take_turns)]
+        self._serving_ident = self._threads[0].ident
 
     @classmethod
     def of(cls, runtime: Runtime) -> Listener:
@@ -129,14 +136,15 @@ class Listener:
             for bridge in list(self.bridges):
                 bridge.close()
             self._wake()
-        for thread in self._thread, self._standby:
+        self._collector_phases.put("stop")  # this wakes the thread that stands by
+        for thread in self._threads:
             if thread.ident != get_ident():
                 thread.join()
         self._close_own()
 
     def abandon(self) -> None:
-        """Close a forked child's copies of the sockets, without disturbing the parent."""
-        # The epoll object is shared with the parent, so nothing may be unregistered from it.
+        """Close the sockets when the threads are gone: in a forked child, or as Python exits."""
+        # A child shares the epoll object with its parent, so nothing may be unregistered from it.
         for port in self.ports:
             port.forget()
         for bridge in self.bridges:
@@ -147,6 +155,8 @@ class Listener:
         self._close_own()
 
     def _close_own(self) -> None:
+        with contextlib.suppress(ValueError):  # a test may have cleared the list
+            gc.callbacks.remove(self._on_collection)
         self._selector.close()
         self._alarm.close()
 
@@ -156,14 +166,19 @@ class Listener:
             self._alarm.send(b"!")
 
     def _is_serving(self) -> bool:
-        return self._thread.ident == get_ident()
+        return self._serving_ident == get_ident()
+
+    def _take_turns(self) -> None:
+        while not self._stopped:
+            self._loop()
+            self._stand_by()
 
     def _loop(self) -> None:
         runtime = self.runtime
         events: list[tuple[selectors.SelectorKey, int]] = []
         while True:
             with runtime.lock:
-                if self._stopped:
+                if self._stopped or not self._is_serving():
                     return
                 self._wakes_ms = 0
                 if events:
@@ -181,10 +196,12 @@ class Listener:
                 events = []  # select(2) fails if another thread closes one of its sockets
 
     def _stand_by(self) -> None:
-        while not self._thread.join(_STANDBY_S) and not self._stopped:
-            with self.runtime.lock:
-                if not self._stopped and self._selector.select(0):
-                    self.runtime.catch_up()
+        """Wait for a collection that has not ended yet, and take over from the other thread."""
+        while not self._stopped:
+            if self._collector_phases.get() == "start" and self._collector_phases.empty():
+                with self.runtime.lock:
+                    self._serving_ident = get_ident()
+                return
 
     def _serve(self, events: list[tuple[selectors.SelectorKey, int]]) -> None:
         for key, mask in events:

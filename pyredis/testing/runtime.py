@@ -11,16 +11,20 @@ thread for all of them (``listener.py``), which polls in the same way.
 
 from __future__ import annotations
 
+import atexit
 import contextlib
+import gc
 import os
+import sys
 import weakref
 from _thread import RLock
 from collections import deque
 from collections.abc import Callable, Iterator
-from gc import get_threshold, set_threshold
+from gc import collect, get_threshold, set_threshold
 from os import urandom
 from threading import Condition
-from typing import TYPE_CHECKING, ClassVar, Final
+from time import sleep
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from pyredis.testing import current
 from pyredis.testing.clock import MovableClock, Time, real_ns
@@ -51,7 +55,6 @@ class Lock:
 
     def __init__(self) -> None:
         self.bare = RLock()  # faster, for code that creates no object with references
-        self.changed = Condition(self.bare)  # under gevent, waiting lets other greenlets run
 
     def __enter__(self) -> None:
         self.stop_collector()
@@ -82,6 +85,28 @@ class Lock:
             set_threshold(Lock._threshold[0])
 
 
+class _Condition(Condition):
+    """A condition on a ``Lock``. A command may block for long, so ``wait`` lets the collector run.
+
+    ``wait`` allocates objects while it still holds the lock. The collector is therefore switched in
+    the two methods with which it releases and acquires the lock.
+    """
+
+    def __init__(self, lock: Lock) -> None:
+        super().__init__(lock.bare)
+        self._bare: Any = lock.bare
+        del self._release_save, self._acquire_restore  # these were set to the methods of ``bare``
+
+    def _release_save(self) -> object:
+        state = self._bare._release_save()
+        Lock.allow_collector()
+        return state
+
+    def _acquire_restore(self, state: object) -> None:
+        Lock.stop_collector()
+        self._bare._acquire_restore(state)
+
+
 class Runtime:
     """The state that the nodes of one server or group share.
 
@@ -96,7 +121,7 @@ class Runtime:
         self.listener: Listener | None = None
         self.order = order  # None: replies are not shuffled
         self.closed = False
-        self._changed = self.lock.changed
+        self._changed = _Condition(self.lock)  # under gevent, waiting lets other greenlets run
         self._sleepers = 0
         self._running = 0  # the identifier of the thread that is inside ``run``, if any
         RUNTIMES.add(self)
@@ -192,17 +217,16 @@ class Runtime:
                     return False
                 sleep_s = min(sleep_s, left_s)
             self._sleepers += 1
-            self.lock.allow_collector()  # a command may block for long
             try:
                 self._changed.wait(sleep_s)
             finally:
-                self.lock.stop_collector()
                 self._sleepers -= 1
 
     def admit_input(self) -> None:
         """Let other threads and sockets queue input in the middle of a batch (a slow script)."""
         self._changed.notify_all()
-        self._changed.wait(0.001)
+        with self.lock:  # once more, so that the collector stays stopped during the wait
+            self._changed.wait(0.001)
         if self.listener is not None:
             self.listener.serve_nested()
 
@@ -243,7 +267,7 @@ class Runtime:
         if listener is not None:
             listener.close()
 
-    def _after_fork_in_child(self) -> None:
+    def _forget_threads(self) -> None:
         self._running = 0
         if self.listener is not None:
             self.listener.abandon()
@@ -274,7 +298,7 @@ def _before_fork() -> None:
 def _after_fork(*, in_child: bool) -> None:
     for runtime in _forking.pop(get_ident(), ()):
         if in_child:
-            runtime._after_fork_in_child()
+            runtime._forget_threads()
         runtime.lock.__exit__()
     while in_child and Lock._holders:  # these threads were waiting for a lock
         Lock.allow_collector()
@@ -286,3 +310,35 @@ if hasattr(os, "register_at_fork"):
         after_in_parent=lambda: _after_fork(in_child=False),
         after_in_child=lambda: _after_fork(in_child=True),
     )
+
+
+# When Python exits, it stops all other threads, and then runs the remaining finalizers. One that
+# sent a command to a port that is still open would never get a reply.
+
+
+@atexit.register
+def _before_exit() -> None:
+    """Finalize the garbage while the ports are still served, and arrange for them to close."""
+    if all(runtime.listener is None for runtime in list(RUNTIMES)):
+        return
+    Lock.stop_collector()
+    while not _try_to_collect():
+        sleep(0.001)
+    # Other exit handlers may still need the ports. After them, Python begins with a collection.
+    gc.enable()
+    gc.callbacks.append(_close_ports_if_exiting)
+
+
+def _try_to_collect() -> bool:
+    """Collect all garbage. Return False if another thread is in the middle of a collection."""
+    before = gc.get_stats()
+    collect()
+    return gc.get_stats() != before
+
+
+def _close_ports_if_exiting(phase: str, info: object) -> None:
+    if sys.is_finalizing():
+        for server in list(current.servers.values()):
+            server._end_retries()
+        for runtime in list(RUNTIMES):
+            runtime._forget_threads()

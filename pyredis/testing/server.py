@@ -203,6 +203,7 @@ class Server(ServerHandle, Closing):
             cleanup.callback(self._runtime.dismantle)
             cleanup.callback(self._close_clients)
             cleanup.callback(self._runtime.close)
+            cleanup.callback(self._end_retries)
             with self._runtime.lock:
                 self._start()
                 if path := settings.get("unixsocket"):

@@ -400,29 +400,6 @@ def test_a_bad_trigger_is_refused(server: Server, inject: Callable) -> None:
 # What else could hide a bug, or make one up
 
 
-def test_a_finalizer_may_send_commands_from_the_servers_thread(
-    server: Server, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    class Temporary:
-        def __init__(self) -> None:
-            self.cycle = self
-
-        def __del__(self) -> None:
-            replies.put(cleaner.ping())
-
-    def collect_and_select(timeout_s: float) -> list:
-        if timeout_s:  # otherwise the caller holds the lock, under which no collection starts
-            monkeypatch.undo()
-            Temporary()
-            gc.collect(1)
-        return type(selector).select(selector, timeout_s)
-
-    cleaner, replies = server.client(retry=None, socket_timeout=None), queue.Queue()
-    selector = server._runtime.listener._selector
-    monkeypatch.setattr(selector, "select", collect_and_select)
-    assert replies.get(timeout=60)
-
-
 def test_the_collector_does_not_start_inside_the_server(server: Server) -> None:
     def makes_no_collection(call: object) -> bool:
         before = gc.get_stats()

@@ -72,6 +72,7 @@ class SessionServer(Endpoint, Closing):
 
     def stop(self) -> None:
         """End the process, at the end of the session."""
+        self._end_retries()
         self._close_clients()
         self._idle.clear()
         with importing(), self._process as process, contextlib.suppress(OSError):
