@@ -33,7 +33,8 @@ class _Proxy:
     """A TCP proxy that applies one fault. To it, a transaction is one command, EXEC.
 
     Its failover has only the effect of one: the server crashes after a reply, and returns with the
-    data that it had before the request or the pipeline.
+    data that it had before the request or the pipeline. In its outage, it closes each connection
+    that sends anything, until ``is_reachable`` is set again.
     """
 
     def __init__(self, site: RedisServer) -> None:
@@ -41,6 +42,7 @@ class _Proxy:
         self.planned_fault: PlannedFault | None = None  # until the fault fires
         self.commands: list[str] = []  # the names of those that it has seen
         self.missed_scripts: set[bytes] = set()  # the digests that have got NOSCRIPT
+        self.is_reachable = True
         self._is_bypassed = False
         self._site = site
         self._lock = threading.Lock()
@@ -49,6 +51,7 @@ class _Proxy:
     @contextlib.contextmanager
     def bypassed(self) -> Iterator[None]:
         """Neither count nor disturb the commands of a ``with`` block."""
+        self.is_reachable = True
         self._is_bypassed = True
         try:
             yield
@@ -73,7 +76,7 @@ class _Proxy:
             for each in (client, server):
                 each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             threading.Thread(target=self._reply, args=(server, client, faults), daemon=True).start()
-            while data := client.recv(_READ_BYTES):
+            while (data := client.recv(_READ_BYTES)) and self.is_reachable:
                 reader.receive(data)
                 end = 0  # of the previous command in ``data``
                 for argv in iter(reader.next, None):
@@ -82,7 +85,7 @@ class _Proxy:
                     if not is_queued and (fault := self._fault_for(argv)):
                         self._prepare(fault, argv)
                         faults.append(fault)
-                    if faults == ["dropped-connection"]:
+                    if faults in (["dropped-connection"], ["outage"]):
                         server.sendall(data[:end])  # the start of a pipeline has arrived
                         server.shutdown(socket.SHUT_RDWR)
                         return
@@ -94,6 +97,8 @@ class _Proxy:
         """Do what a fault needs before its command is passed on."""
         if fault == "failover":
             self._site.server.call("SAVE")
+        elif fault == "outage":
+            self.is_reachable = False
         # To lose a script again that the client has just had to load would be a second fault.
         elif fault == "script-flush" and argv[1] not in self.missed_scripts:
             self._site.server.call("SCRIPT", "FLUSH")
@@ -101,7 +106,9 @@ class _Proxy:
     def _reply(self, server: socket.socket, client: socket.socket, faults: list[str]) -> None:
         with contextlib.suppress(OSError):
             while (data := server.recv(_READ_BYTES)) and faults != ["lost-reply"]:
-                if faults == ["restart"]:
+                if faults == ["empty-restart"]:
+                    self._site.server.call("FLUSHALL")
+                if faults in (["restart"], ["empty-restart"]):
                     self._site.restart()
                 if faults == ["failover"]:
                     faults.clear()

@@ -236,13 +236,15 @@ class InProcessNode:
         self.start()
         self.runtime.run()
 
-    def restart_without_gap(self) -> None:
+    def restart_without_gap(self, *, keep_data: bool) -> None:
         """Like ``restart``, but a client that connects meanwhile waits instead of being refused.
 
         Whether another thread's retries outlast the restart then does not depend on timing.
         """
         self._keeps_listening = True
         try:
+            if not keep_data:
+                self.lose_data()
             self.restart()
         finally:
             self._keeps_listening = False
@@ -259,6 +261,11 @@ class InProcessNode:
             self.parts.prepare_exit(ShutdownOptions(save=True))
         except Error:
             raise UsageError("The server cannot save its data; see its log.") from None
+
+    def lose_data(self) -> None:
+        """Kill the node, and give it an empty disk. It keeps its configuration files."""
+        self.kill()
+        self.disk = SimDisk()
 
     def erase(self) -> None:
         """Kill the node, and give it an empty disk and its initial configuration file."""

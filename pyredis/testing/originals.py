@@ -16,6 +16,7 @@ from __future__ import annotations
 import builtins
 import contextlib
 import sys
+from _thread import LockType
 from collections.abc import Callable, Iterator
 from importlib import import_module
 from types import ModuleType
@@ -43,6 +44,7 @@ for _name, _module in list(sys.modules.items()):
 
 _THREAD: Final = _NAMESPACES[_MODULES["_thread"]]
 get_ident: Final[Callable[[], int]] = _THREAD["get_ident"]
+allocate_lock: Final[Callable[[], LockType]] = _THREAD["allocate_lock"]
 _LOCK: Final = _THREAD["RLock"]()
 _unpatched_threads: Final[list[int]] = []  # at most one
 
@@ -134,7 +136,7 @@ def as_greenlet(function: Callable[[], object]) -> Callable[[], None]:
             greenlets[0].rawlink(lambda _: running.release())
 
         greenlets: list[Any] = []
-        running = _THREAD["allocate_lock"]()
+        running = allocate_lock()
         running.acquire()
         loop.run_callback_threadsafe(start)
         running.acquire()
@@ -148,7 +150,7 @@ class Thread:
     """A thread of the operating system, which starts at once and does not keep Python alive."""
 
     def __init__(self, function: Callable[..., object], *args: object) -> None:
-        self._running = _THREAD["allocate_lock"]()
+        self._running = allocate_lock()
         self._running.acquire()
         self.ident: int = _THREAD["start_new_thread"](self._run, (function, *args))
 
@@ -162,4 +164,4 @@ class Thread:
         """Wait until the thread has ended, and return whether it has. -1 means no timeout."""
         if has_ended := self._running.acquire(timeout=timeout_s):
             self._running.release()
-        return bool(has_ended)
+        return has_ended

@@ -107,8 +107,8 @@ def pytest_configure(config: pytest.Config) -> None:
     )
     config.addinivalue_line(
         "markers",
-        "pyredis_fault_search(accept=(), faults=None, max_runs=200, timeout=None, delay=0.5): "
-        "repeat the test with each fault at each of its Redis commands",
+        "pyredis_fault_search(strict=False, accept=(), faults=None, max_runs=200, timeout=None, "
+        "delay=0.5): repeat the test with each fault at each of its Redis commands",
     )
 
 
@@ -118,28 +118,18 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     marked = [item for item in items if item.get_closest_marker("pyredis_fault_search")]
     if config.getoption("pyredis_url") is not None:
         for item in marked:
-            item.add_marker(
-                pytest.mark.skip("the fault search cannot run on the server of --pyredis-url")
-            )
+            item.user_properties.append(("pyredis_fault_search", "no cases with --pyredis-url"))
     elif marked:
         config.pluginmanager.register(load("pyredis.testing.fault_search.plugin").FaultSearch())
     elif config.getoption("pyredis_fault") is not None:
         raise pytest.UsageError("--pyredis-fault needs a test that is marked pyredis_fault_search.")
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_report_teststatus(report: pytest.TestReport) -> tuple[str, str, Any] | None:
-    """Show an inconclusive fault search under that name. To other tools, it is a skipped test."""
-    if report.skipped and getattr(report, "pyredis_is_inconclusive", False):
-        return "inconclusive", "?", ("INCONCLUSIVE", {"yellow": True})
-    return None
-
-
 def pytest_terminal_summary(terminalreporter: Any) -> None:
-    """Report the verdict of each fault search, and how many of its runs have reached the end."""
+    """Print the summary of each fault search."""
     lines = [
         f"{report.nodeid}: {value}"
-        for outcome in ("passed", "failed", "inconclusive", "xfailed", "xpassed")
+        for outcome in ("passed", "failed", "xfailed", "xpassed")
         for report in terminalreporter.stats.get(outcome, ())
         for name, value in getattr(report, "user_properties", ())
         if name == "pyredis_fault_search"
@@ -162,6 +152,8 @@ def pytest_sessionstart(session: pytest.Session) -> None:
         raise pytest.UsageError("pyredis_reset must be true or false.") from None
     if url is None:
         _refuse_fixed_address_with_xdist(config)
+    elif config.getoption("pyredis_fault") is not None:
+        raise pytest.UsageError("--pyredis-fault cannot disturb the server of --pyredis-url.")
     if flush and url is None:
         raise pytest.UsageError("--pyredis-flush needs --pyredis-url.")
     # Under xdist only the controller checks, because a worker could see the keys of another.

@@ -34,15 +34,24 @@ def test_the_check_rejects_other_verdicts() -> None:
     assert not agrees(race, True, verdicts(0), verdicts(1))
 
 
-def test_the_check_of_the_search_rejects_wrong_and_useless_verdicts() -> None:
-    program = next(each for each in map(Program.draw, range(100)) if each.has_retries)
-    right = [Result(program, Truth.UNHARMED, Verdict.PASSED)] * 9
-    undecided = Result(program, Truth.UNHARMED, Verdict.INCONCLUSIVE)
-    assert judge([*right, undecided])
-    assert not judge([*right, undecided, undecided])
-    assert not judge([*right, Result(program, Truth.BROKEN, Verdict.PASSED)])
-    assert not judge([*right, Result(program, Truth.INTERRUPTED, Verdict.PASSED)])
-    assert not judge([*right, Result(program, Truth.INTERRUPTED, Verdict.BUG)])
+@pytest.mark.parametrize(
+    ("truth", "claim", "outcome", "strict_outcome", "is_right"),
+    [
+        (Truth.UNHARMED, Truth.UNHARMED, "passed", "passed", True),
+        (Truth.INTERRUPTED, Truth.INTERRUPTED, "passed", "failed", True),
+        (Truth.BROKEN, Truth.BROKEN, "failed", "failed", True),
+        (Truth.UNHARMED, None, "passed", "failed", False),
+        (Truth.INTERRUPTED, Truth.INTERRUPTED, "skipped", "failed", False),
+        (Truth.INTERRUPTED, Truth.INTERRUPTED, "passed", "passed", False),
+        (Truth.INTERRUPTED, Truth.BROKEN, "failed", "failed", False),
+        (Truth.BROKEN, Truth.INTERRUPTED, "passed", "failed", False),
+    ],
+)
+def test_the_check_of_the_search_rejects_wrong_verdicts(
+    truth: Truth, claim: Truth | None, outcome: str, strict_outcome: str, is_right: bool
+) -> None:
+    result = Result(Program.draw(1), truth, Verdict(claim, outcome), Verdict(claim, strict_outcome))
+    assert judge([result]) == is_right
 
 
 @pytest.mark.slow

@@ -7,12 +7,14 @@ import queue
 import re
 import textwrap
 from collections.abc import Iterator
+from pathlib import Path
 from unittest import mock
+from xml.etree import ElementTree
 
 import pytest
 import redis
 
-from pyredis.testing import UsageError, no_faults, retried
+from pyredis.testing import Server, UsageError, no_faults, retried
 from pyredis.testing.fault_search.cases import Case
 from tests.testing.conftest import RunPytest
 from tests.testing.searched_programs import source_of
@@ -37,7 +39,7 @@ def test_a_case_is_read_as_it_is_written() -> None:
 def test_a_finding_names_the_option_that_repeats_it(run_pytest_here: RunPytest) -> None:
     output = run_pytest_here(source_of(COUNTER)).stdout
     assert "The test fails if the reply to `INCRBY n 1` (command 2) is lost (Assert" in output
-    assert "test_it: bug; 3 of 6 cases checked" in output
+    assert "test_it: 3 of 6 cases survived, 1 broke, 2 not tried" in output
     assert " 1 failed in " in output
     (option,) = set(re.findall(r"--pyredis-fault=\S+", output))
     output = run_pytest_here(source_of(COUNTER), option).stdout
@@ -59,8 +61,8 @@ def test_one_run_is_repeated(run_pytest_here: RunPytest, option: str, expected: 
     assert expected in run_pytest_here(source_of(COUNTER), f"--pyredis-fault={option}").stdout
 
 
-INCONCLUSIVE = {
-    "`INCRBY n 1` (command 1) with lost-reply, dropped-connection\n  Call the operation with": """
+NOT_SURVIVED = {
+    "ConnectionError ended the test: lost-reply:INCRBY:1, dropped-connection:INCRBY:1": """
         @fault_search
         def test_it(pyredis_server, pyredis_client):
             with redis.from_url(pyredis_server.url) as client:
@@ -85,29 +87,17 @@ INCONCLUSIVE = {
             (thread := threading.Thread(target=client.incr, args=["n"])).start()
             thread.join()
         """,
-    "KeyError ended a thread or a task": """
-        @fault_search(faults="lost-reply")
-        def test_it(pyredis_client):
+    "TimeoutError ended a thread or a task": """
+        @fault_search(faults="dropped-connection")
+        def test_it():
+            def consume():
+                if not jobs: raise TimeoutError
+            jobs = []
             with ThreadPoolExecutor() as threads:
-                threads.submit(lambda: {1: None}[pyredis_client.incr("n")])
-        """,
-    "IndexError ended a thread or a task": """
-        @pytest.fixture
-        def counts():
-            yield (counts := [])
-            with ThreadPoolExecutor() as threads:
-                threads.submit(lambda: ("none", "one")[counts[0]])
-
-        @fault_search(faults="lost-reply")
-        def test_it(pyredis_client, counts): counts.append(pyredis_client.incr("n"))
-        """,
-    "SystemExit ended a thread or a task": """
-        @fault_search(faults="lost-reply")
-        def test_it(pyredis_client):
-            def count():
-                raise SystemExit(pyredis_client.incr("n") != 1)
-            (thread := threading.Thread(target=count)).start()
-            thread.join()
+                try:
+                    jobs.append(FakeRedis().get("job"))
+                finally:
+                    threads.submit(consume)
         """,
     "ConnectionError ended the teardown": """
         @pytest.fixture
@@ -119,14 +109,15 @@ INCONCLUSIVE = {
         @fault_search(faults="restart")
         def test_it(client): client.set("key", 1)
         """,
-    "ConnectionError ended the test in the last run": """
-        @pytest.fixture(scope="module")
-        def client():
-            with Server() as server:
-                yield server.client(retry=None, single_connection_client=True)
-
-        @fault_search(faults="restart")
-        def test_it(client): client.set("key", 1)
+    "ConnectionError ended the test: outage:SET:1": """
+        @fault_search(faults=["dropped-connection", "restart", "outage"], delay=60)
+        def test_it(pyredis_server):
+            pyredis_server.client(retry=redis.retry.Retry(redis.backoff.NoBackoff(), 1)).set("a", 1)
+        """,
+    "ConnectionError ended the test: outage:GET:1": """
+        @fault_search(faults="outage", delay=60)
+        def test_it(pyredis_session_server):
+            pyredis_session_server.client(retry=None).get("key")
         """,
     "Skipped ended the test": """
         @fault_search
@@ -136,13 +127,13 @@ INCONCLUSIVE = {
         @fault_search
         def test_it(pyredis_client): pyredis_client.incr("n") == 1 or pytest.xfail()
         """,
-    "max_runs left it out:\n    `SET lock 1` (command 3)": """
-        @fault_search(faults="lost-reply", max_runs=1)
+    "Not tried, since max_runs is 2: lost-reply:SET:2\n": """
+        @fault_search(faults="lost-reply", max_runs=2)
         def test_it(pyredis_client):
             for key in ("item:1", "item:2", "lock"):
                 pyredis_client.set(key, 1)
         """,
-    "the command did not recur:\n    `GET key` (command 1) with restart": """
+    "the command did not recur: restart:GET:1": """
         runs = itertools.count()
 
         @fault_search(faults="restart")
@@ -150,26 +141,80 @@ INCONCLUSIVE = {
             next(runs) or pyredis_client.get("key")
         """,
     "the test sent no command": "@fault_search\ndef test_it(pyredis_client): pyredis_client.ping()",
-    "no command of the test can meet failover": """
+    "the chosen faults apply to no command": """
         @fault_search(faults="failover")
         def test_it(pyredis_client): pyredis_client.set("key", 1)
         """,
 }
 
 
-@pytest.mark.parametrize("expected", INCONCLUSIVE)
+@pytest.mark.parametrize("expected", NOT_SURVIVED)
 @pytest.mark.sample(2)
-def test_a_search_with_an_unchecked_case_is_neither_red_nor_green(
+def test_only_strict_fails_a_test_that_nothing_breaks(
     run_pytest_here: RunPytest, expected: str
 ) -> None:
-    result = run_pytest_here(source_of(INCONCLUSIVE[expected]))
-    assert expected in result.stdout.partition("test_it: inconclusive")[2]
-    assert "= 1 inconclusive in " in result.stdout
-    assert result.returncode == 0
+    output = run_pytest_here(source_of(NOT_SURVIVED[expected])).stdout
+    summary = output.partition("test_it: ")[2]
+    assert expected in re.sub(r" from \S+test_program.py:\d+", "", summary)
+    assert "= 1 passed in " in output
+    output = run_pytest_here(source_of(NOT_SURVIVED[expected], strict=True)).stdout
+    assert "= 1 failed in " in output
 
 
 @pytest.mark.slow
-def test_a_failover_is_unchecked_if_the_client_has_not_waited(run_pytest_here: RunPytest) -> None:
+def test_junit_has_the_counts_and_the_lines(run_pytest: RunPytest, tmp_path: Path) -> None:
+    (tmp_path / "site-packages").mkdir()
+    (tmp_path / "site-packages" / "library.py").write_text("def read(client): client.get('key')")
+    source = """\
+        import library, pytest
+
+        def application(client):
+            library.read(client)
+
+        @pytest.mark.pyredis_fault_search
+        def test_it(pyredis_server):
+            application(pyredis_server.client(retry=None))
+    """
+    run_pytest(source, "--junitxml=junit.xml", "-opythonpath=site-packages")
+    ((properties,),) = ElementTree.parse(tmp_path / "junit.xml").iter("testcase")
+    assert {each.get("name"): each.get("value") for each in properties} == {
+        "pyredis_fault_search": (
+            "1 of 3 cases survived, 2 let an error reach the test\n"
+            "  ConnectionError from test_program.py:4 via library.py:1 ended the test: "
+            "lost-reply:GET:1, dropped-connection:GET:1\n"
+            "  Faults not tried: "
+            "script-flush, late-reply, outage, empty-restart, failover, slot-move"
+        ),
+        "pyredis_cases": "3",
+        "pyredis_cases_survived": "1",
+        "pyredis_cases_error": "2",
+        "pyredis_cases_broke": "0",
+    }
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("place", ["a thread or a task", "the teardown"])
+def test_a_repeated_run_shows_the_error_that_strict_forbids(
+    run_pytest_here: RunPytest, place: str
+) -> None:
+    source = source_of(NOT_SURVIVED[f"ConnectionError ended {place}"], strict=True)
+    (option,) = set(re.findall(r"--pyredis-fault=\S+", run_pytest_here(source).stdout))
+    result = run_pytest_here(source, option, "--tb=native")
+    assert "redis.exceptions.ConnectionError" in result.stdout
+    assert result.returncode == 1
+
+
+@pytest.mark.slow
+def test_a_marked_test_runs_once_on_another_server(
+    run_pytest: RunPytest, pyredis_server: Server
+) -> None:
+    output = run_pytest(source_of(COUNTER), f"--pyredis-url={pyredis_server.url}").stdout
+    assert "test_it: no cases with --pyredis-url" in output
+    assert "= 1 passed in " in output
+
+
+@pytest.mark.slow
+def test_a_failover_is_not_tried_if_the_client_has_not_waited(run_pytest_here: RunPytest) -> None:
     source = """
         @fault_search(faults="failover")
         def test_it(pyredis_sentinel):
@@ -179,7 +224,7 @@ def test_a_failover_is_unchecked_if_the_client_has_not_waited(run_pytest_here: R
                 connection.shutdown(socket.SHUT_WR)
                 connection.recv(100)
     """
-    assert "Unchecked, since the client's timeout" in run_pytest_here(source_of(source)).stdout
+    assert "Not tried, since the client's timeout" in run_pytest_here(source_of(source)).stdout
 
 
 @pytest.mark.slow
@@ -243,7 +288,7 @@ def wide():
 def prepared(pyredis_client):
     assert pyredis_client.incr("n") == 1
 
-@fault_search(accept=KeyError)
+@fault_search(accept=KeyError, strict=False)
 def test_accepted(pyredis_server, prepared, wide, tmp_path, caplog):
     assert len(starts) == 1 and not list(tmp_path.iterdir())
     (tmp_path / "file").touch()
@@ -304,10 +349,39 @@ def test_restart_refuses_nobody(pyredis_server, pyredis_client, monkeypatch):
     monkeypatch.setattr(pyredis_server._node, "on_stop", [connect])
     pyredis_client.get("key")
 
-@fault_search(max_runs=5)
+@fault_search(max_runs=5, strict=False)
 def test_bounded(pyredis_client):
     for _ in range(3):
         pyredis_client.set("key", 1)
+
+@pytest.fixture(scope="module")
+def lasting_clients():
+    with Server() as server:
+        yield [server.client(retry=None, single_connection_client=True) for _ in range(2)]
+
+@fault_search(faults="restart", strict=False)
+def test_clients_outlive_the_runs(lasting_clients):
+    for client in lasting_clients:
+        client.set("key", 1)
+
+@fault_search(faults="outage", delay=0.05)
+def test_an_outage_is_waited_for():
+    client = FakeRedis()
+    retried(client.incr, "n")
+    with contextlib.suppress(redis.ConnectionError):
+        client.get("n")
+    with no_faults():
+        assert client.get("n") == b"1"
+
+@fault_search
+def test_skips_itself():
+    pytest.skip()
+
+@fault_search(faults="restart")
+def test_always_skips_a_part(pyredis_client, subtests):
+    with subtests.test():
+        pytest.skip()
+    pyredis_client.get("key")
 
 class TestInstance:
     @fault_search(faults="restart")
@@ -338,11 +412,11 @@ def test_known_bug(pyredis_client):
 
 @pytest.mark.slow
 def test_runs_are_counted_bounded_and_isolated(run_pytest_here: RunPytest) -> None:
-    output = run_pytest_here(source_of(PASSING)).stdout
-    assert " 11 passed, 2 xfailed, 1 inconclusive in " in output
-    assert "test_accepted: inconclusive; 5 of 6 cases checked\n" in output
-    assert "test_idempotent: passed; 3 of 3 cases checked; 1 command exempt\n" in output
-    assert "test_bounded: passed; 5 of 9 cases checked, 4 repetitions left out by" in output
+    output = run_pytest_here(source_of(PASSING, strict=True)).stdout
+    assert "= 15 passed, 1 skipped, 2 xfailed in " in output
+    assert "test_accepted: 5 of 6 cases survived, 1 let an error reach the test\n" in output
+    assert "test_idempotent: 3 of 3 cases survived; 1 command exempt\n" in output
+    assert "test_bounded: 5 of 9 cases survived, 4 not tried\n" in output
 
 
 @pytest.mark.slow
@@ -362,7 +436,7 @@ def test_the_search_works_with_other_plugins(run_pytest: RunPytest) -> None:
     plugins = ["-pxdist.plugin", "-n1", "-ppytest_timeout", "--timeout=60", "-panyio.pytest_plugin"]
     output = run_pytest(source_of(source), *plugins).stdout
     assert "The test fails if the reply to `INCRBY n 1` (command 2) is lost" in output
-    assert "test_it: bug; 3 of 6 cases checked" in output
+    assert "test_it: 3 of 6 cases survived, 1 broke, 2 not tried" in output
 
 
 @pytest.mark.slow
@@ -397,7 +471,7 @@ def test_the_commands_of_an_action_are_not_searched(run_pytest_here: RunPytest) 
             assert pyredis_client.get("n") == b"1"
     """
     output = run_pytest_here(source_of(source)).stdout
-    assert "test_it: passed; 1 of 1 cases checked" in output
+    assert "test_it: 1 of 1 case survived" in output
     assert " 1 passed in " in output
 
 

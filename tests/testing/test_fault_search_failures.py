@@ -154,7 +154,7 @@ FAILING = {
             for script in ("return 1", "return 1", "return redis.call('incr','n')"):
                 assert pyredis_client.eval(script, 0) == 1
         """,
-    "In that run, ConnectionError ended a thread or a task.": """
+    "In that run, ConnectionError from ": """
         @fault_search
         def test_it(pyredis_server, pyredis_client):
             app = pyredis_server.client(retry=None)
@@ -309,6 +309,49 @@ FAILING = {
             with contextlib.suppress(BaseException):
                 client.blpop("jobs")
         """,
+    "is lost (KeyError": """
+        @fault_search(faults="lost-reply")
+        def test_it(pyredis_client):
+            with ThreadPoolExecutor() as threads:
+                threads.submit(lambda: {1: None}[pyredis_client.incr("n")])
+        """,
+    "is lost (IndexError": """
+        @pytest.fixture
+        def counts():
+            yield (counts := [])
+            with ThreadPoolExecutor() as threads:
+                threads.submit(lambda: ("none", "one")[counts[0]])
+
+        @fault_search(faults="lost-reply")
+        def test_it(pyredis_client, counts): counts.append(pyredis_client.incr("n"))
+        """,
+    "is lost (SystemExit": """
+        @fault_search(faults="lost-reply")
+        def test_it(pyredis_client):
+            def count():
+                raise SystemExit(pyredis_client.incr("n") != 1)
+            (thread := threading.Thread(target=count)).start()
+            thread.join()
+        """,
+    "is lost (ResponseError: no such key": """
+        @fault_search(faults="lost-reply")
+        def test_it(pyredis_client):
+            pyredis_client.set("old", 1)
+            with ThreadPoolExecutor() as threads:
+                threads.submit(pyredis_client.rename, "old", "new")
+        """,
+    "(command 1) (ResponseError: NOGROUP": """
+        @fault_search(faults=["restart", "empty-restart"])
+        def test_it(pyredis_client):
+            pyredis_client.xgroup_create("jobs", "workers", mkstream=True)
+            pyredis_client.xreadgroup("workers", "ada", {"jobs": ">"})
+        """,
+    "restarts without its data after `SET key 1`": """
+        @fault_search(faults="empty-restart")
+        def test_it(pyredis_session_server, pyredis_client):
+            assert pyredis_client.set("key", 1) and pyredis_client.get("key")
+        """,
+    "strict must be True or False": "@fault_search(strict='no')\ndef test_it(): pass",
     "Accepting ExceptionGroup would": "@fault_search(accept=ExceptionGroup)\ndef test_it(): pass",
     "The test fails without a fault": """
         runs = itertools.count()

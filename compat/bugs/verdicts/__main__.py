@@ -3,10 +3,10 @@
     python -m compat.bugs.verdicts                            300 generated programs
     python -m compat.bugs.verdicts --first 17 --programs 1    only the program of seed 17
     python -m compat.bugs.verdicts -- -o pyredis_env=URL      on the session's server
-    python -m compat.bugs.verdicts --on sentinel              with a failover after each write
+    python -m compat.bugs.verdicts --faults failover          other faults; this one on Sentinel
 
-"Passed" is right only if no fault breaks or interrupts the program on Redis, and "bug" only if a
-fault breaks it. Of the programs with retries that no fault breaks, at least 90 % must pass.
+The worst result of a program's cases must be the same as on Redis. Its test must fail if and only
+if a fault breaks it there, and with ``strict`` pass if and only if no fault harms it.
 """
 
 from __future__ import annotations
@@ -20,16 +20,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from compat.bugs.reference import RedisServer
-from compat.bugs.verdicts.programs import Deployment, Program
+from compat.bugs.verdicts.programs import Program
 from compat.bugs.verdicts.searched import Verdict, verdicts_of
 from compat.bugs.verdicts.truth import Truth, truth_of
 
-_PASSING_SHARE_MIN: Final = 0.9
-_EXPECTED: Final = {
-    Truth.UNHARMED: Verdict.PASSED,
-    Truth.INTERRUPTED: Verdict.INCONCLUSIVE,
-    Truth.BROKEN: Verdict.BUG,
-}
+_USUAL_FAULTS: Final = ("lost-reply", "dropped-connection", "restart", "script-flush")
 
 
 @dataclass(frozen=True)
@@ -39,27 +34,28 @@ class Result:
     program: Program
     truth: Truth
     verdict: Verdict
+    strict_verdict: Verdict
 
     @property
     def is_wrong(self) -> bool:
-        """Whether the verdict claims something that Redis contradicts."""
-        return self.verdict not in (_EXPECTED[self.truth], Verdict.INCONCLUSIVE)
+        """Whether a verdict differs from what Redis has shown."""
+        expected = Verdict(self.truth, "failed" if self.truth is Truth.BROKEN else "passed")
+        if_strict = Verdict(self.truth, "passed" if self.truth is Truth.UNHARMED else "failed")
+        return self.verdict != expected or self.strict_verdict != if_strict
 
 
 def judge(results: Sequence[Result]) -> bool:
-    """Print the differences and a table. Return whether the verdicts are true and useful."""
-    for each in results:
-        if each.verdict is not _EXPECTED[each.truth]:
-            print(f"{each.verdict.name}, but {each.truth.name} on Redis: {each.program}")
-    counts = Counter((each.truth, each.verdict) for each in results)
-    print(f"{'on Redis':12}", *(f"{verdict.name.lower():>13}" for verdict in Verdict))
+    """Print the differences and a table. Return whether all verdicts are true."""
+    wrong = [each for each in results if each.is_wrong]
+    for each in wrong:
+        print(f"{each.program}\n  {each.truth.name} on Redis, but {each.verdict}")
+        print(f"  and with strict {each.strict_verdict}")
+    counts = Counter((each.truth, each.verdict.claim) for each in results)
+    print(f"{'on Redis':12}", *(f"{claim.name.lower():>13}" for claim in Truth))
     for truth in Truth:
-        print(f"{truth.name.lower():12}", *(f"{counts[truth, verdict]:13}" for verdict in Verdict))
-    wrong = sum(each.is_wrong for each in results)
-    correct = [each for each in results if each.program.has_retries and each.truth < Truth.BROKEN]
-    passed = sum(each.verdict is Verdict.PASSED for each in correct)
-    print(f"{wrong} wrong verdicts; {passed} of {len(correct)} correct programs with retries pass")
-    return not wrong and passed >= _PASSING_SHARE_MIN * len(correct)
+        print(f"{truth.name.lower():12}", *(f"{counts[truth, claim]:13}" for claim in Truth))
+    print(f"{len(wrong)} of {len(results)} programs have a wrong verdict")
+    return not wrong
 
 
 def main() -> int:
@@ -69,15 +65,22 @@ def main() -> int:
     )
     parser.add_argument("--programs", type=int, default=300, help="how many programs to generate")
     parser.add_argument("--first", type=int, default=1, help="the seed of the first program")
-    parser.add_argument("--on", type=Deployment, choices=Deployment, default=Deployment.SERVER)
+    parser.add_argument("--faults", nargs="+", default=_USUAL_FAULTS, help="the faults to try")
     parser.add_argument("pytest_options", nargs="*")
     options = parser.parse_args()
     programs = [Program.draw(options.first + index) for index in range(options.programs)]
-    verdicts = verdicts_of(programs, options.on, options.pytest_options)
+    verdicts = verdicts_of(programs, options.faults, options.pytest_options, strict=False)
+    if_strict = verdicts_of(programs, options.faults, options.pytest_options, strict=True)
     with contextlib.ExitStack() as cleanup:
         site = RedisServer(cleanup)
         results = [
-            Result(each, truth_of(each, options.on, site), verdicts[each.seed]) for each in programs
+            Result(
+                each,
+                truth_of(each, options.faults, site),
+                verdicts[each.seed],
+                if_strict[each.seed],
+            )
+            for each in programs
         ]
     return int(not judge(results))
 

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from enum import Enum, StrEnum, auto
+from enum import Enum, auto
 from typing import Any
 
 import redis
@@ -17,13 +17,6 @@ import redis.asyncio
 from redis.backoff import NoBackoff
 
 from compat.bugs.verdicts.operations import FRAGILE, IDEMPOTENT, Operation, queue_of
-
-
-class Deployment(StrEnum):
-    """What the programs run on. A Sentinel group meets only failovers."""
-
-    SERVER = auto()
-    SENTINEL = auto()
 
 
 class Retries(Enum):
@@ -140,11 +133,6 @@ class Program:
     def orders(self) -> list[tuple[Step, ...]]:
         """The orders in which the steps can run."""
         return [self.steps] if self.has_fixed_order else [self.steps, self.steps[::-1]]
-
-    @property
-    def has_retries(self) -> bool:
-        """Whether the client or the caller of each step tries again."""
-        return all(step.retries is not Retries.NOBODY for step in self.steps)
 
 
 @dataclass(frozen=True)

@@ -6,35 +6,29 @@ import contextlib
 import itertools
 import os
 from collections.abc import Generator, Iterator, Sequence
-from enum import StrEnum
-from typing import Any, Final
+from typing import Any, NamedTuple
 
 import pytest
 import redis
 
-from compat.bugs.verdicts.programs import Assertions, Deployment, Execution, Harness, Program, Step
+from compat.bugs.verdicts.programs import Assertions, Execution, Harness, Program, Step
+from compat.bugs.verdicts.truth import Truth
 from compat.environments import ROOT
 from pyredis.testing import no_faults, retried
 
-_MARKERS: Final = {
-    Deployment.SERVER: pytest.mark.pyredis_fault_search,
-    Deployment.SENTINEL: pytest.mark.pyredis_fault_search(faults="failover"),
-}
 
+class Verdict(NamedTuple):
+    """What the fault search reports: the worst result of a case, and the outcome of the test."""
 
-class Verdict(StrEnum):
-    """A verdict of the fault search. The value is the outcome that pytest reports for it."""
-
-    PASSED = "passed"
-    INCONCLUSIVE = "skipped"
-    BUG = "failed"
+    claim: Truth | None  # None if some cases have not been tried, and the others have survived
+    outcome: str
 
 
 def verdicts_of(
-    programs: Sequence[Program], deployment: Deployment, options: Sequence[str]
+    programs: Sequence[Program], faults: Sequence[str], options: Sequence[str], *, strict: bool
 ) -> dict[int, Verdict]:
     """Run pytest in this process, with further ``options``. Return the verdicts by seed."""
-    collector = _Collector(programs, deployment)
+    collector = _Collector(programs, faults, strict=strict)
     os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
     command = [__file__, "-c", os.devnull, f"--rootdir={ROOT}", "-ppyredis.testing.plugin"]
     command += ["-pno:cacheprovider", "-qq", "--no-summary", "--tb=native", *options]
@@ -46,17 +40,19 @@ def verdicts_of(
 class _Collector:
     """A plugin that makes a test of each program, and keeps its verdict."""
 
-    def __init__(self, programs: Sequence[Program], deployment: Deployment) -> None:
-        self._deployment = deployment
+    def __init__(self, programs: Sequence[Program], faults: Sequence[str], *, strict: bool) -> None:
+        self._faults = faults
+        self._strict = strict
         self._programs = programs
         self.verdicts: dict[int, Verdict] = {}
 
     @pytest.fixture
     def servers(self, request: pytest.FixtureRequest) -> Any:
-        return request.getfixturevalue(f"pyredis_{self._deployment}")
+        name = "pyredis_sentinel" if "failover" in self._faults else "pyredis_server"
+        return request.getfixturevalue(name)
 
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
-        marker = _MARKERS[self._deployment]
+        marker = pytest.mark.pyredis_fault_search(faults=self._faults, strict=self._strict)
         tests = [
             pytest.param(each, itertools.cycle(each.orders), id=str(each.seed), marks=marker)
             for each in self._programs
@@ -66,7 +62,16 @@ class _Collector:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.when == "call" or report.failed:
             seed = int(report.nodeid.partition("[")[2].removesuffix("]"))
-            self.verdicts[seed] = Verdict(report.outcome)
+            self.verdicts[seed] = Verdict(_claim_of(dict(report.user_properties)), report.outcome)
+
+
+def _claim_of(properties: dict[str, object]) -> Truth | None:
+    if properties.get("pyredis_cases_broke"):
+        return Truth.BROKEN
+    if properties.get("pyredis_cases_error"):
+        return Truth.INTERRUPTED
+    survived = properties.get("pyredis_cases_survived")
+    return Truth.UNHARMED if survived and survived == properties["pyredis_cases"] else None
 
 
 class _SoftAssertions:

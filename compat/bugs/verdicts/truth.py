@@ -7,6 +7,7 @@ import inspect
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum
+from functools import partial
 from typing import Any, Final
 from unittest import mock
 
@@ -15,7 +16,6 @@ import redis
 from compat.bugs.reference import PlannedFault, RedisServer
 from compat.bugs.verdicts.programs import (
     Assertions,
-    Deployment,
     Execution,
     Harness,
     Program,
@@ -23,10 +23,6 @@ from compat.bugs.verdicts.programs import (
     UnavailableError,
 )
 
-_FAULTS: Final = {
-    Deployment.SERVER: ("lost-reply", "dropped-connection", "restart", "script-flush"),
-    Deployment.SENTINEL: ("failover",),
-}
 _SETUP_COMMANDS: Final = ("HELLO", "CLIENT", "SCRIPT")
 _RETRIES: Final = 4
 
@@ -39,13 +35,13 @@ class Truth(IntEnum):
     BROKEN = 2  # an assertion has failed, or there was another error
 
 
-def truth_of(program: Program, deployment: Deployment, site: RedisServer) -> Truth:
+def truth_of(program: Program, faults: Sequence[str], site: RedisServer) -> Truth:
     """Try each fault at each command. Raises RuntimeError if the program fails without any."""
     worst = Truth.UNHARMED
     for steps in program.orders:
         if _run(program, steps, site) is not Truth.UNHARMED:
             raise RuntimeError(f"this program fails without a fault: {program}")
-        for planned_fault in list(_possible_faults(_FAULTS[deployment], site.proxy.commands)):
+        for planned_fault in list(_possible_faults(faults, site.proxy.commands)):
             site.proxy.planned_fault = planned_fault
             worst = max(worst, _run(program, steps, site))
             if worst is Truth.BROKEN:
@@ -68,7 +64,7 @@ def _run(program: Program, steps: Sequence[Step], site: RedisServer) -> Truth:
         return library.from_url(site.url, **options)
 
     errors: list[BaseException] = []
-    harness = Harness(connect, _retried, site.proxy.bypassed)
+    harness = Harness(connect, partial(_retried, site), site.proxy.bypassed)
     with (
         site.fresh(),
         contextlib.closing(Execution(program, harness)) as execution,
@@ -92,17 +88,19 @@ def _meaning_of(error: BaseException) -> Truth:
     return Truth.INTERRUPTED if type(original) is redis.ConnectionError else Truth.BROKEN
 
 
-def _retried(function: Callable[..., Any], *args: object) -> Any:
+def _retried(site: RedisServer, function: Callable[..., Any], *args: object) -> Any:
     if inspect.iscoroutinefunction(function):
-        return _retried_async(function, *args)
+        return _retried_async(site, function, *args)
     for _ in range(_RETRIES):
+        site.proxy.is_reachable = True  # a caller tries only after an outage
         with contextlib.suppress(redis.ConnectionError, UnavailableError):
             return function(*args)
     return function(*args)
 
 
-async def _retried_async(function: Callable[..., Any], *args: object) -> Any:
+async def _retried_async(site: RedisServer, function: Callable[..., Any], *args: object) -> Any:
     for _ in range(_RETRIES):
+        site.proxy.is_reachable = True  # a caller tries only after an outage
         with contextlib.suppress(redis.ConnectionError, UnavailableError):
             return await function(*args)
     return await function(*args)

@@ -27,12 +27,14 @@ FAULTS: Final = {
     "restart": "the server restarts after {}",
     "script-flush": "the server loses its scripts before {}, as in a restart",
     "late-reply": "the reply to {} comes late",
+    "outage": "the server becomes unreachable for a while before {}",
+    "empty-restart": "the server restarts without its data after {}",
     "failover": "the primary dies after {}, before that write is replicated",
     "slot-move": "the slot moves to another node during {}",
 }
 """The faults that can be tried, by name, and the clause that describes each."""
 
-_INJECTED_AFTER_EXECUTION: Final = ("lost-reply", "restart", "late-reply")
+_INJECTED_AFTER_EXECUTION: Final = ("lost-reply", "restart", "late-reply", "empty-restart")
 _SHOWN_MAX: Final = 100  # A transaction with more characters is shown as its command names.
 
 

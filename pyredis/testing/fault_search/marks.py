@@ -6,27 +6,28 @@ import contextlib
 import inspect
 import sys
 import traceback
-from _thread import RLock
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, Final, ParamSpec, TypeVar, cast
 
 from pyredis.testing.errors import UsageError
+from pyredis.testing.originals import allocate_lock
 
 P = ParamSpec("P")
 T = TypeVar("T")
 
 _REPETITIONS: Final = 4  # after a restart, several connections of a pool may be broken
-_LIBRARIES: Final = ("redis", "valkey", "coredis", "aioredis")
+CLIENT_LIBRARIES: Final = ("redis", "valkey", "coredis", "aioredis")
 _REFUSALS: Final = ("MaxConnectionsError", "AuthenticationError", "AuthorizationError")
 """The libraries derive these from their ConnectionError, although no connection has broken."""
 
 exemptions: Final[list[None]] = []  # one for each open ``no_faults``; a list changes atomically
-fault_in_progress: Final = RLock()  # held while the fault search restarts or replaces a server
+fault_in_progress: Final = allocate_lock()  # held during a restart, a failover or an outage
 
 
 class _Exemption(contextlib.ContextDecorator):
     def __enter__(self) -> None:
-        exemptions.append(None)
+        with fault_in_progress:
+            exemptions.append(None)
 
     def __exit__(self, *exception: object) -> None:
         exemptions.pop()
@@ -44,6 +45,8 @@ def no_faults() -> _Exemption:
     Use it for what a test marked ``pyredis_fault_search`` sends to prepare or to check its data.
     The commands of fixtures are always exempt. Faults that the test injects itself still apply.
     What other threads send meanwhile is exempt, too, so do not wait for a worker in the block.
+
+    The block begins only after an outage of the fault search has ended.
 
     It also works as the decorator of a plain function.
 
@@ -74,7 +77,7 @@ def retried(operation: Callable[P, T], /, *args: P.args, **options: P.kwargs) ->
 
     def attempt(repetitions: int) -> Any:
         with fault_in_progress:
-            pass  # otherwise, one failover could use up all attempts of another thread
+            pass  # otherwise, one failover or outage could use up all attempts
         try:
             result = operation(*args, **options)
         except Exception as error:
@@ -108,7 +111,7 @@ def is_connection_error(error: object) -> bool:
     if isinstance(error, ExceptionGroup):
         return all(map(is_connection_error, error.exceptions))
     for kind in type(error).__mro__:
-        is_of_a_client = _package_of(kind.__module__) in _LIBRARIES
+        is_of_a_client = _package_of(kind.__module__) in CLIENT_LIBRARIES
         if is_of_a_client and kind.__name__ in ("ResponseError", *_REFUSALS):
             return False
         if is_of_a_client and kind.__name__ in ("ConnectionError", "TimeoutError"):
@@ -129,7 +132,8 @@ def may_come_from_closing(error: BaseException) -> bool:
     """
     frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
     packages = {_package_of(frame.f_globals.get("__name__", "")) for frame in frames}
-    return is_connection_error(error) or not packages.isdisjoint(_LIBRARIES)
+    is_from_client = not packages.isdisjoint(CLIENT_LIBRARIES)
+    return is_connection_error(error) or (is_from_client and type(error).__module__ == "builtins")
 
 
 def _stems_from_assertion(error: BaseException | None) -> bool:

@@ -15,6 +15,8 @@ from pyredis.testing.fault_search.marks import is_connection_error
 
 _TIMEOUT_S: Final = 15.0  # A run may take this long, plus a multiple of its normal duration.
 _TIMEOUT_FACTOR: Final = 5
+# The first two take real time. The third breaks every test that reads what it has written.
+_ONLY_ON_REQUEST: Final = ("late-reply", "outage", "empty-restart")
 _ASSERTIONS: Final = (AssertionError, pytest.fail.Exception)
 _SKIPS: Final = (pytest.skip.Exception, pytest.xfail.Exception, SkipTest)
 
@@ -28,6 +30,7 @@ class Options:
     delay: float = 0.5
     max_runs: int = 200
     timeout: float | None = None
+    strict: bool = False
 
     @classmethod
     def of(cls, marker: pytest.Mark) -> Options:
@@ -39,7 +42,7 @@ class Options:
 
     def __post_init__(self) -> None:
         self.accept = _as_tuple(self.accept)
-        usual = [each for each in FAULTS if each != "late-reply"]  # that one takes real time
+        usual = [each for each in FAULTS if each not in _ONLY_ON_REQUEST]
         self.faults = _as_tuple(usual if self.faults is None else self.faults)
         for each in self.accept:
             if not (isinstance(each, type) and issubclass(each, BaseException)):
@@ -48,6 +51,8 @@ class Options:
                 raise UsageError(f"Accepting {each.__name__} would accept failed assertions, too.")
         if not self.faults or not all(each in tuple(FAULTS) for each in self.faults):
             raise UsageError(f"The option faults takes some of {', '.join(FAULTS)}.")
+        if not isinstance(self.strict, bool):
+            raise UsageError("The option strict must be True or False.")
         if type(self.max_runs) is not int or self.max_runs < 1:
             raise UsageError("The option max_runs must be a positive integer.")
         timeout = _TIMEOUT_S if self.timeout is None else self.timeout
@@ -64,7 +69,7 @@ class Options:
         return any(isinstance(each, _ASSERTIONS) for each in self.failures_in(error))
 
     def accepts(self, error: BaseException) -> bool:
-        """Return whether an exception only interrupts a run, instead of failing it."""
+        """Return whether an exception may reach the test without breaking it."""
         return next(self.failures_in(error), None) is None
 
     def failures_in(self, error: BaseException) -> Iterator[BaseException]:

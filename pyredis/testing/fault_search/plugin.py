@@ -1,7 +1,7 @@
 """The part of the pytest plugin that repeats a test marked ``pyredis_fault_search``.
 
 The test first runs unreported: once to record its commands, and then once for each case, until one
-fails. Then pytest runs it as usual, without a fault, and that run reports the verdict. It also
+breaks it. Then pytest runs it as usual, without a fault, and that run reports the verdict. It also
 shows that the test can be repeated, so that a fault is not blamed for state that earlier runs left.
 """
 
@@ -23,13 +23,15 @@ from pyredis.testing import current
 from pyredis.testing.clock import real_ns
 from pyredis.testing.errors import UsageError, require
 from pyredis.testing.fault_search.background import BackgroundErrors
-from pyredis.testing.fault_search.cases import Case, Pairing
-from pyredis.testing.fault_search.marks import is_connection_error, may_come_from_closing, no_faults
+from pyredis.testing.fault_search.cases import Case, Pairing, Recording
+from pyredis.testing.fault_search.escapes import Escape
+from pyredis.testing.fault_search.marks import may_come_from_closing, no_faults
 from pyredis.testing.fault_search.options import Options
 from pyredis.testing.fault_search.run import Run
-from pyredis.testing.fault_search.verdict import OVER_MAX_RUNS, Attempt, Findings, Obstacle
+from pyredis.testing.fault_search.verdict import Attempt, Failure, Findings, Result
 
 _ATTEMPTS_MAX: Final = 3  # how often to try a case whose fault does not fire
+_RECOVERY_RUNS_MAX: Final = 10  # each may replace only one of the closed connections
 
 
 class FaultSearch:
@@ -38,7 +40,10 @@ class FaultSearch:
     def __init__(self) -> None:
         self._attempt: Attempt | None = None  # None during other tests
         self._options = Options()
-        self._findings = Findings()
+        self._findings: Findings | None = None  # None unless the test has passed without a fault
+        self._failure: Failure | None = None
+        self._usual_skips: set[Escape] = set()  # of the run without a fault
+        self._usual_endings: set[type] = set()  # the exceptions of workers without a fault
         self._misuse = ""  # why there has been no fault search
         self._is_last_run = False
         self._is_in_test = False  # while the test runs, any report comes from a subtest
@@ -54,7 +59,9 @@ class FaultSearch:
         self._attempt = None
         if (marker := item.get_closest_marker("pyredis_fault_search")) is None:
             return
-        self._findings = Findings()
+        self._findings = self._failure = None
+        self._usual_skips.clear()
+        self._usual_endings.clear()
         self._misuse = ""
         self._is_last_run = False
         last = Attempt(Run())
@@ -66,62 +73,67 @@ class FaultSearch:
                 last = Attempt(Run(Case.parse(only), self._options.delay), self._options.timeout)
             else:
                 with self._unreported(item.config):
-                    self._search(item)
+                    self._failure = self._search(item)
         except (UsageError, ModuleNotFoundError) as error:
             self._misuse = str(error)
         self._is_last_run = True
         self._begin(item, last)
 
-    def _search(self, item: pytest.Item) -> None:
-        """Record the commands of a run without a fault, and try their cases until one fails."""
-        findings = self._findings
+    def _search(self, item: pytest.Item) -> Failure | None:
+        """Record the commands of a run without a fault, and try their cases."""
         start_ns = real_ns()
         normal = self._try(item, Attempt(Run()))
         timeout_s = self._options.timeout_for((real_ns() - start_ns) / 1e9)
         if normal.failure is not None:
-            self._fail("The test fails without a fault", normal)
-            return
-        if not all(report.passed for report in normal.reports):
-            findings.doubt = "a part of the test was skipped even without a fault"
-        findings.recording = normal.run.recording
-        for case in self._choose_cases():
-            attempt = self._try_case(item, case, timeout_s)
+            return self._failure_of(normal, "The test fails without a fault")
+        self._usual_skips.update(normal.escapes)
+        findings = self._findings = Findings(normal.run.recording, self._options.faults)
+        failure = None
+        first_with_error = None
+        for case in self._choose_cases(findings):
+            attempt = self._try_case(item, case, findings.recording, timeout_s)
+            findings.add(case, attempt)
             if attempt.failure is not None:
-                self._blame(item, attempt)
-                return
-            if attempt.obstacle is None:
-                findings.checked_count += 1
-            else:
-                findings.unchecked[case] = attempt.obstacle
+                failure = self._blame(item, attempt)
+                break
+            if attempt.result is Result.ERROR:
+                first_with_error = first_with_error or attempt
+        if findings.cases:
+            lasting_failure = self._recover(item, timeout_s)
+            failure = failure or lasting_failure
+        if failure is None and self._options.strict and not findings.has_survived_all:
+            return _failure_of_strict(item, findings, first_with_error)
+        return failure
 
-    def _choose_cases(self) -> list[Case]:
+    def _choose_cases(self, findings: Findings) -> list[Case]:
         """Return the cases to try, and account for the others in the findings."""
-        options, findings = self._options, self._findings
-        recording = findings.recording
-        cases = recording.cases(options.faults)
-        findings.case_count = len(cases)
-        if not recording.commands:
-            findings.doubt = (
-                "the test sent no command to a fixture of pyredis, a Server or a FakeRedis"
-            )
-        elif not cases:
-            findings.doubt = f"no command of the test can meet {' or '.join(options.faults)}"
-        by_repetition = sorted(cases, key=lambda case: recording.repetitions[case])
-        for case in by_repetition[options.max_runs :]:
-            if recording.repetitions[case]:
-                findings.left_out_count += 1
-            else:
-                findings.unchecked[case] = OVER_MAX_RUNS
-        chosen = set(by_repetition[: options.max_runs])
-        return [case for case in cases if case in chosen]
+        max_runs = self._options.max_runs
+        repetitions = findings.recording.repetitions
+        by_repetition = sorted(findings.cases, key=lambda case: repetitions[case])
+        for case in by_repetition[max_runs:]:
+            findings.leave_out(case, f"max_runs is {max_runs}")
+        chosen = set(by_repetition[:max_runs])
+        return [case for case in findings.cases if case in chosen]
 
-    def _try_case(self, item: pytest.Item, case: Case, timeout_s: float) -> Attempt:
+    def _try_case(
+        self, item: pytest.Item, case: Case, recording: Recording, timeout_s: float
+    ) -> Attempt:
         for _ in range(_ATTEMPTS_MAX):
-            run = Run(case, self._options.delay, Pairing(case, self._findings.recording))
-            attempt = self._try(item, Attempt(run, timeout_s))
+            run = Run(case, self._options.delay, Pairing(case, recording))
+            attempt = self._try(item, Attempt(run, timeout_s, tolerates_errors=True))
             if run.has_fired or attempt.failure is not None:
                 break
         return attempt
+
+    def _recover(self, item: pytest.Item, timeout_s: float) -> Failure | None:
+        """Run the test without a fault, until the clients that outlive a run have reconnected."""
+        for _ in range(_RECOVERY_RUNS_MAX):
+            attempt = self._try(item, Attempt(Run(), timeout_s, tolerates_errors=True))
+            if attempt.failure is not None:
+                return self._blame(item, attempt)
+            if not attempt.escapes:
+                break
+        return None
 
     def _try(self, item: pytest.Item, attempt: Attempt) -> Attempt:
         self._begin(item, attempt)
@@ -171,8 +183,7 @@ class FaultSearch:
             return
 
         def is_handled(error: BaseException) -> bool:
-            is_expected = attempt.run.hit is not None and self._options.accepts(error)
-            return is_expected or self._options.has_failed_assertion(error)
+            return attempt.run.hit is not None or self._options.has_failed_assertion(error)
 
         self._background = BackgroundErrors()
         self._patches.enter_context(self._background.watching(is_handled))
@@ -226,9 +237,9 @@ class FaultSearch:
         if (attempt := self._attempt) is None:
             yield
             return
-        self._set_aside_interruptions(attempt, item, call)
+        self._set_aside_escapes(attempt, item, call)
         if not self._is_in_test:
-            self._add_background_errors(attempt, call)
+            self._add_background_errors(attempt, item, call)
         if attempt.hang is not None and call.excinfo is None:  # a bare ``except`` has caught it
             _set_error(call, attempt.hang)
         attempt.hang = None
@@ -238,73 +249,66 @@ class FaultSearch:
         if not self._is_last_run:
             return
         if report.failed:
-            self._explain_last_failure(attempt.run, report)
+            self._explain_last_failure(attempt.run, item, report)
         elif call.when != "teardown" and not self._is_in_test:
-            self._give_verdict(attempt, item, call, report)
+            self._give_verdict(attempt.run, item, call, report)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Collect the reports of subtests, which ``runtestprotocol`` does not return."""
         if self._attempt is not None and self._is_in_test:
             self._attempt.reports.append(report)
 
-    def _set_aside_interruptions(
+    def _set_aside_escapes(
         self, attempt: Attempt, item: pytest.Item, call: pytest.CallInfo[None]
     ) -> None:
         """Note the exceptions of a phase that are not bugs, and hide them from pytest."""
 
         def is_set_aside(error: BaseException) -> bool:
-            # A client that outlives the runs may notice a fault only in the last run.
-            is_aftereffect = self._findings.case_count > 0 and is_connection_error(error)
-            if not (self._options.accepts(error) and (attempt.run.case or is_aftereffect)):
+            if not self._options.accepts(error):
                 return False
             place = "the test" if call.when == "call" else f"the {call.when}"
-            attempt.interruption = attempt.interruption or Obstacle.of(error, place)
-            return True
+            escape = Escape.of(error, place, item.config.invocation_params.dir)
+            if escape not in self._usual_skips:
+                attempt.escapes[escape] = error
+            return attempt.tolerates_errors
 
-        if self._is_last_run and call.when == "teardown":
-            return  # the verdict has been given, so only pytest can still report an error
         of_unittest = _errors_of_unittest(item)
         of_unittest[:] = [each for each in of_unittest if not is_set_aside(each.value)]
         if call.excinfo is not None and is_set_aside(call.excinfo.value):
             _set_error(call, pytest.skip.Exception(call.excinfo.exconly()))
 
-    def _add_background_errors(self, attempt: Attempt, call: pytest.CallInfo[None]) -> None:
-        """Let an assertion in a thread or a task fail the run, and other errors interrupt it."""
-        usual_endings = self._findings.usual_endings
+    def _add_background_errors(
+        self, attempt: Attempt, item: pytest.Item, call: pytest.CallInfo[None]
+    ) -> None:
+        """Treat the exceptions of threads and tasks like those of the test."""
         for error in self._background.take():
-            # A teardown often ends a worker by closing its client, its server or its queue.
-            is_ended_by_teardown = call.when == "teardown" and (
-                type(error) in usual_endings or may_come_from_closing(error)
-            )
+            # A test often ends a worker by closing its client, its server or its queue.
+            may_be_intended = type(error) in self._usual_endings or may_come_from_closing(error)
             if self._options.has_failed_assertion(error):
                 _set_error(call, error)
             elif attempt.run.hit is None:
-                usual_endings.add(type(error))
-            elif not is_ended_by_teardown:
-                obstacle = Obstacle.of(error, "a thread or a task")
-                attempt.interruption = attempt.interruption or obstacle
+                self._usual_endings.add(type(error))
+            elif not (may_be_intended and call.when == "teardown"):
+                # After an earlier error, a worker may have waited in vain for the part that ended.
+                is_explained = may_be_intended or self._options.accepts(error) or attempt.escapes
+                if call.excinfo is None and not (is_explained and attempt.tolerates_errors):
+                    _set_error(call, error)
+                escape = Escape.of(error, "a thread or a task", item.config.invocation_params.dir)
+                attempt.escapes[escape] = error
 
     # The verdict
 
-    def _blame(self, item: pytest.Item, attempt: Attempt) -> None:
-        assert attempt.failure is not None
+    def _blame(self, item: pytest.Item, attempt: Attempt) -> Failure:
         if (hit := attempt.run.hit) is None:
-            self._fail("The test fails when it is repeated, even without a fault", attempt)
-            return
-        path = getattr(item, "path", None) or item.location[0]  # pytest 6 has no path
-        with contextlib.suppress(ValueError):  # on Windows, it may be on another drive
-            path = os.path.relpath(path, item.config.invocation_params.dir)
-        test = shlex.quote(f"{path}::{item.nodeid.partition('::')[2]}")
-        advice = f"Repeat this run with: pytest {test} --pyredis-fault={hit.case}"
-        if any(title == current.SEED_SECTION for title, _ in attempt.failure.sections):
-            advice += f" --pyredis-seed={current.seed}"
-        if attempt.interruption is not None:
-            advice += f"\nIn that run, {attempt.interruption.reason}."
+            clause = "The test fails when it is repeated, even without a fault"
+            return self._failure_of(attempt, clause)
+        advice = [_how_to_repeat(item, attempt)]
+        advice += [f"In that run, {escape}." for escape in attempt.escapes]
         if attempt.error is not None and not self._options.has_failed_assertion(attempt.error):
-            advice += "\nIf that exception is an acceptable outcome, catch it in the test."
-        self._fail(f"The test fails if {hit}", attempt, advice)
+            advice.append("If that exception is an acceptable outcome, catch it in the test.")
+        return self._failure_of(attempt, f"The test fails if {hit}", *advice)
 
-    def _fail(self, clause: str, attempt: Attempt, advice: str = "") -> None:
+    def _failure_of(self, attempt: Attempt, clause: str, *advice: str) -> Failure:
         report = attempt.failure
         assert report is not None
         if attempt.error is None:  # a plugin has failed the test
@@ -313,55 +317,77 @@ class FaultSearch:
             error = next(self._options.failures_in(attempt.error), attempt.error)
             cause = f"{type(error).__name__}: {error}"
         first_line = cause.partition("\n")[0].rstrip(".: ")
-        summary = f"{clause} ({first_line}).\n{advice}"
-        self._findings.failure_summary = summary.rstrip()
-        self._findings.failure = f"{summary}\n\n{report.longrepr}"
-        self._findings.error = attempt.error
-        self._findings.sections = list(report.sections)
+        return Failure("\n".join([f"{clause} ({first_line}).", *advice]), attempt.error, report)
 
-    def _explain_last_failure(self, run: Run, report: pytest.TestReport) -> None:
+    def _explain_last_failure(self, run: Run, item: pytest.Item, report: pytest.TestReport) -> None:
         if run.hit is not None:
             report.sections.append(("Fault", f"In this run, {run.hit}."))
-        elif self._findings.case_count:
+        elif self._findings is not None:
             text = (
                 "It passed at first, but cannot be repeated: it depends on what earlier runs have "
                 "left, or a fault has done lasting damage."
             )
-            if first_failure := self._findings.failure_summary:
-                text += f" The first failure was:\n{first_failure}"
+            if self._failure is not None:
+                text += f" The first failure was:\n{self._failure.message}"
             report.sections.append(("Fault search", text))
+            _add_properties(item, report, self._findings)
 
     def _give_verdict(
-        self, attempt: Attempt, item: pytest.Item, call: pytest.CallInfo[None], report: Any
+        self, run: Run, item: pytest.Item, call: pytest.CallInfo[None], report: Any
     ) -> None:
         """Put the verdict into a report of the last run, if that is the one that ends the test."""
-        findings, run = self._findings, attempt.run
         if call.when == "setup" and report.passed:
             return
-        if attempt.interruption is not None:
-            findings.doubt = f"{attempt.interruption.reason} in the last run"
-        elif report.skipped and not findings.failure:
+        has_failed_run = self._failure is not None and self._failure.report is not None
+        if report.skipped and not has_failed_run:
             return  # the test skips itself
-        elif run.case is not None and not run.has_fired:
+        if run.case is not None and not run.has_fired:
             self._misuse = f"The fault {run.case} never fired; the test sent no such command."
-        if not self._misuse and (findings.case_count or findings.doubt):
-            report.user_properties.append(("pyredis_fault_search", findings.summary()))
-        if message := self._misuse or findings.failure:
-            error = pytest.fail.Exception(message, pytrace=False)
-            vars(error)["pyredis_is_misuse"] = bool(self._misuse)
-            _set_error(call, error)
-            assert call.excinfo is not None
-            report.outcome = "failed"
-            report.longrepr = item.repr_failure(call.excinfo)
-            report.sections = findings.sections
-            report.pyredis_is_of_fault_search = True
-            if findings.error is not None and not self._misuse and item.get_closest_marker("xfail"):
-                _set_error(call, findings.error)  # the marker's ``raises`` names this exception
-        elif findings.is_inconclusive:
-            path, line, _ = item.location
-            report.outcome = "skipped"
-            report.pyredis_is_inconclusive = True
-            report.longrepr = (path, (line or 0) + 1, f"The fault search is {findings.summary()}")
+        if self._findings is not None:
+            _add_properties(item, report, self._findings)
+        failure = Failure(self._misuse) if self._misuse else self._failure
+        if failure is None:
+            return
+        message = failure.message
+        if failure.report is not None:
+            message += f"\n\n{failure.report.longrepr}"
+        error = pytest.fail.Exception(message, pytrace=False)
+        vars(error)["pyredis_is_misuse"] = bool(self._misuse)
+        _set_error(call, error)
+        assert call.excinfo is not None
+        report.outcome = "failed"
+        report.longrepr = item.repr_failure(call.excinfo)
+        report.sections = [] if failure.report is None else failure.report.sections
+        report.pyredis_is_of_fault_search = True
+        if failure.error is not None and item.get_closest_marker("xfail"):
+            _set_error(call, failure.error)  # the marker's ``raises`` names this exception
+
+
+def _failure_of_strict(item: pytest.Item, findings: Findings, attempt: Attempt | None) -> Failure:
+    """Return the failure for an attempt whose error has reached the test, or for untried cases."""
+    if attempt is None:
+        return Failure(f"With strict, every case must be tried: {findings.summary()}")
+    escape, error = next(iter(attempt.escapes.items()))
+    sentence = f"The test fails if {attempt.run.hit} ({escape}, which strict forbids)."
+    return Failure(f"{sentence}\n{_how_to_repeat(item, attempt)}", error)
+
+
+def _how_to_repeat(item: pytest.Item, attempt: Attempt) -> str:
+    assert attempt.run.hit is not None
+    path = getattr(item, "path", None) or item.location[0]  # pytest 6 has no path
+    with contextlib.suppress(ValueError):  # on Windows, it may be on another drive
+        path = os.path.relpath(path, item.config.invocation_params.dir)
+    test = shlex.quote(f"{path}::{item.nodeid.partition('::')[2]}")
+    advice = f"Repeat this run with: pytest {test} --pyredis-fault={attempt.run.hit.case}"
+    if any(current.SEED_SECTION in dict(report.sections) for report in attempt.reports):
+        advice += f" --pyredis-seed={current.seed}"
+    return advice
+
+
+def _add_properties(item: pytest.Item, report: pytest.TestReport, findings: Findings) -> None:
+    """Add the findings to a report, and to that of the teardown, which JUnit's plugin reads."""
+    for properties in (report.user_properties, item.user_properties):
+        properties.extend([each for each in findings.properties() if each not in properties])
 
 
 def _errors_of_unittest(item: pytest.Item) -> list[pytest.ExceptionInfo[BaseException]]:

@@ -14,6 +14,7 @@ from pyredis.testing.fault_search.marks import exemptions, fault_in_progress
 from pyredis.testing.groups.cluster import Cluster
 from pyredis.testing.groups.group import GroupRuntime
 from pyredis.testing.node import InProcessNode
+from pyredis.testing.originals import Thread, allocate_lock
 from pyredis.testing.runtime import RUNTIMES
 
 if TYPE_CHECKING:
@@ -39,8 +40,8 @@ class Hit(NamedTuple):
 class Run:
     """The commands that the test's servers receive during ``watching``.
 
-    ``delay_s`` is how long a late reply is held back, in real time. Without a ``pairing``, the
-    command of the case is found by its number alone.
+    ``delay_s`` is how long a reply is late or an outage lasts, in real time. Without a ``pairing``,
+    the command of the case is found by its number alone.
 
     Attributes:
         recording: The commands, if the run has no case.
@@ -59,6 +60,7 @@ class Run:
         self.has_client_left = False
         self._counts: Counter[str] = Counter()  # of the commands, by name
         self._faults: dict[Target, list[Fault]] = {}
+        self._watching = allocate_lock()  # held during ``watching``
 
     @property
     def has_fired(self) -> bool:
@@ -74,6 +76,7 @@ class Run:
         """Watch the servers that are running, and those that start meanwhile."""
         with contextlib.ExitStack() as cleanup:
             cleanup.callback(self._end_faults)
+            cleanup.enter_context(self._watching)
             InProcessNode.on_any_start.append(self._watch)
             cleanup.callback(InProcessNode.on_any_start.remove, self._watch)
             for runtime in list(RUNTIMES):
@@ -126,12 +129,19 @@ class Run:
                 return [faults.lose_next_reply(where=is_target, optional=True)]
             case "dropped-connection":
                 return [faults.drop_next(where=is_target, optional=True)]
-            case "restart":
-                restart = self._action(node, lambda: _restart(node))
+            case "restart" | "empty-restart":
+                keep_data = self.case.fault == "restart"
+                restart = self._action(node, lambda: _restart(node, keep_data=keep_data))
                 return [faults.after_next(restart, where=is_target, optional=True)]
             case "script-flush":
                 flush = self._action(node, lambda: self._flush_scripts(node))
                 return [faults.before_next(flush, where=is_target, optional=True)]
+            case "outage":
+                return [
+                    faults.before_next(
+                        lambda: self._begin_outage(node), where=is_target, optional=True
+                    )
+                ]
             case "late-reply":
                 return [faults.delay_next_reply(self._delay_s, where=is_target, optional=True)]
         if not isinstance(node, InProcessNode):
@@ -170,10 +180,26 @@ class Run:
     def _action(self, node: Target, act: Callable[[], object]) -> Callable[[], None]:
         def action() -> None:
             with fault_in_progress:
-                if not (isinstance(node, InProcessNode) and node.runtime.closed):
+                if not _is_closed(node):
                     act()
 
         return action
+
+    def _begin_outage(self, node: Target) -> None:
+        if _is_closed(node):
+            return
+        with contextlib.ExitStack() as outage:
+            outage.enter_context(fault_in_progress)
+            refusal = node.faults.refuse_connections(optional=True)
+            outage.callback(refusal.end)
+            node.faults.drop_connections(optional=True)
+            # The command's client notices nothing until this action has returned.
+            Thread(self._end_outage, outage.pop_all())
+
+    def _end_outage(self, outage: contextlib.ExitStack) -> None:
+        """End an outage after the delay, or as soon as the test has ended."""
+        with outage:
+            self._watching.acquire(timeout=self._delay_s)
 
     def _flush_scripts(self, node: Target) -> None:
         assert self.hit is not None
@@ -249,12 +275,16 @@ def _channel_of(node: InProcessNode, call: Call) -> Channel:
     return by_client_id[call.client_id]
 
 
-def _restart(node: Target) -> None:
+def _is_closed(node: Target) -> bool:
+    return isinstance(node, InProcessNode) and node.runtime.closed
+
+
+def _restart(node: Target, *, keep_data: bool) -> None:
     if not isinstance(node, InProcessNode):
-        node.call("restart_without_gap")
+        node.call("restart_without_gap", keep_data=keep_data)
         return
     with node.runtime.lock:
-        node.restart_without_gap()
+        node.restart_without_gap(keep_data=keep_data)
         _settle(node)
 
 

@@ -1,59 +1,38 @@
-"""The verdict of a fault search.
+"""The results of a fault search.
 
-One rule decides. A case is *checked* if its fault has fired, the run has reached the end of the
-test, and pytest has reported every part of it as passed. The verdict is *bug* if a run fails,
-*passed* if every case is checked, and otherwise *inconclusive*.
+A case that has been tried has one of three results:
 
-A connection error is the expected result for a client without retries. So it does not fail a run,
-but *interrupts* it: the assertions that follow have not run.
+* The test *broke*: pytest reports a part of the run as failed. That fails the test.
+* An *error reached the test*. A connection error is to be expected from a client without retries.
+  It shows no bug, but the assertions after it have not run.
+* Otherwise, the test *survived*.
+
+With the option ``strict``, a test fails unless it has survived every case.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
+import enum
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 import pytest
 
-from pyredis.testing.fault_search.cases import Case, Recording
-from pyredis.testing.fault_search.marks import is_connection_error
+from pyredis.testing.fault_search.cases import FAULTS, Case, Recording
+from pyredis.testing.fault_search.escapes import Escape
 from pyredis.testing.fault_search.run import Run
 
-_LISTED_COMMANDS: Final = 5
+_LISTED_CASES: Final = 3
 
 
-class Obstacle(NamedTuple):
-    """Why a case is unchecked, as a clause, and what the test's author can do about it."""
+class Result(enum.Enum):
+    """What a case has done to the test. The value follows a count in the summary."""
 
-    reason: str
-    advice: str
-
-    @classmethod
-    def of(cls, error: BaseException, place: str) -> Obstacle:
-        """Return the obstacle of an exception that has ended ``place``, such as "the test"."""
-        if is_connection_error(error):
-            advice = (
-                "Call the operation with retried(), or give its client retries; if you have, that "
-                "client does not recover.\n"
-                "The commands that prepare or check data need retries, too."
-            )
-        else:
-            advice = "Handle that outcome in the test, and assert what must hold even then."
-        return cls(f"{type(error).__name__} ended {place}", advice)
-
-
-NOT_SENT: Final = Obstacle(
-    "the command did not recur",
-    "Each run must send the same commands, with the same effects. Create clients and data anew in\n"
-    "each, and wait with an event or a blocking command instead of polling.",
-)
-CLIENT_LEFT: Final = Obstacle(
-    "the client's timeout was shorter than the simulation of the failover",
-    "In this test, give the client a timeout of several seconds.",
-)
-SKIPPED: Final = Obstacle("a part of the test was skipped", "Let the test run to its end.")
-OVER_MAX_RUNS: Final = Obstacle("max_runs left it out", "Raise max_runs, or split the test.")
+    SURVIVED = "survived"
+    ERROR = "let an error reach the test"
+    BROKE = "broke"
 
 
 @dataclass
@@ -62,9 +41,10 @@ class Attempt:
 
     run: Run
     timeout_s: float | None = None
+    tolerates_errors: bool = False  # whether connection errors are kept from failing the run
     reports: list[pytest.TestReport] = field(default_factory=list)  # of its phases and subtests
     error: BaseException | None = None  # the first exception that has failed the run
-    interruption: Obstacle | None = None
+    escapes: dict[Escape, BaseException] = field(default_factory=dict)
     hang: BaseException | None = None  # what the time limit has raised, until it is reported
 
     @property
@@ -73,66 +53,98 @@ class Attempt:
         return next((report for report in self.reports if report.failed), None)
 
     @property
-    def obstacle(self) -> Obstacle | None:
-        """Why a run that has not failed leaves its case unchecked; None for a checked case."""
-        if self.run.has_client_left:
-            return CLIENT_LEFT
-        if self.interruption is not None:
-            return self.interruption
-        if not all(report.passed for report in self.reports):
-            return SKIPPED
-        return None if self.run.has_fired else NOT_SENT
+    def result(self) -> Result | None:
+        """The result of the run's case, or None if its fault has not fired."""
+        if self.run.hit is not None and self.failure is not None:
+            return Result.BROKE
+        if not self.run.has_fired:
+            return None
+        return Result.ERROR if self.escapes else Result.SURVIVED
 
 
-@dataclass
+class Failure(NamedTuple):
+    """Why the fault search fails a test, with the exception and the report of the run, if any."""
+
+    message: str
+    error: BaseException | None = None
+    report: pytest.TestReport | None = None
+
+
 class Findings:
-    """What the runs of one test have shown."""
+    """What the runs of one test have shown.
 
-    recording: Recording = field(default_factory=Recording)
-    usual_endings: set[type] = field(default_factory=set)  # workers' exceptions without a fault
-    case_count: int = 0
-    checked_count: int = 0
-    left_out_count: int = 0  # the number of skipped repetitions, which need not be checked
-    unchecked: dict[Case, Obstacle] = field(default_factory=dict)
-    doubt: str = ""  # a clause that makes the search inconclusive, but concerns no single case
-    failure: str = ""  # the message that fails the test
-    failure_summary: str = ""  # that message without the traceback
-    error: BaseException | None = None  # the exception of the failed run
-    sections: list[tuple[str, str]] = field(default_factory=list)  # of the failed run's report
+    Attributes:
+        recording: The commands of the run without a fault.
+        cases: Their cases with one of ``faults``.
+        results: The results of the cases that have been tried.
+        remarks: Sentences about errors and untried cases, each with the cases that it concerns.
+    """
+
+    def __init__(self, recording: Recording, faults: Collection[str]) -> None:
+        self.recording = recording
+        self.cases = recording.cases(faults)
+        self.results: dict[Case, Result] = {}
+        self.remarks: defaultdict[str, list[Case]] = defaultdict(list)
+
+    def add(self, case: Case, attempt: Attempt) -> None:
+        """Note what the last attempt at a case has shown."""
+        if attempt.result is not None:
+            self.results[case] = attempt.result
+            for escape in attempt.escapes:
+                self.remarks[str(escape)].append(case)
+        elif attempt.run.has_client_left:
+            self.leave_out(case, "the client's timeout was shorter than the simulated failover")
+        else:
+            self.leave_out(case, "the command did not recur")
+
+    def leave_out(self, case: Case, reason: str) -> None:
+        """Note why a case has not been tried."""
+        self.remarks[f"Not tried, since {reason}"].append(case)
 
     @property
-    def is_inconclusive(self) -> bool:
-        """Whether there is no bug, but no pass either."""
-        return not self.failure and bool(self.unchecked or self.doubt)
+    def has_survived_all(self) -> bool:
+        """Whether there are cases, and the test has survived each."""
+        return {self.results.get(case) for case in self.cases} == {Result.SURVIVED}
+
+    def properties(self) -> Iterator[tuple[str, object]]:
+        """Yield the summary and the counts, as the properties of a test in a JUnit report."""
+        counts = Counter(self.results.values())
+        yield "pyredis_fault_search", self.summary()
+        yield "pyredis_cases", len(self.cases)
+        for result in Result:
+            yield f"pyredis_cases_{result.name.lower()}", counts[result]
 
     def summary(self) -> str:
-        """Return the verdict, what has been checked, and on further lines what has not."""
-        if self.is_inconclusive:
-            text = f"inconclusive, since {self.doubt}" if self.doubt else "inconclusive"
+        """Return the counts, and on further lines the errors and all that has not been tried."""
+        lines = [self._headline()]
+        for remark, cases in self.remarks.items():
+            listed = ", ".join(map(str, cases[:_LISTED_CASES]))
+            if len(cases) > _LISTED_CASES:
+                listed += f" and {len(cases) - _LISTED_CASES} more"
+            lines.append(f"{remark}: {listed}")
+        tried = {case.fault for case in self.results}
+        untried = [fault for fault in FAULTS if fault not in tried]
+        if self.recording.commands and untried:
+            lines.append(f"Faults not tried: {', '.join(untried)}")
+        return "\n  ".join(lines)
+
+    def _headline(self) -> str:
+        """Return the counts, such as "4 of 6 cases survived, 1 broke, 1 not tried"."""
+        counts = Counter(self.results.values())
+        if self.cases:
+            text = f"{counts[Result.SURVIVED]} of {_counted(len(self.cases), 'case')} survived"
+        elif self.recording.commands:
+            text = "no cases, since the chosen faults apply to no command of the test"
         else:
-            text = "bug" if self.failure else "passed"
-        if self.case_count:
-            text += f"; {self.checked_count} of {self.case_count} cases checked"
-        if self.left_out_count:
-            text += f", {_counted(self.left_out_count, 'repetition')} left out by max_runs"
+            text = "no cases, since the test sent no command to a server of pyredis.testing"
+        for result in (Result.ERROR, Result.BROKE):
+            if counts[result]:
+                text += f", {counts[result]} {result.value}"
+        if untried_count := len(self.cases) - len(self.results):
+            text += f", {untried_count} not tried"
         if self.recording.exempt_count:
             text += f"; {_counted(self.recording.exempt_count, 'command')} exempt"
-        return "\n  ".join([text, *self._explain_unchecked()]) if self.is_inconclusive else text
-
-    def _explain_unchecked(self) -> list[str]:
-        lines = []
-        for obstacle in dict.fromkeys(self.unchecked.values()):
-            faults = defaultdict(list)
-            for case, its_obstacle in self.unchecked.items():
-                if its_obstacle == obstacle:
-                    faults[self.recording.command_of(case)].append(case.fault)
-            lines.append(f"Unchecked, since {obstacle.reason}:")
-            for command in list(faults)[:_LISTED_COMMANDS]:
-                lines.append(f"  {command} with {', '.join(faults[command])}")
-            if len(faults) > _LISTED_COMMANDS:
-                lines.append(f"  and {len(faults) - _LISTED_COMMANDS} more")
-            lines += obstacle.advice.splitlines()
-        return lines
+        return text
 
 
 def _counted(count: int, noun: str) -> str:

@@ -16,7 +16,6 @@ from pyredis.protocol.client.replies import Failure, ReplyReader
 from pyredis.protocol.resp import encode_command
 from pyredis.replication.attached_replica import Phase
 from pyredis.server.assembly import DataKind, NodeKind
-from pyredis.server.inmemory.disk import SimDisk
 from pyredis.testing.clock import Time, milliseconds, real_ns
 from pyredis.testing.connections import Closing
 from pyredis.testing.errors import UsageError, check_faults
@@ -284,8 +283,7 @@ class GroupNode(ServerHandle):
             if keep_data:
                 self._node.resume()
             else:
-                self._node.kill()
-                self._node.disk = SimDisk()
+                self._node.lose_data()
             super().restart()
 
     def _follows(self, primary: GroupNode) -> bool:
@@ -616,6 +614,7 @@ class InProcessGroup(Closing):
                 exception, that is raised instead.
         """
         with self._cleanup:
+            self._end_retries()
             self._runtime.close()
             self._close_clients()
         check_faults(self._runtime)

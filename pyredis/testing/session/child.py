@@ -88,10 +88,10 @@ class Child(Server):
                 miss_message=miss,
             )
 
-    def restart_without_gap(self) -> None:
+    def restart_without_gap(self, *, keep_data: bool) -> None:
         """Restart, and refuse no connection meanwhile."""
         with self._runtime.changing():
-            self._node.restart_without_gap()
+            self._node.restart_without_gap(keep_data=keep_data)
 
     def flush_scripts(self) -> None:
         """Empty the script cache."""
