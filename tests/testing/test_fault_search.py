@@ -462,6 +462,28 @@ def test_a_plugin_can_fail_a_run_without_an_exception(run_pytest: RunPytest) -> 
     assert "The test fails if the reply to `INCRBY n 1` (command 1) is lost (counted" in output
 
 
+@pytest.mark.slow
+def test_a_test_without_cases_runs_once(run_pytest_here: RunPytest) -> None:
+    source = """
+        runs = itertools.count()
+
+        @pytest.fixture(scope="class")
+        def wide():
+            yield
+            raise KeyError("in the teardown")
+
+        class TestFirst:
+            @fault_search
+            def test_it(self, wide): assert next(runs) == 0
+
+        @fault_search
+        def test_second(): assert next(runs) == 1
+    """
+    output = run_pytest_here(source_of(source)).stdout
+    assert "ERROR at teardown of TestFirst.test_it" in output
+    assert "= 2 passed, 1 error in " in output
+
+
 def test_the_commands_of_an_action_are_not_searched(run_pytest_here: RunPytest) -> None:
     source = """
         @fault_search(faults="lost-reply")

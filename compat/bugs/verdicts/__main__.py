@@ -6,7 +6,7 @@
     python -m compat.bugs.verdicts --faults failover          other faults; this one on Sentinel
 
 The worst result of a program's cases must be the same as on Redis. Its test must fail if and only
-if a fault breaks it there, and with ``strict`` pass if and only if no fault harms it.
+if a case breaks it, and with ``strict`` pass if and only if no fault harms it on Redis.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from typing import Final
 from compat.bugs.reference import RedisServer
 from compat.bugs.verdicts.programs import Program
 from compat.bugs.verdicts.searched import Verdict, verdicts_of
-from compat.bugs.verdicts.truth import Truth, truth_of
+from compat.bugs.verdicts.truth import Truth, truths_of
 
 _USUAL_FAULTS: Final = ("lost-reply", "dropped-connection", "restart", "script-flush")
 
@@ -32,16 +32,23 @@ class Result:
     """What Redis and the fault search say about a program."""
 
     program: Program
-    truth: Truth
+    truths: set[Truth]  # one for each order of the steps; the search tries a case in only one
     verdict: Verdict
     strict_verdict: Verdict
 
     @property
+    def truth(self) -> Truth:
+        """The worst result on Redis."""
+        return max(self.truths)
+
+    @property
     def is_wrong(self) -> bool:
         """Whether a verdict differs from what Redis has shown."""
-        expected = Verdict(self.truth, "failed" if self.truth is Truth.BROKEN else "passed")
-        if_strict = Verdict(self.truth, "passed" if self.truth is Truth.UNHARMED else "failed")
-        return self.verdict != expected or self.strict_verdict != if_strict
+        if not {self.verdict.claim, self.strict_verdict.claim} <= self.truths:
+            return True
+        outcome = "failed" if self.verdict.claim is Truth.BROKEN else "passed"
+        strict_outcome = "passed" if self.truth is Truth.UNHARMED else "failed"
+        return self.verdict.outcome != outcome or self.strict_verdict.outcome != strict_outcome
 
 
 def judge(results: Sequence[Result]) -> bool:
@@ -76,7 +83,7 @@ def main() -> int:
         results = [
             Result(
                 each,
-                truth_of(each, options.faults, site),
+                truths_of(each, options.faults, site),
                 verdicts[each.seed],
                 if_strict[each.seed],
             )

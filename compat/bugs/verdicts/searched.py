@@ -112,7 +112,8 @@ def test_program(
     program: Program,
     orders: Iterator[Sequence[Step]],
     execution: Execution,
-    request: pytest.FixtureRequest,
+    subtests: pytest.Subtests,
+    soft_assertions: list[bool],
 ) -> None:
     """Perform the steps of a program in their next order, and assert their effects."""
     execution.perform(next(orders))
@@ -120,7 +121,7 @@ def test_program(
         case Assertions.TEST:
             assert execution.has_effects()
         case Assertions.SUBTEST:
-            with request.getfixturevalue("subtests").test():
+            with subtests.test():
                 assert execution.has_effects()
         case Assertions.PLUGIN:
-            request.getfixturevalue("soft_assertions").append(execution.has_effects())
+            soft_assertions.append(execution.has_effects())

@@ -35,17 +35,25 @@ class Truth(IntEnum):
     BROKEN = 2  # an assertion has failed, or there was another error
 
 
-def truth_of(program: Program, faults: Sequence[str], site: RedisServer) -> Truth:
-    """Try each fault at each command. Raises RuntimeError if the program fails without any."""
-    worst = Truth.UNHARMED
-    for steps in program.orders:
-        if _run(program, steps, site) is not Truth.UNHARMED:
-            raise RuntimeError(f"this program fails without a fault: {program}")
-        for planned_fault in list(_possible_faults(faults, site.proxy.commands)):
-            site.proxy.planned_fault = planned_fault
-            worst = max(worst, _run(program, steps, site))
-            if worst is Truth.BROKEN:
-                return worst
+def truths_of(program: Program, faults: Sequence[str], site: RedisServer) -> set[Truth]:
+    """Return the worst result for each order of the steps, with each fault at each command.
+
+    Raises RuntimeError if the program fails without a fault.
+    """
+    return {_worst_result(program, steps, faults, site) for steps in program.orders}
+
+
+def _worst_result(
+    program: Program, steps: Sequence[Step], faults: Sequence[str], site: RedisServer
+) -> Truth:
+    worst = _run(program, steps, site)
+    if worst is not Truth.UNHARMED:
+        raise RuntimeError(f"this program fails without a fault: {program}")
+    for planned_fault in list(_possible_faults(faults, site.proxy.commands)):
+        site.proxy.planned_fault = planned_fault
+        worst = max(worst, _run(program, steps, site))
+        if worst is Truth.BROKEN:
+            break
     return worst
 
 

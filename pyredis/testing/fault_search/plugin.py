@@ -3,6 +3,7 @@
 The test first runs unreported: once to record its commands, and then once for each case, until one
 breaks it. Then pytest runs it as usual, without a fault, and that run reports the verdict. It also
 shows that the test can be repeated, so that a fault is not blamed for state that earlier runs left.
+A test without cases need not be repeatable, so its first run is reported instead.
 """
 
 from __future__ import annotations
@@ -13,10 +14,11 @@ import shlex
 import signal
 import threading
 from collections.abc import Generator, Iterator
+from functools import partial
 from typing import Any, Final
 
 import pytest
-from _pytest.runner import runtestprotocol
+from _pytest.runner import CallInfo, runtestprotocol
 
 from pyredis.base.system.signals import interrupt_main_thread
 from pyredis.testing import current
@@ -54,16 +56,19 @@ class FaultSearch:
     # The runs of a test
 
     @pytest.hookimpl(tryfirst=True)
-    def pytest_runtest_protocol(self, item: pytest.Item) -> None:
-        """Run the fault search, and leave the last run to pytest."""
+    def pytest_runtest_protocol(
+        self, item: pytest.Item, nextitem: pytest.Item | None
+    ) -> bool | None:
+        """Run the fault search. Return None to leave the last run to pytest."""
         self._attempt = None
         if (marker := item.get_closest_marker("pyredis_fault_search")) is None:
-            return
+            return None
         self._findings = self._failure = None
         self._usual_skips.clear()
         self._usual_endings.clear()
         self._misuse = ""
         self._is_last_run = False
+        first = Attempt(Run())
         last = Attempt(Run())
         try:
             self._options = Options.of(marker)
@@ -73,16 +78,21 @@ class FaultSearch:
                 last = Attempt(Run(Case.parse(only), self._options.delay), self._options.timeout)
             else:
                 with self._unreported(item.config):
-                    self._failure = self._search(item)
+                    self._failure = self._search(item, first)
         except (UsageError, ModuleNotFoundError) as error:
             self._misuse = str(error)
+        needs_verdict = self._failure or self._misuse or item.get_closest_marker("xfail")
+        if self._findings is not None and not self._findings.cases and not needs_verdict:
+            _report_only_run(item, nextitem, first, self._findings)
+            return True
         self._is_last_run = True
         self._begin(item, last)
+        return None
 
-    def _search(self, item: pytest.Item) -> Failure | None:
+    def _search(self, item: pytest.Item, normal: Attempt) -> Failure | None:
         """Record the commands of a run without a fault, and try their cases."""
         start_ns = real_ns()
-        normal = self._try(item, Attempt(Run()))
+        self._try(item, normal)
         timeout_s = self._options.timeout_for((real_ns() - start_ns) / 1e9)
         if normal.failure is not None:
             return self._failure_of(normal, "The test fails without a fault")
@@ -382,6 +392,23 @@ def _how_to_repeat(item: pytest.Item, attempt: Attempt) -> str:
     if any(current.SEED_SECTION in dict(report.sections) for report in attempt.reports):
         advice += f" --pyredis-seed={current.seed}"
     return advice
+
+
+def _report_only_run(
+    item: pytest.Item, nextitem: pytest.Item | None, attempt: Attempt, findings: Findings
+) -> None:
+    """Tear down the fixtures of wider scope that end with a test, and report its run."""
+    item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
+    reports = sorted(attempt.reports, key=lambda report: report.when != "setup")
+    arguments: Any = (item, nextitem) if pytest.__version__.startswith("6.") else (nextitem,)
+    tear_down = partial(item.session._setupstate.teardown_exact, *arguments)
+    call = CallInfo.from_call(tear_down, "teardown", (KeyboardInterrupt, pytest.exit.Exception))
+    if call.excinfo is not None:
+        reports[-1] = reports[-1].from_item_and_call(item, call)
+    for report in reports:
+        _add_properties(item, report, findings)
+        item.ihook.pytest_runtest_logreport(report=report)
+    item.ihook.pytest_runtest_logfinish(nodeid=item.nodeid, location=item.location)
 
 
 def _add_properties(item: pytest.Item, report: pytest.TestReport, findings: Findings) -> None:
