@@ -137,11 +137,11 @@ class Run:
                 flush = self._action(node, lambda: self._flush_scripts(node))
                 return [faults.before_next(flush, where=is_target, optional=True)]
             case "outage":
-                return [
-                    faults.before_next(
-                        lambda: self._begin_outage(node), where=is_target, optional=True
-                    )
-                ]
+
+                def begin() -> None:
+                    self._begin_outage(node)
+
+                return [faults.before_next(begin, where=is_target, optional=True)]
             case "late-reply":
                 return [faults.delay_next_reply(self._delay_s, where=is_target, optional=True)]
         if not isinstance(node, InProcessNode):
