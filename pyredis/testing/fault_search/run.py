@@ -137,11 +137,8 @@ class Run:
                 flush = self._action(node, lambda: self._flush_scripts(node))
                 return [faults.before_next(flush, where=is_target, optional=True)]
             case "outage":
-
-                def begin() -> None:
-                    self._begin_outage(node)
-
-                return [faults.before_next(begin, where=is_target, optional=True)]
+                outage = self._outage_action(node)
+                return [faults.before_next(outage, where=is_target, optional=True)]
             case "late-reply":
                 return [faults.delay_next_reply(self._delay_s, where=is_target, optional=True)]
         if not isinstance(node, InProcessNode):
@@ -185,16 +182,19 @@ class Run:
 
         return action
 
-    def _begin_outage(self, node: Target) -> None:
-        if _is_closed(node):
-            return
-        with contextlib.ExitStack() as outage:
-            outage.enter_context(fault_in_progress)
-            refusal = node.faults.refuse_connections(optional=True)
-            outage.callback(refusal.end)
-            node.faults.drop_connections(optional=True)
-            # The command's client notices nothing until this action has returned.
-            Thread(self._end_outage, outage.pop_all())
+    def _outage_action(self, node: Target) -> Callable[[], None]:
+        def begin() -> None:
+            if _is_closed(node):
+                return
+            with contextlib.ExitStack() as outage:
+                outage.enter_context(fault_in_progress)
+                refusal = node.faults.refuse_connections(optional=True)
+                outage.callback(refusal.end)
+                node.faults.drop_connections(optional=True)
+                # The command's client notices nothing until this action has returned.
+                Thread(self._end_outage, outage.pop_all())
+
+        return begin
 
     def _end_outage(self, outage: contextlib.ExitStack) -> None:
         """End an outage after the delay, or as soon as the test has ended."""
