@@ -11,24 +11,32 @@ import os
 import shutil
 import subprocess
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from pathlib import Path
 from typing import Any, Final, Self
 
 import pyredis
-from pyredis.base.system import processes
+from pyredis.base.system import linux, processes
 from pyredis.config.kinds import encode, quoted
 from pyredis.local.layout import PYREDIS, NodeSpec, Program
 from pyredis.local.ports import HOST, free_port
 from pyredis.local.waiting import wait_until
-from pyredis.protocol.client.blocking import CONNECTION_LOST, Client, Target, TransportError
+from pyredis.protocol.client.blocking import (
+    CONNECTION_LOST,
+    Client,
+    Target,
+    TransportError,
+    is_listening,
+)
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.client.replies import Failure, Reply
 
 START_S: Final = 60.0
 STOP_S: Final = 20.0  # a primary waits for its replicas for ten seconds
 REPLY_S: Final = 60.0
+_BIND_S: Final = 3.0  # A server whose port is taken exits within this time.
 _CALL_ATTEMPTS: Final = 4
 _LOG_LINES_SHOWN: Final = 20
 
@@ -88,6 +96,7 @@ class Process:
         self._popen: subprocess.Popen[bytes] | None = None
         self._client: Client | None = None
         self._state = State.NEW
+        self._first_answer_s: float | None = None  # of a server that has not proved to be ours
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.name} port={self.port}>"
@@ -204,10 +213,14 @@ class Process:
             raise StartError(f"cannot run {program}: {error.strerror}") from error
         self._disconnect()
         self._state = State.STARTING
+        self._first_answer_s = None
         self.is_stopping = False
 
-    def is_ready(self) -> bool:
-        """Return whether the server answers and has loaded its data.
+    def is_ready(self, *, may_be_loading: bool = False) -> bool:
+        """Return whether this process, and not another one on its port, answers and has its data.
+
+        Args:
+            may_be_loading: Whether a server counts as ready while it still loads its data.
 
         Raises:
             StartError: The process has exited, or has never been started.
@@ -216,21 +229,45 @@ class Process:
             raise self.start_error()
         try:
             with Client(self.target._replace(password=""), REPLY_S) as client:
-                reply = client.request("PING")
-                is_locked = isinstance(reply, Failure) and reply.startswith("NOAUTH")
-                if is_locked and (login := self.target.auth_command):
-                    client.request(*login)  # a server that is loading says NOAUTH first
-                    reply = client.request("PING")
+                if self._state is State.STARTING and not self._is_peer_of(client):
+                    return False
+                reply = self._request_with_login(client, "PING")
         except TransportError:
             return False
-        if isinstance(reply, Failure) and reply.startswith("LOADING"):
+        if isinstance(reply, Failure) and reply.startswith("LOADING") and not may_be_loading:
             return False
-        self.mark_running()
+        if self._state is State.STARTING:
+            self._state = State.RUNNING
         return True
+
+    def _is_peer_of(self, client: Client) -> bool:
+        """Return whether a new connection leads to this process. Raises TransportError."""
+        if not self.target.unix_path:
+            owns_port = linux.owns_port(self.popen.pid, self.port)
+            if owns_port is not None:
+                return owns_port
+        reply = self._request_with_login(client, "INFO", "server")
+        if isinstance(reply, bytes) and parse_info(reply).get("process_id") == str(self.popen.pid):
+            return True
+        # It may still be ours: with a password that we do not know, or as the child of a script.
+        if self._first_answer_s is None:
+            self._first_answer_s = time.monotonic()
+        return time.monotonic() - self._first_answer_s > _BIND_S and self.is_up
+
+    def _request_with_login(self, client: Client, *command: str) -> Reply:
+        """Send a command, and log in if the server demands it. A wrong password is no error."""
+        reply = client.request(*command)
+        if isinstance(reply, Failure) and reply.startswith("NOAUTH") and self.target.password:
+            client.request(*self.target.auth_command)
+            return client.request(*command)
+        return reply
 
     def start_error(self) -> StartError:
         """Return the error for a start that has failed."""
-        return StartError(f"{self.name} cannot start. The end of its log:\n{self.log_tail()}")
+        problem = f"{self.name} cannot start"
+        if not self.is_up and is_listening(self.target):
+            problem += f": {self.target.name} is in use. Choose another port, or stop that server"
+        return StartError(f"{problem}. The end of its log:\n{self.log_tail()}")
 
     def wait_until_ready(self, timeout_s: float = START_S, poll_s: float = 0.005) -> None:
         """Wait until the server answers and has loaded its data.
@@ -244,11 +281,6 @@ class Process:
             WaitTimeoutError: It is not ready after ``timeout_s``.
         """
         wait_until(self.is_ready, timeout_s, f"{self.name} is ready", poll_s)
-
-    def mark_running(self) -> None:
-        """Record that the server has answered, for callers that poll it themselves."""
-        if self._state is State.STARTING:
-            self._state = State.RUNNING
 
     # Commands
 
@@ -434,7 +466,9 @@ class Member(Process):
             OSError: The file cannot be written.
         """
         own = (f"port {self.port}", f"bind {self.host}", f"dir {quoted(str(self.folder))}")
-        self.config_path.write_bytes(encode("\n".join([*own, *self.node.directives, ""])))
+        temporary = self.config_path.with_suffix(".tmp")  # A full disk must leave the old file.
+        temporary.write_bytes(encode("\n".join([*own, *self.node.directives, ""])))
+        temporary.replace(self.config_path)
 
     def use(self, program: Program) -> None:
         """Run another program on the same files from the next start on, as in an upgrade.

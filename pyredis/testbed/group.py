@@ -22,7 +22,7 @@ from pyredis.base.system.watchdog import Watchdog
 from pyredis.config.kinds import encode
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.scenario.actions.network import RouteChange
-from pyredis.local import Member, NodeSpec, State
+from pyredis.local import Member, NodeSpec, StartError, State
 from pyredis.local.process import START_S
 from pyredis.protocol.client.blocking import Target, tls_context
 from pyredis.protocol.client.replies import NO_ANSWER, Push, Reply, ReplyReader
@@ -123,15 +123,22 @@ class ObservedGroup(ABC):
                 raise starting[0].start_error()
             self.sleep(_START_POLL_S)
             for process in starting:
-                if self.ask_all(process.name, [["PING"]]) != [NO_ANSWER]:
+                if self._has_answered(process):
                     self._on_ready(process)
+
+    def _has_answered(self, process: Member) -> bool:
+        # The proxies of the other nodes must go on while this one is slow to reply.
+        check = asyncio.to_thread(process.is_ready, may_be_loading=True)
+        try:
+            return self.loop.run_until_complete(check)
+        except StartError:
+            return False  # ``sleep`` reports its end.
 
     def _starting(self) -> list[Member]:
         return [each for each in self.processes.values() if each.state is State.STARTING]
 
-    def _on_ready(self, process: Member) -> None:
-        """Handle a new process that has answered."""
-        process.mark_running()
+    def _on_ready(self, process: Member) -> None:  # noqa: B027
+        """Handle a new process that has answered. A subclass may override this."""
 
     @abstractmethod
     def _after_stage(self, stage: int) -> None:

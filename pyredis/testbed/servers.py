@@ -116,7 +116,6 @@ class Servers(ObservedGroup):
         super().launch(name)
 
     def _on_ready(self, process: Member) -> None:
-        super()._on_ready(process)
         if self.scenario.is_cluster and process.name not in self.probed:  # its log has only IDs
             node_id = text(self.ask(process.name, ["CLUSTER", "MYID"]))
             self.hub.names.ids = self.hub.names.ids | {node_id: process.name}

@@ -260,7 +260,10 @@ class Port:
                 chmod(self._address, permissions)
         if mode == "accept":
             self._sock.setblocking(False)  # noqa: FBT003
-            self._sock.listen(_BACKLOG)
+            try:
+                self._sock.listen(_BACKLOG)
+            except OSError as error:  # Several sockets can bind a port, until one of them listens.
+                raise UsageError(f"Cannot listen on port {self.name}: {error.strerror}.") from None
             self._listener.watch(self._sock, selectors.EVENT_READ, self)
         elif mode == "ignore":
             self._fill_backlog()

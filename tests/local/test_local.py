@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import signal
+import socket
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from pyredis import local
 from pyredis.local import NodeSpec, State, layout
-from pyredis.protocol.client.blocking import ResponseError, TransportError, is_listening
+from pyredis.protocol.client.blocking import ResponseError, Target, TransportError, is_listening
 from pyredis.protocol.nodes import BUS_PORT_OFFSET, read_line
 
 
@@ -48,6 +50,35 @@ def test_a_failed_start_shows_the_log() -> None:
     with pytest.raises(local.StartError, match="NameError"), server:
         pass
     assert server.state is State.EXITED
+
+
+@pytest.mark.linux("the kernel tells who owns a port")
+def test_another_server_on_the_port_gets_not_even_a_password() -> None:
+    with socket.create_server((local.HOST, 0)) as stranger:
+        target = Target(*stranger.getsockname(), password="secret")
+        with closing(local.Process(["sleep", "1000"], target)) as process:
+            process.launch()
+            assert not process.is_ready()
+        with stranger.accept()[0] as connection:
+            assert connection.recv(1) == b""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [(), ("--requirepass", "unknown")])
+def test_the_answer_of_another_server_does_not_count(options: tuple[str, ...]) -> None:
+    with local.LocalServer(*options) as first:
+        second = local.Process(first.command, first.target)
+        with pytest.raises(local.StartError, match=f":{first.port} is in use"), second:
+            pass
+
+
+@pytest.mark.slow
+def test_a_script_may_start_the_server_as_its_child() -> None:
+    program = ("sh", "-c", '"$@"; exit', "sh", *local.PYREDIS)
+    with local.LocalServer(program=program) as server, server.connect() as client:
+        with pytest.raises(TransportError):
+            client.call("SHUTDOWN", "NOSAVE")
+        assert server.wait() == 0
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from pyredis import local
-from pyredis.base.system import processes
+from pyredis.base.system import linux, processes
 from pyredis.local import NodeSpec, State, cluster, layout, ports, waiting
 from pyredis.protocol.client import blocking
 from pyredis.protocol.client.blocking import ResponseError, Target, TransportError
@@ -30,6 +30,9 @@ class World:
         self.peers = Peers(lambda *words: self.events.append(" ".join(words)), blocking._connect)
         monkeypatch.setattr(blocking, "_connect", self.peers.connect)
         monkeypatch.setattr(waiting, "time", self.clock)
+        monkeypatch.setattr(local.process, "time", self.clock)
+        self.owns_port: bool | None = True
+        monkeypatch.setattr(linux, "owns_port", lambda *_: self.owns_port)
         monkeypatch.setattr(processes, "spawn", lambda *a, **options: Popen(self, *a, **options))
         for name in ("suspend", "resume", "terminate"):
             monkeypatch.setattr(processes, name, lambda popen, name=name: popen.signal(name))
@@ -50,6 +53,7 @@ class Popen:
 
     def __init__(self, world: World, command: list[str], **options: Any) -> None:
         self.world, self.command, self.options = world, command, options
+        self.pid = 7
         self.returncode: int | None = None
         self.signal("spawn")
 
@@ -86,7 +90,7 @@ def test_states_of_a_process(world: World, process: local.Process) -> None:
     with pytest.raises(local.StartError, match="has not been started"):
         process.wait()
     states = []
-    steps = "pause launch mark_running pause pause mark_running resume kill kill launch terminate"
+    steps = "pause launch is_ready pause pause is_ready resume kill kill launch terminate"
     for step in steps.split():
         getattr(process, step)()
         states.append(f"{process.state}{'' if process.can_answer else '*'}")
@@ -135,6 +139,24 @@ def test_start_waits_for_the_end_of_loading(world: World, process: local.Process
     with pytest.raises(local.WaitTimeoutError, match=r"60 seconds, waiting until 127\S+ is ready"):
         process.wait_until_ready(poll_s=10)
     assert world.clock.elapsed_ms == 70_015
+
+
+@pytest.mark.parametrize(
+    ("reply", "is_proof"),
+    [(info(process_id=7), True), (info(process_id=8), False), ("-NOPERM", False)],
+)
+def test_without_the_kernels_help_a_server_must_name_our_process_or_that_must_survive(
+    world: World, process: local.Process, reply: object, is_proof: bool
+) -> None:
+    world.owns_port = None
+    world.script("1", "INFO", reply)
+    for _ in range(2):
+        process.launch()
+        assert process.is_ready() == is_proof
+        world.clock.sleep(2.9)
+        assert process.is_ready() == is_proof
+        world.clock.sleep(0.2)
+        assert process.is_ready()
 
 
 def test_call_is_repeated_only_if_the_connection_was_lost(

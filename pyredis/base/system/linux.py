@@ -6,6 +6,7 @@ import contextlib
 import ctypes
 import os
 import sys
+from collections.abc import Iterator
 
 OOM_SCORE_PATH = "/proc/self/oom_score_adj"
 
@@ -16,6 +17,12 @@ _PR_SET_NAME = 15
 _PR_SET_THP_DISABLE = 41
 _NAME_MAX_BYTES = 15
 _ARG_START, _ARG_END = 45, 46  # fields of /proc/self/stat behind the program's name
+
+# Columns of /proc/net/tcp, and one of its states.
+_ADDRESS = 1
+_STATE = 3
+_INODE = 9
+_LISTENING = "0A"
 
 
 def fix_allocator_thresholds() -> None:
@@ -94,3 +101,45 @@ def set_title(text: str) -> None:
         ctypes.memmove(start, data[: size - 1].ljust(size, b"\0"), size)
     name = data.split(b" ")[0].rpartition(b"/")[2][:_NAME_MAX_BYTES]
     libc.prctl(_PR_SET_NAME, ctypes.c_char_p(name), 0, 0, 0)
+
+
+def owns_port(process_id: int, port: int) -> bool | None:
+    """Return whether a process, or a descendant of it, is the one that listens on a TCP port.
+
+    Return None if the system shows no listener, or does not show the files of the process.
+    """
+    if sys.platform != "linux":
+        return None
+    try:
+        files = set(_open_files(process_id))
+        verdict = None
+        for listener in _listeners(process_id, port):
+            if listener in files:
+                return True
+            verdict = False
+    except OSError:
+        return None
+    return verdict
+
+
+def _listeners(process_id: int, port: int) -> Iterator[str]:
+    """Yield the names of the sockets that listen on a port, in the network of a process."""
+    for protocol in ("tcp", "tcp6"):
+        path = f"/proc/{process_id}/net/{protocol}"
+        with contextlib.suppress(FileNotFoundError), open(path, encoding="ascii") as table:
+            for row in map(str.split, table):
+                if row[_STATE] == _LISTENING and row[_ADDRESS].endswith(f":{port:04X}"):
+                    yield f"socket:[{row[_INODE]}]"
+
+
+def _open_files(process_id: int) -> Iterator[str]:
+    """Yield the names of the open files of a process and its descendants. Raises OSError."""
+    folder = f"/proc/{process_id}"
+    for descriptor in os.listdir(f"{folder}/fd"):
+        with contextlib.suppress(FileNotFoundError):  # It has just been closed.
+            yield os.readlink(f"{folder}/fd/{descriptor}")
+    for thread in os.listdir(f"{folder}/task"):
+        path = f"{folder}/task/{thread}/children"
+        with contextlib.suppress(FileNotFoundError), open(path, encoding="ascii") as children:
+            for child in children.read().split():
+                yield from _open_files(int(child))

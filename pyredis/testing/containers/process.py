@@ -86,7 +86,7 @@ class ContainerProcess:
         """Start the server unless it runs, and wait until it answers. Raises UsageError."""
         if self._server.is_up:
             return
-        # The other server's answer would be taken for ours, and the test would change its data.
+        # Some systems would let our server take over 127.0.0.1 from one on all addresses.
         if is_listening(self._server.target):
             raise UsageError(f"The port {self.host_port} is in use.")
         try:

@@ -140,7 +140,7 @@ class Companions:
         """Start a program in a directory of its own, which has its configuration file."""
         self.processes[name] = process = Process(
             [name, *options],
-            Target(),
+            Target(port=0),  # It is no Redis server.
             self._home / name,
             name,
             process_group=self._group.process_group,
