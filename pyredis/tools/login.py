@@ -246,8 +246,9 @@ def _member_at(target: Target) -> tuple[Target, control.Description] | None:
     host = _DEFAULT.host if target.host == "localhost" else target.host
     if host.startswith("127.") and not target.unix_path:
         with contextlib.suppress(ToolError):
-            for group in map(control.describe, control.running()):
-                for node in (Target(*each) for each in group["targets"].values()):
+            for home in control.running():
+                for node in control.nodes_of(home):
                     if (node.host, node.port) == (host, target.port):
-                        return node, group
+                        group = control.describe(home)
+                        return Target(*group["targets"][node.name]), group
     return None

@@ -23,7 +23,7 @@ from tests.tools.helpers import HEALTHY, SOUND
 from tests.tools.peers import encode, info
 from tests.tools.shell import Shell
 
-BORING = re.compile("myid|known-|announce-ip|^save|diskless")
+BORING = re.compile("myid|known-|announce-ip|^save|^bind|diskless")
 UP_MODULES = (command, control, layout, options, terminal)
 
 
@@ -111,14 +111,17 @@ def test_up(shell: Shell) -> None:
 
     def request(home: Path, name: str, *arguments: Any, limit_s: float = 0) -> object:
         if name == "describe":
-            is_kept = home.name == "kept"
-            return {"nodes": [["node-1", "a", 1 + is_kept, ""]], "keep": "kept" * is_kept}
+            return {"keep": "kept" * (home.name == "kept")}
         print(f"{home}: {name}{list(arguments)}{f' within {limit_s:g} s' * bool(limit_s)}")
         if name == "stop" or (name == "log" and arguments[1] == 2):
             raise control.StoppedError
         return ("text\n", arguments[0].upper(), arguments[1] + 1) if name == "log" else "reply\n"
 
     shell.patch(waiting, "time", shell.clock)
+    ports = {"one": 1, "kept": 2}
+    shell.patch(
+        control, "nodes_of", lambda home: [control.NodeEntry("node-1", "a", ports[home.name])]
+    )
     shell.patch(options.shutil, "which", lambda name: name if os.path.exists(name) else None)
     modules = {each.__name__.rpartition(".")[2]: each for each in UP_MODULES}
     shell.play("up", **modules, show=show, request=request, os=os, Path=Path)

@@ -123,6 +123,11 @@ def group_names(shell: Shell) -> dict[str, Any]:
     def up(**groups: dict[str, Any]) -> None:
         shell.patch(control, "running", lambda: list(groups))
         shell.patch(control, "request", lambda home, _: groups[home])
+        shell.patch(
+            control,
+            "nodes_of",
+            lambda home: [control.NodeEntry(*each[:3]) for each in groups[home]["nodes"]],
+        )
 
     return {"group": group, "up": up}
 

@@ -68,9 +68,6 @@ def test_directives_go_to_the_data_servers_and_the_password_to_all() -> None:
     _, python, javascript = map("\n".join, clients.lines(group, group.servers[0]))
     assert "sentinel_kwargs=login" in python
     assert 'sentinelPassword: "x"' in javascript
-    assert description.command_line("up") == (
-        "up --down-after 1500ms --maxmemory 10mb --save 60 1 --requirepass x"
-    )
 
 
 def test_a_password_also_protects_the_bus() -> None:
@@ -309,7 +306,7 @@ def test_screen_shows_events() -> None:
         ("--maxmemory much", "pyredis up: --maxmemory: argument must be a memory value"),
         ("--maxmemory", "pyredis up: --maxmemory needs a value"),
         ("--slaveof a 1",
-         "pyredis up: --slaveof cannot be set here; start servers with your own files instead"),
+         "pyredis up: --slaveof cannot be set here; remove it, or run pyredis-server instead"),
         ("sentinel three", "pyredis up sentinel: unrecognized argument: three"),
         ("sentinel --down-after 2000",
          "pyredis up sentinel: argument --down-after: '2000' is not a time such as 2s or 500ms"),

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -17,7 +19,7 @@ import pytest
 from pyredis import local
 from pyredis.protocol.client.blocking import Target, is_listening
 from pyredis.tools import cli
-from pyredis.tools.up import clients, control, layout, programs
+from pyredis.tools.up import clients, control, layout, programs, wrapper
 from tests.tools.up import LIMIT_S, processes_of
 
 pytestmark = pytest.mark.unix("the commands are shell scripts")
@@ -37,6 +39,15 @@ print("ready", flush=True)
 while (number := signal.sigwait(awaited)) != signal.SIGTERM:
     print(number.name, flush=True)
 raise SystemExit(7)
+"""
+WORKER = f"""
+import signal, sys, time
+awaited = [signal.Signals[sys.argv[1]]]
+signal.pthread_sigmask(signal.SIG_BLOCK, awaited)
+print("ready", flush=True)
+signal.sigwait(awaited)
+time.sleep(0.5)  # its last job
+{PING}
 """
 
 
@@ -71,6 +82,7 @@ class Wrapper:
     def run(self, *arguments: str, stdin: str = "") -> Ended:
         process = self.start(*arguments)
         output, errors = process.communicate(stdin, LIMIT_S)
+        errors = re.sub(".*another server listens.*\n", "", errors)  # the developer's own Redis
         return Ended(process.returncode, output, errors)
 
     def has_left_nothing(self) -> bool:
@@ -86,12 +98,12 @@ def _restore_signals() -> None:
 @pytest.fixture
 def up() -> Iterator[Wrapper]:
     with tempfile.TemporaryDirectory(prefix="a b") as folder:  # short enough for a Unix socket
-        wrapper = Wrapper(Path(folder))
-        yield wrapper
-        for process in wrapper.started:
+        up = Wrapper(Path(folder))
+        yield up
+        for process in up.started:
             with process:
                 process.kill()
-        local.wait_until(wrapper.has_left_nothing)
+        local.wait_until(up.has_left_nothing)
 
 
 def test_command_has_a_server_and_keeps_its_input_output_and_status(up: Wrapper) -> None:
@@ -105,7 +117,7 @@ def test_command_has_a_server_and_keeps_its_input_output_and_status(up: Wrapper)
     [
         ("--", "a command must follow"),
         ("-d -- true", "remove --detach"),
-        ("--keep x -- true", "needs --port"),
+        ("raft --keep x -- true", "needs --port"),
     ],
 )
 def test_impossible_options_are_refused(
@@ -149,16 +161,66 @@ GROUPS = ["", "sentinel --replicas 1 --sentinels 2", "cluster --shards 1", "raft
 
 @pytest.mark.slow
 @pytest.mark.parametrize("group", GROUPS)
-def test_unused_group_is_reported_in_one_line(up: Wrapper, group: str) -> None:
-    ended = up.run(*group.split(), "--", "true")
-    (line,) = ended.errors.splitlines()
-    assert "--port" in line
-    assert (ended.status, ended.output) == (0, "")
+def test_a_healthy_group_prints_nothing(up: Wrapper, group: str) -> None:
+    assert up.run(*group.split(), "--", sys.executable, "-c", PING) == Ended(0, "+PONG\n", "")
+
+
+def test_another_server_on_the_default_port_is_named(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with socket.create_server((local.HOST, 0)) as other:
+        _, port = other.getsockname()
+        monkeypatch.setattr(wrapper, "DEFAULT_PORT", port)
+        wrapper._warn_of_other_server(layout.single(1))
+        assert f"listens on 127.0.0.1:{port}" in capsys.readouterr().err
+        wrapper._warn_of_other_server(layout.single(port))
+    wrapper._warn_of_other_server(layout.single(1))
+    assert capsys.readouterr().err == ""
+
+
+def test_url_with_tls_has_no_options() -> None:
+    group = layout.single(1)._replace(logins={"app": Target(tls=True, ca_file="ca.pem")})
+    assert clients.variables(group, group.nodes[0])["REDIS_URL"] == "rediss://127.0.0.1:1"
 
 
 @pytest.mark.slow
-def test_one_ping_counts_as_use_of_a_group(up: Wrapper) -> None:
-    assert up.run("raft", "--", sys.executable, "-c", PING) == Ended(0, "+PONG\n", "")
+def test_two_runs_never_share_a_port(up: Wrapper) -> None:
+    port = str(local.free_port())
+    runs = [up.start("--port", port, "--", "sh", "-c", "echo ran; read line") for _ in range(2)]
+    by_output = {each.stdout.readline(): each for each in runs}
+    assert f":{port} is in use" in by_output[""].stderr.read()
+    assert by_output[""].wait(LIMIT_S) == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("rest", "status"), [("", 1), ("exit 5", 5)])
+def test_death_of_the_server_fails_the_run(up: Wrapper, rest: str, status: int) -> None:
+    ended = up.run("--pidfile", "pid", "--", "sh", "-c", f"kill -9 $(cat pid); {rest}")
+    (log,) = up.folder.glob("pyredis-node-1-*.log")
+    assert "Ready to accept" in log.read_text()
+    log.unlink()
+    assert all(text in ended.errors for text in ("died (SIGKILL)", "Ready to accept", str(log)))
+    assert ended.status == status
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["redis-cli shutdown", "pyredis up kill primary"])
+def test_requested_end_of_the_server_is_no_failure(up: Wrapper, command: str) -> None:
+    assert up.run("--", *command.split()).status == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["SIGINT", "SIGTERM"])
+def test_a_worker_can_use_the_server_while_it_shuts_down(up: Wrapper, name: str) -> None:
+    process = up.start(
+        "--", "sh", "-c", '"$@" & read line', "sh", sys.executable, "-c", WORKER, name
+    )
+    assert process.stdout.readline() == "ready\n"
+    if name == "SIGINT":
+        os.killpg(process.pid, signal.SIGINT)
+    else:
+        process.stdin.close()
+    assert process.stdout.read() == "+PONG\n"
 
 
 @pytest.mark.slow

@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -130,14 +131,33 @@ def test_no_process_survives_when_up_is_killed(start: Start) -> None:
 
 
 @pytest.mark.slow
-def test_files_can_be_kept(start: Start, tmp_path: Path) -> None:
-    kept = tmp_path / "kept"
-    group = start("--keep", str(kept))
-    assert not kept.stat().st_mode & 0o077
-    group.ask("SET", "a", "1")
-    assert group.end(signal.SIGTERM) == 0
-    assert "ready to exit" in (kept / "node-1/log").read_text()
-    assert start("--keep", str(kept), port=group.port).ask("GET", "a") == b"1"
+def test_a_standalone_server_is_polled_only_on_request(start: Start) -> None:
+    group = start()
+    assert pyredis_up("status") == pyredis_up("logs") == pyredis_up("restart", "node-1") == 0
+    assert pyredis_up("status") == 0
+    until(lambda: len(group.ask("CLIENT", "LIST").splitlines()) == 1, LIMIT_S)
+    assert b"cmdstat_info:calls=2," in group.ask("INFO", "commandstats")
+
+
+@pytest.mark.slow
+def test_a_standalone_server_listens_on_ipv6_too(start: Start) -> None:
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+    except OSError:
+        pytest.skip("needs the address ::1")
+    assert start().ask("PING", host="::1") == "PONG"
+
+
+@pytest.mark.slow
+def test_a_suspended_group_does_not_hinder_another(start: Start) -> None:
+    suspended, other = start(), start()
+    suspended.process.send_signal(signal.SIGSTOP)
+    try:
+        for _ in range(10):  # Each leaves a connection in the queue of the suspended group.
+            assert pyredis_up("env", f"--port={other.port}") == 0
+        assert pyredis_up("stop", f"--port={other.port}") == 0
+    finally:
+        suspended.process.send_signal(signal.SIGCONT)
 
 
 def sessions() -> list[list[tuple[str, str]]]:
@@ -247,7 +267,7 @@ def test_a_node_that_shutdown_cannot_reach_still_saves(capsys: pytest.CaptureFix
 def test_failure_to_start_in_the_background_is_reported(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    prints(capsys, f"up -d --port {new_port()} --include missing.conf", "node-1 cannot start...")
+    prints(capsys, f"up -d --port {new_port()} --aclfile missing.acl", "node-1 cannot start...")
     assert not homes(tmp_path)
 
 

@@ -19,8 +19,9 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -29,6 +30,8 @@ from pyredis.base.system.watchdog import Watchdog
 
 _FORWARDED: Final = ("INT", "TERM", "HUP", "QUIT", "USR1", "USR2", "ALRM")
 _WITNESS_S: Final = 0.2  # how long the witness may need to react to a signal
+_GRACE_S: Final = 4.0  # how long the command's descendants may need to do so
+_GRACE_POLL_S: Final = 0.05
 SIGNALED: Final = 128
 """A shell reports the end by a signal as this status plus the number of the signal."""
 
@@ -44,6 +47,8 @@ class ForegroundCommand:
         ``watchdog`` will kill whatever remains of it and of its descendants.
         """
         self._signals: deque[int] = deque()  # received, but not passed on yet
+        self._was_signaled = False
+        self._watchdog = watchdog
         if sys.platform == "win32":
             from pyredis.base.system import win32
 
@@ -62,7 +67,6 @@ class ForegroundCommand:
                 # An ignored signal, as under nohup, stays ignored for the command.
                 if signal.getsignal(number) != signal.SIG_IGN:
                     signal.signal(number, self._on_signal)
-            self._marker = watchdog.marker
             self._witness = self._start_witness()
             self._process = subprocess.Popen(
                 words, env={**environment, **watchdog.marker}, close_fds=False
@@ -88,7 +92,26 @@ class ForegroundCommand:
         if sys.platform != "win32":
             self._witness.communicate()
 
+    def end_descendants(self, sleep: Callable[[float], None]) -> None:
+        """After ``close``, send SIGTERM to the processes that remain, and give them time to end.
+
+        ``sleep`` is called with the seconds to wait. On Windows, this method does nothing.
+        """
+        if self._was_signaled:  # They may be handling that signal, and another would cut it short.
+            self._await_descendants(sleep)
+        if remaining := self._watchdog.marked_processes():
+            for process_id in remaining:
+                with contextlib.suppress(OSError):  # It has just ended.
+                    os.kill(process_id, signal.SIGTERM)
+            self._await_descendants(sleep)
+
+    def _await_descendants(self, sleep: Callable[[float], None]) -> None:
+        deadline_s = time.monotonic() + _GRACE_S
+        while self._watchdog.marked_processes() and time.monotonic() < deadline_s:
+            sleep(_GRACE_POLL_S)
+
     def _on_signal(self, number: int, frame: object) -> None:
+        self._was_signaled = True
         self._signals.append(number)
 
     def _forward(self, number: int) -> None:
@@ -113,7 +136,9 @@ class ForegroundCommand:
     def _start_witness(self) -> subprocess.Popen[bytes]:
         # Without the trap, SIGQUIT could leave a core file.
         script = f"trap exit {' '.join(_FORWARDED)}; read line"
-        return subprocess.Popen(["/bin/sh", "-c", script], stdin=subprocess.PIPE, env=self._marker)
+        return subprocess.Popen(
+            ["/bin/sh", "-c", script], stdin=subprocess.PIPE, env=self._watchdog.marker
+        )
 
 
 def write_launcher(

@@ -55,6 +55,7 @@ else:
         """A server with a thread for each connection."""
 
         daemon_threads = True
+        request_queue_size = socket.SOMAXCONN  # A full queue, as after Ctrl-Z, blocks ``connect``.
 
         def __init__(self, path: Path, handler: type[socketserver.BaseRequestHandler]) -> None:
             """Listen at ``path``. Raises OSError."""

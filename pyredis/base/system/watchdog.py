@@ -58,6 +58,14 @@ class Watchdog:
             )
             self.process_group = self._process.pid
 
+    def marked_processes(self) -> list[int]:
+        """Return the IDs of the running processes that have the marker; none on Windows."""
+        (variable,) = self.marker
+        if sys.platform != "win32":
+            with contextlib.suppress(OSError):  # A sandbox may hide the list of processes.
+                return _marked_processes(variable)
+        return []
+
     def close(self) -> None:
         """Kill all processes and remove the directory now, and wait until that is done."""
         if sys.platform == "win32":

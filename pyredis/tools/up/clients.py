@@ -32,14 +32,16 @@ def variables(layout: Layout, primary: NodeSpec) -> dict[str, str]:
 
 
 def _url(layout: Layout, primary: NodeSpec) -> str:
-    """Return the primary's URL. It names no database, since many programs append one."""
+    """Return the primary's URL.
+
+    It names no database, since many programs append one, and no option, since clients differ there.
+    """
     login = layout.application_login
     credentials = ""
     if login.password:
         credentials = f"{login.user or 'default'}:{quote(encode(login.password), safe='')}@"
-    if login.tls:
-        return f"rediss://{credentials}{primary.endpoint}?ssl_ca_certs={quote(login.ca_file)}"
-    return f"redis://{credentials}{primary.endpoint}"
+    scheme = "rediss" if login.tls else "redis"
+    return f"{scheme}://{credentials}{primary.endpoint}"
 
 
 def _python(layout: Layout, primary: NodeSpec) -> Iterator[str]:

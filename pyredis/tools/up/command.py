@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import argparse
 import contextlib
 import io
-import os
 import shlex
 import shutil
 import sys
@@ -22,9 +22,9 @@ from pyredis.lab.scenario.actions.base import NodeAction
 from pyredis.lab.scenario.actions.network import NetworkAction
 from pyredis.lab.scenario.actions.process import Start
 from pyredis.local import WaitTimeoutError, free_port, wait_until
-from pyredis.tools.console import ToolError, reason
-from pyredis.tools.up import control, production
-from pyredis.tools.up.layout import PORT_MAX, address_in_use, ports_of
+from pyredis.tools.console import ToolError
+from pyredis.tools.up import control, kept, production
+from pyredis.tools.up.layout import PORT_MAX, Layout, address_in_use, ports_of
 from pyredis.tools.up.options import (
     KINDS,
     Description,
@@ -126,8 +126,7 @@ def _control(program: str, verb: str, words: list[str]) -> None:
         if words:
             raise ToolError(f"{program} status shows all nodes: remove {' '.join(words)}")
         homes = [control.choose((), port)] if port or control.enclosing() else control.running()
-        for home in homes:
-            _print_status(home)
+        _print_statuses(homes)
     elif verb == "env":
         if words:
             raise ToolError(f"{program} env takes no arguments: remove {' '.join(words)}")
@@ -176,6 +175,19 @@ def _print_status(home: Path) -> None:
     print(control.request(home, "status", *_display()), end="")
 
 
+def _print_statuses(homes: Sequence[Path]) -> None:
+    """Print the status of each group that responds. Raises ToolError for the others."""
+    problems = []
+    for home in homes:
+        try:
+            _print_status(home)
+        except ToolError as error:
+            nodes = control.nodes_of(home)
+            problems.append(f"Port {nodes[0].port}: {error}" if nodes else str(error))
+    if problems:
+        raise ToolError("\n".join(problems))
+
+
 def _print_variables(home: Path) -> None:
     for name, value in control.request(home, "env").items():
         print(f"export {name}={shlex.quote(value)}")
@@ -196,14 +208,14 @@ def _print_log(words: list[str], port: int) -> None:
 def _stop(home: Path) -> None:
     if home == control.enclosing():
         raise ToolError("This group ends with its command. To stop a node: pyredis up stop NODE")
-    kept = control.describe(home)["keep"]
+    folder = control.describe(home)["keep"]
     with contextlib.suppress(control.StoppedError):  # it may exit before it has replied
         control.request(home, "stop")
     try:
         wait_until(lambda: not home.exists(), control.COMMAND_S, "the group has stopped")
     except WaitTimeoutError as error:
         raise ToolError(str(error)) from error
-    print(f"The group has stopped; its files are {f'in {kept}' if kept else 'deleted'}")
+    print(f"The group has stopped; its files are {f'in {folder}' if folder else 'deleted'}")
 
 
 # Starting a group
@@ -212,22 +224,25 @@ def _stop(home: Path) -> None:
 def _start(program: str, kind: str, words: Sequence[str]) -> int:
     """Run the group that the arguments describe, and return the exit status."""
     description, options = parse(program, kind, words, "" if kind else HELP)
+    if options.detach and options.home is None:
+        _start_in_background([kind, *words] if kind else words)
+        return 0
     if options.command and options.port is None:
         description = _on_free_ports(description)
     layout = description.layout()._replace(rules=options.rules or "")
     if options.production:
         production.check_libraries()
-    if busy := address_in_use(layout):
-        raise ToolError(f"{busy} is in use. {_suggest_port(description)}")
-    keep = None
-    if options.keep is not None:
-        keep = Path(os.path.realpath(options.keep))
-        _reserve_folder(
-            keep, f"{description.command_line(program)} --keep {shlex.quote(str(keep))}"
-        )
-    if options.detach and options.home is None:
-        _start_in_background([kind, *words] if kind else words)
-        return 0
+    keep = options.keep
+    with kept.reserved(keep, description) if keep else contextlib.nullcontext():
+        if busy := address_in_use(layout):
+            raise ToolError(f"{busy} is in use. {_suggest_port(description, keep)}")
+        if keep:
+            layout = kept.resume(keep, description, layout)
+        return _run(layout, options)
+
+
+def _run(layout: Layout, options: argparse.Namespace) -> int:
+    keep = options.keep
     with importing(freeze=True):
         from pyredis.tools.up import session, wrapper
 
@@ -285,36 +300,18 @@ def _start_in_background(words: Sequence[str]) -> None:
             process.wait()
             shutil.rmtree(home, ignore_errors=True)
             raise ToolError(str(error) or "Interrupted") from error
+        errors.seek(0)
+        print(errors.read().decode(errors="replace"), end="", file=sys.stderr)
     _print_status(home)
     print("The group runs in the background. To end it: pyredis up stop")
 
 
-def _suggest_port(group: Description) -> str:
+def _suggest_port(group: Description, keep: Path | None) -> str:
     """Return a hint for a port conflict, with a free port if there is one."""
+    if keep and kept.shape_in(keep):
+        return f"The group in {keep} needs that address, so stop the server that has it"
     first = group.numbers["port"]
     for port in range(first + 1, min(first + PORTS_TRIED, KINDS[group.kind]["port"].high)):
         if not address_in_use(group.on_port(port).layout()):
             return f"This port is free: --port {port}"
     return "Choose another --port"
-
-
-def _reserve_folder(folder: Path, line: str) -> None:
-    """Reserve a ``--keep`` directory for the group that the command ``line`` starts.
-
-    The line includes the path, as the nodes' files do: a copy would write to the original.
-    Raises ToolError if the directory holds another group or other files.
-    """
-    stamp = folder / "group"
-    try:
-        if stamp.exists():
-            if (known := os.fsdecode(stamp.read_bytes()).strip()) != line:
-                raise ToolError(f"{folder} works only with these options and this path: {known}")
-        else:
-            folder.mkdir(parents=True, exist_ok=True)
-            if any(folder.iterdir()):
-                raise ToolError(f"{folder} is not empty")
-        folder.chmod(0o700)  # the command line and the nodes' files may have passwords
-        if not stamp.exists():
-            stamp.write_bytes(os.fsencode(f"{line}\n"))
-    except OSError as error:
-        raise ToolError(f"Cannot keep files in {folder}: {reason(error)}") from error

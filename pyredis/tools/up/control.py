@@ -23,6 +23,7 @@ from pyredis.tools.console import ToolError, reason
 
 PREFIX: Final = "pyredis-up-"
 SOCKET: Final = "control"
+_NODES_FILE: Final = "nodes.json"
 HOME_VARIABLE: Final = "PYREDIS_GROUP"
 """The environment variable in which the command of ``pyredis up --`` has its group's home."""
 DEFAULT_PORT_FILE: Final = "default-port"
@@ -38,13 +39,12 @@ class StoppedError(ToolError):
         super().__init__("The group has stopped")
 
 
-class _NodeEntry(NamedTuple):
-    """An element of ``Description.nodes``, which JSON has turned into a list."""
+class NodeEntry(NamedTuple):
+    """The name and the address of a node, by which a user selects its group."""
 
     name: str
     host: str
     port: int
-    run_id: str
 
 
 class Description(TypedDict):
@@ -67,7 +67,7 @@ def new_control_folder() -> Path:
         raise ToolError(f"Cannot write temporary files: {reason(error)}") from error
 
 
-def serve(home: Path, answer: Callable[..., object]) -> None:
+def serve(home: Path, nodes: list[NodeEntry], answer: Callable[..., object]) -> None:
     """Serve control requests in background threads until the program exits.
 
     ``answer`` returns the result of a request, or raises ToolError. Raises OSError if the socket
@@ -86,6 +86,7 @@ def serve(home: Path, answer: Callable[..., object]) -> None:
             with contextlib.suppress(OSError):  # the client has disconnected
                 self.wfile.write(json.dumps(reply).encode())
 
+    (home / _NODES_FILE).write_text(json.dumps(nodes), "utf-8")
     server = private_socket.PrivateServer(home / SOCKET, Handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
 
@@ -107,7 +108,7 @@ def request(home: Path, *words: object, limit_s: float = REPLY_S) -> Any:
             link.sendall(json.dumps(words).encode() + b"\n")
             reply = json.load(stream)
     except TimeoutError as error:
-        raise ToolError("The group does not respond; perhaps its terminal is suspended") from error
+        raise ToolError("The group does not respond; if Ctrl-Z has suspended it, use fg") from error
     except (OSError, ValueError) as error:
         raise StoppedError from error
     if "error" in reply:
@@ -119,6 +120,14 @@ def describe(home: Path) -> Description:
     """Return the description of a group. Raises ToolError."""
     description: Description = request(home, "describe")
     return description
+
+
+def nodes_of(home: Path) -> list[NodeEntry]:
+    """Return a group's nodes, or none if it has stopped. This works while it is suspended, too."""
+    try:
+        return [NodeEntry(*each) for each in json.loads((home / _NODES_FILE).read_bytes())]
+    except FileNotFoundError:
+        return []
 
 
 def enclosing() -> Path | None:
@@ -153,10 +162,10 @@ def choose(words: Iterable[str], port: int = 0) -> Path:
     homes = running()
     if len(homes) == 1 and not port:
         return homes[0]
-    groups = {home: [_NodeEntry(*each) for each in describe(home)["nodes"]] for home in homes}
+    groups = {home: nodes_of(home) for home in homes}
     named = set(re.split("[ ,{}]", " ".join(words)))
 
-    def groups_with(is_wanted: Callable[[_NodeEntry], bool]) -> list[Path]:
+    def groups_with(is_wanted: Callable[[NodeEntry], bool]) -> list[Path]:
         return [home for home, nodes in groups.items() if any(map(is_wanted, nodes))]
 
     by_port = groups_with(lambda node: node.port == port)
@@ -166,7 +175,7 @@ def choose(words: Iterable[str], port: int = 0) -> Path:
     by_name = groups_with(lambda node: node.name in named)
     found = by_port or by_address or by_name or homes
     if len(found) > 1:
-        ports = sorted(groups[home][0].port for home in found)
+        ports = sorted(groups[home][0].port for home in found if groups[home])
         choices = " or ".join(f"--port {each}" for each in ports)
         raise ToolError(f"Several groups are running; add {choices}")
     return found[0]

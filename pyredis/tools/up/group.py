@@ -6,6 +6,7 @@ The main thread owns the group. The threads of requests only read its state and 
 from __future__ import annotations
 
 import contextlib
+import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -19,10 +20,12 @@ from pyredis.base.starting import importing
 from pyredis.lab.scenario.actions.network import RouteChange
 from pyredis.lab.wording import counted, duration
 from pyredis.lab.world.world import US_PER_S
-from pyredis.local import NodeSpec, State
+from pyredis.local import Member, NodeSpec, State
+from pyredis.protocol.client.replies import NO_ANSWER
 from pyredis.testbed.group import ObservedGroup, exit_reason
 from pyredis.testbed.hub import RULES_VARIABLE, Report
 from pyredis.testbed.routes import Routes
+from pyredis.tools.console import ToolError
 from pyredis.tools.up import events
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.layout import Layout
@@ -40,6 +43,7 @@ POLL_S: Final = 0.1
 MERGE_S: Final = 0.3
 _RULES_READY_S: Final = 5.0
 _KEPT_READY_S: Final = 20.0
+_EXIT_S: Final = 1.0  # from the end of a process's sockets to that of the process
 _LINKS_S: Final = 3.0  # several polls; a link that is still down by then is shown as it is
 _REPORT_S: Final = 0.3  # the time that a probe's report needs to become an event
 _SCENARIO_KINDS: Final = {"node": "replication", "sentinel": "sentinels"}  # where the names differ
@@ -50,11 +54,16 @@ class WatchedGroup(ObservedGroup):
     """The nodes started by one ``pyredis up``. Their probes put partitions into effect."""
 
     def __init__(self, layout: Layout, home: Path, keep: Path | None) -> None:
-        """Create an empty group; ``prepare`` must follow. Raises OSError."""
+        """Create an empty group; ``prepare`` must follow. Raises OSError.
+
+        Each node gets a subdirectory of ``keep``, or else of ``home``.
+        """
         super().__init__(_SCENARIO_KINDS.get(layout.kind, layout.kind), layout.clients, home, keep)
         self.hub.environment[RULES_VARIABLE] = layout.rules
         self.layout = layout
         self.on_poll: Callable[[], object] = lambda: None  # called a few times a second
+        self.on_unexpected_exit: Callable[[Member], None] = lambda process: None
+        self.has_failed = False  # whether a node has crashed, or was killed by another program
         self._poll_s = 0.0  # when the next poll is due
         self.writers = new_writers(layout, self.hub)
         self._faults: list[tuple[str, RouteChange]] = []  # each with the user's own text
@@ -78,16 +87,18 @@ class WatchedGroup(ObservedGroup):
         self._recorder_lock = threading.Lock()
         self._recorder: LiveRecorder  # ``observe`` creates it.
         self.is_observed = False
+        self.is_polled = False
+
+    def start_polling(self) -> None:
+        """Poll the nodes from now on. Without this, they get commands only when the user asks."""
+        self._watch.start()
+        self.is_polled = True
 
     def observe(self) -> None:
-        """Begin to poll the nodes and to record the story. Any thread may call this, repeatedly.
-
-        Until then, the running nodes get no command from this process.
-        """
+        """Begin to record the story. Any thread may call this, repeatedly."""
         with self._recorder_lock:
             if self.is_observed:
                 return
-            self._watch.start()
             with importing():  # This imports most of the lab.
                 from pyredis.testbed.recorder import LiveRecorder
 
@@ -111,13 +122,15 @@ class WatchedGroup(ObservedGroup):
         for node in self.layout.nodes:
             is_ours = node.is_sentinel or self.layout.is_pyredis
             self.add(node, has_probe=is_ours and self.is_observed)
+            self.processes[node.name].write_config()  # A kept file has the last run's options.
 
     def sleep(self, seconds: float) -> None:
         """Wait for a short time, and keep the events and the story up to date."""
         super().sleep(seconds)
-        if self.is_observed and self.loop.time() >= self._poll_s:
+        if self.loop.time() >= self._poll_s:
             self._poll_s = self.loop.time() + POLL_S
-            self._poll()
+            if self.is_observed:
+                self._poll()
             self.on_poll()
 
     def _poll(self) -> None:
@@ -149,13 +162,27 @@ class WatchedGroup(ObservedGroup):
         self._new = self._new[count:]
         return events.summarized(events.merged(found))
 
+    def notice_last_exits(self) -> None:
+        """Notice the nodes that have ended, including one that was killed an instant ago."""
+        for name, process in self.processes.items():
+            if process.can_answer and self.ask(name, ["PING"]) == NO_ANSWER:
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    process.popen.wait(_EXIT_S)
+        self._notice_exits()
+
     def stop(self) -> None:
-        """Shut down all nodes in an orderly way, so that their files are complete."""
+        """Shut down all nodes, so that their files are complete. Raises ToolError if one fails."""
         running = [process for process in self.processes.values() if process.is_up]
         for process in running:
             process.terminate()
         for process in running:
             process.wait()
+        for process in running:
+            if process.state is State.KILLED:
+                raise ToolError(
+                    f"{process.name} did not shut down, and was killed. Its files have what it "
+                    f"had saved before. The end of its log:\n{process.log_tail(LOG_LINES)}"
+                )
 
     # State
 
@@ -185,6 +212,14 @@ class WatchedGroup(ObservedGroup):
             alerts=self.alerts,
         )
 
+    def current_view(self) -> View:
+        """Return ``view``, after one poll if the nodes are not polled all the time."""
+        if not self.is_polled:
+            for process in self.processes.values():
+                if process.state is State.RUNNING:
+                    self._watch.poll_once(process.node)
+        return self.view
+
     def primaries(self) -> list[NodeSpec]:
         """Return the running servers that are primaries."""
         return [
@@ -197,7 +232,7 @@ class WatchedGroup(ObservedGroup):
 
     def entry(self) -> NodeSpec:
         """Return the server to connect to: a primary if one runs, and the Sentinels' choice."""
-        if not self.is_observed:
+        if not self.is_polled:
             return self.layout.servers[0]
         view = self.view
         primaries = self.primaries()
@@ -268,7 +303,10 @@ class WatchedGroup(ObservedGroup):
         if not self.is_ready:
             raise process.start_error()
         if process.state is State.EXITED:
-            details = tuple(process.log_tail(LOG_LINES).splitlines())
+            self.has_failed = self.has_failed or process.has_failed
+            self.on_unexpected_exit(process)
+            hint = f"To start it again: pyredis up start {name}"
+            details = (*process.log_tail(LOG_LINES).splitlines(), hint)
             text = f"exited ({exit_reason(process)}); the end of its log:"
             self._events.put(Event(time.time(), name, text, details=details))
 
@@ -276,7 +314,10 @@ class WatchedGroup(ObservedGroup):
 
     def _after_stage(self, stage: int) -> None:
         if stage == max(node.stage for node in self.layout.nodes):
-            if self.is_observed:
+            for process in self.processes.values():
+                while not process.is_ready():  # Loading takes as long as the kept data needs.
+                    self.sleep(POLL_S)
+            if self.is_polled:
                 self._await_service()
             self._ready_us = self.hub.now_us
 

@@ -15,12 +15,14 @@ from typing import Final, NamedTuple
 from pyredis.base.system.sockets import allow_rebind
 from pyredis.cluster.server.secret import from_password
 from pyredis.config.kinds import encode, quoted
-from pyredis.local import GROUP_NAME, PYREDIS, PYREDIS_SENTINEL, NodeSpec, Program, layout
+from pyredis.local import GROUP_NAME, HOST, PYREDIS, PYREDIS_SENTINEL, NodeSpec, Program, layout
 from pyredis.local.ports import can_bind
 from pyredis.protocol.client.blocking import Target, is_listening
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.tools.console import ToolError, reason
 
+DEFAULT_PORT: Final = 6379
+LOCALHOST: Final = (HOST, "::1")
 SENTINEL_PORT_OFFSET: Final = 20_000
 PORT_MAX: Final = 65_535
 FAILOVER_TIMEOUT_MS: Final = 3000  # After a split vote, Sentinels wait for twice this time.
@@ -103,7 +105,8 @@ class Layout(NamedTuple):
 
 def single(port: int) -> Layout:
     """Return the layout of a single standalone server."""
-    return Layout("node", tuple(layout.replicated(_nodes(PYREDIS, port, 1), _DIRECTIVES)))
+    directives = (f"bind {HOST} -::1", *_DIRECTIVES)  # The hyphen makes an address optional.
+    return Layout("node", tuple(layout.replicated(_nodes(PYREDIS, port, 1), directives)))
 
 
 def monitored(
@@ -173,6 +176,14 @@ def address_in_use(group: Layout) -> str:
         for port in ports_of(node):
             if _is_in_use(node.host, port):
                 return f"{node.host}:{port}"
+    return localhost_in_use(group.nodes[0].port)
+
+
+def localhost_in_use(port: int) -> str:
+    """Return the address at which a client of ``localhost`` finds a server on a port, or ""."""
+    for host in LOCALHOST:
+        if is_listening(Target(host, port)):
+            return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     return ""
 
 

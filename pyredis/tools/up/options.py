@@ -10,31 +10,44 @@ import re
 import shlex
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Final, NamedTuple, NoReturn
 
 from pyredis.config.config import Config
-from pyredis.config.kinds import ConfigError, quoted
+from pyredis.config.kinds import ConfigError
 from pyredis.config.table import BY_NAME
 from pyredis.lab.scenario.tokenizer import parse_time
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.tools.console import ToolError
-from pyredis.tools.up.layout import PORT_MAX, Layout, clustered, monitored, raft, single
+from pyredis.tools.up.directives import Directive, resolved
+from pyredis.tools.up.layout import (
+    DEFAULT_PORT,
+    LOCALHOST,
+    PORT_MAX,
+    Layout,
+    clustered,
+    monitored,
+    raft,
+    single,
+)
 
 _NUMBER: Final = re.compile("[0-9]{1,10}")
 _OWN_DIRECTIVES: Final = re.compile(
-    "bind|dir|daemonize|logfile|replicaof|tls-.*|(replica|cluster)-announce-.*"
+    "bind|daemonize|logfile|replicaof|tls-.*|(replica|cluster)-announce-.*"
     "|cluster-(enabled|port|config-file)|raft-nodes"
 )
 """The directives that a group's addresses, roles and files depend on."""
 _PRODUCTION_DIRECTIVES: Final = (
+    "aclfile",
     "requirepass",
     "masterauth",
     "masteruser",
     "metrics-port",
     "metrics-bind",
 )
-_UNCHECKED_DIRECTIVES: Final = ("user", "rename-command", "loadmodule", "include")
+_UNCHECKED_DIRECTIVES: Final = ("user", "rename-command", "loadmodule")
+_SHAPE_OPTIONS: Final = ("port", "replicas", "sentinels", "shards", "members")
 
 
 class Option(NamedTuple):
@@ -71,7 +84,7 @@ def _time(default_ms: int | None, text: str) -> Option:
     return Option(default_ms, 1, 10**9, text, is_time=True)
 
 
-PORT: Final = Option(6379, 1, PORT_MAX, "the port of the nodes")
+PORT: Final = Option(DEFAULT_PORT, 1, PORT_MAX, "the port of the nodes")
 LOAD: Final = Option(20, 1, 999, "start clients that write RATE times a second")
 KINDS: Final[dict[str, dict[str, Option]]] = {
     "": {"port": PORT},
@@ -107,13 +120,6 @@ class Arguments(argparse.ArgumentParser):
         raise ToolError(f"{self.prog}: {message}")
 
 
-class Directive(NamedTuple):
-    """A line of redis.conf, given as ``--NAME VALUE ...``."""
-
-    name: str
-    values: list[str]
-
-
 class Description(NamedTuple):
     """Everything that determines the nodes of a group and their files."""
 
@@ -134,7 +140,7 @@ class Description(NamedTuple):
             if (path := shutil.which(self.server)) is None:
                 raise ToolError(f"Program not found: {self.server}")
             layout = layout.served_by((os.path.abspath(path),))
-        lines = [" ".join([name, *map(quoted, values)]) for name, values in self.directives]
+        lines = [directive.line for directive in self.directives]
         return layout.configured(lines, password=self.value_of("requirepass") or "")
 
     def _default_layout(self) -> Layout:
@@ -167,21 +173,24 @@ class Description(NamedTuple):
 
     def value_of(self, name: str) -> str | None:
         """Return the first value of the last directive with this name, if there is one."""
-        values = dict(self.directives).get(name)
-        return values[0] if values else None
+        values = [each.values[0] for each in self.directives if each.name == name]
+        return values[-1] if values else None
 
-    def command_line(self, program: str) -> str:
-        """Return the command that starts this group, without the options that have defaults."""
-        words = ["--server", self.server] if self.server else []
+    @property
+    def has_aof(self) -> bool:
+        """Whether the data servers write an append-only file."""
+        return self.kind != "raft" and (self.value_of("appendonly") or "yes").lower() == "yes"
+
+    @property
+    def shape(self) -> str:
+        """The arguments that determine the nodes' addresses, and whether those have TLS."""
+        words = [self.kind]
+        words += (
+            f"--{name} {self.numbers[name]}" for name in _SHAPE_OPTIONS if name in self.numbers
+        )
         if self.is_production:
             words.append("--production")
-        for name, value in self.numbers.items():
-            option = KINDS[self.kind][name]
-            if value != option.default:
-                words += [f"--{name}", option.show(value)]
-        for name, values in self.directives:
-            words += [f"--{name}", *values]
-        return f"{program} {shlex.join(words)}".rstrip()
+        return " ".join(words)
 
 
 def parse(
@@ -200,14 +209,17 @@ def parse(
         parser.set_defaults(command=command)
         words = words[:separator]
     options, rest = parser.parse_known_args(list(_without_set(words)))
+    directives = []
+    for directive in resolved(_directives(parser, rest)):
+        if directive.name == "port":
+            options.port = _included_port(parser, kind, directive, options.port)
+        elif not _is_implied(directive, options.keep):
+            _check_conflict(parser, kind, directive, is_production=options.production)
+            _check_directive(parser, kind, directive, is_pyredis=not options.server)
+            directives.append(directive)
     values = {name: getattr(options, name.replace("-", "_")) for name in KINDS[kind]}
     values["port"] = options.port or PORT.default
     numbers = {name: value for name, value in values.items() if value is not None}
-    directives = _directives(parser, rest)
-    for directive in directives:
-        _check_directive(parser, kind, directive, is_pyredis=not options.server)
-        if options.production and directive.name in _PRODUCTION_DIRECTIVES:
-            parser.error(f"--{directive.name} cannot be set here, since --production sets it")
     group = Description(kind, numbers, directives, options.server, is_production=options.production)
     _check_combination(parser, group, options)
     return group, options
@@ -267,7 +279,7 @@ def _make_parser(program: str, kind: str, epilog: str) -> Arguments:
         "--server", metavar="PROGRAM", default="", help="run another server, such as redis-server"
     )
     parser.add_argument(
-        "--keep", metavar="DIR", help="keep all files in DIR, and reuse them next time"
+        "--keep", metavar="DIR", type=_folder, help="keep the data in DIR, and continue from it"
     )
     parser.add_argument(
         "--home", help=argparse.SUPPRESS
@@ -277,21 +289,22 @@ def _make_parser(program: str, kind: str, epilog: str) -> Arguments:
 
 def _check_combination(parser: Arguments, group: Description, options: argparse.Namespace) -> None:
     """Refuse options that are valid alone, but not together."""
-    has_aof = (group.value_of("appendonly") or "yes").lower() != "no"
-    if options.keep and not has_aof and group.value_of("save") is None:
-        parser.error(
-            "--keep with --appendonly no needs --save, as in --save 60 1, to keep any data"
-        )
     if group.kind == "raft" and options.server:
         parser.error("no other program can be a member of a Raft group; remove --server")
     if options.production and options.server:
         parser.error("--production needs the metrics of pyredis, so it excludes --server")
     if options.command and options.detach:
         parser.error("a group with a command ends with that command; remove --detach")
-    if options.command and options.keep and options.port is None:
+    if group.kind and options.command and options.keep and options.port is None:
         parser.error("--keep with a command needs --port, since the kept files contain the port")
     if options.scrape and not options.production:
         parser.error("--scrape needs --production")
+
+
+def _folder(text: str) -> Path:
+    if not text:  # An unset variable of the shell must not select the working directory.
+        raise argparse.ArgumentTypeError("the name is empty")
+    return Path(os.path.realpath(text))
 
 
 def _address(text: str) -> str:
@@ -315,7 +328,7 @@ def _check_member(lines: Sequence[str], directives: Sequence[Directive]) -> None
     """Raise ToolError if a member of a Raft group would refuse these settings."""
     config = Config()
     defaults = [Directive(name, values) for name, *values in map(shlex.split, lines)]
-    for name, values in (*defaults, *directives):
+    for name, values, _ in (*defaults, *directives):
         if name in BY_NAME:
             try:
                 config.load(name, values)
@@ -348,13 +361,53 @@ def _directives(parser: Arguments, words: Sequence[str]) -> list[Directive]:
     return found
 
 
+def _included_port(parser: Arguments, kind: str, directive: Directive, given: int | None) -> int:
+    """Return the port of an included file, which counts as ``--port``."""
+    try:
+        port = KINDS[kind]["port"].parse(" ".join(directive.values))
+    except argparse.ArgumentTypeError as error:
+        parser.error(f"{directive.label}: {error}")
+    if given not in (None, port):
+        parser.error(
+            f"{directive.label} is {port}, but the port is also set to {given}; remove one"
+        )
+    return port
+
+
+def _is_implied(directive: Directive, keep: Path | None) -> bool:
+    """Return whether a directive asks for what happens anyway, as those of a usual file do."""
+    match [directive.name, *directive.values]:
+        case ["daemonize", "no"] | ["logfile", ""]:
+            return True
+        case ["bind", *hosts] if hosts:
+            return all(host.removeprefix("-") in LOCALHOST for host in hosts)
+        case ["dir", path]:
+            return Path(os.path.realpath(path)) == keep
+        case _:
+            return False
+
+
+def _check_conflict(
+    parser: Arguments, kind: str, directive: Directive, *, is_production: bool
+) -> None:
+    """Refuse a directive that contradicts what ``pyredis up`` sets itself."""
+    name = BY_NAME[directive.name].name if directive.name in BY_NAME else directive.name
+    refusal = f"{directive.label} cannot be set here"
+    if name == "dir":
+        parser.error(f"{refusal}; remove it, and name the data's directory with --keep")
+    if _OWN_DIRECTIVES.fullmatch(name):
+        parser.error(f"{refusal}; remove it, or run pyredis-server instead")
+    if kind and name in ("unixsocket", "pidfile"):
+        parser.error(f"{refusal}, since all servers would share that path; remove it")
+    if is_production and name in _PRODUCTION_DIRECTIVES:
+        parser.error(f"{refusal}, since --production sets it")
+
+
 def _check_directive(
     parser: Arguments, kind: str, directive: Directive, *, is_pyredis: bool
 ) -> None:
     """Refuse a directive that cannot work. Those of other servers are not known here."""
-    name, values = directive
-    if _OWN_DIRECTIVES.fullmatch(BY_NAME[name].name if name in BY_NAME else name):
-        parser.error(f"--{name} cannot be set here; start servers with your own files instead")
+    name, values, _ = directive
     if name in ("production", "scrape"):
         parser.error(f"--{name} is an option of: pyredis up sentinel, cluster or raft")
     if name == "rules":
@@ -364,11 +417,11 @@ def _check_directive(
     if is_pyredis and name not in BY_NAME and name not in _UNCHECKED_DIRECTIVES:
         similar = difflib.get_close_matches(name, [*KINDS[kind], *BY_NAME], n=1, cutoff=0.8)
         hint = f"; did you mean --{similar[0]}?" if similar else ""
-        parser.error(f"--{name} is neither an option nor a directive{hint}")
+        parser.error(f"{directive.label} is neither an option nor a directive{hint}")
     if not values:
-        parser.error(f"--{name} needs a value")
+        parser.error(f"{directive.label} needs a value")
     if is_pyredis and name in BY_NAME:
         try:
             Config().load(name, values)
         except ConfigError as error:
-            parser.error(f"--{name}: {error}")
+            parser.error(f"{directive.label}: {error}")

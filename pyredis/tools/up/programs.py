@@ -4,7 +4,6 @@ They are launchers in the group's control directory, which all call ``main``. Th
 of the environment, since test runners such as tox remove those. Files beside them tell the other
 processes what has happened:
 
-    used           one of the programs has run
     starting/PID   this server has not read its configuration yet
     default-port   the command has started a server of its own on port 6379
 """
@@ -28,7 +27,6 @@ from pyredis.tools.up import control
 if TYPE_CHECKING:
     from pyredis.config.config import Config
 
-_USED: Final = "used"
 _STARTING: Final = "starting"
 _START_S: Final = 10.0  # A server that needs longer was probably killed while it started.
 _POLL_S: Final = 0.02
@@ -56,17 +54,11 @@ def install(home: Path, variables: Mapping[str, str]) -> Path:
     return folder
 
 
-def were_used(home: Path) -> bool:
-    """Return whether any of a group's programs has run."""
-    return (home / _USED).exists() or any((home / _STARTING).glob("*"))
-
-
 def main() -> int:
     """Run the program that the first argument names, and return its exit status."""
     ignore_locale()
     name, *arguments = sys.argv[1:]
     home = Path(os.environ[control.HOME_VARIABLE])
-    (home / _USED).touch()
     if name == "redis-server":
         return _serve(home, arguments)
     if name == "redis-cli":

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.base.system import linux
 from pyredis.lab.scenario.scope import ScenarioError
-from pyredis.local import StartError, WaitTimeoutError
+from pyredis.local import StartError, State, WaitTimeoutError
 from pyredis.protocol.client.blocking import ClientError
 from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up import clients, control
@@ -36,7 +36,7 @@ class Plan(NamedTuple):
 
     layout: Layout
     home: Path  # the control directory, which is removed at the end
-    keep: Path | None = None  # the directory for the nodes' files, if not ``home``
+    keep: Path | None = None  # the directory of ``--keep``
     rate: int | None = None  # of the load, in writes per second
     has_page: bool = False
     applications: Sequence[str] = ()  # what Prometheus scrapes in addition to the nodes
@@ -44,9 +44,8 @@ class Plan(NamedTuple):
 
     @property
     def is_plain_server(self) -> bool:
-        """Whether it is only a standalone server for a command, which nothing needs to poll."""
-        is_displayed = not self.command or self.has_page
-        return self.layout.kind == "node" and not is_displayed and not self.rate
+        """Whether it is a standalone server without a page or a load, which nothing polls."""
+        return self.layout.kind == "node" and not self.has_page and not self.rate
 
 
 @contextlib.contextmanager
@@ -59,10 +58,12 @@ def open_session(plan: Plan) -> Iterator[Session]:
     linux.set_title(f"pyredis up {layout.nodes[0].endpoint}")  # the arguments may have passwords
     with contextlib.ExitStack() as stack:
         try:
-            group = WatchedGroup(layout, plan.home, plan.keep)
+            # Of a standalone server only the data is kept, by its directive ``dir``.
+            group = WatchedGroup(layout, plan.home, None if layout.kind == "node" else plan.keep)
             stack.callback(group.close)
-            # A test would see our polls in MONITOR, in CLIENT LIST and in the statistics.
+            # The user would see our polls in MONITOR, in CLIENT LIST and in the statistics.
             if not plan.is_plain_server:
+                group.start_polling()
                 group.observe()
             group.prepare()
             companions = None
@@ -74,7 +75,8 @@ def open_session(plan: Plan) -> Iterator[Session]:
             session = Session(
                 group, plan.keep, _serve_page(group) if plan.has_page else "", companions
             )
-            control.serve(plan.home, session.answer)
+            nodes = [control.NodeEntry(each.name, each.host, each.port) for each in layout.nodes]
+            control.serve(plan.home, nodes, session.answer)
         except OSError as error:
             raise ToolError(f"Cannot prepare {plan.keep or plan.home}: {reason(error)}") from error
         if plan.keep is not None:
@@ -148,7 +150,7 @@ class Session:
         """Execute a request from the control socket, and return the result. Raises ToolError."""
         if name not in self._requests:
             raise ToolError("The group was started by another version of pyredis")
-        if name in ("status", "log", "act"):
+        if name == "act":
             self.group.observe()
         try:
             return self._requests[name](*arguments)
@@ -186,8 +188,11 @@ class Session:
         from pyredis.tools.up import screen
 
         tables = screen.rendered(
-            [screen.status(self.group.view)], width, has_colors=has_colors, wrap=True
+            [screen.status(self.group.current_view())], width, has_colors=has_colors, wrap=True
         )
+        for name, process in self.group.processes.items():
+            if process.state is State.EXITED:
+                tables += f"{name} has exited. See pyredis up logs {name}; then: pyredis up start\n"
         return f"{tables}{self.welcome()}\n"
 
     def _log(self, name: str, position: int, width: int, has_colors: bool) -> tuple[str, str, int]:

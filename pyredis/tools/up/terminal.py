@@ -33,7 +33,7 @@ def _display(session: Session, rate: int | None) -> NoReturn:
     """
     group = session.group
     console = Console(highlight=False)
-    is_live = console.is_terminal and not console.is_dumb_terminal
+    is_live = group.is_polled and console.is_terminal and not console.is_dumb_terminal
     live = Live(console=console, auto_refresh=False, transient=True)
     shown = None
 
@@ -53,11 +53,15 @@ def _display(session: Session, rate: int | None) -> NoReturn:
     with live if is_live else contextlib.nullcontext():
         session.start(rate)
         if not is_live:
-            console.print(screen.status(group.view))
+            console.print(screen.status(group.current_view()))
         console.print(Text(session.welcome()), soft_wrap=True)
+        if not group.is_polled:
+            console.print("Ctrl-C stops it · in another terminal: pyredis up status", style="dim")
         while True:
             session.serve(POLL_S)
 
 
 def _interrupt(number: int, frame: FrameType | None) -> NoReturn:
+    # A terminal that is closed may send SIGHUP twice, and the servers need time to save.
+    signals.on_hangup(signal.SIG_IGN)
     raise KeyboardInterrupt

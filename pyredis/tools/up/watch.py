@@ -97,6 +97,16 @@ class Watch:
             if node.is_sentinel:
                 threading.Thread(target=self._subscribe_forever, args=(node,), daemon=True).start()
 
+    def poll_once(self, node: NodeSpec) -> None:
+        """Poll a node on the caller's thread, and leave no connection open."""
+        try:
+            with Client(node.target, TIMEOUT_S) as client:
+                self.seen[node.name] = self._poll(node, client)
+        except ResponseError as error:
+            self.seen[node.name] = str(error.reply)
+        except ClientError:
+            self.seen[node.name] = ""
+
     def forget(self, node: NodeSpec) -> None:
         """Discard a node's last poll result, because the node is being restarted."""
         self.seen[node.name] = ""

@@ -1,6 +1,7 @@
 """``pyredis up -- COMMAND``: runs a command against a fresh group, which ends with it.
 
 The command has the terminal, and its exit status becomes ours. Standard output is left to it.
+If a server has died, the status is not 0, since a test may have passed without that server.
 """
 
 from __future__ import annotations
@@ -8,13 +9,16 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
+import tempfile
 from typing import Final
 
 from pyredis.base.system.foreground import ForegroundCommand
-from pyredis.protocol.client.blocking import Client, ClientError
+from pyredis.local import Member
+from pyredis.testbed.group import exit_reason
 from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up import control, programs
-from pyredis.tools.up.layout import Layout
+from pyredis.tools.up.group import LOG_LINES
+from pyredis.tools.up.layout import DEFAULT_PORT, Layout, localhost_in_use
 from pyredis.tools.up.session import Plan, Session, open_session
 
 # These exit statuses are those of a shell.
@@ -22,18 +26,18 @@ _CANNOT_RUN: Final = 126
 _NOT_FOUND: Final = 127
 _POLL_MIN_S: Final = 0.002
 _POLL_MAX_S: Final = 0.05
-_REPLY_S: Final = 2.0
 
 
 def run(plan: Plan) -> int:
     """Run the plan's command, and return its exit status. Raises ToolError if the group fails."""
     with open_session(plan) as session:
         session.group.on_poll = session.collect_events
+        session.group.on_unexpected_exit = _report_exit
         session.start(plan.rate)
         if session.url:
             print(f"In a browser: {session.url}", file=sys.stderr)
         environment = _prepare_environment(session, plan)
-        closed_before = _count_closed_connections(plan.layout)
+        _warn_of_other_server(plan.layout)
         try:
             command = ForegroundCommand(plan.command, environment, session.group.watchdog)
         except OSError as error:
@@ -41,15 +45,41 @@ def run(plan: Plan) -> int:
             return _NOT_FOUND if isinstance(error, FileNotFoundError) else _CANNOT_RUN
         with contextlib.closing(command):
             status = _serve_until_exit(session, command)
-        was_used = programs.were_used(plan.home) or _had_clients(plan.layout, closed_before)
-    if not was_used:
+        command.end_descendants(session.serve)
+        session.group.notice_last_exits()
+    return status or int(session.group.has_failed)
+
+
+def _warn_of_other_server(layout: Layout) -> None:
+    is_ours = any(node.port == DEFAULT_PORT for node in layout.nodes)
+    if not is_ours and (address := localhost_in_use(DEFAULT_PORT)):
         print(
-            f"pyredis up: the command used neither REDIS_URL ({plan.layout.nodes[0].endpoint}) nor "
-            "redis-server or redis-cli, so it may have reached another Redis. "
-            "If it expects a fixed port, give that with --port.",
+            f"pyredis up: another server listens on {address}, and clients that ignore REDIS_URL "
+            f"will use that one. For such clients, stop it and add --port {DEFAULT_PORT}.",
             file=sys.stderr,
         )
-    return status
+
+
+def _report_exit(process: Member) -> None:
+    """Say that a node has ended without an action of ``pyredis up``, and save its log."""
+    ending = f"has died ({exit_reason(process)})" if process.has_failed else "was shut down"
+    lines = [f"pyredis up: {process.name} at {process.target.name} {ending}. The end of its log:"]
+    lines += (f"    {line}" for line in process.log_tail(LOG_LINES).splitlines())
+    if process.has_failed:
+        lines.append(_save_log(process))
+    with contextlib.suppress(OSError):  # The terminal may be closed, and the command must go on.
+        print(*lines, sep="\n", file=sys.stderr)
+
+
+def _save_log(process: Member) -> str:
+    """Copy a node's log to a file that outlasts the group. Return a sentence on the result."""
+    try:
+        descriptor, path = tempfile.mkstemp(prefix=f"pyredis-{process.name}-", suffix=".log")
+        with open(descriptor, "w", encoding="utf-8") as copy:
+            copy.write(process.read_log())
+    except OSError as error:
+        return f"The whole log cannot be kept: {reason(error)}"
+    return f"The whole log is in {path}"
 
 
 def _prepare_environment(session: Session, plan: Plan) -> dict[str, str]:
@@ -76,30 +106,3 @@ def _serve_until_exit(session: Session, command: ForegroundCommand) -> int:
         # The end of a short command is noticed soon, and a long one costs little CPU time.
         poll_s = min(2 * poll_s, _POLL_MAX_S)
     return status
-
-
-def _had_clients(layout: Layout, closed_before: int | None) -> bool:
-    """Return whether a client may have come and gone since an earlier count.
-
-    The connections between the nodes, and those that poll them, stay open. Those of a command are
-    closed when it ends.
-    """
-    if closed_before is None:
-        return True
-    # The earlier count has itself closed one connection to each node.
-    return _count_closed_connections(layout) != closed_before + len(layout.nodes)
-
-
-def _count_closed_connections(layout: Layout) -> int | None:
-    """Return how many connections to the nodes have ended, or None if a node does not tell."""
-    count = 0
-    try:
-        for node in layout.nodes:
-            with Client(node.target, _REPLY_S) as client:
-                lines = client.call("CLIENT", "LIST").splitlines()
-            # A server numbers its connections, and CONFIG RESETSTAT does not change that.
-            ids = [int(line.split()[0].removeprefix(b"id=")) for line in lines]
-            count += max(ids) - len(ids)
-    except ClientError:
-        return None
-    return count

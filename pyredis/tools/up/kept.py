@@ -1,0 +1,193 @@
+"""The directory of ``--keep``. It has the data; the settings come from each command line.
+
+For a standalone server it is the server's ``dir``. For a group it has a subdirectory for each node.
+The nodes' files contain each other's addresses, so a group must keep its *shape*: its kind, port
+and size, and whether it has TLS. The file ``group`` records that.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import shlex
+import shutil
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from pyredis.base.system.files import FileLock, sync
+from pyredis.config.config import Config
+from pyredis.local import GROUP_NAME, NodeSpec
+from pyredis.tools.console import ToolError, reason
+from pyredis.tools.up.directives import Directive, read_file
+from pyredis.tools.up.layout import Layout
+from pyredis.tools.up.options import Description
+
+_LOCK_FILE: Final = ".pyredis-lock"
+_SHAPE_FILE: Final = "group"
+_SENTINEL_SETTINGS: Final = (
+    ["down-after-milliseconds", GROUP_NAME],
+    ["failover-timeout", GROUP_NAME],
+    ["parallel-syncs", GROUP_NAME],
+    ["auth-pass", GROUP_NAME],
+)
+"""The beginnings of the lines ``sentinel ...`` that options set. The other lines are state."""
+
+
+@contextlib.contextmanager
+def reserved(folder: Path, group: Description) -> Iterator[None]:
+    """Create the directory if necessary, and keep other runs out of it during a ``with`` block.
+
+    Raises ToolError if it is in use, or if this group cannot continue from its files.
+    """
+    try:
+        folder.mkdir(0o700, parents=True, exist_ok=True)
+        _check_shape(folder, group)
+        lock = FileLock(str(folder / _LOCK_FILE))
+    except BlockingIOError:
+        raise ToolError(
+            f"Another pyredis up uses {folder}. To see it: pyredis up status; "
+            "to end it: pyredis up stop"
+        ) from None
+    except OSError as error:
+        raise ToolError(f"Cannot keep files in {folder}: {reason(error)}") from error
+    with contextlib.closing(lock):
+        yield
+
+
+def shape_in(folder: Path) -> str:
+    """Return the shape of the group whose files are in a directory, or "". Raises OSError."""
+    path = folder / _SHAPE_FILE
+    return path.read_text("utf-8", "replace").strip() if path.is_file() else ""
+
+
+def _check_shape(folder: Path, group: Description) -> None:
+    if shape := shape_in(folder):
+        if shape != group.shape:
+            raise ToolError(
+                f"{folder} holds a group whose files contain its addresses. To start that group: "
+                f"pyredis up {shape} --keep {shlex.quote(str(folder))}"
+            )
+    elif group.kind and any(not each.name.startswith(".") for each in folder.iterdir()):
+        raise ToolError(f"{folder} has files, but no group; a new group needs an empty directory")
+
+
+def resume(folder: Path, group: Description, layout: Layout) -> Layout:
+    """Prepare a reserved directory; return a layout that continues from it. Raises ToolError."""
+    try:
+        if group.kind and not shape_in(folder):
+            folder.chmod(0o700)  # The nodes' files may have passwords.
+            (folder / _SHAPE_FILE).write_text(f"{group.shape}\n", "utf-8")
+        nodes = [_resume_node(folder, group, node) for node in layout.nodes]
+    except OSError as error:
+        raise ToolError(f"Cannot keep files in {folder}: {reason(error)}") from error
+    return layout._replace(nodes=tuple(nodes))
+
+
+def _resume_node(folder: Path, group: Description, node: NodeSpec) -> NodeSpec:
+    lines = list(node.directives)
+    if group.kind:
+        folder /= node.name
+    else:
+        lines.append(Directive("dir", [str(folder)]).line)
+    if node.is_sentinel:
+        lines = _with_sentinel_state(lines, folder / "sentinel.conf")
+    elif group.kind != "raft":
+        _prepare_data(folder, group)
+        if not group.has_aof and group.value_of("save") is None:
+            lines.append(f"save {Config().show('save')}")
+        if group.kind == "sentinel":
+            lines = _with_role(lines, folder / "redis.conf")
+    return node._replace(directives=tuple(lines))
+
+
+# The data
+
+
+def _prepare_data(folder: Path, group: Description) -> None:
+    """Make sure that a server will load the data in its directory. Raises ToolError or OSError.
+
+    A server reads either its append-only file (AOF) or its snapshot. If it lacks that one, it
+    starts empty, whatever else the directory has.
+    """
+
+    def setting(name: str) -> str:
+        return group.value_of(name) or Config().show(name)
+
+    snapshot = folder / setting("dbfilename")
+    single_aof = folder / setting("appendfilename")  # The server moves it into the AOF's directory.
+    manifest = folder / setting("appenddirname") / f"{single_aof.name}.manifest"
+    if manifest.exists() or single_aof.exists():
+        _check_aof(manifest.parent if manifest.exists() else single_aof, snapshot, group)
+    elif other := next(folder.glob("*/*.incr.aof"), None):
+        name, *_ = other.name.rsplit(".", 3)
+        raise _unread(other.parent, "--appenddirname", other.parent.name, "--appendfilename", name)
+    elif not snapshot.exists():
+        for other in folder.glob("*.rdb"):
+            if not other.match("temp-*"):  # A crash leaves such an incomplete file.
+                raise _unread(other, "--dbfilename", other.name)
+    elif group.has_aof:
+        _copy(snapshot, single_aof)  # An AOF may begin with a snapshot.
+        _note(f"{snapshot} is copied to {manifest.parent.name}, which gets all further writes.")
+
+
+def _check_aof(aof: Path, snapshot: Path, group: Description) -> None:
+    if not group.has_aof:
+        raise ToolError(
+            f"With appendonly no, the server would ignore the data in {aof}. Add --appendonly yes. "
+            f"To change to snapshots, then send SAVE, stop, and move {aof.name} out of {aof.parent}"
+        )
+    written_s = max(each.stat().st_mtime for each in (aof, *aof.glob("*")))
+    if snapshot.exists() and snapshot.stat().st_mtime > written_s:
+        _note(
+            f"the data comes from {aof}. To load the newer {snapshot.name} instead, "
+            f"stop, and move {aof.name} out of {aof.parent}."
+        )
+
+
+def _unread(path: Path, *options: str) -> ToolError:
+    return ToolError(
+        f"The server would ignore the data in {path}. "
+        f"Add {shlex.join(options)}, or move it out of {path.parent}"
+    )
+
+
+def _copy(source: Path, target: Path) -> None:
+    """Copy a file, so that a crash leaves all of the copy or nothing."""
+    temporary = target.with_name(f"temp-{target.name}")
+    with source.open("rb") as original, temporary.open("wb") as copy:
+        shutil.copyfileobj(original, copy)
+        copy.flush()
+        sync(copy.fileno())
+    temporary.replace(target)
+
+
+def _note(text: str) -> None:
+    print(f"pyredis up: {text}", file=sys.stderr)
+
+
+# The results of failovers, which a group with Sentinels records in its configuration files
+
+
+def _with_role(lines: Sequence[str], path: Path) -> list[str]:
+    """Return a server's new configuration, with the role that its old file gives it."""
+    if not path.exists():
+        return list(lines)
+    settings = [line for line in lines if not line.startswith("replicaof ")]
+    return settings + [each.line for each in read_file(path) if each.name == "replicaof"]
+
+
+def _with_sentinel_state(lines: Sequence[str], path: Path) -> list[str]:
+    """Return a Sentinel's new configuration, with the members and the epochs of its old file."""
+    old = [each for each in read_file(path) if each.name == "sentinel"] if path.exists() else []
+    monitor = next((each for each in old if each.values[:2] == ["monitor", GROUP_NAME]), None)
+    if monitor is None:
+        return list(lines)
+    settings = []
+    for line in lines:
+        name, *values = line.split()
+        if name != "sentinel" or values[:2] in _SENTINEL_SETTINGS:
+            settings.append(line)
+        elif values[0] == "monitor":
+            monitor.values[-1] = values[-1]  # the quorum
+    return [each.line for each in old if each.values[:2] not in _SENTINEL_SETTINGS] + settings

@@ -1,0 +1,161 @@
+"""The user's files in ``pyredis up``: included ones, and the directory of ``--keep``."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import signal
+from pathlib import Path
+
+import pytest
+
+from pyredis import local
+from pyredis.tools import cli
+from pyredis.tools.console import ToolError
+from pyredis.tools.up import kept, options
+from pyredis.tools.up.layout import Layout
+from tests.tools.up import HOSTS, LIMIT_S, Start, homes
+
+AOF = "appendonlydir/appendonly.aof.manifest appendonlydir/appendonly.aof.1.incr.aof"
+
+
+@pytest.fixture(autouse=True)
+def _in_empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def prepared(arguments: str) -> Layout:
+    """Return the layout that ``pyredis up`` would start."""
+    words = shlex.split(arguments)
+    kind = "" if words[0].startswith("-") else words.pop(0)
+    group, given = options.parse("up", kind, words, "")
+    if given.keep is None:
+        return group.layout()
+    with kept.reserved(given.keep, group):
+        return kept.resume(given.keep, group, group.layout())
+
+
+def create(names: str) -> None:
+    for path in map(Path, names.split()):
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(path.name)
+
+
+def test_lines_of_included_files_count_as_options() -> None:
+    usual = 'bind 127.0.0.1 -::1\ndaemonize no\nlogfile ""\ndir ./\nlua-replicate-commands yes\n'
+    Path("redis.conf").write_text(f"# it's a comment\n{usual}\nPORT 7000\ninclude more-*\n")
+    Path("more-1").write_text('requirepass "a b"\r\naclfile users.acl')
+    expected = prepared(
+        f"--port 7000 --requirepass 'a b' --aclfile '{Path.cwd()}/users.acl' --keep ."
+    )
+    assert prepared("--include redis.conf --keep .") == expected
+
+
+@pytest.mark.parametrize(
+    ("line", "arguments", "message"),
+    [
+        ("port 1", "--port 2", "port (a.conf, line 1) is 1, but the port is also set to 2"),
+        ("port 0", "", "'0' is not a number from 1"),
+        ("daemonize yes", "", "daemonize (a.conf, line 1) cannot be set here"),
+        ("bind 0.0.0.0", "", "cannot be set here"),
+        ("dir .", "--keep other", "with --keep"),
+        ("unixsocket s", "cluster", "all servers would share that path"),
+        ("aclfile users.acl", "raft --production", "--production sets it"),
+        ("maxmemory much", "", "maxmemory (a.conf, line 1): argument must be"),
+        ("include a.conf", "", "The files include each other"),
+        ("include b.conf", "", "Cannot read b.conf"),
+        ("include", "", "needs one path"),
+        ("hz '1", "", "a.conf, line 1: unbalanced quotes"),
+    ],
+)
+def test_conflicts_are_refused_before_a_start(line: str, arguments: str, message: str) -> None:
+    Path("a.conf").write_text(line)
+    with pytest.raises(ToolError) as raised:
+        prepared(f"{arguments} --include a.conf")
+    assert message in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("files", "arguments", "advice"),
+    [
+        (AOF, "--appendonly no", "--appendonly yes"),
+        ("appendonly.aof", "--appendonly no", "--appendonly yes"),
+        (AOF, "--appenddirname b", "--appenddirname appendonlydir --appendfilename appendonly.aof"),
+        ("a/b.manifest a/b.2.incr.aof dump.rdb", "", "--appenddirname a --appendfilename b"),
+        ("other.rdb", "", "--dbfilename other.rdb"),
+    ],
+)
+def test_a_server_that_would_miss_its_data_is_refused(
+    files: str, arguments: str, advice: str
+) -> None:
+    create(files)
+    with pytest.raises(ToolError, match=f"Add {advice}"):
+        prepared(f"--keep . {arguments}")
+    prepared(f"--keep . {arguments} {advice}")
+
+
+@pytest.mark.parametrize("is_newer", [False, True])
+def test_a_snapshot_never_replaces_the_aof(
+    is_newer: bool, capsys: pytest.CaptureFixture[str]
+) -> None:
+    create(f"{AOF} dump.rdb")
+    os.utime("dump.rdb", (0, os.stat("dump.rdb").st_mtime + (60 if is_newer else -60)))
+    prepared("--keep .")
+    assert not Path("appendonly.aof").exists()
+    assert ("the newer dump.rdb" in capsys.readouterr().err) == is_newer
+
+
+def test_a_directory_has_one_user_at_a_time() -> None:
+    group, _ = options.parse("up", "", [], "")
+    with kept.reserved(Path("a"), group), pytest.raises(ToolError, match="Another pyredis up"):
+        prepared("--keep a --port 7000")
+
+
+@pytest.mark.parametrize("other", ["", "raft", "cluster", "cluster --shards 2 --port 7000"])
+def test_a_renamed_group_names_the_command_that_starts_it(other: str) -> None:
+    layout = prepared("cluster --shards 2 --keep a")
+    os.rename("a", "b c")
+    with pytest.raises(ToolError) as raised:
+        prepared(f"{other} --keep 'b c'")
+    assert prepared(str(raised.value).partition("pyredis up ")[2]) == layout
+    assert os.listdir() == ["b c"]
+
+
+def test_a_group_does_not_start_empty_in_a_servers_directory() -> None:
+    create("dump.rdb")
+    with pytest.raises(ToolError, match="has files, but no group"):
+        prepared("sentinel --keep .")
+
+
+@pytest.mark.slow
+def test_data_survives_other_options_a_rename_and_a_crash(start: Start, tmp_path: Path) -> None:
+    first, second = tmp_path / "a", tmp_path / "b"
+    server = start(f"--keep={first}", "--appendonly", "no")
+    assert not first.stat().st_mode & 0o077
+    assert server.ask("INCR", "days") == 1
+    assert server.end(signal.SIGHUP) == 0
+    first.rename(second)
+    server = start(f"--keep={second}", "--maxmemory", "10mb")
+    assert server.ask("INCR", "days") == 2
+    server.end(signal.SIGKILL)
+    local.wait_until(lambda: not homes(tmp_path), LIMIT_S)
+    server = start(f"--keep={second}")
+    assert server.ask("INCR", "days") == 3
+    assert server.ask("CONFIG", "GET", "maxmemory") == [b"maxmemory", b"0"]
+
+
+@pytest.mark.slow
+def test_a_group_keeps_its_roles_and_takes_new_options(start: Start, tmp_path: Path) -> None:
+    shape = "sentinel", "--replicas=1", "--sentinels=1"
+    group = start(*shape, f"--keep={tmp_path / 'a'}", "--requirepass", "old")
+    assert cli.main(["up", "switch", "node-2"], "pyredis") == 0
+    assert cli.main(["up", "node-2:", "SET", "days", "1"], "pyredis") == 0
+    assert group.end() == 0
+    os.rename("a", "b")
+    group = start(*shape, f"--keep={tmp_path / 'b'}", "--down-after=7s", port=group.port)
+    assert group.ask("INCR", "days", host=HOSTS[1]) == 2
+    assert group.ask("ROLE")[:2] == [b"slave", HOSTS[1].encode()]
+    text = Path("b/sentinel-1/sentinel.conf").read_text()
+    for line in (f"monitor mymaster {HOSTS[1]}", "config-epoch mymaster 1", "mymaster 7000"):
+        assert line in text
+    assert "auth-pass" not in text
