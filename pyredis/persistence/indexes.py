@@ -20,6 +20,9 @@ INDEXES_MODULE_ID: Final = module_id_of("ft_index0", 23)
 class SavedIndexes(Protocol):
     """The definitions and aliases at one point in time. Later commands do not change them."""
 
+    def aux_fields(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the names and values of the aux fields that must precede the RDB record."""
+
     def encode(self, encoder: Encoder) -> Iterator[bytes]:
         """Yield the body of the RDB record in which Redis' search module saves them."""
 

@@ -144,6 +144,20 @@ def test_a_damaged_snapshot_is_never_loaded() -> None:
     assert "checksum" in warnings_of(member)
 
 
+def test_no_part_of_a_snapshot_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
+    rig = Rig(1)
+    member = rig.leader
+    rig.connect()("FT.CREATE items SCHEMA price NUMERIC size NUMERIC")
+    name = take_snapshot(rig, member)
+    member.kill()
+    snapshot = member.disk.files()[name]
+    monkeypatch.setattr("pyredis.modules.search.schema_syntax.FIELDS_MAX", 1)
+    member.boot()
+    assert member.engine.exit_status == 1
+    assert "a part of its snapshot: the index 'items' (Schema is limited" in warnings_of(member)
+    assert member.disk.files()[name] == snapshot
+
+
 def test_a_snapshot_without_a_checksum_is_loaded_and_gets_one() -> None:
     rig = Rig(1)
     member = rig.leader

@@ -15,6 +15,7 @@ from operator import length_hint
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from pyredis.data.structures.geohash import hash_at
+from pyredis.data.structures.weight import weights
 from pyredis.modules.json.budget import Budget as PathBudget
 from pyredis.modules.json.document import Document
 from pyredis.modules.search import documents
@@ -35,7 +36,7 @@ from pyredis.modules.search.schema import (
     TextField,
     VectorField,
 )
-from pyredis.modules.search.schema_syntax import definition_arguments
+from pyredis.modules.search.schema_syntax import INDEX_STRINGS
 from pyredis.modules.search.work import CHARACTERS_PER_STEP, ITEM_STEPS, Work
 from pyredis.protocol.resp import Error
 
@@ -51,7 +52,6 @@ _CONVERTERS: Final = {
     GeoField.kind: documents.as_position,
 }
 _FIELD_BYTES: Final = 1000
-_ARGUMENT_BYTES: Final = 50  # of a prefix, a stop word or another part of the definition
 _ENTRY_BYTES: Final = 180
 _SLOT_BYTES: Final = 70  # of a document in ``ids``, ``sort_values`` or ``missing``
 
@@ -94,9 +94,7 @@ class Index:
     def __init__(self, definition: Definition) -> None:
         _check_requirements(definition)
         self.definition = definition
-        self._definition_bytes = _FIELD_BYTES * len(definition.fields) + sum(
-            _ARGUMENT_BYTES + len(word) for word in definition_arguments(definition)
-        )
+        self._definition_bytes = _definition_bytes(definition)
         self.entries: dict[int, Entry] = {}
         self.ids: dict[bytes, int] = {}
         self.last_id = 0
@@ -277,6 +275,14 @@ def _check_requirements(definition: Definition) -> None:
         budget = PathBudget()  # All paths share it, since one command compiles them all.
         for field in definition.fields:
             documents.select(Document(None, 0), field.path, budget)
+
+
+def _definition_bytes(definition: Definition) -> int:
+    strings = [definition.name, *definition.prefixes, *(definition.stop_words or ())]
+    strings += [getattr(definition, attribute) or b"" for attribute in INDEX_STRINGS.values()]
+    for field in definition.fields:
+        strings += [field.path, field.name]
+    return _FIELD_BYTES * len(definition.fields) + weights(strings)
 
 
 def _optional(content: Content, path: bytes | None) -> bytes | None:

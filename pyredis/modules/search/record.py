@@ -12,30 +12,35 @@ They are one record of module data before the keys (``data/codec/module_data.py`
         HASH or JSON, prefixes, FILTER, LANGUAGE_FIELD, SCORE_FIELD, PAYLOAD_FIELD, SCORE, LANGUAGE
         stop words if they are not the default ones, TEMPORARY's timeout, aliases
 
-Most strings end with a zero byte. The layout was derived from files that Redis has written. A
-record is decoded into the arguments of FT.CREATE, so it gets all the checks of that command.
+Most strings end with a zero byte. The layout was derived from files that Redis has written.
 
-The encoding has no place for EPSILON or for SVS-VAMANA, which is saved as FLAT. Since vectors are
-searched exactly, only FT.INFO shows that.
+The encoding has no place for SVS-VAMANA, which it has as FLAT, nor for parameters such as EPSILON.
+The parameters of such a field are also saved in an aux field of the file, which Redis ignores.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Final, NamedTuple, TypeVar
+from dataclasses import replace
+from typing import Any, Final, NamedTuple, TypeVar
 
+from pyredis.commands.args import INT64_MAX
 from pyredis.data.codec.encoding import Encoder, Source, encode_length
 from pyredis.data.codec.module_data import Field, FieldReader, encode_fields, require
 from pyredis.modules.json.paths import parse_path
 from pyredis.modules.search import schema
+from pyredis.modules.search.analysis import language_named
+from pyredis.modules.search.arguments import Arguments, left_out
 from pyredis.modules.search.schema_syntax import (
     FIELD_FLAGS,
     INDEX_FLAGS,
     INDEX_STRINGS,
-    definition_arguments,
+    check_definition,
+    definition_commands,
     flags_of,
-    parse_definition,
+    parse_vector_field,
+    vector_arguments,
 )
 from pyredis.persistence.indexes import INDEXES_MODULE_ID
 from pyredis.protocol.resp import Error
@@ -66,7 +71,7 @@ _KIND_BITS: Final = {
     b"VECTOR": 16,
     b"GEOSHAPE": 32,
 }
-_OPTION_BITS: Final = {  # in the order that FT.CREATE requires
+_OPTION_BITS: Final = {
     b"NOSTEM": 0x2,
     b"PHONETIC": 0x8,
     b"WITHSUFFIXTRIE": 0x40,
@@ -76,6 +81,7 @@ _OPTION_BITS: Final = {  # in the order that FT.CREATE requires
     b"UNF": 0x20,
     b"NOINDEX": 0x4,
 }
+_UNSUPPORTED: Final = (b"GEOSHAPE", b"PHONETIC")
 _TAG_CASE_SENSITIVE: Final = 0x1
 _TAG_DEFAULTS: Final = 0x6
 
@@ -100,6 +106,7 @@ _HNSW: Final = 1
 _TIERED: Final = 2  # HNSW behind a buffer for new vectors
 _FLAT_DEFAULTS: Final = {b"INITIAL_CAP": 1024, b"BLOCK_SIZE": 1024}
 _HNSW_DEFAULTS: Final = {b"INITIAL_CAP": 1024, b"M": 16, b"EF_CONSTRUCTION": 200, b"EF_RUNTIME": 10}
+_VECTOR_AUX: Final = b"search-vector-%d-%b"  # the position of the field, and the name of its index
 
 
 class Record(NamedTuple):
@@ -107,6 +114,14 @@ class Record(NamedTuple):
 
     definitions: Sequence[schema.Definition]
     aliases: Mapping[bytes, bytes]
+
+    def aux_fields(self) -> Iterator[tuple[bytes, bytes]]:
+        """Yield the name and value of an aux field for each vector field that needs one."""
+        for definition in self.definitions:
+            for position, field in enumerate(definition.fields):
+                if isinstance(field, schema.VectorField) and not _fits_encoding(field):
+                    name = _VECTOR_AUX % (position, definition.name)
+                    yield name, b" ".join(vector_arguments(field))
 
     def encode(self, encoder: Encoder) -> Iterator[bytes]:
         """Yield the record without its opcode."""
@@ -120,7 +135,7 @@ class Record(NamedTuple):
     def commands(self) -> Iterator[list[bytes]]:
         """Yield the requests that create the indexes and aliases."""
         for definition in self.definitions:
-            yield [b"FT.CREATE", *definition_arguments(definition)]
+            yield from definition_commands(definition)
         for alias, name in self.aliases.items():
             yield [b"FT.ALIASADD", alias, name]
 
@@ -197,6 +212,12 @@ def _write_kind(definition: schema.Definition, field: schema.Field) -> Iterator[
                 yield tuning.get(name, default)
 
 
+def _fits_encoding(field: schema.VectorField) -> bool:
+    if field.algorithm is schema.Algorithm.HNSW:
+        return all(parameter.name in _HNSW_DEFAULTS for parameter in field.tuning)
+    return field.algorithm is schema.Algorithm.FLAT
+
+
 def _may_select_many(path: bytes) -> bool:
     with suppress(Error):  # A definition from a file is kept even if its path is invalid.
         return parse_path(path).steps is None
@@ -214,8 +235,8 @@ def _bits_of(keywords: Iterable[bytes], bits: Mapping[bytes, int]) -> int:
 # Reading
 
 
-def decode(data: bytes, skipped: set[str]) -> Record:
-    """Decode the fields of a record. What cannot be used is described in ``skipped``."""
+def decode(data: bytes, aux: Mapping[bytes, bytes], skipped: set[str]) -> Record:
+    """Decode a record, given the file's aux fields. Describe what is unusable in ``skipped``."""
     reader = FieldReader(Source(data))
     definitions = []
     aliases: dict[bytes, bytes] = {}
@@ -224,14 +245,15 @@ def decode(data: bytes, skipped: set[str]) -> Record:
             name = _read_string(reader)
             shown = repr(name).removeprefix("b")
             flags = reader.unsigned()
-            words = _read_index(reader, flags)
+            unsupported: list[str] = []
+            definition = _read_index(reader, name, flags, unsupported)
             if flags & _HAS_SYNONYMS:
                 _skip_synonyms(reader)
                 skipped.add(f"the synonyms of the index {shown}")
             reader.signed()  # TEMPORARY's timeout
             its_aliases = _read_strings(reader)
             try:
-                definitions.append(parse_definition(name, words))
+                definitions.append(_completed(definition, aux, unsupported))
             except Error as error:
                 skipped.add(f"the index {shown} ({error.text.decode('utf-8', 'replace')})")
             else:
@@ -241,60 +263,103 @@ def decode(data: bytes, skipped: set[str]) -> Record:
     return Record(definitions, aliases)
 
 
-def _read_index(reader: FieldReader, flags: int) -> list[bytes]:
-    """Read from the fields to the stop words; return them as arguments of FT.CREATE."""
-    fields = [word for _ in range(reader.unsigned()) for word in _read_field(reader)]
-    words = _keywords_of(~flags, _STORAGE_BITS) + _keywords_of(flags, _INDEX_BITS)
+def _completed(
+    definition: schema.Definition, aux: Mapping[bytes, bytes], unsupported: list[str]
+) -> schema.Definition:
+    """Return a definition with the parameters from aux fields. Raises Error if it is unusable."""
+    if unsupported:
+        raise left_out(unsupported[0])
+    language_named(definition.language.encode(), "Invalid language")
+    check_definition(definition)
+    fields = list(definition.fields)
+    for position, field in enumerate(fields):
+        parameters = aux.get(_VECTOR_AUX % (position, definition.name))
+        if parameters is not None and isinstance(field, schema.VectorField):
+            exact = parse_vector_field(field.path, field.name, Arguments(parameters.split()))
+            fields[position] = replace(field, algorithm=exact.algorithm, tuning=exact.tuning)
+    return replace(definition, fields=tuple(fields))
+
+
+def _read_index(
+    reader: FieldReader, name: bytes, flags: int, unsupported: list[str]
+) -> schema.Definition:
+    """Read from the fields to the stop words. Add what this server lacks to ``unsupported``."""
     if flags & _IS_TEMPORARY:
-        words.append(b"TEMPORARY")
-    words += [b"ON", _read_string(reader), b"PREFIX", *_counted(_read_strings(reader))]
-    for keyword in INDEX_STRINGS:
+        unsupported.append("TEMPORARY")
+    keywords = _keywords_of(~flags, _STORAGE_BITS) + _keywords_of(flags, _INDEX_BITS)
+    options = _attributes_for(keywords, INDEX_FLAGS)
+    options["skips_initial_scan"] = b"SKIPINITIALSCAN" in keywords
+    fields = tuple(_read_field(reader, unsupported) for _ in range(reader.unsigned()))
+    source = schema.Source(_read_string(reader))
+    options["prefixes"] = tuple(_read_strings(reader)) or (b"",)
+    for attribute in INDEX_STRINGS.values():
         for value in _read_strings(reader):
-            words += [keyword, value]
-    words += [b"SCORE", b"%r" % reader.double()]
-    words += [b"LANGUAGE", _read_choice(reader, _LANGUAGES).encode()]
+            options[attribute] = value
+    options["score"] = reader.double()
+    options["language"] = _read_choice(reader, _LANGUAGES)
     if flags & _HAS_STOP_WORDS:
-        words += [b"STOPWORDS", *_counted([reader.string() for _ in range(reader.unsigned())])]
-    return [*words, b"SCHEMA", *fields]
+        options["stop_words"] = tuple(reader.string() for _ in range(reader.unsigned()))
+    return schema.Definition(name=name, source=source, fields=fields, **options)
 
 
-def _read_field(reader: FieldReader) -> list[bytes]:
+def _read_field(reader: FieldReader, unsupported: list[str]) -> schema.Field:
     name = _read_string(reader)
     [path] = _read_strings(reader) or [name]
     [kind] = _keywords_of(reader.unsigned(), _KIND_BITS)
-    options = _keywords_of(reader.unsigned(), _OPTION_BITS)
+    keywords = _keywords_of(reader.unsigned(), _OPTION_BITS)
     reader.signed()  # the position among the sortable fields
-    words = [path, b"AS", name, kind]
+    field = _read_kind(reader, kind, path, name)
+    unsupported += [word.decode() for word in (kind, *keywords) if word in _UNSUPPORTED]
+    options = _attributes_for(keywords, FIELD_FLAGS)
+    require(all(hasattr(field, attribute) for attribute in options), "option of a field")
+    return replace(field, **options)
+
+
+def _read_kind(reader: FieldReader, kind: bytes, path: bytes, name: bytes) -> schema.Field:
     match kind:
         case b"TEXT":
             reader.unsigned()  # the position among the text fields
-            words += [b"WEIGHT", b"%r" % reader.double()]
+            return schema.TextField(path=path, name=name, weight=reader.double())
         case b"TAG":
-            if reader.unsigned() & _TAG_CASE_SENSITIVE:
-                words.append(b"CASESENSITIVE")
-            if separator := _read_string(reader):
-                words += [b"SEPARATOR", separator]
+            is_case_sensitive = bool(reader.unsigned() & _TAG_CASE_SENSITIVE)
+            separator = _read_string(reader)
+            require(len(separator) <= 1 and separator != b"\0", "separator")
+            return schema.TagField(
+                path=path, name=name, separator=separator, is_case_sensitive=is_case_sensitive
+            )
+        case b"NUMERIC":
+            return schema.NumericField(path=path, name=name)
         case b"VECTOR":
-            words += _read_vector(reader)
+            return _read_vector(reader, path, name)
         case b"GEOSHAPE":
             reader.unsigned()  # the coordinate system
-    return words + options
+    return schema.GeoField(path=path, name=name)
 
 
-def _read_vector(reader: FieldReader) -> list[bytes]:
+def _read_vector(reader: FieldReader, path: bytes, name: bytes) -> schema.VectorField:
     reader.unsigned()  # the size in bytes
     is_hnsw = reader.unsigned() == _TIERED
     if is_hnsw:
         require(reader.unsigned() == _HNSW, "vector algorithm")
         reader.unsigned()  # a setting of the buffer
-    words = [b"TYPE", _read_choice(reader, list(_COMPONENT_BYTES))]
-    words += [b"DIM", b"%d" % reader.unsigned()]
-    words += [b"DISTANCE_METRIC", _read_choice(reader, _METRICS)]
+    component_type = schema.ComponentType(_read_choice(reader, list(_COMPONENT_BYTES)))
+    dimensions = reader.unsigned()
+    metric = schema.Metric(_read_choice(reader, _METRICS))
     reader.unsigned()  # whether a document may have several vectors
-    for name, default in (_HNSW_DEFAULTS if is_hnsw else _FLAT_DEFAULTS).items():
-        if (value := reader.unsigned()) != default:
-            words += [name, b"%d" % value]
-    return [b"HNSW" if is_hnsw else b"FLAT", *_counted(words)]
+    tuning = []
+    for parameter, default in (_HNSW_DEFAULTS if is_hnsw else _FLAT_DEFAULTS).items():
+        value = min(reader.unsigned(), INT64_MAX)  # the most that FT.CREATE accepts
+        if value != default:
+            tuning.append(schema.TuningParameter(parameter, value))
+    return schema.VectorField(
+        path=path,
+        name=name,
+        algorithm=schema.Algorithm.HNSW if is_hnsw else schema.Algorithm.FLAT,
+        component_type=component_type,
+        dimensions=dimensions,
+        metric=metric,
+        tuning=tuple(tuning),
+    )
 
 
 def _skip_synonyms(reader: FieldReader) -> None:
@@ -321,5 +386,5 @@ def _keywords_of(flags: int, bits: Mapping[bytes, int]) -> list[bytes]:
     return [keyword for keyword, bit in bits.items() if flags & bit]
 
 
-def _counted(words: Sequence[bytes]) -> list[bytes]:
-    return [b"%d" % len(words), *words]
+def _attributes_for(keywords: Sequence[bytes], flags: Mapping[bytes, str]) -> dict[str, Any]:
+    return {flags[keyword]: True for keyword in keywords if keyword in flags}

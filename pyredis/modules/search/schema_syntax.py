@@ -1,6 +1,9 @@
 """The syntax of FT.CREATE: from its arguments to a ``Definition``, and back.
 
 Both directions use the same tables, which map a keyword to the attribute that it sets.
+
+The syntax is ambiguous: in ``title TEXT weight NUMERIC``, the second field reads as an option of
+the first. Such a field can only be the first of its command, so a definition may need FT.ALTER too.
 """
 
 from __future__ import annotations
@@ -63,6 +66,7 @@ _SORTING_FLAGS: Final = {
     b"NOINDEX": "is_unindexed",
 }
 FIELD_FLAGS: Final = _KIND_FLAGS | _SORTING_FLAGS
+_FIELD_OPTIONS: Final = {*FIELD_FLAGS, b"WEIGHT", b"PHONETIC", b"SEPARATOR"}
 
 _TUNING_NAMES: Final = {
     Algorithm.FLAT: b"INITIAL_CAP BLOCK_SIZE".split(),
@@ -88,16 +92,46 @@ def parse_definition(name: bytes, words: Sequence[bytes]) -> Definition:
         options |= _index_option(arguments)
     definition = _with_fields(Definition(name=name, **options), arguments)
     if len(definition.text_fields) > _FEW_TEXT_FIELDS:
-        return replace(definition, allows_many_text_fields=True)
+        definition = replace(definition, allows_many_text_fields=True)
+    check_definition(definition)
     return definition
 
 
 def extend_definition(definition: Definition, arguments: Arguments) -> Definition:
     """Return a definition that also has the fields of FT.ALTER's arguments. Raises Error."""
     extended = _with_fields(definition, arguments)
-    if len(extended.text_fields) > _FEW_TEXT_FIELDS and not extended.allows_many_text_fields:
-        raise Error("Cannot add more TEXT fields: the index was created without MAXTEXTFIELDS")
+    check_definition(extended)
     return extended
+
+
+def check_definition(definition: Definition) -> None:
+    """Raise Error unless a definition, from a command or from a file, is valid."""
+    if not 0 <= definition.score <= 1:
+        raise Error("Invalid score")
+    if not definition.fields:
+        raise Error("Fields arguments are missing")
+    if len(definition.fields) > FIELDS_MAX:
+        raise Error(f"Schema is limited to {FIELDS_MAX} fields")
+    if len(definition.text_fields) > TEXT_FIELDS_MAX:
+        raise Error(f"Schema is limited to {TEXT_FIELDS_MAX} TEXT fields")
+    if len(definition.text_fields) > _FEW_TEXT_FIELDS and not definition.allows_many_text_fields:
+        raise Error("Cannot add more TEXT fields: the index was created without MAXTEXTFIELDS")
+    for field in definition.fields:
+        if definition.field(field.name) is not field:
+            raise Error(b"Duplicate field in schema - %b" % field.name)
+        _check_field(field)
+
+
+def _check_field(field: Field) -> None:
+    if field.is_unindexed and field.indexes_missing:
+        message = b"Field `%b` cannot be defined with both `NOINDEX` and `INDEXMISSING`"
+        raise Error(message % field.name)
+    if isinstance(field, TextField) and not 0 <= field.weight <= _WEIGHT_MAX:
+        raise Error("Bad arguments for weight: Value is outside acceptable bounds")
+    if isinstance(field, VectorField) and not 1 <= field.dimensions <= DIMENSIONS_MAX:
+        raise Error(f"ERR a vector can have 1 to {DIMENSIONS_MAX} dimensions")
+    if isinstance(field, VectorField) and flags_of(field, _SORTING_FLAGS):
+        raise Error(b"Field `%b` is a vector, which has no options for sorting" % field.name)
 
 
 def _index_option(arguments: Arguments) -> dict[str, Any]:
@@ -114,10 +148,7 @@ def _index_option(arguments: Arguments) -> dict[str, Any]:
         case b"LANGUAGE":
             return {"language": language_named(arguments.take("LANGUAGE"), "Invalid language")}
         case b"SCORE":
-            score = arguments.number("SCORE")
-            if not 0 <= score <= 1:
-                raise Error("Invalid score")
-            return {"score": score}
+            return {"score": arguments.number("SCORE")}
         case b"SKIPINITIALSCAN":
             return {"skips_initial_scan": True}
         case b"TEMPORARY" | b"INDEXALL" as keyword:
@@ -139,18 +170,10 @@ def _choice(choices: type[Choice], word: bytes, error: str) -> Choice:
 def _with_fields(definition: Definition, arguments: Arguments) -> Definition:
     if not arguments:
         raise Error("Fields arguments are missing")
-    fields = {field.name: field for field in definition.fields}
-    while arguments:
-        field = _with_options(_field(definition.source, arguments), arguments)
-        if field.name in fields:
-            raise Error(b"Duplicate field in schema - %b" % field.name)
-        if len(fields) == FIELDS_MAX:
-            raise Error(f"Schema is limited to {FIELDS_MAX} fields")
-        fields[field.name] = field
-    extended = replace(definition, fields=tuple(fields.values()))
-    if len(extended.text_fields) > TEXT_FIELDS_MAX:
-        raise Error(f"Schema is limited to {TEXT_FIELDS_MAX} TEXT fields")
-    return extended
+    fields = list(definition.fields)
+    while arguments and len(fields) <= FIELDS_MAX:  # One more suffices for the error.
+        fields.append(_with_options(_field(definition.source, arguments), arguments))
+    return replace(definition, fields=tuple(fields))
 
 
 def _field(source: Source, arguments: Arguments) -> Field:
@@ -169,7 +192,7 @@ def _field(source: Source, arguments: Arguments) -> Field:
         case GeoField.kind:
             return GeoField(path=path, name=name)
         case VectorField.kind:
-            return _vector_field(path, name, arguments)
+            return parse_vector_field(path, name, arguments)
         case b"GEOSHAPE":
             raise left_out("GEOSHAPE")
     raise Error(b"Invalid field type for field `%b`" % name)
@@ -181,20 +204,13 @@ def _with_options(field: Field, arguments: Arguments) -> Field:
         options |= option
     while arguments.peek() in _SORTING_FLAGS and not isinstance(field, VectorField):
         options[_SORTING_FLAGS[arguments.keyword()]] = True
-    field = replace(field, **options)
-    if field.is_unindexed and field.indexes_missing:
-        message = b"Field `%b` cannot be defined with both `NOINDEX` and `INDEXMISSING`"
-        raise Error(message % field.name)
-    return field
+    return replace(field, **options)
 
 
 def _kind_option(field: Field, arguments: Arguments) -> dict[str, Any]:
     """Consume an option of the field's kind, if one follows; return the attribute that it sets."""
     if isinstance(field, TextField) and arguments.accept(b"WEIGHT"):
-        weight = arguments.number("weight")
-        if not 0 <= weight <= _WEIGHT_MAX:
-            raise Error("Bad arguments for weight: Value is outside acceptable bounds")
-        return {"weight": weight}
+        return {"weight": arguments.number("weight")}
     if isinstance(field, TextField) and arguments.accept(b"PHONETIC"):
         raise left_out("PHONETIC")
     if isinstance(field, TagField) and arguments.accept(b"SEPARATOR"):
@@ -209,7 +225,8 @@ def _kind_option(field: Field, arguments: Arguments) -> dict[str, Any]:
     return {}
 
 
-def _vector_field(path: bytes, name: bytes, arguments: Arguments) -> VectorField:
+def parse_vector_field(path: bytes, name: bytes, arguments: Arguments) -> VectorField:
+    """Consume the algorithm and the parameters that follow VECTOR. Raises Error."""
     algorithm = _vector_choice(Algorithm, arguments, "vector similarity algorithm")
     title = decode(algorithm.value)
     what = f"vector similarity {title} index"
@@ -222,7 +239,7 @@ def _vector_field(path: bytes, name: bytes, arguments: Arguments) -> VectorField
             case b"TYPE":
                 found["component_type"] = _vector_choice(ComponentType, parameters, f"{what} type")
             case b"DIM":
-                found["dimensions"] = parameters.integer(f"{what} dim", 1, DIMENSIONS_MAX)
+                found["dimensions"] = parameters.integer(f"{what} dim", low=1)
             case b"DISTANCE_METRIC":
                 found["metric"] = _vector_choice(Metric, parameters, f"{what} metric")
             case keyword if keyword in _TUNING_NAMES[algorithm]:
@@ -257,9 +274,20 @@ def _tuning_value(name: bytes, parameters: Arguments, what: str) -> int | float 
     return parameters.integer(what)
 
 
-def definition_arguments(definition: Definition) -> list[bytes]:
-    """Return the arguments with which FT.CREATE makes this definition, beginning with its name."""
-    words = [definition.name, b"ON", definition.source.value]
+def definition_commands(definition: Definition) -> list[list[bytes]]:
+    """Return the requests that make a definition: FT.CREATE, and FT.ALTER where it is needed."""
+    first, *others = definition.fields
+    creation = [b"FT.CREATE", definition.name, *_index_arguments(definition)]
+    commands = [[*creation, b"SCHEMA", *_field_arguments(first)]]
+    for field in others:
+        if field.path.upper() in _FIELD_OPTIONS:
+            commands.append([b"FT.ALTER", definition.name, b"SCHEMA", b"ADD"])
+        commands[-1] += _field_arguments(field)
+    return commands
+
+
+def _index_arguments(definition: Definition) -> list[bytes]:
+    words = [b"ON", definition.source.value]
     words += [b"PREFIX", *_counted(definition.prefixes)]
     words += [b"LANGUAGE", encode(definition.language), b"SCORE", b"%r" % definition.score]
     for keyword, attribute in INDEX_STRINGS.items():
@@ -270,9 +298,6 @@ def definition_arguments(definition: Definition) -> list[bytes]:
         words.append(b"SKIPINITIALSCAN")
     if definition.stop_words is not None:
         words += [b"STOPWORDS", *_counted(definition.stop_words)]
-    words.append(b"SCHEMA")
-    for field in definition.fields:
-        words += _field_arguments(field)
     return words
 
 
@@ -293,9 +318,14 @@ def _field_arguments(field: Field) -> list[bytes]:
         case TagField() if field.separator:
             words += [b"SEPARATOR", field.separator]
         case VectorField():
-            parameters = [b"TYPE", field.component_type.value, b"DIM", b"%d" % field.dimensions]
-            parameters += [b"DISTANCE_METRIC", field.metric.value]
-            for name, value in field.tuning:
-                parameters += [name, value if isinstance(value, bytes) else b"%r" % value]
-            words += [field.algorithm.value, *_counted(parameters)]
+            words += vector_arguments(field)
     return words + flags_of(field, FIELD_FLAGS)
+
+
+def vector_arguments(field: VectorField) -> list[bytes]:
+    """Return the algorithm and the parameters of a field, which are only keywords and numbers."""
+    parameters = [b"TYPE", field.component_type.value, b"DIM", b"%d" % field.dimensions]
+    parameters += [b"DISTANCE_METRIC", field.metric.value]
+    for name, value in field.tuning:
+        parameters += [name, value if isinstance(value, bytes) else b"%r" % value]
+    return [field.algorithm.value, *_counted(parameters)]

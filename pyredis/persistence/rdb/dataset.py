@@ -201,7 +201,8 @@ class Loader:
         if event.fields in _NO_DATA:
             return
         if event.module_id == INDEXES_MODULE_ID:
-            dataset.indexes = starting.load(_INDEX_DECODER).decode(event.fields, dataset.lost)
+            decoder = starting.load(_INDEX_DECODER)
+            dataset.indexes = decoder.decode(event.fields, dataset.aux, dataset.lost)
         else:
             version = module_version(event.module_id)
             dataset.lost.add(f"{_SEARCH_DATA[name]} ({name}, encoding {version})")

@@ -142,6 +142,8 @@ class _Writer:
         """Yield the whole file except its checksum."""
         encoder = self._encoder
         yield MAGIC + b"%04d" % self._options.version
+        if indexes is not None:
+            aux = [*aux, *indexes.aux_fields()]
         for name, value in aux:
             yield bytes([AUX]) + encoder.string(name) + encoder.string(value)
         if indexes is not None:

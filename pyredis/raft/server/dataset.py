@@ -165,9 +165,14 @@ class Dataset:
                 self._engine.host.sleep(pause_s)  # for key-load-delay
             if pause_s is not None:
                 return False
-            self._saver.install_dataset(loading)
+            loaded = self._saver.install_dataset(loading)
         except LoadError as error:
             self.stop(f"cannot load its snapshot: {' '.join(str(error).splitlines())}")
+            return False
+        if loaded.lost or loaded.skipped_keys:
+            # A single server may go on without them, but later entries can depend on any part.
+            skipped = "; ".join(sorted(loaded.lost)) or "keys that are empty collections"
+            self.stop(f"cannot load a part of its snapshot: {skipped}")
             return False
         self._loading = None
         self._saver.set_loading(None)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.modules.search.schema_syntax import definition_arguments, parse_definition
+from pyredis.modules.search.schema_syntax import definition_commands, parse_definition
 from pyredis.protocol.specs.families import SEARCH
 from tests.modules.search.library import (
     SCHEMA,
@@ -64,7 +64,7 @@ def test_a_definition_is_rebuilt_from_its_arguments() -> None:
     options = "PREFIX 2 a b FILTER 1 LANGUAGE german SCORE 0.5 SCORE_FIELD s NOHL STOPWORDS 0"
     tuned = "v VECTOR HNSW 10 TYPE INT8 DIM 3 DISTANCE_METRIC IP M 4 EPSILON 0.5 INDEXMISSING"
     definition = parse_definition(b"books", f"{options} {SCHEMA} {tuned}".encode().split())
-    name, *words = definition_arguments(definition)
+    [[_, name, *words]] = definition_commands(definition)
     assert parse_definition(name, words) == definition
 
 

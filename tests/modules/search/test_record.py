@@ -32,6 +32,7 @@ DEFINITIONS = [
     "NOFIELDS SCHEMA a TAG SEPARATOR ; CASESENSITIVE b TAG SORTABLE",
     f"ON JSON SCHEMA $.a TAG $.v[*] AS v VECTOR FLAT 8 {VECTOR} BLOCK_SIZE 9",
     f"SCHEMA v VECTOR HNSW 10 {VECTOR} M 5 EF_RUNTIME 7 INDEXMISSING",
+    f"SCHEMA v VECTOR HNSW 8 {VECTOR} EPSILON 0.5 w VECTOR SVS-VAMANA 8 {VECTOR} COMPRESSION LVQ8",
 ]
 
 
@@ -106,7 +107,7 @@ def damaged_records(count: int) -> Iterator[bytes]:
 def test_what_is_loaded_from_a_damaged_record_can_be_saved_again() -> None:
     client = new_client()
     for fields in damaged_records(1000):
-        loaded = record.decode(fields, skipped=set())
+        loaded = record.decode(fields, aux={}, skipped=set())
         client.node.search.restore(loaded)
         assert client("HINCRBY", "a", "n", 1) > 0
         assert file_of(loaded)
