@@ -23,7 +23,7 @@ DESTRUCTIVE += "FT.DEL FT.DROP FT.DROPINDEX FT._DROPIFX FT._DROPINDEXIFX".split(
 
 
 def furnished() -> EngineClient:
-    client = new_client()
+    client = new_client(search_timeout=500)
     for request in populate():
         client.send(*request)
     client.take()
@@ -38,6 +38,9 @@ def test_no_input_takes_long() -> None:
             client = furnished()
         sender = client.another()
         argv = case(entries, SEED, number).argv
+        # Only a running clock ends a query. Other requests must not be split into time slices.
+        is_query = argv[0].upper().startswith(b"FT.")
+        client.engine.clock_ns = time.process_time_ns if is_query else client.clock.monotonic_ns
         started_s = time.process_time()
         sender.send(*argv)
         client.engine.disconnect(sender.session)

@@ -369,10 +369,8 @@ class Settings:
     search_max_prefix_expansions: int = number(200, 1)
     search_max_search_results: int = number(1_000_000)
     search_min_prefix: int = number(2, 1)
-    search_on_timeout: str = choice("return", "return fail")
-    search_timeout: int = number(
-        500, note="Limits counted work, not time. The TIMEOUT of a query cannot exceed it."
-    )
+    search_on_timeout: str = choice("fail", "fail", note="A query never returns a partial result.")
+    search_timeout: int = number(1000, note="Redis has 500, and runs queries ten times as fast.")
 
     # -- snapshots
     save: tuple[SavePoint, ...] = special(

@@ -34,11 +34,12 @@ _FIELDS: Final = {
 }
 _CONDITIONS: Final = (
     *b"* a1 word wo* *or* %%word%% w'*o*?*d*' @g:{g*|g1} ismissing(@g) $word @n>=1e999".split(),
+    *b"@g:{$word} @g:{$word*} %$word% w'$word'".split(),
     *(b'"word word"', b"@n:[-inf (50]", b"@p:[1 1 9999 km]", b"@v:[VECTOR_RANGE 9 $vector]"),
 )
 _QUERY_FRAMES: Final = (
     *b"(#) -# -(#) ~(#) #|wo* %word1%|# @t:(#) (#)=>{$slop:99;$weight:1e308} \\#".split(),
-    *(b"word #", b"*or* #", b"(#)=>[KNN 99999 @v $vector]"),
+    *(b"@g:{$word}|#", b"$word #", b"word #", b"*or* #", b"(#)=>[KNN 99999 @v $vector]"),
 )
 _OPERANDS: Final = (
     b"@t @g @n @p @v @x 0 -1 0.5 1e308 -inf (0/0) NULL '' '%' matched_terms()".split()
@@ -65,6 +66,7 @@ _SEARCH_OPTIONS: Final = (
     *(b"WITHSCORES", b"SCORER TFIDF", b"SORTBY t DESC", b"LIMIT 0 10000", b"SLOP 3 INORDER"),
     *(b"RETURN 2 $..*..* n", b"FILTER n 0 inf", b"GEOFILTER p 1 1 1e308 km", b"INFIELDS 1 t"),
 )
+_LONG_WORD_PARTS: Final = (b"\\.", b"*?", b"\xff", "İ".encode())
 _JUNK: Final = (b"", b"\0", b"\xff", b"\\", b"'", b"{", b"@", b"-1", b"nan", b"9" * 5000, b"AS")
 
 
@@ -130,7 +132,8 @@ def arguments(rng: Random, command: bytes, size: int) -> Argv:
             words += b" ".join(rng.sample(_SEARCH_OPTIONS, rng.randrange(3))).split()
         else:
             words += [rng.choice(_CONDITIONS), *_pipeline(rng, size)]
-        words += [b"PARAMS", b"4", b"word", b"word", b"vector", rng.randbytes(8)]
+        word = rng.choice((b"word", b"word", rng.choice(_LONG_WORD_PARTS) * (size // 8)))
+        words += [b"PARAMS", b"4", b"word", word, b"vector", rng.randbytes(8)]
         words += [b"DIALECT", rng.choice((b"1", b"2", b"2", b"2"))]
     if rng.random() < 0.3:
         at = rng.randrange(len(words))

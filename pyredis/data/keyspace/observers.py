@@ -15,10 +15,12 @@ its ``measure_changed``, which reads the value.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database, Value
+
+_TTL_EVENTS: Final = frozenset(("expire", "persist", "hexpire", "hpersist"))
 
 
 class Observer(Protocol):
@@ -27,8 +29,11 @@ class Observer(Protocol):
     def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
         """Record that a key was set to ``new``. ``old`` is its previous value, or None."""
 
-    def changed(self, key: bytes) -> None:
-        """Record that the value of a key may have been modified in place."""
+    def changed(self, key: bytes, event: str = "") -> None:
+        """Record that the value of a key may have been modified in place.
+
+        ``event`` is the name of the keyspace notification, if there is one.
+        """
 
     def expiry_added(self) -> None:
         """Record that a key has been given a TTL."""
@@ -50,8 +55,8 @@ class Account(Observer, Protocol):
 class Indexer(Protocol):
     """The search indexes of a database, which the commands ``FT.*`` create."""
 
-    def note_change(self, key: bytes) -> bool:
-        """Note that the value or TTL of a key changes. Return whether that concerns an index."""
+    def note_change(self, key: bytes, *, is_ttl_only: bool) -> bool:
+        """Note that the value or a TTL of a key changes. Return whether it must be indexed."""
 
     def apply_changes(self) -> None:
         """Index the keys that were noted."""
@@ -79,10 +84,10 @@ class Relay(Observer):
             self._account.replaced(key, old, new)
         self._index_later(key)
 
-    def changed(self, key: bytes) -> None:
+    def changed(self, key: bytes, event: str = "") -> None:
         if self._account is not None:
-            self._account.changed(key)
-        self._index_later(key)
+            self._account.changed(key, event)
+        self._index_later(key, is_ttl_only=event in _TTL_EVENTS)
 
     def expiry_added(self) -> None:
         if self._account is not None:
@@ -99,7 +104,7 @@ class Relay(Observer):
     def measure_changed(self) -> None:
         self._indexer.apply_changes()
 
-    def _index_later(self, key: bytes) -> None:
-        if self._indexer.note_change(key):
+    def _index_later(self, key: bytes, *, is_ttl_only: bool = False) -> None:
+        if self._indexer.note_change(key, is_ttl_only=is_ttl_only):
             self._ks.unmeasured.add(self)
             self._ks.work_pending = True

@@ -93,7 +93,7 @@ class MemoryAccount:
         self.bytes += growth
         self._ks.allocated(growth)
 
-    def changed(self, key: bytes) -> None:
+    def changed(self, key: bytes, event: str = "") -> None:
         """Record that the value of ``key`` may have been modified in place."""
         if self._is_mutable(key):
             self._measure_later(key)

@@ -12,7 +12,8 @@ appear only in ``used_memory_rss``. It is the sum of:
     replica and AOF output buffers        ``not_counted``
 
 The last item does not count toward ``maxmemory``, because eviction itself makes it grow: each
-evicted key adds a DEL to those buffers.
+evicted key adds a DEL to those buffers. The cursors of search are listed with it, so that readers
+cannot evict keys.
 
 With ``maxmemory``, the size of keys and values is tracked incrementally. Without it, tracking is
 off, because it would slow down every write. A small dataset is then measured on demand, so that a

@@ -33,11 +33,6 @@ class Budget:
         self._seen: set[Hashable] = set()
 
     @property
-    def spent(self) -> float:
-        """The steps that have been counted."""
-        return STEPS_MAX - self._steps
-
-    @property
     def is_exhausted(self) -> bool:
         """Whether ``spend`` has raised its error."""
         return self._steps < 0

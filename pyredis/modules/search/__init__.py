@@ -8,5 +8,5 @@ inner nodes intersect, unite or complement them. The documents that remain are t
 README.md follows a document and a query through the modules.
 
 Sources: Manning, Raghavan and Schütze, "Introduction to Information Retrieval" (2008); redis.io,
-"Redis Query Engine"; the replies of RediSearch 2.10; the tests of client libraries for Redis 8.
+"Redis Query Engine"; the replies of RediSearch 2.10; the behavior of Redis 8.8.
 """

@@ -20,6 +20,11 @@ from pyredis.protocol.resp import Error
 from pyredis.protocol.specs.registry import Entry
 
 
+def index_not_found(name: bytes) -> Error:
+    """Return the error for a name that is neither an index nor an alias."""
+    return Error(b"SEARCH_INDEX_NOT_FOUND Index not found: %b" % name)
+
+
 def check_database(ctx: DataContext) -> None:
     """Raise Error unless the client has selected database 0, which has all indexed keys."""
     if ctx.db.index != 0:
@@ -43,7 +48,7 @@ def index_to_query(ctx: DataContext, name: bytes) -> Index | Block:
         return block
     index = catalog.find(name)
     if index is None:
-        raise Error(b"%b: no such index" % name)
+        raise index_not_found(name)
     return index
 
 

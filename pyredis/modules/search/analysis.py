@@ -7,7 +7,8 @@
 3. *Stop words*, which are too frequent to tell documents apart, are removed.
 4. A word is also indexed under its *stem*, so that a search for "runs" finds "running".
 
-Tags are only split at their separator, trimmed and converted to lower case.
+Tags are only split at their separator, trimmed and converted to lower case. Documents and queries
+get their lower case from one function, ``lowercase``.
 
 Sources: Manning, Raghavan and Schütze, section 2.2; Porter, "Snowball: A language for stemming
 algorithms" (2001); redis.io, "Tokenization" and "Stop words".
@@ -35,13 +36,14 @@ _DEFAULT_STOP_WORDS: Final = frozenset(
     "a an and are as at be but by for if in into is it no not of on or such that the their then "
     "there these they this to was will with".split()
 )
-STEM_STEPS: Final = 100
-"""The cost of finding a stem that is not in the cache."""
 _STEMMED_LENGTH_MAX: Final = 64  # no language has longer words, and they would fill the cache
 
-_PUNCTUATION: Final = re.escape(string.punctuation.replace("_", ""))
-_WORD: Final = re.compile(rf"(?:[^ \t{_PUNCTUATION}]++|\\.)++", re.DOTALL)
-_ESCAPE: Final = re.compile(r"\\([\W_])")
+_SEPARATORS: Final = re.escape(" \t" + string.punctuation.replace("_", "").replace("\\", ""))
+# A part of a word, and the separators after it. Both are bounded, so that no match takes long.
+_FRAGMENT: Final = re.compile(
+    rf"((?:[^\\{_SEPARATORS}]{{1,64}}|\\.?){{0,64}})([{_SEPARATORS}]{{0,4096}})", re.DOTALL
+)
+_ESCAPE: Final = re.compile(rf"\\([{re.escape(string.punctuation + string.whitespace)}])")
 _ESCAPE_OR_CONTROL: Final = re.compile(r"\\([^\x00-\x08\x0a-\x1f\x7f]?)|[\x00-\x1f\x7f]")
 
 
@@ -59,20 +61,37 @@ def stop_words_of(definition: Definition) -> frozenset[str]:
     """Return the stop words of an index, in lower case."""
     if definition.stop_words is None:
         return _DEFAULT_STOP_WORDS
-    return frozenset(decode(word).lower() for word in definition.stop_words)
+    return frozenset(lowercase(decode(word)) for word in definition.stop_words)
 
 
-def words_of(text: str) -> Iterator[str]:
-    """Iterate over the words of a text in lower case, including stop words."""
-    words = (match[0] for match in _WORD.finditer(text.lower()))
-    if _ESCAPE_OR_CONTROL.search(text) is None:
-        return words
-    return filter(None, (_ESCAPE_OR_CONTROL.sub(r"\1", word) for word in words))
+def lowercase(text: str) -> str:
+    """Convert each character by itself, so that a prefix of a word stays a prefix of its term."""
+    # Only for this letter does ``str.lower`` look at the context: it has a form for a word's end.
+    return text.replace("\N{GREEK CAPITAL LETTER SIGMA}", "\N{GREEK SMALL LETTER SIGMA}").lower()
+
+
+def words_of(text: str) -> Iterator[str | None]:
+    """Yield the words of a text in lower case, including stop words.
+
+    None is yielded for a stretch of text that completes no word, so that the caller can pause.
+    """
+    parts = []
+    for fragment in _FRAGMENT.finditer(text):
+        letters, separators = fragment.groups()
+        if not letters.isalnum():
+            letters = _ESCAPE_OR_CONTROL.sub(r"\1", letters)
+        parts.append(lowercase(letters))
+        if separators:
+            yield "".join(parts) or None
+            parts.clear()
+        else:
+            yield None
+    yield "".join(parts) or None
 
 
 def unescaped(text: str) -> str:
     """Remove the backslashes before the punctuation and the spaces in a part of a query."""
-    return _ESCAPE.sub(r"\1", str(text))
+    return "".join(_ESCAPE.split(text))
 
 
 def stem_of(word: str, language: str) -> str:
@@ -94,10 +113,16 @@ def tags_of(text: str, field: TagField) -> Iterator[str]:
     if not field.separator:
         yield normalized_tag(text, field)
         return
-    for tag in text.split(decode(field.separator)):
-        yield normalized_tag(tag.strip(string.whitespace), field)
+    separator = decode(field.separator)
+    start = 0
+    while start <= len(text):  # ``split`` could not pause among millions of tags
+        end = text.find(separator, start)
+        if end < 0:
+            end = len(text)
+        yield normalized_tag(text[start:end].strip(string.whitespace), field)
+        start = end + 1
 
 
 def normalized_tag(tag: str, field: TagField) -> str:
     """Return the term for a tag of a document or of a query."""
-    return tag if field.is_case_sensitive else tag.lower()
+    return tag if field.is_case_sensitive else lowercase(tag)

@@ -19,15 +19,17 @@ has, so that a restart or a failover makes documents disappear for a while.
 from __future__ import annotations
 
 import math
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.hooks import TimerOrder
 from pyredis.engine.sessions.session import Block
 from pyredis.modules.search.aggregation.cursors import Cursors
+from pyredis.modules.search.coverage import Coverage
 from pyredis.modules.search.live_index import LiveIndex
 from pyredis.modules.search.record import Record
+from pyredis.modules.search.work import Work, do_piece
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
@@ -36,7 +38,6 @@ if TYPE_CHECKING:
     from pyredis.engine.memory.meter import MemoryMeter
     from pyredis.modules.search.index import Index
     from pyredis.modules.search.schema import Definition
-    from pyredis.modules.search.work import Work
     from pyredis.node.context import DataContext
     from pyredis.persistence.indexes import SavedIndexes
 
@@ -69,12 +70,14 @@ class Catalog:
         # Each definition is in one of these two: it has an index, or the error that prevents one.
         self._live: dict[bytes, LiveIndex] = {}
         self._errors: dict[bytes, bytes] = {}
+        self._coverage = Coverage()
         self._changed: dict[bytes, None] = {}  # the keys of the running execution unit, in order
         self._disposals: list[Work] = []  # the freeing of dropped indexes
         self._batch_ms = 0  # the monotonic time of the last batch that has indexed
         self._spent_ns = 0  # on indexing, in that batch
         self.aliases: dict[bytes, bytes] = {}
-        self.cursors = Cursors(engine.ks, self._count_growth)
+        self.cursors = Cursors(engine)
+        memory.not_counted.append(lambda: self.cursors.memory_bytes)
         engine.cron_jobs.append(self.cursors.close_idle)
 
     # Lookups. Each accepts an alias in place of a name.
@@ -160,17 +163,20 @@ class Catalog:
         if self._engine.ctx.session.trusted:
             self._keep(definition)
         else:
-            self._define(definition, LiveIndex(self._db, definition, self._count_growth))
+            self._define(definition, self._new_index(definition))
         self._db.ks.dirty += 1
 
     def _keep(self, definition: Definition) -> None:
         """Add a definition that was accepted elsewhere, even if no index can be built here."""
         try:
-            self._define(definition, LiveIndex(self._db, definition, self._count_growth))
+            self._define(definition, self._new_index(definition))
         except Error as error:
             self._define(definition, error)
             reason = error.text.decode("utf-8", "backslashreplace")
             self._engine.log("warning", f"A search index is kept, but cannot be used: {reason}")
+
+    def _new_index(self, definition: Definition) -> LiveIndex:
+        return LiveIndex(self._db, definition, self._engine.clock_ns, self._count_growth)
 
     def _define(self, definition: Definition, built: LiveIndex | Error) -> None:
         self._discard_index(definition.name)
@@ -179,6 +185,7 @@ class Catalog:
             self._errors[definition.name] = built.text
         else:
             self._live[definition.name] = built
+            self._coverage.add(built)
         self._update_hooks()
 
     def _remove(self, name: bytes) -> None:
@@ -191,6 +198,7 @@ class Catalog:
         self._errors.pop(name, None)
         self.cursors.close_all(name)
         if (live := self._live.pop(name, None)) is not None:
+            self._coverage.remove(live)
             self._count_growth(-live.memory_bytes)
             disposal = live.close()
             if live.memory_bytes > _FREED_AT_ONCE_BYTES_MAX:
@@ -220,20 +228,24 @@ class Catalog:
 
     # Reports of the database; see ``Indexer`` in ``data/keyspace/observers.py``
 
-    def note_change(self, key: bytes) -> bool:
-        """Note that the value or TTL of a key changes. Return whether that concerns an index."""
-        for live in self._live.values():
-            if live.index.definition.covers(key):
-                self._changed[key] = None
-                return True
-        return False
+    def note_change(self, key: bytes, *, is_ttl_only: bool) -> bool:
+        """Note that the value or a TTL of a key changes. Return whether it must be indexed."""
+        outdated = self._coverage.indexes_of(key)
+        if is_ttl_only:
+            outdated = [live for live in outdated if not live.follow_expiry(key)]
+        if outdated:
+            self._changed[key] = None
+        return bool(outdated)
 
     def apply_changes(self) -> None:
         """Index the keys that were noted, or as many as there is time for."""
         changed, self._changed = self._changed, {}
-        for live in self._live.values():
-            if keys := deque(filter(live.index.definition.covers, changed)):
-                self._index_writes(live, keys)
+        keys_by_index: defaultdict[LiveIndex, deque[bytes]] = defaultdict(deque)
+        for key in changed:
+            for live in self._coverage.indexes_of(key):
+                keys_by_index[live].append(key)
+        for live, keys in keys_by_index.items():
+            self._index_writes(live, keys)
 
     def _index_writes(self, live: LiveIndex, keys: deque[bytes]) -> None:
         while keys or live.is_busy:
@@ -249,7 +261,7 @@ class Catalog:
 
     def key_removed(self, key: bytes) -> None:
         """Remove a key from all indexes: at once, unless it has thousands of terms."""
-        for live in self._live.values():
+        for live in self._coverage.indexes_of(key):
             live.refresh(key)
             if live.is_busy:
                 self._schedule()
@@ -304,15 +316,9 @@ class Catalog:
         limit_ns = self._spent_in_batch_ns() + _SLICE_NS
         for live in self._live.values():
             self._work(live, limit_ns)
-        if self._disposals:
-            self._dispose(self._engine.clock_ns() + _SLICE_NS)
+        if self._disposals and do_piece(self._disposals[-1], self._engine.clock_ns):
+            self._disposals.pop()
         self._schedule()
-
-    def _dispose(self, end_ns: int) -> None:
-        for _ in self._disposals[-1]:
-            if self._engine.clock_ns() >= end_ns:
-                return
-        self._disposals.pop()
 
     def _schedule(self) -> None:
         """Ask for one batch after another, for as long as there is work."""

@@ -16,7 +16,6 @@ from pyredis.modules.json.document import Document
 from pyredis.modules.json.paths import parse_path
 from pyredis.modules.json.text import Json, serialize
 from pyredis.modules.search.arguments import decode
-from pyredis.modules.search.budget import SENT_BYTES_PER_STEP, Budget
 from pyredis.protocol.doubles import parse_double
 from pyredis.protocol.resp import Error
 
@@ -26,16 +25,15 @@ Value: TypeAlias = bytes | Json
 """The value of a hash field, or a part of a JSON document."""
 
 _QUOTED_BYTES_MAX: Final = 100  # of a value in an error message
-_FIELD_STEPS: Final = 3
-_PATH_STEPS: Final = 4
-STEPS_PER_PATH_STEP: Final = 2
-_SERIALIZED_BYTES_PER_STEP: Final = 30
 
 
 class Missing(Enum):
     """The result for a path that selects nothing. None would stand for JSON's null."""
 
     VALUE = auto()
+
+
+MISSING: Final = Missing.VALUE
 
 
 class InvalidValue(Exception):
@@ -117,48 +115,31 @@ def format_value(value: Value) -> bytes | None:
     return serialize(value)
 
 
-def load_first(content: Content, path: bytes, budget: Budget) -> bytes | Missing | None:
-    """Return the first value at a path, formatted.
+def first_at(content: Content, path: bytes) -> Value | Missing:
+    """Return the first value at a path.
 
-    As in Redis, an invalid path selects nothing. Raises Error if the budget is exhausted.
+    As in Redis, an invalid path selects nothing. Raises Error if the path is too costly.
     """
-    selected = first_at(content, path, budget)
-    if selected is Missing.VALUE:
-        return Missing.VALUE
-    value = format_value(selected)
-    is_serialized = isinstance(selected, list | dict)
-    bytes_per_step = _SERIALIZED_BYTES_PER_STEP if is_serialized else SENT_BYTES_PER_STEP
-    budget.spend(len(value or b"") / bytes_per_step)
-    return value
-
-
-def first_at(content: Content, path: bytes, budget: Budget) -> Value | Missing:
-    """Like ``load_first``, but leave the value unformatted."""
     if not isinstance(content, Document):
-        return content.get(path, Missing.VALUE)
+        return content.get(path, MISSING)
     if not path.startswith(b"$"):
-        return Missing.VALUE  # It is the name of a field that the schema does not have.
-    path_budget = PathBudget()
+        return MISSING  # It is the name of a field that the schema does not have.
+    budget = PathBudget()
     try:
-        matches = parse_path(path).select(content, path_budget)
+        matches = parse_path(path).select(content, budget)
     except Error:
-        if path_budget.is_exhausted:
+        if budget.is_exhausted:
             raise
         matches = []
-    budget.spend(_PATH_STEPS + len(path) / 4 + STEPS_PER_PATH_STEP * path_budget.spent)
-    return matches[0].value if matches else Missing.VALUE
+    return matches[0].value if matches else MISSING
 
 
-def load_all(content: Content, budget: Budget) -> dict[bytes, bytes]:
-    """Return the fields of a hash, or the text of a JSON document under the name ``$``.
+def load_first(content: Content, path: bytes) -> bytes | Missing | None:
+    """Like ``first_at``, but return the value formatted."""
+    selected = first_at(content, path)
+    return MISSING if selected is MISSING else format_value(selected)
 
-    Raises Error if the budget is exhausted.
-    """
-    if isinstance(content, Document):
-        text = serialize(content.root)
-        budget.spend(_PATH_STEPS + len(text) / _SERIALIZED_BYTES_PER_STEP)
-        return {b"$": text}
-    fields = dict(content.items())
-    size_bytes = sum(map(len, fields)) + sum(map(len, fields.values()))
-    budget.spend(_FIELD_STEPS * len(fields) + size_bytes / SENT_BYTES_PER_STEP)
-    return fields
+
+def load_all(content: Content) -> Mapping[bytes, bytes]:
+    """Return the fields of a hash, or the text of a JSON document under the name ``$``."""
+    return {b"$": serialize(content.root)} if isinstance(content, Document) else content

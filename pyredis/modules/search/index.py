@@ -11,7 +11,6 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import starmap
-from operator import length_hint
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from pyredis.data.structures.geohash import hash_at
@@ -19,13 +18,13 @@ from pyredis.data.structures.weight import weights
 from pyredis.modules.json.budget import Budget as PathBudget
 from pyredis.modules.json.document import Document
 from pyredis.modules.search import documents
-from pyredis.modules.search.analysis import LANGUAGES, tags_of
+from pyredis.modules.search.analysis import LANGUAGES, lowercase, tags_of
 from pyredis.modules.search.arguments import decode, encode
 from pyredis.modules.search.documents import Content, InvalidValue, Value
 from pyredis.modules.search.indexes.inverted import InvertedIndex, Positions
 from pyredis.modules.search.indexes.ordered import OrderedIndex
 from pyredis.modules.search.indexes.text import TextIndex
-from pyredis.modules.search.libraries import PARSER, STEMMERS, VECTORS, require
+from pyredis.modules.search.libraries import JSON_PATHS, PARSER, STEMMERS, VECTORS, require
 from pyredis.modules.search.schema import (
     Definition,
     Field,
@@ -37,7 +36,7 @@ from pyredis.modules.search.schema import (
     VectorField,
 )
 from pyredis.modules.search.schema_syntax import INDEX_STRINGS
-from pyredis.modules.search.work import CHARACTERS_PER_STEP, ITEM_STEPS, Work
+from pyredis.modules.search.work import Work
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
@@ -162,10 +161,9 @@ class Index:
         values: dict[bytes, list[Any]] = {}
         for field in self.definition.fields:
             try:
-                budget = PathBudget()
-                if selected := documents.select(content, field.path, budget):
+                if selected := documents.select(content, field.path, PathBudget()):
                     values[field.name] = yield from self._convert(field, selected)
-                yield ITEM_STEPS + documents.STEPS_PER_PATH_STEP * budget.spent
+                yield
             except (InvalidValue, Error) as error:
                 message = decode(error.text) if isinstance(error, Error) else str(error)
                 self.failures.record(key, message)
@@ -196,16 +194,15 @@ class Index:
         for numbers in self.ordered.values():
             yield from numbers.discard(document)
         for vectors in self.vectors.values():
-            count_before = len(vectors)
             vectors.discard(document)
-            yield ITEM_STEPS * (count_before - len(vectors))
+            yield
         for lacking in self.missing.values():
             lacking.discard(document)
         for column in self.sort_values.values():
             if document in column:
                 self.sort_values_bytes -= _sort_value_bytes(column.pop(document))
 
-    def _convert(self, field: Field, selected: list[Value]) -> Generator[float, None, list[Any]]:
+    def _convert(self, field: Field, selected: list[Value]) -> Generator[None, None, list[Any]]:
         """``Work`` that returns a field's values in the type of its kind. Raises InvalidValue."""
         convert: Callable[[Value], Any]
         if isinstance(field, VectorField):
@@ -217,7 +214,7 @@ class Index:
         for value in selected:
             if value is not None:
                 converted.append(convert(value))
-            yield ITEM_STEPS + length_hint(value) / CHARACTERS_PER_STEP
+            yield
         return converted
 
     def _add_values(self, document: int, field: Field, values: list[Any]) -> Work:
@@ -225,6 +222,7 @@ class Index:
             sort_value = self._sort_value(field, values[0])
             self.sort_values[field.name][document] = sort_value
             self.sort_values_bytes += _sort_value_bytes(sort_value)
+            yield
         if field.is_unindexed:
             return
         match field:
@@ -237,7 +235,7 @@ class Index:
             case VectorField():
                 for vector in values:
                     self.vectors[field.name].add(document, vector)
-                    yield ITEM_STEPS
+                    yield
 
     def _add_tags(self, document: int, field: TagField, texts: list[str]) -> Work:
         tags: dict[str, Positions] = {}
@@ -245,7 +243,7 @@ class Index:
             for tag in tags_of(text, field):
                 if tag or field.indexes_empty:
                     tags[tag] = ()
-                yield ITEM_STEPS + len(tag) / CHARACTERS_PER_STEP
+                yield
         yield from self.tags[field.name].add(document, tags)
 
     def _sort_value(self, field: Field, value: Any) -> SortValue:
@@ -253,7 +251,7 @@ class Index:
             return float(value)
         if isinstance(field, GeoField):
             return b",".join(map(documents.format_number, value))
-        return encode(value if self.definition.sorts_unnormalized(field) else value.lower())
+        return encode(value if self.definition.sorts_unnormalized(field) else lowercase(value))
 
     def _score_of(self, content: Content) -> float:
         if (score := _optional(content, self.definition.score_field)) is not None:
@@ -272,6 +270,7 @@ def _check_requirements(definition: Definition) -> None:
     if definition.text_fields:
         require(STEMMERS)
     if definition.source is Source.JSON:
+        require(JSON_PATHS)
         budget = PathBudget()  # All paths share it, since one command compiles them all.
         for field in definition.fields:
             documents.select(Document(None, 0), field.path, budget)

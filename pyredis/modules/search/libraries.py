@@ -9,6 +9,7 @@ from pyredis.protocol.resp import Error
 
 PARSER: Final = "pyredis.modules.search.query.parser"  # imports lark
 VECTORS: Final = "pyredis.modules.search.indexes.vectors"  # imports numpy
+JSON_PATHS: Final = "pyredis.modules.json.queries"  # imports python-jsonpath
 STEMMERS: Final = "snowballstemmer"
 EDIT_DISTANCE: Final = "rapidfuzz.distance.Levenshtein"
 

@@ -7,7 +7,8 @@ all that remains is to know which keys may be out of date:
 * A key that a command has changed is reported by the database (``catalog.py``).
 * The keys that are older than the index are in the *backlog*, which is worked off in time slices.
 * A key or a hash field expires without any command, and a replica keeps it until its primary sends
-  a DEL. So the earliest expiry time of each document is kept in a heap.
+  a DEL. So the earliest expiry time of each document is kept in a heap. A new TTL changes only
+  the heap.
 
 The refresh of a large document is done in pieces (``work.py``). The index is *current* when no
 refresh is unfinished, the backlog is empty and no such time has passed.
@@ -16,7 +17,7 @@ refresh is unfinished, the backlog is empty and no such time has passed.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Generator, Iterable
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
@@ -26,9 +27,11 @@ from pyredis.data.structures.deadlines import Deadlines
 from pyredis.data.structures.hashes import Hash
 from pyredis.modules.json.document import Document
 from pyredis.modules.search.aggregation.properties import Condition
+from pyredis.modules.search.arguments import decode
 from pyredis.modules.search.index import Index
 from pyredis.modules.search.schema import Definition, Source
 from pyredis.modules.search.work import Work, do_piece
+from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database
@@ -64,11 +67,16 @@ class LiveIndex:
     """
 
     def __init__(
-        self, db: Database, definition: Definition, on_growth: Callable[[int], None]
+        self,
+        db: Database,
+        definition: Definition,
+        clock_ns: Callable[[], int],
+        on_growth: Callable[[int], None],
     ) -> None:
         """Create an empty index. Raises Error for an invalid FILTER, or if a library is missing."""
         self.index = Index(definition)
         self._db = db
+        self._clock_ns = clock_ns
         self._condition = Condition(definition)
         self._backlog: deque[bytes] = deque()
         self._backlog_peak = 0
@@ -100,6 +108,14 @@ class LiveIndex:
             self._outdated.add(key)
             if key not in self._unfinished:
                 self._continue(key, self._refreshing(key))
+
+    def follow_expiry(self, key: bytes) -> bool:
+        """Take note of a changed TTL. Return False if the key also needs a refresh."""
+        if key in self._hidden:
+            return False
+        self._set_deadline(key, self._expiry_times_ms(key))
+        self._measure()
+        return True
 
     def advance(self) -> None:
         """Do the next piece of work. The index must not be current."""
@@ -139,7 +155,7 @@ class LiveIndex:
         return any(key in holder for holder in holders)
 
     def _continue(self, key: bytes, work: Work) -> None:
-        if not do_piece(work):
+        if not do_piece(work, self._clock_ns):
             self._unfinished[key] = work
         self._measure()
 
@@ -149,10 +165,17 @@ class LiveIndex:
             self._outdated.remove(key)
             content = content_of(self._db, key, self.index.definition.source)
             self._watch_expiry(key)
-            if content is not None and self._condition.holds_for(key, content):
+            if content is not None and (yield from self._passes_filter(key, content)):
                 yield from self.index.put(key, content)
             else:
                 yield from self.index.discard(key)
+
+    def _passes_filter(self, key: bytes, content: Content) -> Generator[None, None, bool]:
+        try:
+            return (yield from self._condition.holds_for(key, content))
+        except Error as error:
+            self.index.failures.record(key, f"FILTER: {decode(error.text)}")
+            return False
 
     def _measure(self) -> None:
         size_bytes = self.index.memory_bytes + len(self._deadlines) * _DEADLINE_BYTES
@@ -162,15 +185,23 @@ class LiveIndex:
     def _watch_expiry(self, key: bytes) -> None:
         """Record when the visible content of a key will next change by itself."""
         db = self._db
-        times_ms = [db.expires[key]] if key in db.expires else []
-        value = db.data.get(key)
-        if type(value) is Hash and value.deadlines is not None:
-            times_ms.extend(value.deadlines.when.values())
+        times_ms = self._expiry_times_ms(key)
         self._hidden.pop(key, None)
         if times_ms and min(times_ms) < db.ks.now_ms and _hides_expired(db):
             self._hidden[key] = None
             self._hidden_at_ms = max(self._hidden_at_ms, db.ks.now_ms)
             times_ms = [each for each in times_ms if each >= db.ks.now_ms]
+        self._set_deadline(key, times_ms)
+
+    def _expiry_times_ms(self, key: bytes) -> list[int]:
+        db = self._db
+        times_ms = [db.expires[key]] if key in db.expires else []
+        value = db.data.get(key)
+        if type(value) is Hash and value.deadlines is not None:
+            times_ms.extend(value.deadlines.when.values())
+        return times_ms
+
+    def _set_deadline(self, key: bytes, times_ms: list[int]) -> None:
         if times_ms:
             self._deadlines.set(key, min(times_ms))
         else:

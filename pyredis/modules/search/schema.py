@@ -179,6 +179,11 @@ class Definition:
         )
 
     @cached_property
+    def hidden_names(self) -> frozenset[bytes]:
+        """The names that no reply shows, because their values are options of the document."""
+        return frozenset(filter(None, (self.language_field, self.score_field, self.payload_field)))
+
+    @cached_property
     def text_fields(self) -> tuple[TextField, ...]:
         """The fields in which words can be found."""
         indexed = (field for field in self.fields if not field.is_unindexed)

@@ -1,28 +1,21 @@
 """Work that can be interrupted, so that a large document does not hold up the server.
 
 A function that returns ``Work`` is a generator, which does nothing until it is iterated. It yields
-wherever it can pause, with the number of steps (``budget.py``) since the last such point. During a
-pause, other documents may be added and removed, but no query runs.
+wherever it can pause. During a pause, other documents may be added and removed, but no query runs.
+So the clock decides only when a document is indexed, and never what a query finds.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final, TypeAlias
 
-Work: TypeAlias = Iterator[float]
+Work: TypeAlias = Iterator[None]
 
-ITEM_STEPS: Final = 4
-"""The cost of handling one word, term or number."""
-CHARACTERS_PER_STEP: Final = 20
-_PIECE_STEPS: Final = 20_000
+_PIECE_NS: Final = 10_000_000
 
 
-def do_piece(work: Work) -> bool:
+def do_piece(work: Work, clock_ns: Callable[[], int]) -> bool:
     """Continue some work for about 10 ms at most. Return whether it is finished."""
-    spent = 0.0
-    for steps in work:
-        spent += steps
-        if spent >= _PIECE_STEPS:
-            return False
-    return True
+    end_ns = clock_ns() + _PIECE_NS
+    return all(clock_ns() < end_ns for _ in work)

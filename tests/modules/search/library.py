@@ -6,8 +6,11 @@ import shlex
 import struct
 from typing import Any
 
+from pyredis.modules.search.limits import QueryLimits
 from tests.support import EngineClient, ReplyError, new_client
+from tests.support.clocks import TickingClock
 
+UNLIMITED = QueryLimits(lambda: 0, timeout_ms=0)
 SCHEMA = (
     "SCHEMA title TEXT WEIGHT 2 SORTABLE note TEXT NOSTEM INDEXEMPTY genre TAG "
     "code TAG SEPARATOR ; CASESENSITIVE year NUMERIC INDEXMISSING SORTABLE shop GEO "
@@ -36,6 +39,13 @@ def new_library(options: str = "") -> EngineClient:
     for x, (key, fields) in enumerate(BOOKS.items()):
         client("HSET", key, *shlex.split(fields), "vector", point(x))
     return client
+
+
+def slow_down(client: EngineClient, step_us: int) -> TickingClock:
+    """Let time pass during the commands of a server: so much for each reading of its clock."""
+    clock = TickingClock(step_us)
+    client.engine.clock_ns = clock.monotonic_ns
+    return clock
 
 
 def search(client: EngineClient, query: str, options: str = "") -> Any:

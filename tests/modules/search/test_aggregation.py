@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from pyredis.modules.search import budget
 from pyredis.modules.search.aggregation.cursors import CURSORS_PER_INDEX_MAX
 from pyredis.modules.search.aggregation.expressions import (
     DEPTH_MAX,
@@ -17,14 +16,16 @@ from pyredis.modules.search.aggregation.expressions import (
 from pyredis.modules.search.aggregation.request import PIPELINE_LENGTH_MAX
 from pyredis.modules.search.aggregation.values import as_reply
 from pyredis.protocol.resp import Error
+from tests.modules.search.library import UNLIMITED, new_library, slow_down
 from tests.support import EngineClient, ReplyError, hostile_search, new_client
 
 VALUES = {
     "1 + 2*3^2 - 8/2/2": b"17",
     "2^3^2": b"512",
     "7-2-1": b"4",
-    "-7.5 % 3": b"-1",
-    "5 % 0.5": b"nan",
+    "-7.5 % 3": b"-1.5",
+    "547758.3 % 5.1": b"3.00000000008",
+    "5 % 0": b"nan",
     "1/0": b"nan",
     "-9^999": b"-inf",
     "1/3": b"0.333333333333",
@@ -80,9 +81,16 @@ ERRORS = {
 }
 
 
+class Digits(Scope):
+    def __init__(self) -> None:
+        self.properties = {b"digits": b"10"}
+
+    def admit(self, operands: object) -> None:
+        pass
+
+
 def evaluate(text: str) -> Any:
-    scope = Scope({b"digits": b"10"}, budget.Budget())
-    return as_reply(parse_expression(text.encode(), scope.budget).evaluate(scope))
+    return as_reply(parse_expression(text.encode()).evaluate(Digits()), UNLIMITED)
 
 
 @pytest.mark.parametrize("text", VALUES)
@@ -148,16 +156,24 @@ def test_a_cursor_returns_the_documents_that_still_match(client: EngineClient) -
     assert read(client, cursor, "COUNT", 9) == [[5, [b"n", b"7"]], 0]
 
 
+def test_later_pages_have_scores_and_matched_terms() -> None:
+    client = new_library()
+    request = "FT.AGGREGATE books cook|cold ADDSCORES APPLY matched_terms() AS terms".split()
+    first, cursor = client(*request, "WITHCURSOR", "COUNT", 1)
+    rest, _ = read(client, cursor, "COUNT", 9)
+    assert first + rest[1:] == client(*request)
+
+
 def test_an_idle_cursor_is_closed_and_frees_its_memory(client: EngineClient) -> None:
-    before_bytes = client.node.memory.index_bytes
+    before_bytes = client.node.memory.not_counted_bytes()
     cursor = open_cursor(client)
-    assert client.node.memory.index_bytes > before_bytes
+    assert client.node.memory.not_counted_bytes() > before_bytes
     client.tick(100)
     assert read(client, cursor)[1] == cursor
     client.tick(101)
     assert read(client, cursor).startswith(b"Cursor not found")
     client.engine.cron()
-    assert client.node.memory.index_bytes == before_bytes
+    assert client.node.memory.not_counted_bytes() == before_bytes
 
 
 def test_a_cursor_is_only_for_its_user_with_the_same_permissions(client: EngineClient) -> None:
@@ -184,6 +200,7 @@ def test_hostile_requests(command: bytes) -> None:
     client = new_client(search_timeout=25)
     for request in hostile_search.populate():
         client(*request)
+    slow_down(client, step_us=1)
     rng = Random(1)
     replies = [client(command, *hostile_search.arguments(rng, command, 1000)) for _ in range(200)]
     assert client.engine.stats.unexpected_errors == 0

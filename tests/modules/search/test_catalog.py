@@ -6,14 +6,17 @@ import subprocess
 import sys
 import weakref
 from typing import Any, NoReturn
+from unittest import mock
 
 import pytest
 
 from pyredis.modules.search import libraries
+from pyredis.modules.search.schema import Definition
 from pyredis.protocol.specs.families import SEARCH
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.testing import Server
 from pyredis.testing.session.checkpoint import Checkpoint
+from tests.modules.search.library import as_dict
 from tests.support import EngineClient, new_client
 from tests.support.clocks import TickingClock
 from tests.support.group import Group
@@ -26,10 +29,8 @@ KEYS = 150
 
 
 def slow_client() -> EngineClient:
-    """Return a client of a server on which indexing a key takes 10 ms, a whole time slice."""
-    return SimServer(
-        SimDisk(), TickingClock(10_000), appendonly="no", busy_reply_threshold=0
-    ).client
+    """Return a client of a server on which indexing a key takes about a whole time slice."""
+    return SimServer(SimDisk(), TickingClock(1500), appendonly="no", busy_reply_threshold=0).client
 
 
 @pytest.fixture
@@ -75,7 +76,7 @@ def test_a_waiting_query_learns_that_its_index_is_gone(indexing: EngineClient) -
     indexing.send(*COUNT)
     indexing.another()("FLUSHALL", "ASYNC")
     finish_work(indexing)
-    assert b"no such index" in indexing.replies()[0].lower()
+    assert b"index not found" in indexing.replies()[0].lower()
 
 
 def test_the_keys_of_a_long_script_are_indexed_in_slices() -> None:
@@ -114,6 +115,39 @@ def test_a_replica_follows_its_own_clock_in_both_directions(expire: str) -> None
     for step_ms, count in ((10, 1), (1, 0), (-1, 1)):
         replica.clock.time_ms += step_ms
         assert replica("FT.SEARCH", "items", "lamp", "LIMIT", 0, 0) == [count]
+
+
+@pytest.mark.parametrize(
+    ("expire", "persist"),
+    [
+        ("PEXPIRE item 10", "PERSIST item"),
+        ("HPEXPIRE item 10 FIELDS 1 title", "HPERSIST item FIELDS 1 title"),
+    ],
+)
+def test_a_new_ttl_indexes_only_a_document_that_was_hidden(expire: str, persist: str) -> None:
+    primary, replica = Group().pair()
+    primary(*CREATE)
+    primary("HSET", "item", "title", "lamp", "price", 1)
+    primary(*expire.split())
+    replica.clock.time_ms += 11
+    assert replica("FT.SEARCH", "items", "lamp", "LIMIT", 0, 0) == [0]
+    primary(*persist.split())
+    assert replica("FT.SEARCH", "items", "lamp", "LIMIT", 0, 0) == [1]
+    assert as_dict(primary("FT.INFO", "items"))[b"max_doc_id"] == 1
+
+
+def test_a_write_reaches_only_the_indexes_that_cover_its_key() -> None:
+    client = new_client(maxmemory="1gb")
+    for name in ("a", "ab", "b"):
+        client("FT.CREATE", name, "PREFIX", 3, name, name, f"{name}c", "SCHEMA", "n", "NUMERIC")
+    client("FT.DROPINDEX", "a")
+    with mock.patch.object(Definition, "covers", autospec=True, return_value=True) as covers:
+        for key in ("a", "abc", "other"):
+            client("HSET", key, "n", 1)
+        client("DEL", "other")
+    assert [(call.args[0].name, call.args[1]) for call in covers.call_args_list] == [
+        (b"ab", b"abc")
+    ]
 
 
 def test_every_write_command_reaches_a_replica() -> None:

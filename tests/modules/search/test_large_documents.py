@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from pyredis.modules.search.analysis import words_of
 from pyredis.server.inmemory.disk import SimDisk
 from tests.modules.search.library import as_dict, send
 from tests.support import EngineClient, new_client
@@ -34,10 +35,9 @@ def document(size: int) -> dict[str, Any]:
 
 
 @pytest.fixture
-def client(monkeypatch: pytest.MonkeyPatch) -> EngineClient:
+def client() -> EngineClient:
     """A client of a server on which about ten values take a whole time slice."""
-    monkeypatch.setattr("pyredis.modules.search.work._PIECE_STEPS", 40)
-    client = SimServer(SimDisk(), TickingClock(10_000), appendonly="no").client
+    client = SimServer(SimDisk(), TickingClock(1000), appendonly="no").client
     assert send(client, CREATE) == b"OK"
     return client
 
@@ -98,6 +98,11 @@ def test_writes_during_pauses_leave_the_same_index_as_without_any(
             assert client(*request) == unhurried(*request)
         finish_work(client)
         assert sizes(client) == sizes(unhurried)
+
+
+@pytest.mark.parametrize("part", ["\n ", "\n", "\\.", "\\", ",", "a", "the "])
+def test_the_analysis_of_any_long_text_can_pause(part: str) -> None:
+    assert len(list(words_of(part * 50_000))) > 10
 
 
 def test_an_index_that_is_dropped_during_a_pause_is_freed(client: EngineClient) -> None:

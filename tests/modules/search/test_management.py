@@ -36,7 +36,7 @@ REFUSED = {
     "FT.DROPINDEX books ALL": "Unknown argument",
     "FT.INFO new": "Unknown index name",
     "FT.TAGVALS books year": "Not a tag field",
-    "FT.SEARCH new *": "new: no such index",
+    "FT.SEARCH new *": "SEARCH_INDEX_NOT_FOUND Index not found: new",
     "FT.SEARCH books * LIMIT 0 1000001": "LIMIT exceeds maximum of 1000000",
     "FT.SEARCH books * PARAMS 1 a": "PARAM VALUE pairs",
     "FT.SEARCH books * FAST": "Unknown argument `FAST` at position 1",
@@ -97,6 +97,33 @@ def test_one_bad_value_removes_the_document(library: EngineClient, field: str) -
     assert errors[b"last indexing error key"] == b"a"
 
 
+@pytest.mark.parametrize(
+    ("condition", "keys", "failures"),
+    [
+        ("@year==2000 || @code=='x-1'", "cd", 0),
+        ("@year!=2000", "ab", 0),
+        ("!(@year==2000)", "abd", 0),
+        ("@shop || @code", "abd", 0),
+        ("@shop", "ab", 0),
+        ("startswith(@code, 'x')", "d", 2),
+        ("@title > 1", "", 4),
+    ],
+)
+def test_a_filter_tolerates_missing_fields_and_counts_errors(
+    condition: str, keys: str, failures: int
+) -> None:
+    library = new_library(f'FILTER "{condition}"')
+    assert found(library, "*") == keys
+    assert as_dict(library("FT.INFO", "books"))[b"hash_indexing_failures"] == failures
+
+
+def test_a_vector_of_integers_has_no_fractions(library: EngineClient) -> None:
+    send(library, "FT.CREATE i ON JSON SCHEMA $ VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2")
+    send(library, "JSON.MSET whole $ [1,2] fractions $ [1.5,2.5]")
+    assert send(library, "FT.SEARCH i * NOCONTENT") == [1, b"whole"]
+    assert as_dict(library("FT.INFO", "i"))[b"hash_indexing_failures"] == 1
+
+
 def test_an_added_field_covers_existing_documents(library: EngineClient) -> None:
     send(library, "FT.ALTER books SCHEMA ADD year AS label TAG")
     assert library("FT.TAGVALS", "books", "label") == [b"1998", b"2000", b"2015"]
@@ -110,7 +137,7 @@ def test_an_alias_can_be_moved_and_removed(library: EngineClient) -> None:
     send(library, "FT.ALIASUPDATE shelf few")
     assert send(library, "FT.SEARCH shelf * LIMIT 0 0") == [1]
     send(library, "FT.ALIASDEL shelf")
-    assert is_error(send(library, "FT.SEARCH shelf *"), "no such index")
+    assert is_error(send(library, "FT.SEARCH shelf *"), "Index not found")
 
 
 @pytest.mark.parametrize(
@@ -163,7 +190,6 @@ def test_the_family_lists_the_categories_of_its_commands(library: EngineClient) 
     [
         "FT.CREATE new PREFIX 1 {} SCHEMA a TAG",
         "FT.CREATE new STOPWORDS 1 {} SCHEMA a TAG",
-        "FT.AGGREGATE books * WITHCURSOR COUNT 1 PARAMS 2 unused {}",
     ],
 )
 def test_arguments_that_are_kept_count_as_memory(library: EngineClient, request_text: str) -> None:

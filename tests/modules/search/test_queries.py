@@ -241,36 +241,18 @@ def test_the_size_of_a_query_is_limited(library: EngineClient) -> None:
     assert is_error(search(library, "x" * (QUERY_BYTES_MAX + 1)), "bytes")
 
 
-def test_only_the_server_can_raise_the_limit_on_work() -> None:
-    library = new_library()
-    query = "cold " * 100
-    library("CONFIG", "SET", "search-timeout", 1)
-    for options in ("", "TIMEOUT 0", "TIMEOUT 100"):
-        assert is_error(search(library, query, options), "too much work")
-    library("CONFIG", "SET", "search-timeout", 0)
-    assert found(library, query) == "c"
+def test_a_phrase_in_dialect_1_can_have_stop_words_after_two_others(library: EngineClient) -> None:
+    assert found(library, '"north cold of the river"', "DIALECT 1") == "c"
+    assert found(library, '"north cold of the river"', "DIALECT 2") == ""
+    assert search(library, '"The river"', "DIALECT 1") == b"Syntax error at offset 1 near The"
+    assert search(library, '"north by cold"', "DIALECT 1") == b"Syntax error at offset 7 near by"
 
 
-def test_a_timeout_follows_the_policy() -> None:
-    library = new_library()
-    query = "cold " * 100
-    assert found(library, query, "TIMEOUT 100") == "c"
-    assert search(library, query, "TIMEOUT 1") == [0]
-    library("CONFIG", "SET", "search-on-timeout", "fail")
-    assert is_error(search(library, query, "TIMEOUT 1"), "Timeout limit was reached")
-
-
-@pytest.mark.parametrize(
-    "request_text",
-    [
-        "FT.SEARCH books * RETURN 3 title AS",
-        "FT.AGGREGATE books * LOAD 3 title AS",
-        "FT.AGGREGATE books * APPLY 1 AS",
-        "FT.AGGREGATE books * GROUPBY 1 @title REDUCE COUNT 0 AS",
-    ],
-)
-def test_a_name_that_each_row_repeats_counts_as_work(request_text: str) -> None:
-    client = new_library()
-    client("CONFIG", "SET", "search-timeout", 1)
-    assert client(*request_text.split(), "short")[0] == 4
-    assert is_error(client(*request_text.split(), "long" * 50_000), "too much work")
+@pytest.mark.parametrize("option", ["LANGUAGE_FIELD", "SCORE_FIELD", "PAYLOAD_FIELD"])
+def test_a_field_that_is_an_option_of_its_document_is_hidden(option: str) -> None:
+    client = new_client()
+    send(client, f"FT.CREATE books {option} option SCHEMA title TEXT")
+    send(client, "HSET a title river option 1")
+    assert search(client, "*") == [1, b"a", [b"title", b"river"]]
+    assert send(client, "FT.AGGREGATE books * LOAD *") == [1, [b"title", b"river"]]
+    assert send(client, "FT.GET books a") == [b"title", b"river"]

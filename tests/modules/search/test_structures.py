@@ -9,16 +9,16 @@ from random import Random
 import pytest
 
 from pyredis.modules.search.analysis import words_of
-from pyredis.modules.search.budget import Budget
 from pyredis.modules.search.indexes.vectors import VectorIndex
-from pyredis.modules.search.query.proximity import Proximity
+from pyredis.modules.search.query.proximity import Proximity, least_distance
 from pyredis.modules.search.schema import Algorithm, ComponentType, Metric, VectorField
+from tests.modules.search.library import UNLIMITED
 
 DIMENSIONS = 3
 
 
 def test_a_text_is_split_at_unescaped_punctuation() -> None:
-    assert list(words_of("Ä_b,c\td e\\-f g\nh \n")) == ["ä_b", "c", "d", "e-f", "gh"]
+    assert list(filter(None, words_of("Ä_b,c\td e\\-f g\nh \n"))) == ["ä_b", "c", "d", "e-f", "gh"]
 
 
 def test_proximity_agrees_with_trying_all_positions() -> None:
@@ -28,8 +28,10 @@ def test_proximity_agrees_with_trying_all_positions() -> None:
         slop = rng.randrange(4)
         close = [each for each in product(*words) if max(each) - min(each) < len(words) + slop]
         ordered = [each for each in close if all(a < b for a, b in pairwise(each))]
-        assert Proximity(slop).holds(words) == bool(close), words
-        assert Proximity(slop, is_in_order=True).holds(words) == bool(ordered), words
+        assert Proximity(slop).holds(words, UNLIMITED) == bool(close), words
+        assert Proximity(slop, is_in_order=True).holds(words, UNLIMITED) == bool(ordered), words
+        least = min(abs(a - b) for a, b in product(words[0], words[1]))
+        assert least_distance(words[0], words[1], UNLIMITED) == least, words
 
 
 def new_vectors(metric: Metric, component_type: ComponentType) -> VectorIndex:
@@ -70,7 +72,7 @@ def test_the_nearest_vectors_are_exact(metric: Metric, component_type: Component
             each: min(distance(metric, query, vector) for vector in stored[each]) for each in stored
         }
         nearest = sorted(sorted(expected), key=expected.__getitem__)[:3]
-        actual = index.nearest(index.convert(query), 3, None, Budget())
+        actual = index.nearest(index.convert(query), 3, None, UNLIMITED)
         assert actual == pytest.approx({each: expected[each] for each in nearest}, abs=1e-6)
 
 
@@ -79,12 +81,12 @@ def test_close_vectors_far_from_the_origin_are_told_apart() -> None:
     for document in range(200):
         index.add(document, index.convert([1e6 + document, 1e6, 1e6]))
     query = index.convert([1e6 + 70, 1e6, 1e6])
-    assert index.nearest(query, 3, None, Budget()) == {70: 0, 69: 1, 71: 1}
-    assert index.within(query, 1, [5, 69, 70], Budget()) == {70: 0, 69: 1}
+    assert index.nearest(query, 3, None, UNLIMITED) == {70: 0, 69: 1, 71: 1}
+    assert index.within(query, 1, [5, 69, 70], UNLIMITED) == {70: 0, 69: 1}
 
 
 def test_a_vector_without_a_direction_is_the_farthest() -> None:
     index = new_vectors(Metric.COSINE, ComponentType.FLOAT32)
     for document, x in enumerate((0, -1, 1)):
         index.add(document, index.convert([x, 0, 0]))
-    assert list(index.nearest(index.convert([1, 0, 0]), 3, None, Budget())) == [2, 1, 0]
+    assert list(index.nearest(index.convert([1, 0, 0]), 3, None, UNLIMITED)) == [2, 1, 0]

@@ -7,7 +7,7 @@ row, and otherwise ends the reply early, so that the client takes a part for the
 from __future__ import annotations
 
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from pyredis.commands.args import integer
 from pyredis.engine.sessions.session import Block
@@ -15,11 +15,9 @@ from pyredis.modules.family import FamilyCommands, info_reply
 from pyredis.modules.search.access import index_to_query
 from pyredis.modules.search.aggregation.cursors import Cursor, Cursors
 from pyredis.modules.search.aggregation.pipeline import Page, Pipeline
-from pyredis.modules.search.aggregation.request import COUNT_MAX, Request, parse_request
+from pyredis.modules.search.aggregation.request import COUNT_MAX, parse_request
 from pyredis.modules.search.arguments import Arguments
-from pyredis.modules.search.budget import Timeout
 from pyredis.modules.search.catalog import catalog_of
-from pyredis.modules.search.index import Index
 from pyredis.node.context import DataContext
 from pyredis.protocol.resp import OK, Error, Reply, Simple
 
@@ -27,9 +25,6 @@ if TYPE_CHECKING:
     from pyredis.engine.acl.user import User
 
 command = FamilyCommands("search", since="1.1.0")
-
-_CURSOR_BYTES: Final = 4000
-_BYTES_PER_STEP: Final = 64  # a rough estimate: a pipeline has paid steps for all that it holds
 
 
 @command.read(
@@ -50,16 +45,6 @@ def ft_aggregate(ctx: DataContext, name: bytes, query: bytes, *words: bytes) -> 
     if isinstance(index, Block):
         return index
     request = parse_request(ctx, query, words)
-    try:
-        return _first_page(ctx, index, request)
-    except Timeout as timeout:
-        if ctx.config.search_on_timeout == "fail":
-            raise Error(timeout.text) from None
-        reply = _reply(ctx, Page(total=0, rows=[], warnings=[timeout.text]))
-        return reply if request.paging is None else [reply, 0]
-
-
-def _first_page(ctx: DataContext, index: Index, request: Request) -> Reply:
     pipeline = Pipeline(ctx, index, request)
     if request.paging is None:
         return _reply(ctx, pipeline.read(COUNT_MAX))
@@ -67,14 +52,12 @@ def _first_page(ctx: DataContext, index: Index, request: Request) -> Reply:
     page = pipeline.read(request.paging.count)
     if len(page.rows) < request.paging.count:
         return [_reply(ctx, page), 0]
-    request_bytes = sum(map(len, ctx.argv))
-    rows_bytes = int(pipeline.execution.budget.spent) * _BYTES_PER_STEP
     cursor = Cursor(
         index_name=index.definition.name,
         pipeline=pipeline,
         paging=request.paging,
         user=_user_of(ctx),
-        memory_bytes=_CURSOR_BYTES + request_bytes + rows_bytes,
+        memory_bytes=pipeline.measure_bytes(),
         used_ms=ctx.monotonic_ms,
     )
     return [_reply(ctx, page), catalog_of(ctx).cursors.open(cursor)]
@@ -120,7 +103,7 @@ def _count(arguments: Arguments) -> int:
 
 
 def _next_page(ctx: DataContext, cursors: Cursors, cursor_id: int, cursor: Cursor) -> Reply:
-    cursor.pipeline.execution.budget.spent = 0  # Each page may take as long as a query.
+    cursor.pipeline.execution.limits.restart()
     try:
         page = cursor.pipeline.read(cursor.paging.count)
     except Error as error:

@@ -3,6 +3,9 @@
 Cursors are neither saved nor replicated. One ends with its last page, with its index, or when it
 has been idle for too long. Its ID is random, so that after a failover a client does not continue
 with the cursor of another.
+
+Cursors are a part of ``used_memory``, but do not count toward ``maxmemory``: on a full server, each
+would evict keys. Instead, they have a limit of their own, beyond which a new one is refused.
 """
 
 from __future__ import annotations
@@ -14,12 +17,14 @@ from typing import TYPE_CHECKING, Final
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
-    from pyredis.data.keyspace.keyspace import Keyspace
     from pyredis.engine.acl.user import User
+    from pyredis.engine.engine import Engine
     from pyredis.modules.search.aggregation.pipeline import Pipeline
     from pyredis.modules.search.aggregation.request import Paging
 
 CURSORS_PER_INDEX_MAX: Final = 128
+CURSORS_BYTES_MAX: Final = 256 << 20
+_MAXMEMORY_SHARE: Final = 0.25
 _ID_BITS: Final = 31
 
 
@@ -36,11 +41,12 @@ class Cursor:
 
 
 class Cursors:
-    """The cursors by ID. ``on_growth`` gets each change of their memory, in bytes."""
+    """The cursors by ID. ``memory_bytes`` is the sum of their sizes when they were opened."""
 
-    def __init__(self, ks: Keyspace, on_growth: Callable[[int], None]) -> None:
-        self._ks = ks
-        self._on_growth = on_growth
+    def __init__(self, engine: Engine) -> None:
+        self._ks = engine.ks
+        self._config = engine.config
+        self.memory_bytes = 0
         self._by_id: dict[int, Cursor] = {}
 
     def __len__(self) -> int:
@@ -51,14 +57,19 @@ class Cursors:
         return sum(cursor.index_name == index_name for cursor in self._by_id.values())
 
     def open(self, cursor: Cursor) -> int:
-        """Keep a cursor, and return its ID. Raises Error if its index has too many."""
+        """Keep a cursor, and return its ID. Raises Error if there is no room for it."""
         if self.count(cursor.index_name) >= CURSORS_PER_INDEX_MAX:
             raise Error(f"INDEX_CURSOR_LIMIT of {CURSORS_PER_INDEX_MAX} has been reached")
+        limit_bytes = CURSORS_BYTES_MAX
+        if self._config.maxmemory:
+            limit_bytes = min(limit_bytes, int(_MAXMEMORY_SHARE * self._config.maxmemory))
+        if self.memory_bytes + cursor.memory_bytes > limit_bytes:
+            raise Error(f"ERR all cursors together can hold {limit_bytes} bytes")
         cursor_id = 0
         while not cursor_id or cursor_id in self._by_id:
             cursor_id = self._ks.rng.getrandbits(_ID_BITS)
         self._by_id[cursor_id] = cursor
-        self._on_growth(cursor.memory_bytes)
+        self.memory_bytes += cursor.memory_bytes
         return cursor_id
 
     def find(self, cursor_id: int, user: User | None) -> Cursor | None:
@@ -70,7 +81,7 @@ class Cursors:
 
     def close(self, cursor_id: int) -> None:
         """Forget an open cursor."""
-        self._on_growth(-self._by_id.pop(cursor_id).memory_bytes)
+        self.memory_bytes -= self._by_id.pop(cursor_id).memory_bytes
 
     def close_all(self, index_name: bytes) -> None:
         """Forget the cursors of an index."""

@@ -2,33 +2,42 @@
 
 A property that a row lacks is an error, unless it is the argument of ``exists``. The operators
 ``&&`` and ``||`` and the function ``case`` evaluate only the operands that they need.
+
+The FILTER of an index is more lenient, as in Redis 8.8: a comparison with a missing property is
+false, and so is that property as a condition.
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
 
 from pyredis.modules.search.aggregation.functions import Function
 from pyredis.modules.search.aggregation.operators import Operator
-from pyredis.modules.search.aggregation.values import Value, as_number, cost_of
-from pyredis.modules.search.budget import Budget
+from pyredis.modules.search.aggregation.values import Value, as_number, string_argument
 from pyredis.modules.search.libraries import require
 from pyredis.protocol.resp import Error
 
 DEPTH_MAX: Final = 100
-_GRAMMAR: Final = "pyredis.modules.search.aggregation.grammar"  # imports lark
-_PARSING_STEPS_PER_BYTE: Final = 30
+EXPRESSION_BYTES_MAX: Final = 32 << 10
+GRAMMAR: Final = "pyredis.modules.search.aggregation.grammar"  # imports lark
 _MATCHED_TERMS_MAX: Final = 100
 
 
-class Scope(NamedTuple):
-    """What an expression can see of a row, and the budget that it works on."""
+class Scope(ABC):
+    """What an expression can see of a row or a document, and the limit on its evaluation."""
 
     properties: Mapping[bytes, Value]
-    budget: Budget
-    matched_terms: Callable[[], Sequence[bytes]] = tuple
+    tolerates_missing = False
+
+    @abstractmethod
+    def admit(self, operands: Sequence[Value]) -> None:
+        """Raise Error if the evaluation must end before an operation on these values."""
+
+    def matched_terms(self) -> Sequence[bytes]:
+        """Return the terms of the query that the document has."""
+        return ()
 
 
 class Expression(ABC):
@@ -45,16 +54,25 @@ class Expression(ABC):
     def evaluate(self, scope: Scope) -> Value:
         """Return the value for a row. Raises Error."""
 
+    def is_missing(self, scope: Scope) -> bool:
+        """Return whether this is a property that the row lacks, and may lack."""
+        return False
+
+    def holds(self, scope: Scope) -> bool:
+        """Evaluate a condition. False are 0, NULL, and the empty string and list."""
+        return not self.is_missing(scope) and bool(self.evaluate(scope))
+
     def names(self) -> Iterator[bytes]:
         """Yield the names of the properties that the expression reads, from left to right."""
         for operand in self.operands:
             yield from operand.names()
 
 
-def parse_expression(text: bytes, budget: Budget) -> Expression:
+def parse_expression(text: bytes) -> Expression:
     """Parse an expression. Raises Error if it is invalid, or if the extra is missing."""
-    budget.spend(len(text) * _PARSING_STEPS_PER_BYTE)
-    expression: Expression = require(_GRAMMAR).parse(text)
+    if len(text) > EXPRESSION_BYTES_MAX:
+        raise Error(f"ERR an expression can have {EXPRESSION_BYTES_MAX} bytes")
+    expression: Expression = require(GRAMMAR).parse(text)
     return expression
 
 
@@ -64,7 +82,6 @@ class Literal(Expression):
     def __init__(self, value: Value) -> None:
         super().__init__()
         self._value = value
-        self.size = cost_of(value)
 
     def evaluate(self, scope: Scope) -> Value:
         return self._value
@@ -80,9 +97,10 @@ class Property(Expression):
     def evaluate(self, scope: Scope) -> Value:
         if self.name not in scope.properties:
             raise Error(b"%b: has no value, consider using EXISTS if applicable" % self.name)
-        value = scope.properties[self.name]
-        scope.budget.spend(cost_of(value))
-        return value
+        return scope.properties[self.name]
+
+    def is_missing(self, scope: Scope) -> bool:
+        return scope.tolerates_missing and self.name not in scope.properties
 
     def names(self) -> Iterator[bytes]:
         yield self.name
@@ -93,27 +111,39 @@ class Chain(Expression):
 
     def __init__(self, operators: Sequence[Operator], *operands: Expression) -> None:
         super().__init__(*operands)
-        self._operators = operators
+        self._following = list(zip(operators, operands[1:], strict=True))
 
     def evaluate(self, scope: Scope) -> Value:
         result = self.operands[0].evaluate(scope)
-        for operator, operand in zip(self._operators, self.operands[1:], strict=True):
-            result = operator(result, operand.evaluate(scope))
+        for operator, operand in self._following:
+            value = operand.evaluate(scope)
+            scope.admit((result, value))
+            result = operator(result, value)
         return result
 
 
-class And(Expression):
-    """``a && b``. False are 0, NULL, and the empty string and list."""
+class Comparison(Chain):
+    """``a < b``."""
 
     def evaluate(self, scope: Scope) -> Value:
-        return float(all(operand.evaluate(scope) for operand in self.operands))
+        for operand in self.operands:
+            if operand.is_missing(scope):
+                return 0.0
+        return super().evaluate(scope)
+
+
+class And(Expression):
+    """``a && b``."""
+
+    def evaluate(self, scope: Scope) -> Value:
+        return float(all(operand.holds(scope) for operand in self.operands))
 
 
 class Or(Expression):
     """``a || b``."""
 
     def evaluate(self, scope: Scope) -> Value:
-        return float(any(operand.evaluate(scope) for operand in self.operands))
+        return float(any(operand.holds(scope) for operand in self.operands))
 
 
 class Not(Expression):
@@ -132,8 +162,26 @@ class Call(Expression):
 
     def evaluate(self, scope: Scope) -> Value:
         arguments = [operand.evaluate(scope) for operand in self.operands]
-        scope.budget.spend(sum(map(cost_of, arguments)) + self._function.steps(*arguments))
+        scope.admit(arguments)
         return self._function.compute(*arguments)
+
+
+class Contains(Expression):
+    """``contains(text, part)``: the number of occurrences, which may overlap."""
+
+    def evaluate(self, scope: Scope) -> Value:
+        text, part = [string_argument(each.evaluate(scope), "contains") for each in self.operands]
+        scope.admit((text, part))
+        can_overlap = len(part) > 1 and part[0] in part[1:]
+        if not can_overlap:
+            return float(text.count(part))
+        count = 0
+        position = text.find(part)
+        while position >= 0:
+            scope.admit((part,))  # It is compared again for each occurrence.
+            count += 1
+            position = text.find(part, position + 1)
+        return float(count)
 
 
 class Exists(Expression):

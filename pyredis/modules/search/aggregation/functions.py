@@ -1,6 +1,7 @@
 """The functions of expressions that depend only on the values of their arguments.
 
 Strings are sequences of bytes: lengths and offsets count bytes, and only ASCII letters have a case.
+A call cannot be interrupted, so it takes linear time, and its loops in Python have a fixed bound.
 """
 
 from __future__ import annotations
@@ -18,7 +19,6 @@ from pyredis.modules.search.aggregation.values import (
     Value,
     as_number,
     as_text,
-    cost_of,
     string_argument,
 )
 from pyredis.protocol.resp import Error
@@ -26,6 +26,9 @@ from pyredis.protocol.resp import Error
 _PIECES_MAX: Final = 1024  # of ``split``, as in Redis
 _INT_LIMIT: Final = 1 << 31
 _ARGUMENTS_MAX: Final = 1024
+FORMATTED_BYTES_MAX: Final = 2 << 20
+_ALL_BYTES: Final = bytes(range(256))
+_PIECE: Final = re.compile(rb"x(?:[^,]*x)?")
 _SPECIFIER: Final = re.compile(rb"%(.?)", re.DOTALL)
 
 
@@ -35,16 +38,6 @@ class Function(NamedTuple):
     compute: Callable[..., Value]
     arguments_min: int = 1
     arguments_max: int = 1
-    steps: Callable[..., float] = lambda *arguments: 2
-    """Returns the most work that a call needs, beyond reading its arguments."""
-
-
-def _fixed_steps(steps: int) -> Callable[..., float]:
-    return lambda *arguments: steps
-
-
-def _scanning_steps(*arguments: Value) -> float:
-    return 10 + sum(len(as_text(each)) for each in arguments) / 4
 
 
 # Numbers
@@ -100,30 +93,6 @@ def _startswith(value: Value, prefix: Value) -> Value:
     return float(text.startswith(string_argument(prefix, "startswith")))
 
 
-def _contains(value: Value, part: Value) -> Value:
-    """Return the number of occurrences, which may overlap."""
-    text = string_argument(value, "contains")
-    wanted = string_argument(part, "contains")
-    count = 0
-    position = text.find(wanted)
-    while position >= 0:
-        count += 1
-        position = text.find(wanted, position + 1)
-    return float(count)
-
-
-def _contains_steps(value: Value, part: Value) -> float:
-    text, wanted = as_text(value), as_text(part)
-    # Each occurrence begins inside one of those that do not overlap.
-    occurrences_max = text.count(wanted) * max(1, len(wanted))
-    return 2 + occurrences_max * cost_of(wanted)
-
-
-def _time_steps(value: Value, layout: Value = times.DEFAULT_FORMAT) -> float:
-    """One directive, such as %c, may stand for seven."""
-    return (15 + cost_of(value)) * (1 + len(as_text(layout)))
-
-
 def _substr(value: Value, offset: Value, count: Value) -> Value:
     """Return a part of a string. A negative offset or count is measured from the end."""
     text = string_argument(value, "substr")
@@ -140,6 +109,11 @@ def _substr_integer(value: Value) -> int:
 
 def _format(template: Value, *values: Value) -> Value:
     """Replace each %s with the next value."""
+    layout = string_argument(template, "format")
+    if layout.count(b"%") > _ARGUMENTS_MAX:
+        raise Error(f"ERR a format can have {_ARGUMENTS_MAX} percent signs")
+    if len(layout) + sum(len(as_text(value)) for value in values) > FORMATTED_BYTES_MAX:
+        raise Error(f"ERR the arguments of format can have {FORMATTED_BYTES_MAX} bytes")
     unused = list(reversed(values))
 
     def fill(specifier: re.Match[bytes]) -> bytes:
@@ -152,20 +126,19 @@ def _format(template: Value, *values: Value) -> Value:
         value = unused.pop()
         return b"(null)" if value is None else as_text(value)
 
-    return _SPECIFIER.sub(fill, string_argument(template, "format"))
+    return _SPECIFIER.sub(fill, layout)
 
 
 def _split(value: Value, separators: Value = b",", padding: Value = b" ") -> Value:
     """Split at any byte of ``separators``, and strip those of ``padding`` from the pieces."""
     text = string_argument(value, "split")
     cut_at = string_argument(separators, "split")
-    stripped = bytes(set(string_argument(padding, "split")))
-    pieces = [text]
-    if cut_at:
-        first = cut_at[:1]
-        pieces = text.translate(bytes.maketrans(cut_at, first * len(cut_at))).split(first)
-    nonempty = filter(None, (piece.strip(stripped) for piece in pieces))
-    return tuple(islice(nonempty, _PIECES_MAX))
+    stripped = string_argument(padding, "split")
+    # In a copy of the text, a separator becomes ",", padding " ", and any other byte "x".
+    marks = b"x" * len(_ALL_BYTES) + b" " * len(stripped) + b"," * len(cut_at)
+    marked = text.translate(bytes.maketrans(_ALL_BYTES + stripped + cut_at, marks))
+    pieces = islice(_PIECE.finditer(marked), _PIECES_MAX)
+    return tuple(text[piece.start() : piece.end()] for piece in pieces)
 
 
 FUNCTIONS: Final = {
@@ -177,17 +150,16 @@ FUNCTIONS: Final = {
     "log2": _numeric(lambda number: math.log2(number) if number else -math.inf),
     "sqrt": _numeric(math.sqrt),
     "to_number": Function(_to_number),
-    "geodistance": Function(_geodistance, 2, 4, _fixed_steps(15)),
+    "geodistance": Function(_geodistance, 2, 4),
     "to_str": Function(as_text),
     "lower": Function(lambda value: value.lower() if isinstance(value, bytes) else None),
     "upper": Function(lambda value: value.upper() if isinstance(value, bytes) else None),
     "strlen": Function(lambda value: float(len(string_argument(value, "strlen")))),
     "startswith": Function(_startswith, 2, 2),
-    "contains": Function(_contains, 2, 2, _contains_steps),
     "substr": Function(_substr, 3, 3),
-    "format": Function(_format, 1, _ARGUMENTS_MAX, _scanning_steps),
-    "split": Function(_split, 1, 3, _scanning_steps),
-    "timefmt": Function(times.timefmt, 1, 2, _time_steps),
-    "parsetime": Function(times.parsetime, 2, 2, _time_steps),
-    **{name: Function(partial(times.part_of, name), steps=_fixed_steps(8)) for name in times.PARTS},
+    "format": Function(_format, 1, _ARGUMENTS_MAX),
+    "split": Function(_split, 1, 3),
+    "timefmt": Function(times.timefmt, 1, 2),
+    "parsetime": Function(times.parsetime, 2, 2),
+    **{name: Function(partial(times.part_of, name)) for name in times.PARTS},
 }

@@ -50,6 +50,7 @@ _ESCAPED: Final = re.compile(r"\\([\W_])", re.ASCII)
 _QUOTED_CHARS: Final = 20
 _SPECIAL_FORMS: Final[dict[str, tuple[type[Expression], int, int]]] = {
     "exists": (expressions.Exists, 1, 1),
+    "contains": (expressions.Contains, 2, 2),
     "case": (expressions.Case, 3, 3),
     "matched_terms": (expressions.MatchedTerms, 0, 1),
 }
@@ -72,7 +73,10 @@ class _Builder(Transformer[Token, Expression]):
     def chain(self, *parts: Any) -> Expression:
         return expressions.Chain([OPERATORS[symbol] for symbol in parts[1::2]], *parts[::2])
 
-    comparison = sum = product = power = chain
+    sum = product = power = chain
+
+    def comparison(self, *parts: Any) -> Expression:
+        return expressions.Comparison([OPERATORS[symbol] for symbol in parts[1::2]], *parts[::2])
 
     def number(self, text: Token) -> Expression:
         return expressions.Literal(float(text))

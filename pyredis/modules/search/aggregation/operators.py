@@ -24,14 +24,15 @@ def _arithmetic(compute: Callable[[float, float], float]) -> Operator:
 
 
 def _divide(dividend: float, divisor: float) -> float:
+    # The recorded replies have NaN for every division by zero. Redis 8.8 has an infinity.
     return dividend / divisor if divisor else math.nan
 
 
 def _remainder(dividend: float, divisor: float) -> float:
-    """Return the remainder of the integer parts, with the sign of the dividend."""
+    """Return the remainder, with the sign of the dividend."""
     try:
-        return math.fmod(math.trunc(dividend), math.trunc(divisor))
-    except (ValueError, OverflowError):
+        return math.fmod(dividend, divisor)
+    except ValueError:
         return math.nan
 
 

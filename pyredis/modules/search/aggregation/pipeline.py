@@ -14,11 +14,12 @@ from enum import Enum, auto
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple, assert_never
 
+from pyredis.data.structures.weight import object_bytes
 from pyredis.modules.search.aggregation import request as syntax
-from pyredis.modules.search.aggregation.expressions import Expression, parse_expression
+from pyredis.modules.search.aggregation.expressions import GRAMMAR, Expression, parse_expression
 from pyredis.modules.search.aggregation.steps import SCORE, Execution, Row
-from pyredis.modules.search.aggregation.values import as_reply, cost_of
-from pyredis.modules.search.budget import SENT_BYTES_PER_STEP
+from pyredis.modules.search.aggregation.values import as_reply, size_of
+from pyredis.modules.search.libraries import require
 from pyredis.modules.search.schema import Field, NumericField, Source
 from pyredis.protocol.resp import Error
 
@@ -27,7 +28,10 @@ if TYPE_CHECKING:
     from pyredis.node.context import DataContext
     from pyredis.protocol.resp import Reply
 
-_ROW_STEPS: Final = 8  # for building and encoding its reply
+
+_ARGUMENT_BYTES: Final = 250  # the most that is made of a word of the request, apart from its text
+_NODE_BYTES: Final = 250  # of an expression
+_PIPELINE_BYTES: Final = 4000
 
 
 class Page(NamedTuple):
@@ -55,30 +59,39 @@ class Pipeline:
         self.execution = Execution(ctx, index, request)
         self._rows = self.execution.hits()
         # The properties after the steps so far, in the order of the reply.
-        self._origins = dict.fromkeys(self.execution.result.distance_names, _Origin.COMPUTED)
+        self._origins = dict.fromkeys(self.execution.result().distance_names, _Origin.COMPUTED)
         if request.adds_scores:
             self._origins[SCORE] = _Origin.COMPUTED
         self._has_all_hash_fields = False
         self._is_grouped = False
-        for step in request.steps:
+        self._warnings = self.execution.result().warnings
+        self._request_bytes = sum(_ARGUMENT_BYTES + len(word) for word in ctx.argv)
+        for step in self.execution.limits.timed(request.steps):
             self._add(step)
 
     def read(self, count: int) -> Page:
         """Return the next rows; fewer than ``count`` only at the end."""
         rows = [self._shown(row) for row in islice(self._rows, count)]
-        return Page(self.execution.total, rows, self.execution.result.warnings)
+        self.execution.end_page()
+        return Page(self.execution.total, rows, self._warnings)
+
+    def measure_bytes(self) -> int:
+        """Return about the memory that is held after the first page. Later pages only lower it."""
+        return _PIPELINE_BYTES + self._request_bytes + self.execution.queued_bytes()
 
     def _shown(self, row: Row) -> dict[bytes, Reply]:
         properties = row.properties
-        steps = _ROW_STEPS + len(self._origins) + 4 * sum(map(cost_of, properties.values()))
-        names_bytes = sum(map(len, properties))
-        self.execution.budget.spend(steps + names_bytes / SENT_BYTES_PER_STEP)
         ordered = {name: properties[name] for name in self._origins if name in properties}
-        return {name: as_reply(value) for name, value in (ordered | properties).items()}
+        shown = {}
+        for name, value in (ordered | properties).items():
+            if name not in self._definition.hidden_names:
+                self.execution.limits.hold(len(name) + size_of(value))
+                shown[name] = as_reply(value, self.execution.limits)
+        properties.clear()  # The suspended steps still refer to their last row.
+        return shown
 
     def _add(self, step: syntax.Step) -> None:
         execution = self.execution
-        execution.budget.spend(len(self._origins))
         match step:
             case syntax.Load():
                 self._load(step.sources)
@@ -110,7 +123,7 @@ class Pipeline:
         fields = self._fields(names, b"Property `%b` not loaded nor in schema")
         self._fetch(fields)
         if step.keys:
-            self._rows = self.execution.sort(self._rows, step.keys)
+            self._rows = self.execution.sort(self._rows, step)
         self._rows = self.execution.limit(self._rows, step.offset, step.count)
         if fields and self._has_all_hash_fields:
             # Numbers were sorted as such, but the client has asked for them as they are stored.
@@ -118,6 +131,7 @@ class Pipeline:
 
     def _load_all(self) -> None:
         computed = {name for name, origin in self._origins.items() if origin is _Origin.COMPUTED}
+        self._request_bytes += object_bytes(computed)
         self._rows = self.execution.load_all(self._rows, kept=computed)
         if self._definition.source is Source.HASH:
             self._has_all_hash_fields = True
@@ -137,7 +151,9 @@ class Pipeline:
 
     def _expression(self, text: bytes) -> Expression:
         """Parse an expression, and provide for the properties that it reads."""
-        expression = parse_expression(text, self.execution.budget)
+        self.execution.limits.untimed(require, GRAMMAR)
+        expression = parse_expression(text)
+        self._request_bytes += len(text) + _NODE_BYTES * expression.size
         message = b"Property `%b` not loaded nor in pipeline"
         sortable = []
         for field in self._fields(expression.names(), message):

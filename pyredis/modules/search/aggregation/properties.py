@@ -2,51 +2,49 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Generator, Sequence
 from typing import Final
 
 from pyredis.modules.search import documents
 from pyredis.modules.search.aggregation.expressions import Scope, parse_expression
-from pyredis.modules.search.aggregation.values import Value, as_number, cost_of
-from pyredis.modules.search.budget import Budget
+from pyredis.modules.search.aggregation.values import Value, as_number, size_of
+from pyredis.modules.search.documents import MISSING, Content, Missing
 from pyredis.modules.search.schema import Definition, NumericField
 from pyredis.protocol.resp import Error
 
 KEY: Final = b"__key"
 
-_PROPERTY_STEPS: Final = 3
-_SERIALIZING_FACTOR: Final = 10
-_CONDITION_LIMIT_MS: Final = 25  # no setting, since all servers of a group must agree
+FILTER_BYTES_MAX: Final = 32 << 20
 
 
-def read_properties(
-    definition: Definition,
-    key: bytes,
-    content: documents.Content,
-    sources: Mapping[bytes, bytes],
-    budget: Budget,
-) -> dict[bytes, Value]:
-    """Return those of some properties that a document has. Raises Error if the budget ends.
+def read_property(
+    definition: Definition, key: bytes, content: Content, source: bytes
+) -> Value | Missing:
+    """Read a field of the schema, a path or ``__key``. Raises Error if a path is too costly."""
+    if source == KEY:
+        return key
+    field = definition.field(source)
+    value = documents.first_at(content, source if field is None else field.path)
+    if isinstance(value, bytes):
+        return as_number(value) if isinstance(field, NumericField) else value
+    if isinstance(value, int | float):
+        return float(value)
+    return MISSING if value is MISSING else documents.format_value(value)
 
-    ``sources`` has a field of the schema, a path or ``__key`` for the name of each property.
-    """
-    properties: dict[bytes, Value] = {}
-    for name, source in sources.items():
-        field = definition.field(source)
-        path = source if field is None else field.path
-        if source == KEY:
-            properties[name] = key
-        elif (value := documents.first_at(content, path, budget)) is not documents.Missing.VALUE:
-            if isinstance(value, int | float):
-                properties[name] = float(value)
-            elif isinstance(value, bytes) and isinstance(field, NumericField):
-                properties[name] = as_number(value)
-            else:
-                properties[name] = documents.format_value(value)
-            if isinstance(value, list | dict):
-                budget.spend(_SERIALIZING_FACTOR * cost_of(properties[name]))
-        budget.spend(_PROPERTY_STEPS + cost_of(properties.get(name)))
-    return properties
+
+class _FilterScope(Scope):
+    """A document under a FILTER. All servers must agree on it, so its limit is a size."""
+
+    tolerates_missing = True
+
+    def __init__(self) -> None:
+        self.properties: dict[bytes, Value] = {}
+        self._operands_bytes = 0
+
+    def admit(self, operands: Sequence[Value]) -> None:
+        self._operands_bytes += sum(map(size_of, operands))
+        if self._operands_bytes > FILTER_BYTES_MAX:
+            raise Error(f"the operands can have {FILTER_BYTES_MAX} bytes in total")
 
 
 class Condition:
@@ -56,17 +54,16 @@ class Condition:
         self._definition = definition
         self._expression = None
         if definition.filter is not None:
-            self._expression = parse_expression(definition.filter, Budget())
+            self._expression = parse_expression(definition.filter)
 
-    def holds_for(self, key: bytes, content: documents.Content) -> bool:
-        """Return whether a document belongs in the index. It does not if the expression fails."""
+    def holds_for(self, key: bytes, content: Content) -> Generator[None, None, bool]:
+        """``Work`` that returns whether a document belongs in the index. Raises Error."""
         if self._expression is None:
             return True
-        sources = {name: name for name in self._expression.names()}
-        budget = Budget(_CONDITION_LIMIT_MS)
-        try:
-            budget.spend(self._expression.size)
-            properties = read_properties(self._definition, key, content, sources, budget)
-            return bool(self._expression.evaluate(Scope(properties, budget)))
-        except Error:
-            return False
+        scope = _FilterScope()
+        for name in dict.fromkeys(self._expression.names()):
+            value = read_property(self._definition, key, content, name)
+            if value is not MISSING:
+                scope.properties[name] = value
+            yield
+        return self._expression.holds(scope)

@@ -1,7 +1,7 @@
-"""The reducers of GROUPBY. Each computes one value from the rows of a group.
+"""The reducers of GROUPBY. Each sees the rows of a group one by one, and keeps only what it needs.
 
 Rows that lack the property are passed over, and so are values that are no number where one is
-needed. Without any number, the result is 0.
+needed.
 
 Differs from Redis: COUNT_DISTINCTISH and QUANTILE are exact, where Redis estimates them.
 """
@@ -9,70 +9,232 @@ Differs from Redis: COUNT_DISTINCTISH and QUANTILE are exact, where Redis estima
 from __future__ import annotations
 
 import math
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.modules.search.aggregation.values import Value, as_number, sort_key
+from pyredis.modules.search.aggregation.values import Value, as_number, size_of, sort_key
 from pyredis.modules.search.arguments import Arguments, decode
+from pyredis.modules.search.limits import QueryLimits
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Rng
 
-Group = Sequence[Mapping[bytes, Value]]
+Properties = Mapping[bytes, Value]
 
 _SAMPLE_MAX: Final = 1000
 
 
-class Reducer(NamedTuple):
-    """A function of a group, and the names of the properties that it reads."""
+class State(ABC):
+    """What one reducer keeps of one group. It counts the values that it keeps in ``limits``."""
 
-    compute: Callable[[Group], Value]
+    @abstractmethod
+    def add(self, row: Properties, limits: QueryLimits) -> None:
+        """Take in the next row. Raises Error at the limits."""
+
+    @abstractmethod
+    def result(self) -> Value:
+        """Return the value for the group."""
+
+
+class Reducer(NamedTuple):
+    """A function that returns the state for a new group, and the properties that this reads."""
+
+    new_state: Callable[[], State]
     names: tuple[bytes, ...] = ()
 
 
-def _mean(numbers: list[float]) -> float:
-    return sum(numbers) / len(numbers)
+class _Count(State):
+    _count = 0.0
+
+    def add(self, row: Properties, limits: QueryLimits) -> None:
+        self._count += 1
+
+    def result(self) -> Value:
+        return self._count
 
 
-def _standard_deviation(numbers: list[float]) -> float:
-    """Return the deviation of a sample, whose divisor is n - 1."""
-    if len(numbers) == 1:
-        return 0.0
-    mean = _mean(numbers)
-    return math.hypot(*(number - mean for number in numbers)) / math.sqrt(len(numbers) - 1)
+class _OfNumbers(State):
+    """A state of constant size, into which the numbers of one property are folded."""
+
+    def __init__(self, name: bytes) -> None:
+        self._name = name
+        self._count = 0
+
+    def add(self, row: Properties, limits: QueryLimits) -> None:
+        if (number := as_number(row.get(self._name))) is not None:
+            self._count += 1
+            self._fold(number)
+
+    @abstractmethod
+    def _fold(self, number: float) -> None: ...
 
 
-def _quantile(share: float, numbers: list[float]) -> float:
-    """Return the least number that at least this share of all numbers do not exceed."""
-    rank = max(1, math.ceil(share * len(numbers)))
-    return sorted(numbers)[rank - 1]
+class _Sum(_OfNumbers):
+    _sum = 0.0
+
+    def _fold(self, number: float) -> None:
+        self._sum += number
+
+    def result(self) -> Value:
+        return self._sum if self._count else math.nan
 
 
-def _distinct(values: list[Value]) -> tuple[Value, ...]:
-    return tuple({sort_key(value): value for value in values}.values())
+class _Mean(_Sum):
+    def result(self) -> Value:
+        return self._sum / self._count if self._count else math.nan
 
 
-def _count_distinct(values: list[Value]) -> float:
-    return float(len(_distinct([value for value in values if value is not None])))
+class _Minimum(_OfNumbers):
+    _least = math.inf
+
+    def _fold(self, number: float) -> None:
+        self._least = min(self._least, number)
+
+    def result(self) -> Value:
+        return self._least
 
 
-def _sample(rng: Rng, size: int, values: list[Value]) -> Value:
-    return tuple(rng.sample(values, min(size, len(values))))
+class _Maximum(_OfNumbers):
+    _greatest = -math.inf
+
+    def _fold(self, number: float) -> None:
+        self._greatest = max(self._greatest, number)
+
+    def result(self) -> Value:
+        return self._greatest
 
 
-_OF_NUMBERS: Final[dict[bytes, Callable[[list[float]], float]]] = {
-    b"SUM": sum,
-    b"MIN": min,
-    b"MAX": max,
-    b"AVG": _mean,
-    b"STDDEV": _standard_deviation,
-}
-_OF_VALUES: Final[dict[bytes, Callable[[list[Value]], Value]]] = {
-    b"COUNT_DISTINCT": _count_distinct,
-    b"COUNT_DISTINCTISH": _count_distinct,
-    b"TOLIST": _distinct,
+class _StandardDeviation(_OfNumbers):
+    """The deviation of a sample, whose divisor is n - 1, by Welford's method (1962)."""
+
+    _mean = 0.0
+    _squares = 0.0  # the sum of the squared differences from the mean
+
+    def _fold(self, number: float) -> None:
+        difference = number - self._mean
+        self._mean += difference / self._count
+        self._squares += (self._count - 1) / self._count * difference * difference
+
+    def result(self) -> Value:
+        return math.sqrt(self._squares / (self._count - 1)) if self._count > 1 else 0.0
+
+
+class _Quantile(State):
+    """The least number that at least a share of all numbers do not exceed."""
+
+    def __init__(self, name: bytes, share: float) -> None:
+        self._name = name
+        self._share = share
+        self._numbers: list[float] = []
+
+    def add(self, row: Properties, limits: QueryLimits) -> None:
+        if (number := as_number(row.get(self._name))) is not None:
+            limits.hold(size_of(number))
+            self._numbers.append(number)
+
+    def result(self) -> Value:
+        rank = max(1, math.ceil(self._share * len(self._numbers)))
+        return sorted(self._numbers)[rank - 1] if self._numbers else math.nan
+
+
+class _Distinct(State):
+    def __init__(self, name: bytes) -> None:
+        self._name = name
+        self._values: dict[object, Value] = {}
+
+    def _keep(self, value: Value, limits: QueryLimits) -> None:
+        key = sort_key(value)
+        if key not in self._values:
+            limits.hold(size_of(value))
+            self._values[key] = value
+
+
+class _DistinctCount(_Distinct):
+    def add(self, row: Properties, limits: QueryLimits) -> None:
+        if (value := row.get(self._name)) is not None:
+            self._keep(value, limits)
+
+    def result(self) -> Value:
+        return float(len(self._values))
+
+
+class _DistinctList(_Distinct):
+    """The distinct values. A list contributes its elements."""
+
+    def add(self, row: Properties, limits: QueryLimits) -> None:
+        value = row.get(self._name, ())
+        for element in value if isinstance(value, tuple) else (value,):
+            self._keep(element, limits)
+
+    def result(self) -> Value:
+        return tuple(self._values.values())
+
+
+class _Sample(State):
+    """A uniform sample, by reservoir sampling (Vitter, 1985, algorithm R)."""
+
+    def __init__(self, name: bytes, size: int, rng: Rng) -> None:
+        self._name = name
+        self._size = size
+        self._rng = rng
+        self._count = 0
+        self._values: list[Value] = []
+
+    def add(self, row: Properties, limits: QueryLimits) -> None:
+        if self._name not in row:
+            return
+        value = row[self._name]
+        self._count += 1
+        if self._count <= self._size:
+            limits.hold(size_of(value))
+            self._values.append(value)
+        elif (position := self._rng.randrange(self._count)) < self._size:
+            limits.hold(size_of(value) - size_of(self._values[position]))
+            self._values[position] = value
+
+    def result(self) -> Value:
+        return tuple(self._values)
+
+
+class _FirstValue(State):
+    """The value in the first row: by the property ``order``, among the rows that have that."""
+
+    def __init__(self, name: bytes, order: bytes | None, *, is_descending: bool = False) -> None:
+        self._name = name
+        self._order = order
+        self._is_descending = is_descending
+        self._best: tuple[Value, Value] | None = None  # the values of ``order`` and ``name``
+
+    def add(self, row: Properties, limits: QueryLimits) -> None:
+        rank = None if self._order is None else row.get(self._order)
+        if self._best is None or self._precedes(rank, self._best[0]):
+            best = rank, row.get(self._name)
+            limits.hold(size_of(best) - size_of(self._best))
+            self._best = best
+
+    def _precedes(self, rank: Value, other: Value) -> bool:
+        if rank is None or other is None:
+            return rank is not None
+        if self._is_descending:
+            return sort_key(rank) > sort_key(other)
+        return sort_key(rank) < sort_key(other)
+
+    def result(self) -> Value:
+        return None if self._best is None else self._best[1]
+
+
+_OF_ONE_PROPERTY: Final[dict[bytes, Callable[[bytes], State]]] = {
+    b"SUM": _Sum,
+    b"MIN": _Minimum,
+    b"MAX": _Maximum,
+    b"AVG": _Mean,
+    b"STDDEV": _StandardDeviation,
+    b"COUNT_DISTINCT": _DistinctCount,
+    b"COUNT_DISTINCTISH": _DistinctCount,
+    b"TOLIST": _DistinctList,
 }
 
 
@@ -90,11 +252,10 @@ def _reducer(function: bytes, arguments: Arguments, rng: Rng) -> Reducer:
         case b"COUNT":
             if arguments:
                 raise Error("Count accepts 0 values only")
-            return Reducer(lambda group: float(len(group)))
-        case keyword if keyword in _OF_NUMBERS:
-            return _of_numbers(_property(arguments, keyword), _OF_NUMBERS[keyword])
-        case keyword if keyword in _OF_VALUES:
-            return _of_values(_property(arguments, keyword), _OF_VALUES[keyword])
+            return Reducer(_Count)
+        case keyword if keyword in _OF_ONE_PROPERTY:
+            name = _property(arguments, keyword)
+            return Reducer(partial(_OF_ONE_PROPERTY[keyword], name), (name,))
         case b"QUANTILE":
             name = _property(arguments, function)
             share = arguments.number("QUANTILE")
@@ -102,13 +263,13 @@ def _reducer(function: bytes, arguments: Arguments, rng: Rng) -> Reducer:
                 raise Error("Percentage must be between 0.0 and 1.0")
             if arguments:
                 arguments.integer("<resolution>", 1, _SAMPLE_MAX)  # of Redis' estimate
-            return _of_numbers(name, partial(_quantile, share))
+            return Reducer(partial(_Quantile, name, share), (name,))
         case b"RANDOM_SAMPLE":
             name = _property(arguments, function)
             size = arguments.integer("<sample size>")
             if size > _SAMPLE_MAX:
                 raise Error("Sample size too large")
-            return _of_values(name, partial(_sample, rng, size))
+            return Reducer(partial(_Sample, name, size, rng), (name,))
         case b"FIRST_VALUE":
             return _first_value(arguments)
     raise Error(b"No such reducer: %b" % function)
@@ -120,29 +281,11 @@ def _property(arguments: Arguments, function: bytes) -> bytes:
     return arguments.take(decode(function)).removeprefix(b"@")
 
 
-def _of_values(name: bytes, compute: Callable[[list[Value]], Value]) -> Reducer:
-    return Reducer(lambda group: compute([row[name] for row in group if name in row]), (name,))
-
-
-def _of_numbers(name: bytes, compute: Callable[[list[float]], float]) -> Reducer:
-    def reduce(values: list[Value]) -> Value:
-        numbers = [number for number in map(as_number, values) if number is not None]
-        return compute(numbers) if numbers else 0.0
-
-    return _of_values(name, reduce)
-
-
 def _first_value(arguments: Arguments) -> Reducer:
     """Parse ``property [BY property [ASC|DESC]]``."""
     name = _property(arguments, b"FIRST_VALUE")
     if not arguments.accept(b"BY"):
-        return Reducer(lambda group: group[0].get(name), (name,))
+        return Reducer(partial(_FirstValue, name, None), (name,))
     order = _property(arguments, b"FIRST_VALUE")
     is_descending = not arguments.accept(b"ASC") and arguments.accept(b"DESC")
-    choose = max if is_descending else min
-
-    def reduce(group: Group) -> Value:
-        candidates = [row for row in group if row.get(order) is not None] or group
-        return choose(candidates, key=lambda row: sort_key(row.get(order))).get(name)
-
-    return Reducer(reduce, (name, order))
+    return Reducer(partial(_FirstValue, name, order, is_descending=is_descending), (name, order))

@@ -1,44 +1,46 @@
-"""The steps of a pipeline. Each is a generator of rows, and charges them to the query's budget.
+"""The steps of a pipeline. Each is a generator of rows, and checks the query's deadline.
 
 GROUPBY and SORTBY need all their rows before they yield one. The other steps pass each row on at
-once, so a cursor reads a document only when its page is asked for.
+once, so a cursor reads a document only when its page is asked for. Between two pages, all rows wait
+in one queue: the hits, or else the output of the last GROUPBY or SORTBY.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Container, Iterator, Mapping, Sequence
-from functools import partial
+from dataclasses import dataclass
 from itertools import islice, product
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.modules.search.aggregation.expressions import Expression, Scope
-from pyredis.modules.search.aggregation.properties import KEY, read_properties
-from pyredis.modules.search.aggregation.values import Value, cost_of, sort_key
-from pyredis.modules.search.documents import Content, load_all
+from pyredis.modules.search.aggregation.properties import KEY, read_property
+from pyredis.modules.search.aggregation.reducers import State
+from pyredis.modules.search.aggregation.values import Value, size_of, sort_key
+from pyredis.modules.search.documents import MISSING, Content, load_all
+from pyredis.modules.search.limits import VALUE_BYTES, QueryLimits
 from pyredis.modules.search.live_index import content_of
-from pyredis.modules.search.query.execution import Hit, run_query
+from pyredis.modules.search.query.execution import Result, run_query
 
 if TYPE_CHECKING:
-    from pyredis.modules.search.aggregation.request import GroupBy, Request, SortKey
+    from pyredis.modules.search.aggregation.request import Arrange, GroupBy, Request, SortKey
     from pyredis.modules.search.index import Index
     from pyredis.modules.search.schema import Field
     from pyredis.node.context import DataContext
 
 SCORE: Final = b"__score"
 
-_HIT_STEPS: Final = 6
-_EVALUATION_STEPS: Final = 3
-_DOCUMENT_STEPS: Final = 9
-_GROUP_STEPS: Final = 8
-_REDUCER_STEPS: Final = 6
+
+_ROW_BYTES: Final = 200  # without its values
 
 
-class Row(NamedTuple):
-    """Some properties, and the document that they are about. A group has none."""
+@dataclass(slots=True)
+class Row:
+    """Some properties, with the ID and the key of their document. A group has the ID 0."""
 
     properties: dict[bytes, Value]
-    hit: Hit | None = None
+    document: int = 0
+    key: bytes = b""
 
 
 Rows = Iterator[Row]
@@ -46,11 +48,24 @@ Rows = Iterator[Row]
 
 class _Group(NamedTuple):
     values: Sequence[Value]  # of the properties of GROUPBY
-    members: list[dict[bytes, Value]]
+    states: list[State]  # one for each reducer
+
+
+class _RowScope(Scope):
+    def __init__(self, execution: Execution, row: Row) -> None:
+        self.properties = row.properties
+        self._execution = execution
+        self._document = row.document
+
+    def admit(self, operands: Sequence[Value]) -> None:
+        self._execution.limits.check_time()
+
+    def matched_terms(self) -> Sequence[bytes]:
+        return self._execution.result().matched_terms(self._document) if self._document else ()
 
 
 class Execution:
-    """One run of a request. Creating it runs the query, and the other methods are the steps.
+    """One run of a request. Creating it runs the query, and most other methods are the steps.
 
     ``total`` is the number of hits or groups, less the rows that FILTER has rejected so far.
     """
@@ -59,75 +74,97 @@ class Execution:
         self._ctx = ctx
         self._index = index
         self._request = request
-        self._run_query()
-        self.total = len(self.result.documents)
+        self.limits = QueryLimits(ctx.engine.clock_ns, request.options.timeout_ms)
+        self._result: Result | None = None
+        self._queue = deque(self._rows_of_hits())
+        self.total = len(self._queue)
 
-    def _run_query(self) -> None:
-        self.result = run_query(self._ctx, self._index, self._request.query, self._request.options)
-        self.budget = self.result.budget
-        self._hits = self.result.hits
-        self._scores = self.result.scores if self._request.adds_scores else None
+    def result(self) -> Result:
+        """Return what the query finds. It runs at most once for each page."""
+        if self._result is None:
+            query, options = self._request.query, self._request.options
+            self._result = run_query(self._ctx, self._index, query, options, self.limits)
+        return self._result
+
+    def end_page(self) -> None:
+        """Free the query's result, which is large, and valid only until the index changes."""
+        self._result = None
+
+    def queued_bytes(self) -> int:
+        """Return about the memory of the rows that wait for later pages. O(their values)."""
+        return sum(map(self._bytes_of, self.limits.timed(self._queue)))
+
+    def _bytes_of(self, row: Row) -> int:
+        size_bytes = _ROW_BYTES
+        for value in row.properties.values():
+            self.limits.check_time()
+            size_bytes += size_of(value)
+        return size_bytes
+
+    def _dequeued(self) -> Rows:
+        while self._queue:
+            self.limits.check_time()
+            yield self._queue.popleft()
 
     def hits(self) -> Rows:
         """Yield a row for each document that the query has found, and that still matches."""
-        waiting = deque(self._hits)
-        while waiting:
-            document = self._index.ids.get(waiting[0].key)
-            if document is None:
-                waiting.popleft()
-            elif document == waiting[0].document:
-                yield self._row_of(waiting.popleft())
-            else:
+        for row in self._dequeued():
+            document = self._index.ids.get(row.key)
+            if document == row.document:
+                yield row
+            elif document is not None:
                 # The document has changed between two pages of a cursor, so it may not match.
-                self._run_query()
-                current = {hit.key: hit for hit in self._hits}
-                waiting = deque(current[hit.key] for hit in waiting if hit.key in current)
+                self._queue.appendleft(row)
+                self._update_queued_hits()
 
-    def _row_of(self, hit: Hit) -> Row:
-        self.budget.spend(_HIT_STEPS)
-        row = Row(dict(hit.distances), hit)
-        if self._scores is not None:
-            row.properties[SCORE] = self._scores[hit.document]
-        return row
+    def _update_queued_hits(self) -> None:
+        current = {row.key: row for row in self._rows_of_hits()}
+        self._queue = deque(current[row.key] for row in self._queue if row.key in current)
+
+    def _rows_of_hits(self) -> Rows:
+        result = self.result()
+        for document in self.limits.timed(result.ordered()):
+            properties: dict[bytes, Value] = {**result.distances_of(document)}
+            if self._request.adds_scores:
+                properties[SCORE] = result.scores[document]
+            yield Row(properties, document, self._index.entries[document].key)
 
     # Getting properties
 
     def load(self, rows: Rows, sources: Mapping[bytes, bytes]) -> Rows:
-        """Add properties from each row's document; see ``read_properties``."""
-        definition = self._index.definition
+        """Add properties from each row's document; see ``read_property`` for their sources."""
         needs_content = any(source != KEY for source in sources.values())
         for row in rows:
-            assert row.hit is not None
-            content = self._content_of(row) if needs_content else {}
-            found = read_properties(definition, row.hit.key, content, sources, self.budget)
-            row.properties.update(found)
+            self._load_row(row, self._content_of(row) if needs_content else {}, sources)
             yield row
+
+    def _load_row(self, row: Row, content: Content, sources: Mapping[bytes, bytes]) -> None:
+        for name, source in sources.items():
+            self.limits.check_time()
+            value = read_property(self._index.definition, row.key, content, source)
+            if value is not MISSING:
+                row.properties[name] = value
 
     def load_all(self, rows: Rows, kept: Container[bytes]) -> Rows:
         """Add the fields of each row's hash, except those named ``kept``, or its JSON text."""
-        for row in rows:
-            for name, value in load_all(self._content_of(row), self.budget).items():
-                if name not in kept:
-                    row.properties[name] = value
+        for row in self.limits.timed(rows):
+            row.properties |= {
+                name: value
+                for name, value in load_all(self._content_of(row)).items()
+                if name not in kept
+            }
             yield row
 
     def load_sort_values(self, rows: Rows, fields: Sequence[Field]) -> Rows:
         """Add the values that the index keeps for some fields, without reading documents."""
         for row in rows:
-            assert row.hit is not None
-            self.budget.spend(len(fields))
             for field in fields:
-                if (value := row.hit.sort_value(field)) is not None:
+                if (value := self._index.sort_values[field.name].get(row.document)) is not None:
                     row.properties[field.name] = value
             yield row
 
     def _content_of(self, row: Row) -> Content:
-        assert row.hit is not None
-        self.budget.spend(_DOCUMENT_STEPS)
-        content = content_of(self._ctx.ks.dbs[0], row.hit.key, self._index.definition.source)
-        if isinstance(content, dict):
-            # A small hash may have been unpacked for this, field by field.
-            self.budget.spend(min(len(content), self._ctx.config.hash_max_listpack_entries))
+        content = content_of(self._ctx.ks.dbs[0], row.key, self._index.definition.source)
         return {} if content is None else content
 
     # Expressions
@@ -135,72 +172,75 @@ class Execution:
     def apply(self, rows: Rows, expression: Expression, name: bytes) -> Rows:
         """Set a property of each row."""
         for row in rows:
-            row.properties[name] = self._evaluate(expression, row)
+            row.properties[name] = expression.evaluate(_RowScope(self, row))
             yield row
 
     def filter(self, rows: Rows, expression: Expression) -> Rows:
         """Yield the rows for which an expression is true."""
         for row in rows:
-            if self._evaluate(expression, row):
+            if expression.holds(_RowScope(self, row)):
                 yield row
             else:
                 self.total -= 1
-
-    def _evaluate(self, expression: Expression, row: Row) -> Value:
-        self.budget.spend(_EVALUATION_STEPS + 2 * expression.size)
-        scope = Scope(row.properties, self.budget, partial(self._matched_terms, row))
-        return expression.evaluate(scope)
-
-    def _matched_terms(self, row: Row) -> Sequence[bytes]:
-        return () if row.hit is None else self.result.matched_terms(row.hit)
 
     # Grouping and ordering
 
     def group(self, rows: Rows, step: GroupBy) -> Rows:
         """Yield a row for each combination of values, in the order of their first appearance."""
+        self._queue = deque(self._row_of_group(group, step) for group in self._groups(rows, step))
+        self.total = len(self._queue)
+        yield from self._dequeued()
+
+    def _groups(self, rows: Rows, step: GroupBy) -> Iterator[_Group]:
+        limits = self.limits
         groups: dict[object, _Group] = {}
-        groups_by_values: dict[tuple[Value, ...], list[_Group]] = {}
-        for properties, _ in rows:
-            values = tuple(map(properties.get, step.names))
-            if values not in groups_by_values:
-                groups_by_values[values] = list(self._groups_for(values, groups))
-            its_groups = groups_by_values[values]
-            self.budget.spend(cost_of(values) + len(its_groups))
-            for group in its_groups:
-                group.members.append(properties)
+        for row in rows:
+            # A row with a list is in the group of each element.
+            for values in product(*[_elements(row.properties.get(name)) for name in step.names]):
+                key = tuple(map(sort_key, limits.timed(values)))
+                group = groups.get(key)
+                if group is None:
+                    limits.hold(size_of(values) + VALUE_BYTES * len(step.reducers))
+                    states = [reducer.new_state() for reducer in step.reducers.values()]
+                    group = groups[key] = _Group(values, states)
+                for state in group.states:
+                    limits.check_time()
+                    state.add(row.properties, limits)
+        return limits.timed(groups.values())
 
-        self.total = len(groups)
-        for group in groups.values():
-            properties = dict(zip(step.names, group.values, strict=True))
-            for name, reducer in step.reducers.items():
-                inputs = (row.get(each) for each in reducer.names for row in group.members)
-                self.budget.spend(_REDUCER_STEPS + 2 * sum(map(cost_of, inputs)))
-                properties[name] = reducer.compute(group.members)
-            yield Row(properties)
+    def _row_of_group(self, group: _Group, step: GroupBy) -> Row:
+        properties = dict(zip(step.names, group.values, strict=True))
+        for name, state in zip(step.reducers, group.states, strict=True):
+            properties[name] = state.result()
+        return Row(properties)
 
-    def _groups_for(
-        self, values: tuple[Value, ...], groups: dict[object, _Group]
-    ) -> Iterator[_Group]:
-        """Find or add the groups of a row. One with a list is in the group of each element."""
-        for combination in product(*map(_elements, values)):
-            self.budget.spend(_GROUP_STEPS + 2 * cost_of(combination))
-            yield groups.setdefault(sort_key(combination), _Group(combination, []))
+    def sort(self, rows: Rows, step: Arrange) -> Rows:
+        """Sort the rows, and keep those up to the end of LIMIT."""
+        self._queue = deque(self._sorted(rows, step.keys)[: step.offset + step.count])
+        yield from self._dequeued()
 
-    def sort(self, rows: Rows, keys: Sequence[SortKey]) -> Rows:
-        """Sort the rows. Those that lack a property come last, in both directions."""
-        ordered = list(rows)
+    def _sorted(self, rows: Rows, keys: Sequence[SortKey]) -> list[Row]:
+        ordered = []
+        for row in rows:
+            self.limits.hold(self._bytes_of(row))
+            ordered.append(row)
         if keys[-1].is_descending:
             ordered.reverse()  # As in Redis, the last direction also applies to ties.
         # Each pass keeps the order of equal rows, so the most significant key is the last one.
-        for key in reversed(keys):
+        for key in self.limits.timed(reversed(keys)):
             ordered = self._sorted_by(ordered, key)
-        yield from ordered
+        return ordered
 
     def _sorted_by(self, rows: list[Row], key: SortKey) -> list[Row]:
-        self.budget.spend(sum(3 * cost_of(row.properties.get(key.name)) for row in rows))
+        """Sort by one property. The rows that lack it come last, in both directions."""
+
+        def key_of(row: Row) -> tuple[int, object]:
+            self.limits.check_time()
+            return sort_key(row.properties[key.name])
+
         having = [row for row in rows if key.name in row.properties]
         lacking = [row for row in rows if key.name not in row.properties]
-        having.sort(key=lambda row: sort_key(row.properties[key.name]), reverse=key.is_descending)
+        having.sort(key=key_of, reverse=key.is_descending)
         return having + lacking
 
     def limit(self, rows: Rows, offset: int, count: int) -> Rows:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 from typing import Final
 
 from pyredis.modules.search.aggregation.values import Value, as_number, string_argument
@@ -16,9 +17,11 @@ from pyredis.modules.search.aggregation.values import Value, as_number, string_a
 DEFAULT_FORMAT: Final = b"%FT%TZ"
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_SECOND: Final = timedelta(seconds=1)
 _FORMAT_BYTES_MAX: Final = 128
+_TIME_BYTES_MAX: Final = 4096  # of a text, that ``parsetime`` looks at
 _DIRECTIVE: Final = re.compile("%(.)", re.DOTALL)
-_PORTABLE: Final = frozenset("aAbBdGHIjmMpSuUVwWyYz%")
+_PORTABLE: Final = frozenset("aAbBGIjpuUVwWyz%")
 _ABBREVIATIONS: Final = {
     "c": "%a %b %e %H:%M:%S %Y",
     "D": "%m/%d/%y",
@@ -33,6 +36,12 @@ _ABBREVIATIONS: Final = {
     "X": "%H:%M:%S",
 }
 _COMPUTED: Final[dict[str, Callable[[datetime], str]]] = {
+    "Y": lambda time: str(time.year),
+    "m": lambda time: f"{time.month:02}",
+    "d": lambda time: f"{time.day:02}",
+    "H": lambda time: f"{time.hour:02}",
+    "M": lambda time: f"{time.minute:02}",
+    "S": lambda time: f"{time.second:02}",
     "C": lambda time: f"{time.year // 100:02}",
     "e": lambda time: f"{time.day:2}",
     "g": lambda time: f"{time.isocalendar().year % 100:02}",
@@ -113,7 +122,7 @@ def parsetime(value: Value, layout: Value) -> Value:
     Python's ``strptime`` is of no use here. It refuses text after the time, and compiles each
     format, which takes so long that a query with many formats would stall the server.
     """
-    text = string_argument(value, "parsetime").decode("latin-1")
+    text = string_argument(value, "parsetime")[:_TIME_BYTES_MAX].decode("latin-1")
     directives = _expanded(string_argument(layout, "parsetime"))
     parts = None if directives is None else _scan(text, directives)
     if parts is None:
@@ -163,7 +172,7 @@ def _read_part(letter: str, text: str) -> tuple[int, str] | None:
 
 def _time_at(seconds: float) -> datetime | None:
     try:
-        return _EPOCH + timedelta(seconds=int(seconds))
+        return _EPOCH + int(seconds) * _SECOND
     except (ValueError, OverflowError):
         return None
 
@@ -172,5 +181,11 @@ def _expanded(layout: bytes) -> str | None:
     """Return a format without abbreviations such as %F, or None if it is too long."""
     if len(layout) > _FORMAT_BYTES_MAX:
         return None
+    directives = _without_abbreviations(layout)
+    return None if len(directives) > _FORMAT_BYTES_MAX else directives
+
+
+@lru_cache(maxsize=256)
+def _without_abbreviations(layout: bytes) -> str:
     directives = layout.decode("latin-1")
     return _DIRECTIVE.sub(lambda each: _ABBREVIATIONS.get(each[1], each[0]), directives)

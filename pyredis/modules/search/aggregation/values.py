@@ -9,6 +9,7 @@ import math
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from pyredis.modules.search.documents import format_number
+from pyredis.modules.search.limits import VALUE_BYTES, QueryLimits
 from pyredis.protocol.doubles import parse_range_double
 from pyredis.protocol.resp import Error
 
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
 Value: TypeAlias = "float | bytes | tuple[Value, ...] | None"
 
 _NUMBER_BYTES_MAX: Final = 512
-_BYTES_PER_STEP: Final = 64
 
 
 def as_number(value: Value) -> float | None:
@@ -40,10 +40,10 @@ def as_text(value: Value) -> bytes:
     return value if isinstance(value, bytes) else b""
 
 
-def as_reply(value: Value) -> Reply:
+def as_reply(value: Value, limits: QueryLimits) -> Reply:
     """Return a value for the client, which gets numbers as strings in both protocols."""
     if isinstance(value, tuple):
-        return [as_reply(element) for element in value]
+        return [as_reply(element, limits) for element in limits.timed(value)]
     return None if value is None else as_text(value)
 
 
@@ -68,10 +68,10 @@ def sort_key(value: Value) -> tuple[int, Any]:
     return 4, tuple(map(sort_key, value))
 
 
-def cost_of(value: Value) -> int:
-    """Return the steps of a query's budget that it takes to read or to build a value."""
+def size_of(value: Value) -> int:
+    """Return about the bytes of memory that a value takes if it shares none. O(elements)."""
     if isinstance(value, bytes):
-        return 1 + len(value) // _BYTES_PER_STEP
+        return VALUE_BYTES + len(value)
     if isinstance(value, tuple):
-        return 1 + sum(map(cost_of, value))
-    return 1
+        return VALUE_BYTES + sum(map(size_of, value))
+    return VALUE_BYTES

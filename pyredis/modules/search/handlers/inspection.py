@@ -12,14 +12,14 @@ from typing import Final
 
 from pyredis.engine.sessions.session import Block
 from pyredis.modules.family import FamilyCommands, info_reply
-from pyredis.modules.search.access import check_access, check_database
+from pyredis.modules.search.access import check_access, check_database, index_not_found
 from pyredis.modules.search.analysis import stop_words_of
 from pyredis.modules.search.arguments import encode
-from pyredis.modules.search.budget import Budget
 from pyredis.modules.search.catalog import catalog_of
 from pyredis.modules.search.documents import load_all
 from pyredis.modules.search.index import Failures, Index
 from pyredis.modules.search.indexes.inverted import POSITION_BYTES
+from pyredis.modules.search.limits import QueryLimits
 from pyredis.modules.search.live_index import content_of
 from pyredis.modules.search.schema import (
     DEFAULT_LANGUAGE,
@@ -42,7 +42,6 @@ from pyredis.protocol.resp import Error, Reply, SetReply, Simple
 command = FamilyCommands("search", since="1.0.0")
 
 _MB: Final = 1 << 20
-_TAG_STEPS: Final = 3
 _FLAG_ORDER: Final = (
     b"CASESENSITIVE SORTABLE UNF NOSTEM NOINDEX WITHSUFFIXTRIE INDEXEMPTY INDEXMISSING".split()
 )
@@ -63,7 +62,7 @@ def _existing(ctx: DataContext, name: bytes) -> Index:
     check_access(ctx, name)
     index = catalog_of(ctx).find(name)
     if index is None:
-        raise Error("Unknown index name")
+        raise index_not_found(name)
     check_database(ctx)
     return index
 
@@ -76,12 +75,8 @@ def ft_tagvals(ctx: DataContext, name: bytes, field_name: bytes) -> Reply | Bloc
     index = _existing(ctx, name)
     if field_name not in index.tags:
         raise Error("Not a tag field" if index.definition.field(field_name) else "No such field")
-    budget = Budget(ctx.config.search_timeout)
-    tags = SetReply()
-    for tag in index.tags[field_name].terms():
-        budget.spend(_TAG_STEPS)
-        tags.append(encode(tag))
-    return tags
+    limits = QueryLimits(ctx.engine.clock_ns, ctx.config.search_timeout)
+    return SetReply(map(encode, limits.timed(index.tags[field_name].terms())))
 
 
 @command.read("FT.MGET", -3, "index:string name [name ...]", "O(N) for N fields", keys=())
@@ -97,19 +92,27 @@ def ft_get(ctx: DataContext, name: bytes, key: bytes) -> Reply | Block:
 
 
 def _documents(ctx: DataContext, name: bytes, keys: list[bytes]) -> list[Reply]:
-    index, budget = _existing(ctx, name), Budget(ctx.config.search_timeout)
+    index = _existing(ctx, name)
+    hidden = index.definition.hidden_names
+    limits = QueryLimits(ctx.engine.clock_ns, ctx.config.search_timeout)
     found: dict[bytes, Reply] = {}
     for key in filter(index.__contains__, keys):
         content = content_of(ctx.db, key, index.definition.source)
         assert content is not None, "the index has a document that does not exist"
-        found[key] = list(chain.from_iterable(load_all(content, budget).items()))
+        fields = [pair for pair in load_all(content).items() if pair[0] not in hidden]
+        limits.hold_strings(chain.from_iterable(fields))
+        found[key] = list(chain.from_iterable(fields))
     return [found.get(key) for key in keys]
 
 
 @command.read("FT.INFO", 2, "index:string", "O(F) for F fields", keys=())
 def ft_info(ctx: DataContext, name: bytes) -> Reply:
     """Returns the definition of an index, and statistics."""
-    index, catalog = _existing(ctx, name), catalog_of(ctx)
+    catalog = catalog_of(ctx)
+    if catalog.definition(name) is None:
+        # This is the text of RediSearch 2.10, by which libraries test whether an index exists.
+        raise Error("Unknown index name")
+    index = _existing(ctx, name)
     definition = index.definition
     progress = catalog.progress(name)
     cursors = {

@@ -16,6 +16,7 @@ from pyredis.modules.search.access import (
     check_database,
     check_deletable,
     check_prefixes,
+    index_not_found,
 )
 from pyredis.modules.search.arguments import Arguments, left_out
 from pyredis.modules.search.catalog import catalog_of
@@ -75,7 +76,7 @@ def ft_alter(ctx: DataContext, name: bytes, *words: bytes) -> Reply:
     catalog = catalog_of(ctx)
     definition = catalog.definition(name)
     if definition is None:
-        raise Error("Unknown index name")
+        raise index_not_found(name)
     check_prefixes(ctx, definition)
     catalog.alter(extend_definition(definition, _added_fields(words)))
     return OK
@@ -139,6 +140,7 @@ def _has_option(words: tuple[bytes, ...], option: bytes) -> bool:
 
 def _drop(ctx: DataContext, name: bytes) -> Reply:
     if not _exists(ctx, name):
+        # This is the text of RediSearch 2.10. redis-om for Node.js fails with any other.
         raise Error("Unknown Index name")
     check_access(ctx, name)
     catalog_of(ctx).drop(name)
@@ -167,7 +169,7 @@ def ft_del(ctx: DataContext, name: bytes, key: bytes, *words: bytes) -> Reply:
     """Deletes the key of a document, with or without DD. Returns whether it existed."""
     _has_option(words, b"DD")  # Only RediSearch 1 could keep a key that it did not index.
     if not _exists(ctx, name):
-        raise Error("Unknown Index name")
+        raise index_not_found(name)
     check_database(ctx)
     if not del_(ctx, key):
         return 0
@@ -200,7 +202,7 @@ def ft_aliasupdate(ctx: DataContext, alias: bytes, name: bytes) -> Reply:
     """Adds an alias, or moves it to another index."""
     catalog = catalog_of(ctx)
     if name not in catalog.names():
-        raise Error("Unknown index name (or name is an alias itself)")
+        raise Error("SEARCH_INDEX_NOT_FOUND Unknown index name (or name is an alias itself)")
     check_access(ctx, name)
     check_access(ctx, alias)
     catalog.set_alias(alias, name)

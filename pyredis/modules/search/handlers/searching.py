@@ -11,10 +11,10 @@ from pyredis.engine.sessions.session import Block
 from pyredis.modules.family import FamilyCommands, info_reply
 from pyredis.modules.search import documents
 from pyredis.modules.search.access import index_to_query
-from pyredis.modules.search.budget import SENT_BYTES_PER_STEP, Timeout
 from pyredis.modules.search.documents import Content
 from pyredis.modules.search.handlers.search_request import Column, SearchRequest
 from pyredis.modules.search.index import SortValue
+from pyredis.modules.search.limits import QueryLimits
 from pyredis.modules.search.live_index import content_of
 from pyredis.modules.search.query.execution import Hit, Result, run_query
 from pyredis.modules.search.schema import NumericField, Source
@@ -35,9 +35,6 @@ _COMPLEXITY: Final = (
     "O(M log M) for the M matches of the most selective condition. O(N * D) to compare N vectors "
     "of D dimensions"
 )
-_ROW_STEPS: Final = 4
-_LOOKUP_STEPS: Final = 10
-_VALUE_STEPS: Final = 4
 
 _Fields: TypeAlias = dict[bytes, bytes | None]
 
@@ -65,38 +62,32 @@ def ft_search(ctx: DataContext, name: bytes, query: bytes, *words: bytes) -> Rep
     if isinstance(index, Block):
         return index
     request = SearchRequest.parse(words, ctx.config)
-    try:
-        page = _Pager(ctx, request, run_query(ctx, index, query, request.options)).page()
-    except Timeout as timeout:
-        if ctx.config.search_on_timeout == "fail":
-            raise Error(timeout.text) from None
-        page = _Page(0, [], [timeout.text])
+    limits = QueryLimits(ctx.engine.clock_ns, request.options.timeout_ms)
+    page = _Pager(ctx, request, run_query(ctx, index, query, request.options, limits)).page()
     return _resp3_reply(page) if ctx.resp3 else _resp2_reply(page)
 
 
 class _Pager:
-    """Makes the page that a request asks for. Raises Error if that exhausts the budget."""
+    """Makes the page that a request asks for. Raises Error at the query's limits."""
 
     def __init__(self, ctx: DataContext, request: SearchRequest, result: Result) -> None:
         self._db = ctx.db
         self._request = request
         self._result = result
         self._definition = result.index.definition
-        self._budget = result.budget
+        self._limits = result.limits
         self._sort_values = {} if request.sort_by is None else self._values_of(request.sort_by)
 
     def page(self) -> _Page:
         request, result = self._request, self._result
         ranking = self._ranking() if request.count else []
         chosen = ranking[request.offset : request.offset + request.count]
-        self._budget.spend(_ROW_STEPS * len(chosen))
         rows = [self._row(result.hit(document)) for document in chosen]
         return _Page(len(result.documents), rows, result.warnings)
 
     def _ranking(self) -> list[int]:
         """Sort all hits. Ties are in the order of their last writes, which DESC reverses."""
         is_descending = self._request.is_descending
-        self._budget.spend(len(self._result.documents))
         by_age = sorted(self._result.documents, reverse=is_descending)
         if self._request.sort_by is None:
             return sorted(by_age, key=self._result.scores.__getitem__, reverse=True)
@@ -117,9 +108,10 @@ class _Pager:
         if field is None:
             raise Error(b"Property `%b` not loaded nor in schema" % name)
         values = {}
-        for hit in result.hits:
-            value = documents.load_first(self._content_of(hit), field.path, self._budget)
+        for hit in map(result.hit, result.documents):
+            value = documents.load_first(self._content_of(hit), field.path)
             if isinstance(value, bytes):
+                self._limits.hold(len(value))
                 values[hit.document] = value
         return values
 
@@ -129,8 +121,9 @@ class _Pager:
         if not request.omits_content:
             columns = request.columns
             content = dict(self._columns(hit, columns)) if columns else self._whole_document(hit)
-            # The client chooses these names, and each row repeats them.
-            self._budget.spend(sum(map(len, content)) / SENT_BYTES_PER_STEP)
+            for name in self._definition.hidden_names:
+                content.pop(name, None)
+            self._limits.hold_strings([*content, *content.values()])
         details: dict[bytes, Reply] = {}
         if request.with_scores:
             details[b"score"] = self._result.score(hit)
@@ -156,9 +149,7 @@ class _Pager:
         computed: dict[bytes, SortValue] = {**hit.distances}
         if self._request.sort_by is not None and hit.document in self._sort_values:
             computed[self._request.sort_by] = self._sort_values[hit.document]
-        stored = documents.load_all(self._content_of(hit), self._budget)
-        if self._definition.source is Source.HASH and self._definition.payload_field is not None:
-            stored.pop(self._definition.payload_field, None)
+        stored = documents.load_all(self._content_of(hit))
         shown = {name: documents.format_value(value) for name, value in computed.items()}
         # A stored field replaces its normalized copy, but must not hide a distance.
         shown.update((name, value) for name, value in stored.items() if name not in hit.distances)
@@ -166,26 +157,24 @@ class _Pager:
 
     def _columns(self, hit: Hit, columns: list[Column]) -> Iterator[tuple[bytes, bytes | None]]:
         """Yield the title and value of each column that a hit has. Distances come first."""
-        self._budget.spend(_VALUE_STEPS * len(columns))
         content = self._content_of(hit)
-        for source, title in sorted(columns, key=lambda each: each.source not in hit.distances):
+        ordered = sorted(columns, key=lambda each: each.source not in hit.distances)
+        for source, title in self._limits.timed(ordered):
             field = self._definition.field(source)
             if source in hit.distances:
                 yield title, documents.format_number(hit.distances[source])
             elif source == b"__key":
-                self._budget.spend(len(hit.key) / SENT_BYTES_PER_STEP)
                 yield title, hit.key
             elif isinstance(field, NumericField) and self._definition.source is Source.HASH:
                 if (number := hit.sort_value(field)) is not None:
                     yield title, documents.format_value(number)
             else:
                 path = source if field is None else field.path
-                value = documents.load_first(content, path, self._budget)
-                if value is not documents.Missing.VALUE:
+                value = documents.load_first(content, path)
+                if value is not documents.MISSING:
                     yield title, value
 
     def _content_of(self, hit: Hit) -> Content:
-        self._budget.spend(_LOOKUP_STEPS)
         content = content_of(self._db, hit.key, self._definition.source)
         assert content is not None, "the index has a document that does not exist"
         return content

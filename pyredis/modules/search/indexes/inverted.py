@@ -19,7 +19,7 @@ from typing import Final, TypeAlias
 
 from sortedcontainers import SortedList
 
-from pyredis.modules.search.work import ITEM_STEPS, Work
+from pyredis.modules.search.work import Work
 
 Positions: TypeAlias = tuple[int, ...]
 """Where a document has a term, counted in words and in ascending order. A tag has none."""
@@ -64,7 +64,7 @@ class InvertedIndex:
             self.posting_count += 1
             self.position_count += len(positions)
             self._character_count += len(term)
-            yield ITEM_STEPS
+            yield
 
     def discard(self, document: int) -> Work:
         """Remove a document if it is present, and the terms that no other document has."""
@@ -76,7 +76,7 @@ class InvertedIndex:
             if not postings:
                 del self._postings[term]
                 self._vocabulary.remove(term)
-            yield ITEM_STEPS
+            yield
 
     def postings(self, term: str) -> Postings:
         """Return the postings of a term, which are empty if it is unknown. O(1)."""

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from sortedcontainers import SortedList
 
-from pyredis.modules.search.work import ITEM_STEPS, Work
+from pyredis.modules.search.work import Work
 
 _NUMBER_BYTES: Final = 110
 _DOCUMENT_BYTES: Final = 90
@@ -47,14 +47,14 @@ class OrderedIndex:
         for number in numbers:
             self._pairs.add((number, document))
             added.append(number)
-            yield ITEM_STEPS
+            yield
         self._numbers_by_document[document] = tuple(added)
 
     def discard(self, document: int) -> Work:
         """Remove a document if it is present. O(log n) for each number."""
         for number in self._numbers_by_document.pop(document, ()):
             self._pairs.remove((number, document))
-            yield ITEM_STEPS
+            yield
 
     def numbers_of(self, document: int) -> tuple[float, ...]:
         """Return the numbers of a document. O(1)."""

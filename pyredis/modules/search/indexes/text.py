@@ -11,15 +11,16 @@ from collections import Counter, defaultdict
 from collections.abc import Generator, Iterable, Mapping
 from typing import Final, NamedTuple
 
-from pyredis.modules.search.analysis import STEM_STEPS, stem_of, stop_words_of, words_of
+from pyredis.modules.search.analysis import stem_of, stop_words_of, words_of
+from pyredis.modules.search.arguments import encode
 from pyredis.modules.search.indexes.inverted import InvertedIndex
 from pyredis.modules.search.schema import Definition, TextField
-from pyredis.modules.search.work import CHARACTERS_PER_STEP, ITEM_STEPS, Work
+from pyredis.modules.search.work import Work
 
 STEM_MARK: Final = "\0"
 """No word begins with this, since analysis drops control characters."""
 
-_STEMMED_LENGTH_MIN: Final = 4
+_STEMMED_BYTES_MIN: Final = 4
 _ELEMENT_GAP: Final = 100  # positions between the strings of an array, which no phrase spans
 _TERM_BYTES: Final = 40
 _DOCUMENT_BYTES: Final = 110
@@ -77,14 +78,15 @@ class TextIndex:
                 yield from self.by_field[field.name].add(document, terms)
             for term, positions in terms.items():
                 frequency = frequency_weight(field, term) * len(positions)
+                if term not in frequencies:
+                    self.document_frequencies[term] += 1
                 frequencies[term] += frequency
                 if not term.startswith(STEM_MARK):
                     length += frequency
-                yield ITEM_STEPS
+                yield
         if frequencies:
             self._sizes[document] = Size(length, max(frequencies.values()))
             self.total_length += length
-            self.document_frequencies.update(frequencies.keys())
 
     def discard(self, document: int) -> Work:
         """Remove a document if it is present."""
@@ -97,7 +99,7 @@ class TextIndex:
             self.document_frequencies[term] -= 1
             if not self.document_frequencies[term]:
                 del self.document_frequencies[term]
-            yield 1
+            yield
 
 
 class _Reader:
@@ -110,24 +112,22 @@ class _Reader:
 
     def read(
         self, field: TextField, texts: Iterable[str]
-    ) -> Generator[float, None, Mapping[str, list[int]]]:
+    ) -> Generator[None, None, Mapping[str, list[int]]]:
         """``Work`` that returns the positions of each word, and of each stem that differs."""
         positions: defaultdict[str, list[int]] = defaultdict(list)
-        word_steps = ITEM_STEPS if field.is_unstemmed else STEM_STEPS
         position = self._next_position
         for text in texts:
             words = [""] if field.indexes_empty and not text else words_of(text)
             for word in words:
-                yield word_steps
-                if word in self._stop_words:
+                yield
+                if word is None or word in self._stop_words:
                     continue
                 positions[word].append(position)
-                if not field.is_unstemmed and len(word) >= _STEMMED_LENGTH_MIN:
+                if not field.is_unstemmed and len(encode(word)) >= _STEMMED_BYTES_MIN:
                     stem = stem_of(word, self._language)
                     if stem != word:
                         positions[STEM_MARK + stem].append(position)
                 position += 1
                 self._next_position = position
             position += _ELEMENT_GAP - 1
-            yield ITEM_STEPS + len(text) / CHARACTERS_PER_STEP
         return positions

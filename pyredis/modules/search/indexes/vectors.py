@@ -21,8 +21,8 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
-from pyredis.modules.search.budget import Budget
 from pyredis.modules.search.documents import InvalidValue, Value
+from pyredis.modules.search.limits import QueryLimits
 from pyredis.modules.search.schema import ComponentType, Metric, VectorField
 
 Array: TypeAlias = NDArray[Any]
@@ -35,9 +35,9 @@ _FORMATS: Final = {
     ComponentType.INT8: "i1",
     ComponentType.UINT8: "u1",
 }
+_INTEGERS: Final = (ComponentType.INT8, ComponentType.UINT8)
 _ROW_BYTES: Final = 330  # without the components
-_ESTIMATED_COMPONENTS_PER_STEP: Final = 1000
-_COPIED_COMPONENTS_PER_STEP: Final = 100
+_BLOCK_COMPONENTS: Final = 1 << 20  # refined between two checks of the deadline
 
 
 class _Estimates(NamedTuple):
@@ -89,6 +89,8 @@ class VectorIndex:
     def _blob_of(self, numbers: Value) -> bytes:
         if not isinstance(numbers, list) or not set(map(type, numbers)) <= {int, float}:
             raise InvalidValue("Invalid JSON type: expected an array of numbers")
+        if self._field.component_type in _INTEGERS and float in map(type, numbers):
+            raise InvalidValue("Invalid JSON type: expected an array of integers")
         components: Array = np.array(numbers, np.float64)
         if self._field.component_type is ComponentType.BFLOAT16:
             # This rounds to the nearest value, and a tie to the even one.
@@ -130,39 +132,38 @@ class VectorIndex:
         self._squared_lengths = np.resize(self._squared_lengths, len(matrix))
 
     def nearest(
-        self, query: Array, count: int, among: Collection[int] | None, budget: Budget
+        self, query: Array, count: int, among: Collection[int] | None, limits: QueryLimits
     ) -> dict[int, float]:
         """Return the distances of the ``count`` nearest documents, in ascending order.
 
-        ``among`` has the eligible documents; None stands for all. Raises Error beyond the budget.
+        ``among`` has the eligible documents; None stands for all. Raises Error after the deadline.
         """
-        rows, low, high = self._estimate(query, among, budget)
+        rows, low, high = self._estimate(query, among)
         # So many rows belong to at least ``count`` documents, even if some have several.
         enough = count + len(self) - len(self._rows_by_document)
         if enough < len(rows):
             rows = rows[low <= np.partition(high, enough)[enough]]
-        return dict(list(self._refine(query, rows, budget).items())[:count])
+        return dict(list(self._refine(query, rows, limits).items())[:count])
 
     def within(
-        self, query: Array, radius: float, among: Collection[int] | None, budget: Budget
+        self, query: Array, radius: float, among: Collection[int] | None, limits: QueryLimits
     ) -> dict[int, float]:
         """Like ``nearest``, but return all documents whose distance is at most ``radius``."""
         with np.errstate(all="ignore"):
             radius = float(self._float.type(radius))  # as precise as the distances
-        rows, low, _ = self._estimate(query, among, budget)
-        distances = self._refine(query, rows[low <= radius], budget)
+        rows, low, _ = self._estimate(query, among)
+        distances = self._refine(query, rows[low <= radius], limits)
         return {document: found for document, found in distances.items() if found <= radius}
 
     @np.errstate(all="ignore")
-    def _estimate(self, query: Array, among: Collection[int] | None, budget: Budget) -> _Estimates:
+    def _estimate(self, query: Array, among: Collection[int] | None) -> _Estimates:
         dimensions = self._field.dimensions
         if among is None:
             rows = np.arange(len(self))
         else:
-            budget.spend(len(among))
             listed = [row for each in among for row in self._rows_by_document.get(each, ())]
             rows = np.array(listed, np.intp)
-        products = self._products(query, rows, budget)
+        products = self._products(query, rows)
         squares, query_square = self._squared_lengths[rows], query @ query
         error = 2 * (dimensions + 2) * np.finfo(self._float).eps
         match self._field.metric:
@@ -180,34 +181,36 @@ class VectorIndex:
         high = np.where(is_known, distances + error, np.inf)
         return _Estimates(rows, low, high)
 
-    def _products(self, query: Array, rows: Array, budget: Budget) -> Array:
+    def _products(self, query: Array, rows: Array) -> Array:
         """Return the inner products with some rows. Picking rows copies them, which is slow."""
-        steps_for_all = len(self) * (len(query) / _ESTIMATED_COMPONENTS_PER_STEP + 0.1)
-        steps_for_picked = len(rows) * (len(query) / _COPIED_COMPONENTS_PER_STEP + 0.1)
-        budget.spend(min(steps_for_all, steps_for_picked))
-        if steps_for_picked < steps_for_all:
+        if len(rows) < len(self) // 10:
             return _row_products(self._matrix[rows], query)
         return np.take(self._matrix[: len(self)] @ query, rows)
 
-    @np.errstate(all="ignore")
-    def _refine(self, query: Array, rows: Array, budget: Budget) -> dict[int, float]:
+    def _refine(self, query: Array, rows: Array, limits: QueryLimits) -> dict[int, float]:
         """Return the distances of the rows' documents, sorted by distance and then by ID."""
-        budget.spend(len(rows) * (2 + len(query) / _COPIED_COMPONENTS_PER_STEP))
+        distances = np.empty(len(rows), self._float)
+        block_rows = _BLOCK_COMPONENTS // len(query)
+        for start in limits.timed(range(0, len(rows), block_rows)):
+            block = slice(start, start + block_rows)
+            distances[block] = self._exact_distances(query, rows[block])
+        documents = [self._documents[row] for row in rows.tolist()]
+        found: dict[int, float] = {}
+        for at in limits.timed(np.lexsort((documents, distances)).tolist()):
+            found.setdefault(documents[at], float(distances[at]))
+        return found
+
+    @np.errstate(all="ignore")
+    def _exact_distances(self, query: Array, rows: Array) -> Array:
         vectors, query = self._matrix[rows].astype(np.float64), query.astype(np.float64)
         if self._field.metric is Metric.L2:
             vectors -= query
-            distances = _row_products(vectors, vectors).astype(self._float)
-        else:
-            similarities = _row_products(vectors, query)
-            if self._field.metric is Metric.COSINE:
-                squares = _row_products(vectors, vectors) * _row_products(query, query)
-                similarities /= np.sqrt(squares)
-            distances = 1 - similarities.astype(self._float)
-        documents = [self._documents[row] for row in rows.tolist()]
-        found: dict[int, float] = {}
-        for at in np.lexsort((documents, distances)).tolist():
-            found.setdefault(documents[at], float(distances[at]))
-        return found
+            return _row_products(vectors, vectors).astype(self._float)
+        similarities = _row_products(vectors, query)
+        if self._field.metric is Metric.COSINE:
+            squares = _row_products(vectors, vectors) * _row_products(query, query)
+            similarities /= np.sqrt(squares)
+        return 1 - similarities.astype(self._float)
 
 
 def _row_products(left: Array, right: Array) -> Array:

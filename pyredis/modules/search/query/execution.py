@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cached_property
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from pyredis.modules.search.access import check_database
 from pyredis.modules.search.arguments import encode, left_out
 from pyredis.modules.search.index import Index, SortValue
 from pyredis.modules.search.libraries import PARSER, require
+from pyredis.modules.search.limits import QueryLimits
 from pyredis.modules.search.query.grammar import GRAMMARS
 from pyredis.modules.search.query.lookups import NearestNeighbors, VectorSearch
 from pyredis.modules.search.query.operators import Documents, Operator
@@ -19,9 +20,6 @@ from pyredis.modules.search.query.scope import Scope
 from pyredis.modules.search.query.scoring import SCORERS, Scores
 from pyredis.modules.search.schema import Field
 from pyredis.node.context import DataContext
-
-_HIT_STEPS: Final = 3
-_PARSE_STEPS_PER_BYTE: Final = 2
 
 
 class Hit(NamedTuple):
@@ -40,7 +38,7 @@ class Hit(NamedTuple):
 class Result:
     """The documents that a query has found. It is valid until the index changes.
 
-    Hits and scores are computed on demand, which raises Error if it exhausts the budget.
+    Hits and scores are computed on demand, which raises Error after the deadline.
     """
 
     def __init__(
@@ -53,7 +51,7 @@ class Result:
         self._options = scope.options
         self._root = root
         self.index = scope.index
-        self.budget = scope.budget
+        self.limits = scope.limits
         self.warnings = sorted(scope.warnings)
         self.documents = documents
         self.distances = {name: search.distances for name, search in searches.items()}
@@ -61,45 +59,50 @@ class Result:
 
     def hit(self, document: int) -> Hit:
         """Return the hit for one of the documents."""
-        self.budget.spend(_HIT_STEPS + len(self.distances))
-        distances = {
-            name: found[document] for name, found in self.distances.items() if document in found
-        }
-        return Hit(document, self.index.entries[document].key, distances, self.index)
+        self.limits.check_time()
+        key = self.index.entries[document].key
+        return Hit(document, key, self.distances_of(document), self.index)
 
-    @cached_property
-    def hits(self) -> list[Hit]:
-        """All hits: by distance after KNN, and otherwise in the order of their last writes."""
+    def distances_of(self, document: int) -> dict[bytes, float]:
+        """Return the distances of a document's vectors, by their names."""
+        distances = {}
+        for name, found in self.distances.items():
+            if document in found:
+                distances[name] = found[document]
+        return distances
+
+    def ordered(self) -> list[int]:
+        """Return the documents: by distance after KNN, and otherwise by their last writes."""
         if isinstance(self._root, NearestNeighbors):
-            return [self.hit(document) for document in self._root.distances]
-        return [self.hit(document) for document in sorted(self.documents)]
+            return list(self._root.distances)
+        return sorted(self.documents)
 
     @cached_property
     def scores(self) -> Scores:
         """The relevance of each document."""
-        self.budget.spend(len(self.documents))
-        scorer = SCORERS[self._options.scorer](self.index, self._options.payload)
+        scorer = SCORERS[self._options.scorer](self.index, self._options.payload, self.limits)
         sums = dict.fromkeys(self.documents, 0.0) | self._root.scores(self.documents, scorer)
-        return scorer.finish(sums, self._root.spread)
+        return scorer.finish(sums, self._root.spreads)
 
     def score(self, hit: Hit) -> float:
         """Return the relevance of a hit."""
         return self.scores[hit.document]
 
-    def matched_terms(self, hit: Hit) -> list[bytes]:
-        """Return the words, stems and tags by which a hit matches the query."""
-        return [encode(term) for term in self._root.terms(hit.document)]
+    def matched_terms(self, document: int) -> list[bytes]:
+        """Return the words, stems and tags by which a document matches the query."""
+        return [encode(term) for term in self._root.terms(document)]
 
 
-def run_query(ctx: DataContext, index: Index, query: bytes, options: QueryOptions) -> Result:
-    """Return what a query finds. Raises Error if it is invalid or needs too much work."""
+def run_query(
+    ctx: DataContext, index: Index, query: bytes, options: QueryOptions, limits: QueryLimits
+) -> Result:
+    """Return what a query finds. Raises Error if it is invalid or exceeds its limits."""
     check_database(ctx)
     if options.dialect not in GRAMMARS:
         raise left_out(f"DIALECT {options.dialect}")
-    scope = Scope(index, options)
+    scope = Scope(index, options, limits)
     planner = Planner(scope)
-    syntax_tree = require(PARSER).parse(query, options.dialect)
-    scope.budget.spend(_PARSE_STEPS_PER_BYTE * len(query))
+    syntax_tree = require(PARSER).parse(query, options.dialect, limits)
     root = planner.plan(syntax_tree)
     index.query_count += 1
 

@@ -33,7 +33,7 @@ attribute: PARAMETER ":" operand
 LETTER: /[^\x00-\/:-@\[-^`{-\x7f]/ | /\\[\t-\r -\/:-@\[-`{-~]/
 TERM: LETTER+
 DECIMAL: /[0-9]++(\.[0-9]++)?/ | /(?<![\w.])\.[0-9]++/
-NUMBER: /-?/ (DECIMAL /([eE][-+]?[0-9]++)?/ | /inf(inity)?/i) /(?![\w\\])/
+NUMBER: /-?/ (DECIMAL /([eE][-+]?[0-9]++)?/ | /inf(inity)?/i) /(?![\w\\]|[^\x00-\x7f])/
 WORD.2: TERM
 NUMERAL.3: NUMBER
 PARAMETER.2: "$" TERM

@@ -3,24 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.data.structures import geohash
-from pyredis.modules.search.budget import Budget
 from pyredis.modules.search.index import Index
-from pyredis.modules.search.indexes.inverted import InvertedIndex
+from pyredis.modules.search.indexes.inverted import InvertedIndex, Positions
 from pyredis.modules.search.indexes.ordered import Interval, OrderedIndex
 from pyredis.modules.search.indexes.text import STEM_MARK, frequency_weight
+from pyredis.modules.search.limits import QueryLimits
 from pyredis.modules.search.query.operators import Documents, Operator, common
 from pyredis.modules.search.query.scoring import Scorer, Scores
 from pyredis.modules.search.schema import TextField
 
 if TYPE_CHECKING:
     from pyredis.modules.search.indexes.vectors import Array
-
-_FORMULA_STEPS: Final = 2
-_DISTANCE_STEPS: Final = 6
-_CELLS_STEPS: Final = 100
 
 
 class AllDocuments(Operator):
@@ -30,22 +26,20 @@ class AllDocuments(Operator):
         return candidates
 
     def _scores(self, matches: Documents, scorer: Scorer) -> Scores:
-        self.budget.spend(_FORMULA_STEPS * len(matches))
         return {document: scorer.of_term(document, 1, 1.0) for document in matches}
 
 
 class Members(Operator):
     """The documents of a set that the index keeps, such as those that lack a field."""
 
-    def __init__(self, budget: Budget, documents: Documents) -> None:
-        super().__init__(budget, len(documents))
+    def __init__(self, limits: QueryLimits, documents: Documents) -> None:
+        super().__init__(limits, len(documents))
         self._documents = documents
 
     def _select(self, candidates: Documents) -> Documents:
-        return common(candidates, self._documents, self.budget)
+        return common(candidates, self._documents, self.limits)
 
     def _scores(self, matches: Documents, scorer: Scorer) -> Scores:
-        self.budget.spend(_FORMULA_STEPS * len(matches))
         idf = scorer.idf(len(self._documents))
         return {document: scorer.of_term(document, 1, idf) for document in matches}
 
@@ -53,8 +47,8 @@ class Members(Operator):
 class Tagged(Members):
     """The documents that have a tag."""
 
-    def __init__(self, budget: Budget, tags: InvertedIndex, tag: str) -> None:
-        super().__init__(budget, tags.postings(tag).keys())
+    def __init__(self, limits: QueryLimits, tags: InvertedIndex, tag: str) -> None:
+        super().__init__(limits, tags.postings(tag).keys())
         self._tag = tag
 
     def terms(self, document: int) -> list[str]:
@@ -65,12 +59,11 @@ class Term(Operator):
     """The documents that have a term in one of some text fields."""
 
     def __init__(
-        self, budget: Budget, index: Index, term: str, fields: Iterable[TextField]
+        self, limits: QueryLimits, index: Index, term: str, fields: Iterable[TextField]
     ) -> None:
-        budget.spend(len(index.definition.text_fields))
         by_field = (index.text.by_field[field.name].postings(term) for field in fields)
         self._postings = [postings for postings in by_field if postings]
-        super().__init__(budget, sum(map(len, self._postings)))
+        super().__init__(limits, sum(map(len, self._postings)))
         self._index = index
         self._term = term
 
@@ -80,17 +73,19 @@ class Term(Operator):
     def positions(self, document: int) -> Sequence[int]:
         if self._index.definition.omits_positions:
             return ()
-        self.budget.spend(len(self._postings))
-        return [position for each in self._postings for position in each.get(document, ())]
+        positions: Positions = ()
+        for postings in self._postings:
+            self.limits.check_time()
+            positions += postings.get(document, ())
+        return positions
 
     def _select(self, candidates: Documents) -> Documents:
         found: set[int] = set()
         for postings in self._postings:
-            found.update(common(candidates, postings.keys(), self.budget))
+            found.update(common(candidates, postings.keys(), self.limits))
         return found
 
     def _scores(self, matches: Documents, scorer: Scorer) -> Scores:
-        self.budget.spend(_FORMULA_STEPS * len(matches))
         idf = scorer.idf(self._index.text.document_frequencies[self._term])
         return {
             document: scorer.of_term(document, frequency, idf)
@@ -105,7 +100,7 @@ class Term(Operator):
         for field in self._index.definition.text_fields:
             postings = self._index.text.by_field[field.name].postings(self._term)
             weight = frequency_weight(field, self._term)
-            for document in common(matches, postings.keys(), self.budget):
+            for document in common(matches, postings.keys(), self.limits):
                 frequencies[document] += weight * len(postings[document])
         return frequencies
 
@@ -113,16 +108,14 @@ class Term(Operator):
 class _IntervalScan(Operator):
     """The documents with a number that passes a test. Only numbers in ``intervals`` can."""
 
-    steps_per_test = 1
-
     def __init__(
         self,
-        budget: Budget,
+        limits: QueryLimits,
         numbers: OrderedIndex,
         intervals: Sequence[Interval],
         test: Callable[[float], bool],
     ) -> None:
-        super().__init__(budget, sum(map(numbers.count, intervals)))
+        super().__init__(limits, sum(map(numbers.count, intervals)))
         self._numbers = numbers
         self._intervals = intervals
         self._test = test
@@ -131,46 +124,43 @@ class _IntervalScan(Operator):
         if len(candidates) < self.estimate:
             # It is cheaper to look at each candidate than at each number in the intervals.
             return set(filter(self._matches, candidates))
-        self.budget.spend(self.steps_per_test * self.estimate)
         return {
             document
             for interval in self._intervals
-            for number, document in self._numbers.scan(interval)
+            for number, document in self.limits.timed(self._numbers.scan(interval))
             if document in candidates and self._test(number)
         }
 
     def _matches(self, document: int) -> bool:
-        numbers = self._numbers.numbers_of(document)
-        self.budget.spend(1 + self.steps_per_test * len(numbers))
-        return any(map(self._test, numbers))
+        for number in self._numbers.numbers_of(document):
+            self.limits.check_time()
+            if self._test(number):
+                return True
+        return False
 
     def _scores(self, matches: Documents, scorer: Scorer) -> Scores:
-        self.budget.spend(len(matches))
         return {document: scorer.of_filter(document) for document in matches}
 
 
 class InInterval(_IntervalScan):
     """The documents with a number in an interval."""
 
-    def __init__(self, budget: Budget, numbers: OrderedIndex, interval: Interval) -> None:
+    def __init__(self, limits: QueryLimits, numbers: OrderedIndex, interval: Interval) -> None:
         low, high = interval
-        super().__init__(budget, numbers, [interval], lambda number: low <= number <= high)
+        super().__init__(limits, numbers, [interval], lambda number: low <= number <= high)
 
 
 class InCircle(_IntervalScan):
     """The documents with a place in a circle."""
 
-    steps_per_test = _DISTANCE_STEPS
-
     def __init__(
-        self, budget: Budget, places: OrderedIndex, center: geohash.Position, radius_m: float
+        self, limits: QueryLimits, places: OrderedIndex, center: geohash.Position, radius_m: float
     ) -> None:
         def is_inside(place: float) -> bool:
             return geohash.distance_m(center, geohash.position_of(place)) <= radius_m
 
-        budget.spend(_CELLS_STEPS)
         cells = geohash.Circle(center, radius_m, unit_m=1).cells()
-        super().__init__(budget, places, [Interval(*cell) for cell in cells], is_inside)
+        super().__init__(limits, places, [Interval(*cell) for cell in cells], is_inside)
 
 
 class VectorTarget(NamedTuple):
@@ -184,8 +174,8 @@ class VectorTarget(NamedTuple):
 class VectorSearch(Operator):
     """An operator that also finds the ``distances`` of its matches, in ascending order."""
 
-    def __init__(self, budget: Budget, target: VectorTarget) -> None:
-        super().__init__(budget)
+    def __init__(self, limits: QueryLimits, target: VectorTarget) -> None:
+        super().__init__(limits)
         self._vectors = target.searched.vectors[target.field_name]
         self._query = target.vector
         self._document_count = len(target.searched)
@@ -199,21 +189,23 @@ class VectorSearch(Operator):
 class WithinDistance(VectorSearch):
     """The documents with a vector within a radius."""
 
-    def __init__(self, budget: Budget, target: VectorTarget, radius: float) -> None:
-        super().__init__(budget, target)
+    def __init__(self, limits: QueryLimits, target: VectorTarget, radius: float) -> None:
+        super().__init__(limits, target)
         self._radius = radius
 
     def _select(self, candidates: Documents) -> Documents:
         among = self._among(candidates)
-        self.distances = self._vectors.within(self._query, self._radius, among, self.budget)
+        self.distances = self._vectors.within(self._query, self._radius, among, self.limits)
         return self.distances.keys()
 
 
 class NearestNeighbors(VectorSearch):
     """Of the documents that match the child, the ``count`` with the nearest vectors."""
 
-    def __init__(self, budget: Budget, target: VectorTarget, count: int, child: Operator) -> None:
-        super().__init__(budget, target)
+    def __init__(
+        self, limits: QueryLimits, target: VectorTarget, count: int, child: Operator
+    ) -> None:
+        super().__init__(limits, target)
         self._count = count
         self._child = child
 
@@ -222,7 +214,7 @@ class NearestNeighbors(VectorSearch):
 
     def _select(self, candidates: Documents) -> Documents:
         among = self._among(self._child.select(candidates))
-        self.distances = self._vectors.nearest(self._query, self._count, among, self.budget)
+        self.distances = self._vectors.nearest(self._query, self._count, among, self.limits)
         return self.distances.keys()
 
     def _scores(self, matches: Documents, scorer: Scorer) -> Scores:

@@ -14,39 +14,34 @@ from __future__ import annotations
 
 import math
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import Sequence, Set
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
-from pyredis.modules.search.budget import Budget
-from pyredis.modules.search.query import proximity
-from pyredis.modules.search.query.proximity import Proximity
+from pyredis.modules.search.limits import QueryLimits
+from pyredis.modules.search.query.proximity import Proximity, least_distance
 from pyredis.modules.search.query.scoring import Scorer, Scores
 
 Documents: TypeAlias = Set[int]
 
-SET_STEPS: Final = 0.2
-"""The cost of one element in an operation on sets."""
-_OPERATOR_STEPS: Final = 10
-_POSITION_STEPS: Final = 2
 
-
-def common(first: Documents, second: Documents, budget: Budget) -> Documents:
+def common(first: Documents, second: Documents, limits: QueryLimits) -> Documents:
     """Return the intersection of two sets. O(the smaller one)."""
+    limits.check_time()
     smaller, larger = sorted((first, second), key=len)
-    budget.spend(SET_STEPS * len(smaller))
     return set(filter(larger.__contains__, smaller))
 
 
 class Operator(ABC):
     """A node of a query plan. It is used once: ``select``, and then the other methods.
 
-    ``estimate`` is an upper bound on the number of its matches. All methods raise Error when the
-    budget is exhausted.
+    ``estimate`` is an upper bound on the number of its matches. All methods raise Error after the
+    deadline.
     """
 
-    def __init__(self, budget: Budget, estimate: float = math.inf) -> None:
-        budget.spend(_OPERATOR_STEPS)
-        self.budget = budget
+    def __init__(self, limits: QueryLimits, estimate: float = math.inf) -> None:
+        limits.check_time()
+        self.limits = limits
         self.estimate = estimate
         self.weight = 1.0
         self.selected: Documents = frozenset()
@@ -55,15 +50,16 @@ class Operator(ABC):
         """Return the candidates that match, and remember them."""
         if candidates:
             self.selected = self._select(candidates)
+            self.limits.check_time()
         return self.selected
 
     def scores(self, hits: Documents, scorer: Scorer) -> Scores:
         """Return the scores of those hits that this operator has selected. It may omit zeros."""
-        matches = common(hits, self.selected, self.budget)
+        matches = common(hits, self.selected, self.limits)
         if not matches:
             return {}
         scores = self._scores(matches, scorer)
-        self.budget.spend(2 * SET_STEPS * len(scores))
+        self.limits.check_time()
         if self.weight == 1:
             return scores
         return {document: self.weight * score for document, score in scores.items()}
@@ -76,9 +72,9 @@ class Operator(ABC):
         """Return the terms by which a selected document matches."""
         return []
 
-    def spread(self, document: int) -> int:
-        """Return how far apart the matches of the children are in a selected document."""
-        return 1
+    def spreads(self) -> dict[int, int]:
+        """Return how far apart the children match in each selected document. It may omit ones."""
+        return {}
 
     @abstractmethod
     def _select(self, candidates: Documents) -> Documents: ...
@@ -90,30 +86,46 @@ class Operator(ABC):
 class _Compound(Operator):
     """An operator whose words and score are those of its children."""
 
-    def __init__(self, budget: Budget, children: Sequence[Operator], estimate: float) -> None:
-        super().__init__(budget, estimate)
+    def __init__(self, limits: QueryLimits, children: Sequence[Operator], estimate: float) -> None:
+        super().__init__(limits, estimate)
         self._children = children
 
     def positions(self, document: int) -> Sequence[int]:
-        return sorted({position for word in self._words(document) for position in word})
+        words = self._words(document)
+        if len(words) == 1:
+            return words[0]
+        return sorted({position for word in self.limits.timed(words) for position in word})
 
     def terms(self, document: int) -> list[str]:
         return [term for child in self._matching(document) for term in child.terms(document)]
 
-    def spread(self, document: int) -> int:
-        matching = len(self._matching(document))
-        if matching < 2:
-            return 1
-        return proximity.spread(self._words(document)) or matching - 1
+    def spreads(self) -> dict[int, int]:
+        # A spread is the Euclidean norm of the least distances between successive words.
+        squares = dict.fromkeys(self.selected, 0)
+        matching_children: Counter[int] = Counter()
+        previous: dict[int, Sequence[int]] = {}
+        for child in self._children:
+            matches = common(self.selected, child.selected, self.limits)
+            matching_children.update(matches)
+            for document in matches:
+                if positions := child.positions(document):
+                    if document in previous:
+                        distance = least_distance(previous[document], positions, self.limits)
+                        squares[document] += distance * distance
+                    previous[document] = positions
+        return {
+            document: math.isqrt(squares[document]) or count - 1
+            for document, count in matching_children.items()
+            if count > 1
+        }
 
     def _matching(self, document: int) -> list[Operator]:
-        self.budget.spend(1 + SET_STEPS * len(self._children))
+        self.limits.check_time()
         return [child for child in self._children if document in child.selected]
 
     def _words(self, document: int) -> list[Sequence[int]]:
         """Return the positions of each child that has some in a document."""
         words = [child.positions(document) for child in self._matching(document)]
-        self.budget.spend(_POSITION_STEPS * (len(words) + sum(map(len, words))))
         return [positions for positions in words if positions]
 
     def _scores(self, matches: Documents, scorer: Scorer) -> Scores:
@@ -127,8 +139,10 @@ class _Compound(Operator):
 class Intersection(_Compound):
     """The documents that match all children, of which there is at least one, closely enough."""
 
-    def __init__(self, budget: Budget, children: Sequence[Operator], closeness: Proximity) -> None:
-        super().__init__(budget, children, min(child.estimate for child in children))
+    def __init__(
+        self, limits: QueryLimits, children: Sequence[Operator], closeness: Proximity
+    ) -> None:
+        super().__init__(limits, children, min(child.estimate for child in children))
         self._closeness = closeness
 
     def _select(self, candidates: Documents) -> Documents:
@@ -136,20 +150,21 @@ class Intersection(_Compound):
             candidates = child.select(candidates)
         if not self._closeness.is_restrictive:
             return candidates
-        return {each for each in candidates if self._closeness.holds(self._words(each))}
+        return {
+            each for each in candidates if self._closeness.holds(self._words(each), self.limits)
+        }
 
 
 class Union(_Compound):
     """The documents that match any child. Without children, it matches nothing."""
 
-    def __init__(self, budget: Budget, children: Sequence[Operator]) -> None:
-        super().__init__(budget, children, sum(child.estimate for child in children))
+    def __init__(self, limits: QueryLimits, children: Sequence[Operator]) -> None:
+        super().__init__(limits, children, sum(child.estimate for child in children))
 
     def _select(self, candidates: Documents) -> Documents:
         found: set[int] = set()
         for child in self._children:
             matches = child.select(candidates)
-            self.budget.spend(SET_STEPS * len(matches))
             found.update(matches)
         return found
 
@@ -161,17 +176,17 @@ class Union(_Compound):
         return combined
 
 
-def any_of(budget: Budget, operators: Sequence[Operator]) -> Operator:
+def any_of(limits: QueryLimits, operators: Sequence[Operator]) -> Operator:
     """Return the union of some operators, or the only one of them that can match anything."""
     possible = [operator for operator in operators if operator.estimate]
-    return possible[0] if len(possible) == 1 else Union(budget, possible)
+    return possible[0] if len(possible) == 1 else Union(limits, possible)
 
 
 class Expansion(Union):
     """The terms that a pattern stands for. As in Redis, only a document's first one scores."""
 
-    def spread(self, document: int) -> int:
-        return 1
+    def spreads(self) -> dict[int, int]:
+        return {}
 
     def _scores(self, matches: Documents, scorer: Scorer) -> Scores:
         first_scores: Scores = {}
@@ -183,8 +198,8 @@ class Expansion(Union):
 class Boost(_Compound):
     """All documents. Those that match the child get its score."""
 
-    def __init__(self, budget: Budget, child: Operator) -> None:
-        super().__init__(budget, [child], math.inf)
+    def __init__(self, limits: QueryLimits, child: Operator) -> None:
+        super().__init__(limits, [child], math.inf)
 
     def _select(self, candidates: Documents) -> Documents:
         self._children[0].select(candidates)
@@ -194,10 +209,9 @@ class Boost(_Compound):
 class Complement(Operator):
     """The documents that do not match the child, including those that lack its field."""
 
-    def __init__(self, budget: Budget, child: Operator) -> None:
-        super().__init__(budget)
+    def __init__(self, limits: QueryLimits, child: Operator) -> None:
+        super().__init__(limits)
         self._child = child
 
     def _select(self, candidates: Documents) -> Documents:
-        self.budget.spend(SET_STEPS * len(candidates))
         return candidates - self._child.select(candidates)

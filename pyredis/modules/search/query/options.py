@@ -31,9 +31,7 @@ class QueryOptions:
     """The options of one request. None means that an option was not given."""
 
     dialect: int
-    limit_ms: int
-    """The server's limit on work, which ``timeout_ms`` can only lower."""
-    timeout_ms: int = 0
+    timeout_ms: int
     scorer: str
     affix_length_min: int
     expansions_max: int
@@ -57,7 +55,7 @@ class QueryOptions:
         """Return the options of a request that has none."""
         return cls(
             dialect=config.search_default_dialect,
-            limit_ms=config.search_timeout,
+            timeout_ms=config.search_timeout,
             scorer=config.search_default_scorer,
             affix_length_min=config.search_min_prefix,
             expansions_max=config.search_max_prefix_expansions,

@@ -11,6 +11,7 @@ from lark import Lark, Token, Transformer, UnexpectedInput, v_args
 from pyredis.base.starting import importing
 from pyredis.modules.search.analysis import unescaped
 from pyredis.modules.search.arguments import decode, encode
+from pyredis.modules.search.limits import QueryLimits
 from pyredis.modules.search.query import tree
 from pyredis.modules.search.query.grammar import GRAMMARS
 from pyredis.modules.search.query.tree import (
@@ -35,10 +36,11 @@ _AFFIX: Final = re.compile(r"""(\*?)(".*"|'.*'|(?:[^*\\]|\\.)+)(\*?)""", re.DOTA
 _PLAIN_WORD: Final = re.compile(r"\w+")
 
 
-def parse(query: bytes, dialect: int) -> tree.Query:
+def parse(query: bytes, dialect: int, limits: QueryLimits) -> tree.Query:
     """Return the syntax tree of a query. Raises Error if that is invalid or too long."""
     if len(query) > QUERY_BYTES_MAX:
         raise Error(f"ERR a query can have {QUERY_BYTES_MAX} bytes")
+    limits.untimed(_parser, dialect)
     if len(query) <= _CACHED_BYTES_MAX:
         return _parse_cached(query, dialect)
     return _parse(query, dialect)
@@ -143,7 +145,7 @@ class _TreeBuilder(Transformer[Token, tree.Query]):
         return tree.Phrase(quoted[1:-1])
 
     def quoted_words(self, *words: Token) -> Node:
-        return tree.Phrase(" ".join(words))
+        return tree.QuotedWords(tuple((word.start_pos or 0, str(word)) for word in words))
 
     def affix(self, token: Token) -> Node:
         ((leading_star, text, trailing_star),) = _AFFIX.findall(token)

@@ -44,7 +44,6 @@ from pyredis.protocol.resp import Error
 DEPTH_MAX: Final = 128
 _BAD_VECTOR: Final = "Error parsing vector similarity query"
 _DISTANCE_NAME: Final = "yield_distance_as"
-_VECTOR_SEARCH_STEPS: Final = 300
 
 
 class _Nesting(NamedTuple):
@@ -59,14 +58,14 @@ class Planner:
 
     def __init__(self, scope: Scope) -> None:
         self._scope = scope
-        self._budget = scope.budget
+        self._limits = scope.limits
         self.distances: dict[bytes, lookups.VectorSearch] = {}
 
     def plan(self, query: tree.Query) -> Operator:
         """Return the root operator. Raises Error if the query does not fit the index."""
         if isinstance(query, tree.Nearest):
             return self._nearest(query)
-        return self._filtered(self._root(query) or Union(self._budget, []))
+        return self._filtered(self._root(query) or Union(self._limits, []))
 
     def _root(self, node: tree.Node) -> Operator | None:
         options = self._scope.options
@@ -78,11 +77,12 @@ class Planner:
     def _filtered(self, root: Operator) -> Operator:
         """Add the conditions that the request has outside of its query."""
         filters = [_filter(self._scope, each) for each in self._scope.options.filters]
-        return Intersection(self._budget, [root, *filters], Proximity()) if filters else root
+        return Intersection(self._limits, [root, *filters], Proximity()) if filters else root
 
     def _node(self, node: tree.Node, nesting: _Nesting) -> Operator | None:
         if nesting.depth == DEPTH_MAX:
             raise Error(f"ERR a query can have {DEPTH_MAX} levels")
+        self._limits.check_time()
         given: tuple[tree.Attribute, ...] = ()
         while isinstance(node, tree.Attributed | tree.InFields):
             if isinstance(node, tree.Attributed):
@@ -110,21 +110,21 @@ class Planner:
         nesting: _Nesting,
         attributes: Attributes,
     ) -> Operator | None:
-        budget = self._budget
+        limits = self._limits
         match node:
             case tree.And():
                 children = self._children(node, nesting)
-                return Intersection(budget, children, attributes.closeness) if children else None
+                return Intersection(limits, children, attributes.closeness) if children else None
             case tree.Or():
                 children = self._children(node, nesting)
-                return Union(budget, children) if children else None
+                return Union(limits, children) if children else None
             case tree.Not():
                 child = self._node(node.child, nesting)
-                return Complement(budget, child) if child else None
+                return Complement(limits, child) if child else None
             case tree.Maybe():
                 child = self._node(node.child, nesting)
-                return Boost(budget, child) if child else None
-            case tree.Word() | tree.Phrase() | tree.Pattern() | tree.Fuzzy():
+                return Boost(limits, child) if child else None
+            case tree.Word() | tree.Phrase() | tree.QuotedWords() | tree.Pattern() | tree.Fuzzy():
                 return plan_text(self._scope, node, nesting.fields)
             case tree.VectorRange():
                 return self._vector_range(node, attributes)
@@ -140,8 +140,8 @@ class Planner:
         error = f"{_BAD_VECTOR}: K must be a non-negative integer"
         count = integer_in(self._scope.value(node.count), 0, INT64_MAX, error)
         target = self._target(field, node.vector)
-        child = self._filtered(self._root(node.child) or lookups.AllDocuments(self._budget))
-        search = lookups.NearestNeighbors(self._budget, target, count, child)
+        child = self._filtered(self._root(node.child) or lookups.AllDocuments(self._limits))
+        search = lookups.NearestNeighbors(self._limits, target, count, child)
         attributes = Attributes.resolve(self._scope, node.attributes)
         search.weight = attributes.weight
         name = attributes.others.pop(_DISTANCE_NAME, b"__%b_score" % field.name)
@@ -156,14 +156,13 @@ class Planner:
         radius = self._scope.number(node.radius, node.field)
         if radius < 0:
             raise Error(f"{_BAD_VECTOR}: negative radius ({radius:g}) given in a range query")
-        search = lookups.WithinDistance(self._budget, self._target(field, node.vector), radius)
+        search = lookups.WithinDistance(self._limits, self._target(field, node.vector), radius)
         if _DISTANCE_NAME in attributes.others:
             self._name_distance(attributes.others.pop(_DISTANCE_NAME), search)
         attributes.consume_hints(RANGE_HINTS[field.algorithm])
         return search
 
     def _target(self, field: VectorField, vector: tree.Parameter) -> lookups.VectorTarget:
-        self._budget.spend(_VECTOR_SEARCH_STEPS)
         vectors = self._scope.index.vectors[field.name]
         blob = self._scope.value(vector)
         if len(blob) != vectors.blob_bytes:
@@ -184,7 +183,7 @@ class Planner:
 def _filter(scope: Scope, node: tree.Filter) -> Operator:
     match node:
         case tree.Everything():
-            return lookups.AllDocuments(scope.budget)
+            return lookups.AllDocuments(scope.limits)
         case tree.Missing():
             return _missing(scope, scope.field(node.field, Field))
         case tree.Tags() if field := scope.optional_field(node.field, TagField):
@@ -193,14 +192,14 @@ def _filter(scope: Scope, node: tree.Filter) -> Operator:
             return _range(scope, node)
         case tree.Circle() if scope.optional_field(node.field, GeoField):
             return _circle(scope, node)
-    return Union(scope.budget, [])
+    return Union(scope.limits, [])
 
 
 def _missing(scope: Scope, field: Field) -> Operator:
     if not field.indexes_missing:
         message = b"'ismissing' requires field '%b' to be defined with 'INDEXMISSING'"
         raise Error(message % field.name)
-    return lookups.Members(scope.budget, scope.index.missing[field.name])
+    return lookups.Members(scope.limits, scope.index.missing[field.name])
 
 
 def _range(scope: Scope, node: tree.Range) -> Operator:
@@ -211,7 +210,7 @@ def _range(scope: Scope, node: tree.Range) -> Operator:
         return math.nextafter(number, inwards) if bound.is_exclusive else number
 
     interval = Interval(inclusive(node.low, math.inf), inclusive(node.high, -math.inf))
-    return lookups.InInterval(scope.budget, scope.index.ordered[node.field.name], interval)
+    return lookups.InInterval(scope.limits, scope.index.ordered[node.field.name], interval)
 
 
 def _circle(scope: Scope, node: tree.Circle) -> Operator:
@@ -225,4 +224,4 @@ def _circle(scope: Scope, node: tree.Circle) -> Operator:
     if radius <= 0:
         raise Error("Invalid GeoFilter radius")
     places = scope.index.ordered[node.field.name]
-    return lookups.InCircle(scope.budget, places, center, radius * unit_m)
+    return lookups.InCircle(scope.limits, places, center, radius * unit_m)

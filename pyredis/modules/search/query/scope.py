@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Final, TypeVar
 
 from pyredis.commands.args import double
+from pyredis.modules.search.analysis import unescaped
 from pyredis.modules.search.arguments import decode, encode
-from pyredis.modules.search.budget import Budget
 from pyredis.modules.search.index import Index
+from pyredis.modules.search.limits import QueryLimits
 from pyredis.modules.search.query.options import QueryOptions
 from pyredis.modules.search.query.tree import FieldName, Operand, Parameter
 from pyredis.modules.search.schema import Field
@@ -15,17 +16,18 @@ from pyredis.protocol.resp import Error
 
 Kind = TypeVar("Kind", bound=Field)
 
-_BYTES_PER_STEP: Final = 50
+PARAMETER_BYTES_MAX: Final = 1 << 20
 
 
 class Scope:
     """The surroundings in which one query is planned. The methods raise Error."""
 
-    def __init__(self, index: Index, options: QueryOptions) -> None:
+    def __init__(self, index: Index, options: QueryOptions, limits: QueryLimits) -> None:
         self.index = index
         self.options = options
-        self.budget = Budget(options.limit_ms, options.timeout_ms)
+        self.limits = limits
         self.warnings: set[bytes] = set()
+        self._words: dict[Parameter, str] = {}
 
     def field(self, reference: FieldName, kind: type[Kind]) -> Kind:
         """Return the field of a name, which must be of this kind."""
@@ -49,13 +51,23 @@ class Scope:
         value = self.options.parameters.get(encode(operand.name))
         if value is None:
             raise Error(f"No such parameter `{operand.name}`")
-        # A short query can repeat a long parameter many times.
-        self.budget.spend(len(value) / _BYTES_PER_STEP)
+        if len(value) > PARAMETER_BYTES_MAX:
+            raise Error(f"ERR a parameter can have {PARAMETER_BYTES_MAX} bytes")
+        self.limits.hold(len(value))  # A short query can repeat a long parameter many times.
         return value
 
     def text(self, operand: Operand) -> str:
         """Return the value of an operand as text."""
         return decode(self.value(operand))
+
+    def word(self, operand: Operand) -> str:
+        """Like ``text``, but remove a parameter's escapes, as the parser does for other words."""
+        if not isinstance(operand, Parameter):
+            return operand
+        value = self.value(operand)
+        if operand not in self._words:
+            self._words[operand] = unescaped(decode(value))
+        return self._words[operand]
 
     def number(self, operand: Operand, field: FieldName) -> float:
         """Return the value of an operand in a condition on a field as a number."""

@@ -19,10 +19,11 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from pyredis.modules.search.index import Index
+from pyredis.modules.search.limits import QueryLimits
 
 Scores: TypeAlias = dict[int, float]
-Spread: TypeAlias = Callable[[int], int]
-"""Tells how far apart the parts of the query are in a document; at least 1."""
+Spreads: TypeAlias = Callable[[], dict[int, int]]
+"""Tells how far apart the parts of the query are in each document; 1 for those that it omits."""
 
 _K1: Final = 1.2000000476837158  # 1.2 in single precision, as Redis has it
 _B: Final = 0.75  # since Redis 8.0; see pull request 5849 of RediSearch
@@ -33,7 +34,8 @@ _TANH_STRETCH: Final = 4
 class Scorer:
     """The parts of a formula. ``payload`` is the query's argument of that name."""
 
-    def __init__(self, index: Index, payload: bytes) -> None:
+    def __init__(self, index: Index, payload: bytes, limits: QueryLimits) -> None:
+        self._limits = limits
         self._index = index
         self._payload = payload
         self._average_length = index.text.total_length / max(1, len(index))
@@ -54,7 +56,7 @@ class Scorer:
         """Return the score for matching two parts of a union."""
         return first + second
 
-    def finish(self, sums: Scores, spread: Spread) -> Scores:
+    def finish(self, sums: Scores, spreads: Spreads) -> Scores:
         """Return the final scores of all hits, given those of the query's root."""
         entries = self._index.entries
         return {document: total * entries[document].score for document, total in sums.items()}
@@ -79,8 +81,8 @@ class Bm25(Scorer):
 class NormalizedBm25(Bm25):
     """BM25STD.NORM: BM25 as a fraction of the best score."""
 
-    def finish(self, sums: Scores, spread: Spread) -> Scores:
-        scores = super().finish(sums, spread)
+    def finish(self, sums: Scores, spreads: Spreads) -> Scores:
+        scores = super().finish(sums, spreads)
         best = max(scores.values(), default=0) or 1
         return {document: score / best for document, score in scores.items()}
 
@@ -88,18 +90,20 @@ class NormalizedBm25(Bm25):
 class TanhBm25(Bm25):
     """BM25STD.TANH: BM25, mapped to the range from 0 to 1."""
 
-    def finish(self, sums: Scores, spread: Spread) -> Scores:
-        scores = super().finish(sums, spread)
+    def finish(self, sums: Scores, spreads: Spreads) -> Scores:
+        scores = super().finish(sums, spreads)
         return {document: math.tanh(score / _TANH_STRETCH) for document, score in scores.items()}
 
 
 class TfIdf(Scorer):
     """TFIDF: frequency times IDF, divided by the document's highest frequency and by the spread."""
 
-    def finish(self, sums: Scores, spread: Spread) -> Scores:
+    def finish(self, sums: Scores, spreads: Spreads) -> Scores:
+        scores = super().finish(sums, spreads)
+        spread_by_document = spreads()
         return {
-            document: score / max(1, self._norm(document)) / spread(document)
-            for document, score in super().finish(sums, spread).items()
+            document: score / max(1, self._norm(document)) / spread_by_document.get(document, 1)
+            for document, score in scores.items()
         }
 
     def _norm(self, document: int) -> int:
@@ -133,22 +137,22 @@ class DisMax(Scorer):
     def of_alternatives(self, first: float, second: float) -> float:
         return max(first, second)
 
-    def finish(self, sums: Scores, spread: Spread) -> Scores:
+    def finish(self, sums: Scores, spreads: Spreads) -> Scores:
         return sums
 
 
 class DocumentScore(Scorer):
     """DOCSCORE: only the document's own score."""
 
-    def finish(self, sums: Scores, spread: Spread) -> Scores:
+    def finish(self, sums: Scores, spreads: Spreads) -> Scores:
         return {document: self._index.entries[document].score for document in sums}
 
 
 class Hamming(Scorer):
     """HAMMING: 1 / (1 + the number of bits in which the payloads differ), if they have one size."""
 
-    def finish(self, sums: Scores, spread: Spread) -> Scores:
-        return {document: self._similarity(document) for document in sums}
+    def finish(self, sums: Scores, spreads: Spreads) -> Scores:
+        return {document: self._similarity(document) for document in self._limits.timed(sums)}
 
     def _similarity(self, document: int) -> float:
         payload = self._index.entries[document].payload

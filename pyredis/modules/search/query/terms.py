@@ -15,7 +15,7 @@ from itertools import groupby
 from typing import Final, NamedTuple, assert_never
 
 from pyredis.modules.search.analysis import (
-    STEM_STEPS,
+    lowercase,
     normalized_tag,
     stem_of,
     unescaped,
@@ -38,81 +38,92 @@ from pyredis.modules.search.query.tree import PatternKind
 from pyredis.modules.search.schema import StringField, TagField, TextField
 from pyredis.protocol.resp import Error
 
+WILDCARD_LENGTH_MAX: Final = 4096
+_COMPARISONS_MAX: Final = 100_000_000  # of characters, for one wildcard and one term
 _ADJACENT: Final = Proximity(slop=0, is_in_order=True)
 _WILDCARD_PART: Final = re.compile(r"\\.|.", re.DOTALL)
-_COMPILE_STEPS_PER_CHARACTER: Final = 40
-_TEST_STEPS: Final = 2
-_COMPARISONS_PER_STEP: Final = 200
 
 
 class _Sieve(NamedTuple):
-    """A test of terms against a pattern of some length. Only terms with the prefix can pass."""
+    """A test of terms against a pattern. Only terms with the prefix can pass."""
 
     accepts: Callable[[str], object]
-    length: int
     prefix: str = ""
 
 
 def plan_text(scope: Scope, node: tree.Text, fields: Sequence[TextField]) -> Operator | None:
     """Return the operator that searches some text fields; None for a stop word. Raises Error."""
-    text = scope.text(node.text).lower()
     match node:
         case tree.Word():
-            return _word(scope, text, fields)
+            return _word(scope, lowercase(scope.word(node.text)), fields)
         case tree.Phrase():
-            return _phrase(scope, text, fields)
+            return _phrase(scope, node.text, fields)
+        case tree.QuotedWords():
+            return _phrase(scope, _without_stop_words(scope, node), fields)
         case tree.Pattern():
-            sieve = _pattern_sieve(scope, node.kind, text)
+            sieve = _pattern_sieve(scope, node.kind, lowercase(_pattern_text(scope, node)))
         case tree.Fuzzy():
-            sieve = _fuzzy_sieve(text, node.distance)
+            sieve = _fuzzy_sieve(scope, lowercase(scope.word(node.text)), node.distance)
     vocabularies = [scope.index.text.by_field[field.name] for field in fields]
     words = _expand(scope, sieve, vocabularies)
-    terms = [Term(scope.budget, scope.index, word, fields) for word in words]
-    return Expansion(scope.budget, terms)
+    terms = [Term(scope.limits, scope.index, word, fields) for word in words]
+    return Expansion(scope.limits, terms)
 
 
 def plan_tags(scope: Scope, node: tree.Tags, field: TagField) -> Operator:
     """Return the operator that searches a tag field. Raises Error."""
-    return any_of(scope.budget, [_tag(scope, each, field) for each in node.alternatives])
+    return any_of(scope.limits, [_tag(scope, each, field) for each in node.alternatives])
 
 
 def _tag(scope: Scope, node: tree.Tag | tree.Pattern, field: TagField) -> Operator:
     inverted = scope.index.tags[field.name]
     if isinstance(node, tree.Pattern):
-        text = normalized_tag(scope.text(node.text), field)
+        text = normalized_tag(_pattern_text(scope, node), field)
         tags = _expand(scope, _pattern_sieve(scope, node.kind, text), [inverted])
-        return Expansion(scope.budget, [Tagged(scope.budget, inverted, tag) for tag in tags])
-    # A parameter needs no escapes, but Redis removes any that it has.
-    words = (word if isinstance(word, str) else unescaped(scope.text(word)) for word in node.words)
-    tag = " ".join(words)
+        return Expansion(scope.limits, [Tagged(scope.limits, inverted, tag) for tag in tags])
+    tag = " ".join(normalized_tag(scope.word(word), field) for word in node.words)
     _check_empty(tag, [field])
-    return Tagged(scope.budget, inverted, normalized_tag(tag, field))
+    return Tagged(scope.limits, inverted, tag)
 
 
 def _word(scope: Scope, word: str, fields: Sequence[TextField]) -> Operator | None:
     index = scope.index
     options = scope.options
-    budget = scope.budget
-    if word in index.text.stop_words and not options.keeps_stop_words:
+    limits = scope.limits
+    if _is_stop_word(scope, word):
         return None
     _check_empty(word, fields)
-    terms = [Term(budget, index, word, fields)]
+    terms = [Term(limits, index, word, fields)]
     stemmed = [field for field in fields if not field.is_unstemmed]
     if stemmed and not options.is_verbatim:
-        budget.spend(STEM_STEPS)
         stem = stem_of(word, options.language or index.definition.language)
-        terms.append(Term(budget, index, STEM_MARK + stem, stemmed))
+        terms.append(Term(limits, index, STEM_MARK + stem, stemmed))
         if stem != word:
             # A word that is its own stem is indexed only once, without the mark.
-            terms.append(Term(budget, index, stem, stemmed))
-    return any_of(budget, terms)
+            terms.append(Term(limits, index, stem, stemmed))
+    return any_of(limits, terms)
 
 
 def _phrase(scope: Scope, text: str, fields: Sequence[TextField]) -> Operator:
     _check_empty(text, fields)
-    words = list(words_of(text)) or [text]
-    terms = [Term(scope.budget, scope.index, word, fields) for word in words]
-    return Intersection(scope.budget, terms, _ADJACENT)
+    words = list(filter(None, scope.limits.timed(words_of(text)))) or [text]
+    terms = [Term(scope.limits, scope.index, word, fields) for word in words]
+    return Intersection(scope.limits, terms, _ADJACENT)
+
+
+def _without_stop_words(scope: Scope, phrase: tree.QuotedWords) -> str:
+    """Return the text of a phrase. Redis' dialect 1 allows stop words only after two others."""
+    kept = []
+    for offset, word in phrase.words:
+        if not _is_stop_word(scope, lowercase(unescaped(word))):
+            kept.append(word)
+        elif len(kept) < 2:
+            raise Error(f"Syntax error at offset {offset} near {word}")
+    return " ".join(kept)
+
+
+def _is_stop_word(scope: Scope, word: str) -> bool:
+    return word in scope.index.text.stop_words and not scope.options.keeps_stop_words
 
 
 def _check_empty(term: str, fields: Sequence[StringField]) -> None:
@@ -122,22 +133,39 @@ def _check_empty(term: str, fields: Sequence[StringField]) -> None:
         )
 
 
+def _pattern_text(scope: Scope, node: tree.Pattern) -> str:
+    # In a wildcard, an escape tells a literal star from one that stands for any characters.
+    return scope.text(node.text) if node.kind is PatternKind.WILDCARD else scope.word(node.text)
+
+
 def _pattern_sieve(scope: Scope, kind: PatternKind, text: str) -> _Sieve | None:
     """Return the test for a pattern; None if that is too short to match anything."""
     if kind is not PatternKind.WILDCARD and len(scope.value(text)) < scope.options.affix_length_min:
         return None
     match kind:
         case PatternKind.PREFIX:
-            return _Sieve(lambda term: True, len(text), prefix=text)
+            return _Sieve(lambda term: True, prefix=text)
         case PatternKind.SUFFIX:
-            return _Sieve(lambda term: term.endswith(text), len(text))
+            return _Sieve(lambda term: term.endswith(text))
         case PatternKind.INFIX:
-            return _Sieve(lambda term: text in term, len(text))
+            return _Sieve(lambda term: text in term)
         case PatternKind.WILDCARD:
-            scope.budget.spend(_COMPILE_STEPS_PER_CHARACTER * len(text))
-            literal_start = re.split(r"[*?\\]", text, maxsplit=1)[0]
-            return _Sieve(_wildcard_expression(text).fullmatch, len(text), prefix=literal_start)
+            return _wildcard_sieve(text)
     assert_never(kind)
+
+
+def _wildcard_sieve(pattern: str) -> _Sieve:
+    # A regular expression can be interrupted neither while it is compiled nor while it matches.
+    if len(pattern) > WILDCARD_LENGTH_MAX:
+        raise Error(f"ERR a wildcard can have {WILDCARD_LENGTH_MAX} characters")
+    expression = _wildcard_expression(pattern)
+
+    def accepts(term: str) -> object:
+        if len(term) * len(pattern) > _COMPARISONS_MAX:
+            raise Error(f"ERR the wildcard is too long for a term of {len(term)} characters")
+        return expression.fullmatch(term)
+
+    return _Sieve(accepts, prefix=re.split(r"[*?\\]", pattern, maxsplit=1)[0])
 
 
 def _wildcard_expression(pattern: str) -> re.Pattern[str]:
@@ -157,9 +185,9 @@ def _wildcard_expression(pattern: str) -> re.Pattern[str]:
     return re.compile(f"{first}{middle}.*{last}", re.DOTALL)
 
 
-def _fuzzy_sieve(word: str, limit: int) -> _Sieve:
-    distance = require(EDIT_DISTANCE).distance
-    return _Sieve(lambda term: distance(word, term, score_cutoff=limit) <= limit, len(word))
+def _fuzzy_sieve(scope: Scope, word: str, limit: int) -> _Sieve:
+    distance = scope.limits.untimed(require, EDIT_DISTANCE).distance
+    return _Sieve(lambda term: distance(word, term, score_cutoff=limit) <= limit)
 
 
 def _expand(scope: Scope, sieve: _Sieve | None, indexes: Sequence[InvertedIndex]) -> list[str]:
@@ -167,11 +195,8 @@ def _expand(scope: Scope, sieve: _Sieve | None, indexes: Sequence[InvertedIndex]
     if sieve is None:
         return []
     found: list[str] = []
-    scope.budget.spend(_TEST_STEPS * len(indexes))
     vocabulary = heapq.merge(*(inverted.terms(sieve.prefix) for inverted in indexes))
-    for term, _ in groupby(vocabulary):
-        comparisons = len(term) * sieve.length
-        scope.budget.spend(_TEST_STEPS + len(indexes) + comparisons / _COMPARISONS_PER_STEP)
+    for term, _ in groupby(scope.limits.timed(vocabulary)):
         if term.startswith(STEM_MARK) or not sieve.accepts(term):
             continue
         if len(found) == scope.options.expansions_max:

@@ -50,6 +50,13 @@ class Phrase:
     text: str
 
 
+@dataclass(frozen=True)
+class QuotedWords:
+    """A phrase in dialect 1: each word's offset in the query, and its text with its escapes."""
+
+    words: tuple[tuple[int, str], ...]
+
+
 class PatternKind(Enum):
     """``hel*``, ``*llo``, ``*ell*`` or ``w'h?l*o'``."""
 
@@ -189,7 +196,7 @@ class Attributed:
     attributes: tuple[Attribute, ...]
 
 
-Text: TypeAlias = Word | Phrase | Pattern | Fuzzy
+Text: TypeAlias = Word | Phrase | QuotedWords | Pattern | Fuzzy
 Filter: TypeAlias = Everything | Tags | Range | Circle | Missing
 Combination: TypeAlias = And | Or | Not | Maybe
 Node: TypeAlias = Text | Filter | VectorRange | Combination | InFields | Attributed
