@@ -117,6 +117,8 @@ def owns_port(process_id: int, port: int) -> bool | None:
             if listener in files:
                 return True
             verdict = False
+        if not any(_open_files(process_id)):  # It is exiting, and no longer has a network.
+            return False
     except OSError:
         return None
     return verdict

@@ -12,7 +12,6 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from pyredis.config.file import INCLUDE_DEPTH_MAX, OBSOLETE
 from pyredis.config.kinds import decode, quoted
 from pyredis.protocol.quoting import split_args
 from pyredis.tools.console import ToolError, reason
@@ -46,22 +45,26 @@ def resolved(directives: Iterable[Directive], depth: int = 0) -> Iterator[Direct
     for directive in directives:
         name, values, _ = directive
         if name == "include":
-            if depth == INCLUDE_DEPTH_MAX:
-                raise ToolError(f"The files include each other; remove {directive.label}")
-            for path in _included_paths(directive):
-                yield from resolved(read_file(Path(path)), depth + 1)
+            yield from _included(directive, depth)
         elif name in _WITH_PATH and values and values[0]:
             yield directive._replace(values=[os.path.abspath(values[0]), *values[1:]])
-        elif name not in OBSOLETE:
+        else:
             yield directive
 
 
-def _included_paths(directive: Directive) -> list[str]:
+def _included(directive: Directive, depth: int) -> Iterator[Directive]:
+    from pyredis.config.file import INCLUDE_DEPTH_MAX, OBSOLETE  # Most starts do not need it.
+
+    if depth == INCLUDE_DEPTH_MAX:
+        raise ToolError(f"The files include each other; remove {directive.label}")
     if len(directive.values) != 1:
         raise ToolError(f"{directive.label} needs one path")
-    (path,) = directive.values
-    is_pattern = glob.escape(path) != path
-    return sorted(glob.glob(path)) if is_pattern else [path]
+    (pattern,) = directive.values
+    has_wildcards = glob.escape(pattern) != pattern
+    paths = sorted(glob.glob(pattern)) if has_wildcards else [pattern]
+    for path in paths:
+        lines = (each for each in read_file(Path(path)) if each.name not in OBSOLETE)
+        yield from resolved(lines, depth + 1)
 
 
 def read_file(path: Path) -> list[Directive]:
