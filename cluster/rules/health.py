@@ -94,14 +94,23 @@ def add_report(cluster: Cluster, node: KnownNode, voter: KnownNode) -> None:
     check_fail(cluster, node)
 
 
+def report_ages(cluster: Cluster, node: KnownNode) -> tuple[int, ...]:
+    """Return the age in milliseconds of each other voter's latest report about ``node``."""
+    return tuple(
+        cluster.now_ms - reported_ms
+        for voter_id, reported_ms in node.failure_reports.items()
+        if cluster.nodes[voter_id].is_voter
+    )
+
+
+def count_recent(report_ages_ms: tuple[int, ...], node_timeout_ms: int) -> int:
+    """Return how many reports are valid. They expire, so that unrelated outages do not add up."""
+    return sum(age_ms <= 2 * node_timeout_ms for age_ms in report_ages_ms)
+
+
 def count_reports(cluster: Cluster, node: KnownNode) -> int:
     """Return how many other voters report ``node`` (``clusterNodeFailureReportsCount``)."""
-    # Reports expire, so that unrelated outages do not add up to a majority.
-    oldest_ms = cluster.now_ms - 2 * cluster.node_timeout_ms
-    return sum(
-        reported_ms >= oldest_ms and cluster.nodes[voter_id].is_voter
-        for voter_id, reported_ms in node.failure_reports.items()
-    )
+    return count_recent(report_ages(cluster, node), cluster.node_timeout_ms)
 
 
 def count_agreeing_voters(cluster: Cluster, node: KnownNode) -> int:
@@ -110,21 +119,35 @@ def count_agreeing_voters(cluster: Cluster, node: KnownNode) -> int:
     return count_reports(cluster, node) + (1 if has_own_report else 0)
 
 
-def has_failed(cluster: Cluster, node: KnownNode) -> bool:
-    """Return whether this node flags ``node`` PFAIL, and a majority of the voters agrees."""
+def has_failed(
+    is_pfail: bool,
+    is_voter: bool,
+    report_ages_ms: tuple[int, ...],
+    voters: int,
+    node_timeout_ms: int,
+) -> bool:
+    """Return whether we flag a node PFAIL, and a majority of the voters agrees.
+
+    ``is_voter`` says whether we are a voter, whose own opinion counts like a report.
+    """
     # Reports alone are not enough: we must be unable to reach the node ourselves.
-    if node.health is not Health.PFAIL:
+    if not is_pfail:
         return False
+    agreeing = count_recent(report_ages_ms, node_timeout_ms) + (1 if is_voter else 0)
     # A minority must not declare failures: it may be the side that is cut off.
-    return count_agreeing_voters(cluster, node) >= majority(len(cluster.voters()))
+    return agreeing >= majority(voters)
 
 
 def check_fail(cluster: Cluster, node: KnownNode) -> None:
     """Raise PFAIL to FAIL if a majority agrees, and tell all (``markNodeAsFailingIfNeeded``)."""
-    if node.health is Health.FAIL or not has_failed(cluster, node):
+    if node.health is Health.FAIL:
         return
-    needed = majority(len(cluster.voters()))
-    cluster.emit(events.MarkedFail(node.id, count_agreeing_voters(cluster, node), needed))
+    is_pfail = node.health is Health.PFAIL
+    ages_ms = report_ages(cluster, node)
+    voters = len(cluster.voters())
+    if not has_failed(is_pfail, cluster.myself.is_voter, ages_ms, voters, cluster.node_timeout_ms):
+        return
+    cluster.emit(events.MarkedFail(node.id, count_agreeing_voters(cluster, node), majority(voters)))
     set_health(cluster, node, Health.FAIL)
     cluster.send(cluster.nodes.values(), messages.FAIL, messages.Failure(node.id))
 

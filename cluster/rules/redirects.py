@@ -21,6 +21,7 @@ Redis: ``getNodeByQuery``. Specification: "Redirection and resharding".
 """
 
 from collections.abc import Callable, Sequence
+from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from pyredis.cluster.model.nodes import KnownNode
@@ -33,6 +34,15 @@ TRYAGAIN: Final = "TRYAGAIN Multiple keys request during rehashing of slot"
 UNOWNED: Final = "CLUSTERDOWN Hash slot not served"
 DOWN: Final = "CLUSTERDOWN The cluster is down"
 READS_ONLY: Final = "CLUSTERDOWN The cluster is down and only accepts read commands"
+
+
+class Route(Enum):
+    """What a node does with a command whose keys are all in one slot."""
+
+    SERVE = auto()  # run it here
+    MOVED = auto()  # send the client to the slot's owner, from now on
+    ASK = auto()  # send the client to the importing node, for this command only
+    TRYAGAIN = auto()  # no node can run it safely now
 
 
 class Request(NamedTuple):
@@ -66,26 +76,37 @@ def redirect(
         return Error(CROSSSLOT)
     if not cluster.is_ok and (text := _refusal(cluster, request)):
         return Error(text)
-    target = cluster.migrating.get(slot)  # None unless the slot is MIGRATING
+    is_migrating = slot in cluster.migrating
     is_importing = slot in cluster.importing
-    if target is not None or is_importing:
-        if request.is_migrate:
-            return None
-        missing = 0 if request.is_sharded else count_missing(keys)
-        if target is not None and missing:
-            # A missing key may have moved already, and new keys must be created on the target. If
-            # only some are missing, neither node can run the command until the rest have moved.
-            if missing < len(keys):
-                return Error(TRYAGAIN)
-            return redirection(cluster, "ASK", slot, target, request)
-        # ASKING shows that the source has sent the client here. Without it the key may still be on
-        # the source, and a write here would create a second copy.
-        if is_importing and request.is_asking:
-            has_several_keys = len(set(keys)) > 1  # A transaction may repeat one key.
-            return Error(TRYAGAIN) if has_several_keys and missing else None
-    if owner is cluster.myself or _may_read(cluster, request, owner):
+    is_open = is_migrating or is_importing
+    if is_open and request.is_migrate:
         return None
-    return redirection(cluster, "MOVED", slot, owner, request)
+    keys = list(dict.fromkeys(keys))  # A transaction may repeat a key.
+    missing = count_missing(keys) if is_open and not request.is_sharded else 0
+    is_owner = owner is cluster.myself
+    match route(is_owner, is_migrating, is_importing, request.is_asking, len(keys), missing):
+        case Route.TRYAGAIN:
+            return Error(TRYAGAIN)
+        case Route.ASK:
+            return _redirection(cluster, "ASK", slot, cluster.migrating[slot], request)
+        case Route.MOVED if not _may_read(cluster, request, owner):
+            return _redirection(cluster, "MOVED", slot, owner, request)
+    return None
+
+
+def route(
+    is_owner: bool, is_migrating: bool, is_importing: bool, is_asking: bool, keys: int, missing: int
+) -> Route:
+    """Decide where a command runs. It has ``keys`` keys in one slot, and we lack ``missing``."""
+    # A missing key may have moved already, and new keys must be created on the target. If only
+    # some are missing, neither node can run the command until the rest have moved.
+    if is_migrating and missing:
+        return Route.ASK if missing == keys else Route.TRYAGAIN
+    # ASKING shows that the source has sent the client here. Without it the key may still be on
+    # the source, and a write here would create a second copy.
+    if is_importing and is_asking:
+        return Route.TRYAGAIN if keys > 1 and missing else Route.SERVE
+    return Route.SERVE if is_owner else Route.MOVED
 
 
 def stable_slots(cluster: Cluster, *, for_reads: bool = False) -> int:
@@ -118,7 +139,9 @@ def _may_read(cluster: Cluster, request: Request, owner: KnownNode) -> bool:
     return may_read and cluster.myself.primary is owner
 
 
-def redirection(cluster: Cluster, word: str, slot: int, node: KnownNode, request: Request) -> Error:
+def _redirection(
+    cluster: Cluster, word: str, slot: int, node: KnownNode, request: Request
+) -> Error:
     """Return the error ``word`` (ASK or MOVED), which sends the client to ``node``."""
     port = cluster.client_port(node, is_tls=request.is_tls)
     return Error(f"{word} {slot} {cluster.endpoint(node) or ''}:{port}")

@@ -74,6 +74,11 @@ def find_code(target: str) -> Code:
     }
 
 
+def repository_path(installed_path: str) -> str:
+    """Return where a file such as ``pyredis/sentinel/machine.py`` is in the repository."""
+    return re.sub(r"^pyredis/(?=sentinel/|cluster/)", "", installed_path)
+
+
 def _paths(kind: Kind) -> list[tuple[str, Path]]:
     """Return the name and the file of each document, in the order of their numbers."""
     roots = [Path(__file__).parent]

@@ -51,12 +51,8 @@ class Backlog:
             self._pinned = offset
             self._trim()
 
-    def holds(self, offset: int) -> bool:
-        """Return whether a partial resync can start with the byte at ``offset``."""
-        return self.first <= offset <= self.end  # At ``end``, the replica has missed nothing.
-
     def since(self, offset: int) -> bytes:
-        """Return the stream from ``offset`` on. Requires ``holds(offset)``. O(result)."""
+        """Return the stream from ``offset`` on. Requires ``first <= offset <= end``. O(result)."""
         missing = self.end - offset
         newest_first: list[bytes] = []
         for piece in reversed(self._pieces):

@@ -97,6 +97,7 @@ class ReplicationHistory:
             return Refusal.UNKNOWN_REPLID
         if replid != self.replid and offset > self.second_offset:
             return Refusal.PAST_THE_FORK
-        if backlog is None or not backlog.holds(offset):
+        # A replica that asks for ``backlog.end`` has missed nothing.
+        if backlog is None or not backlog.first <= offset <= backlog.end:
             return Refusal.NOT_IN_BACKLOG
         return None

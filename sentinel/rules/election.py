@@ -63,7 +63,7 @@ def start(group: Group, now_ms: int, mode: Mode) -> None:
     _postpone_next_attempt(group, now_ms)
     primary = group.as_member(group.primary)
     voters = count_voters(group)
-    needed = votes_needed(group)
+    needed = votes_needed(voters, group.settings.quorum)
     group.emit(events.ElectionStarted(group.name, attempt.epoch, mode, primary, voters, needed))
     group.change_state(now_ms, Transition.STARTED)
 
@@ -155,17 +155,19 @@ def vote(group: Group, now_ms: int, epoch: int, candidate: str) -> Vote:
 
 
 def count_voters(group: Group) -> int:
-    """Return the number of known Sentinels: the peers and this one."""
+    """Return the number of known Sentinels: the peers and this one.
+
+    Unreachable Sentinels count too; if not, each side of a partition would be a majority of itself.
+    """
     return len(group.peers) + 1
 
 
-def votes_needed(group: Group) -> int:
-    """Return how many votes elect a leader: a majority of all known Sentinels, at least ``quorum``.
+def votes_needed(voters: int, quorum: int) -> int:
+    """Return how many votes elect a leader: a majority of all voters, and at least ``quorum``.
 
     Any two majorities share a voter, who votes once per epoch, so an epoch has at most one leader.
-    Unreachable Sentinels count too; if not, each side of a partition would be a majority of itself.
     """
-    return max(majority(count_voters(group)), group.settings.quorum)
+    return max(majority(voters), quorum)
 
 
 def tally(group: Group) -> Tally:
@@ -173,7 +175,7 @@ def tally(group: Group) -> Tally:
     votes = [group.vote] + [peer.reported_vote for peer in group.peers.values()]
     # ``leader`` is empty in a vote from before a restart, of which only the epoch was saved.
     chosen = [each.leader for each in votes if each.leader and each.epoch == group.failover.epoch]
-    return Tally(tuple(chosen), votes_needed(group))
+    return Tally(tuple(chosen), votes_needed(count_voters(group), group.settings.quorum))
 
 
 def cast_own_vote(group: Group, now_ms: int) -> None:

@@ -130,7 +130,7 @@ def _obstacle(group: Group, now_ms: int) -> str:
     if group.primary.is_down or group.failover.is_active:
         return ""
     voters = 1 + sum(not peer.is_down for peer in group.peers.values())
-    if voters < (needed := election.votes_needed(group)):
+    if voters < (needed := election.tally(group).needed):
         lack = f"this Sentinel can get {voters} of the {needed} votes that it needs (see sentinels)"
     elif not select(group, now_ms, Mode.AUTOMATIC).eligible:
         lack = _no_replica(group)

@@ -199,11 +199,13 @@ def test_a_function_is_typed_fails_next_to_the_reference_and_passes(course: Open
     assert "not written yet" in grade(page)
     assert "NotImplementedError" in page.inner_text(".editor .wrong")
     page.fill("textarea", "")
-    page.keyboard.type("def sort_key(host, priority, offset, run_id):\nif host:\npass\n")
+    page.keyboard.type("def sort_key(replica):\nif replica:\npass\n")
     page.keyboard.press("Backspace")
-    page.keyboard.type("return (priority, offset, run_id)")
+    page.keyboard.type("return replica.report.replica_offset")
     typed = page.input_value("textarea")
-    assert typed.endswith(":\n    if host:\n        pass\n    return (priority, offset, run_id)")
+    assert typed.endswith(
+        ":\n    if replica:\n        pass\n    return replica.report.replica_offset"
+    )
     for key in ("Control+a", "Tab"):
         page.keyboard.press(key)
     assert page.input_value("textarea").startswith("    def ")

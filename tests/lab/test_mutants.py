@@ -44,7 +44,8 @@ def refuse_every_psync(history: ReplicationHistory, *asked: Any) -> Refusal:
 def accept_any_replication_id(
     history: ReplicationHistory, backlog: Any, replid: str, offset: int
 ) -> Refusal | None:
-    return None if backlog is not None and backlog.holds(offset) else Refusal.NOT_IN_BACKLOG
+    is_held = backlog is not None and backlog.first <= offset <= backlog.end
+    return None if is_held else Refusal.NOT_IN_BACKLOG
 
 
 def extend_old_replication_id(history: ReplicationHistory, replid: str) -> None:

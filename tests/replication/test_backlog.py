@@ -28,7 +28,7 @@ def test_backlog_holds_the_tail_of_the_stream(
         end = start + len(stream)
         assert backlog.first + backlog.length == end + 1
         for offset in range(start - 2, end + 4):
-            held = backlog.holds(offset)
+            held = backlog.first <= offset <= backlog.end
             assert held == (backlog.first <= offset <= end + 1)
             if held:
                 assert backlog.since(offset) == stream[offset - start - 1 :]
@@ -57,7 +57,7 @@ def test_pinned_bytes_are_kept_until_released(
     backlog = Backlog(size, 0)
     for piece in pieces:
         backlog.append(piece)
-    held = backlog.holds(pinned)
+    held = backlog.first <= pinned <= backlog.end
     backlog.pin(pinned)
     for piece in more:
         backlog.append(piece)
@@ -71,11 +71,9 @@ def test_pinned_bytes_are_kept_until_released(
 
 def test_backlog_serves_the_next_offset_but_no_later_one() -> None:
     backlog = Backlog(100, 0)
-    assert backlog.holds(1)
+    assert backlog.first == backlog.end == 1
     assert backlog.since(1) == b""
-    assert not backlog.holds(0)
-    assert not backlog.holds(2)
     backlog.append(b"abc")
     assert backlog.since(4) == b""
     assert backlog.since(3) == b"c"
-    assert not backlog.holds(5)
+    assert backlog.end == 4

@@ -80,7 +80,7 @@ def test_bytes_retained_for_one_replica_can_serve_another() -> None:
         primary("SET", "big", "x" * 1000)
     assert int(primary.info()["repl_backlog_first_byte_offset"]) <= before + 1
     assert primary.replication.primary.backlog is not None
-    assert primary.replication.primary.backlog.holds(before + 1)
+    assert primary.replication.primary.backlog.first <= before + 1
     finish_sync(group, primary)
     group.wait_for_links()
     assert waiting.digest() == primary.digest()

@@ -6,7 +6,7 @@
     grading.py        the grader; it uses no processes, threads, clocks or terminal
     functions.py      the grader of the exercises in which students write a rule
     specification.py  the comparison of such a function on all small arguments
-    rules.py          the protocol rules that a student's function can replace
+    rules.py          the functions of the server that a student can write
     submission.py     loading and calling a student's code
     isolation.py      running that code in a confined process of its own, with limits
     batch.py          a folder of submissions, and the results as JSON and CSV

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import marshal
 import os
 import pickle
 import subprocess
@@ -103,7 +102,7 @@ class IsolatedModule:
         if self._failure:
             raise SubmissionError(self._failure)
         self._number += 1
-        data = marshal.dumps((self._number, *request))  # type: ignore[arg-type]
+        data = pickle.dumps((self._number, *request))
         self._pipes.send(len(data).to_bytes(submission.LENGTH_BYTES) + data)
         line = self._reply()
         if not line:

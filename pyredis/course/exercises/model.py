@@ -185,7 +185,7 @@ class Boundary:
         def value(node: ast.expr) -> Any:
             match node:
                 case ast.Call(ast.Name(name), arguments, []) if name == function:
-                    if len(arguments) == len(RULES[name].parameters):
+                    if len(arguments) == len(RULES[name].inputs):
                         return call(*map(ast.literal_eval, arguments))
             return ast.literal_eval(node)
 
@@ -196,10 +196,10 @@ class Boundary:
                 case ast.Compare(ast.Call() as left, [ast.Lt()], [ast.Call() as right]):
                     if function == "sort_key":
                         return comparable(value(left)) < comparable(value(right))
-        parameters = ", ".join(each.name for each in RULES[function].parameters)
+        inputs = ", ".join(RULES[function].inputs)
         raise ExerciseError(
             f"the claim {self.claim!r} must be CALL == VALUE, or CALL < CALL for sort keys, where "
-            f"a call is {function}({parameters}) with literal values"
+            f"a call is {function}({inputs}) with literal values"
         )
 
 
@@ -231,8 +231,9 @@ class Write(CaseExercise):
 
     def template(self) -> str:
         """Return the function without a body."""
-        head = f'"""The exercise {self.name}."""'
-        return f"{head}\n\n\n{RULES[self.function].template()}"
+        rule = RULES[self.function]
+        head = f'"""The exercise {self.name}: {rule.name} of {rule.file}."""'
+        return f"{head}\n\n{rule.template()}"
 
     def validate(self) -> None:
         """Check the function and the scenarios. Raises ExerciseError or ScenarioError."""
@@ -245,7 +246,8 @@ class Write(CaseExercise):
 
     def _details(self) -> Iterator[str]:
         yield (
-            f"The servers call your function `{self.function}` instead of their own rule.\n"
+            f"The servers call your function in place of `{self.function}` in "
+            f"`{RULES[self.function].file}`.\n"
             "Its result must depend on its arguments only. It may use the standard library, and "
             "`print`."
         )

@@ -4,12 +4,11 @@ For each function there is a list of arguments: all possible ones up to a small 
 first, and then a fixed sample of large ones. It has no arguments that a server cannot pass, since
 correct functions may differ on those.
 
-The specification of a plain exercise is a function in this module. The specification of a variant
-is a table of results, recorded from a solution, so that the solution itself need not be installed.
-Such a table is valid only for the very same arguments, so a change to a generator here invalidates
-it.
+The specification of a plain exercise is the server's own function. That of a variant is a table of
+results, recorded from a solution, so that the solution itself need not be installed. Such a table
+is valid only for the very same arguments, so a change to a generator here invalidates it.
 
-``rules.py`` documents the parameters of each function.
+The generators yield the values of a function's *inputs*, which ``rules.py`` lists.
 """
 
 from __future__ import annotations
@@ -17,15 +16,15 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Sequence
+from enum import Enum
 from functools import cache
 from itertools import combinations_with_replacement, groupby, pairwise, product
 from pathlib import Path
 from random import Random
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
-from pyredis.cluster.model.slots import slot_of
 from pyredis.course.exercises.model import ExerciseError, Write
-from pyredis.course.exercises.rules import Replacement, comparable, show_call
+from pyredis.course.exercises.rules import RULES, Replacement, Rule, comparable, show_call
 from pyredis.course.exercises.submission import Module
 
 Arguments = tuple[Any, ...]
@@ -33,13 +32,6 @@ Arguments = tuple[Any, ...]
 _BOOLEANS: Final = False, True
 _SAMPLE: Final = 1000  # large arguments for each function
 _NEVER_PROMOTED: Final = -1  # as a second offset
-
-
-class _Specification(NamedTuple):
-    """The arguments on which a function is compared, and the right result for them."""
-
-    arguments: Callable[[Random], Iterator[Arguments]]
-    result: Callable[..., object]
 
 
 def _large(rng: Random) -> int:
@@ -51,12 +43,14 @@ def _psync_requests(rng: Random) -> Iterator[Arguments]:
     new = "a" * 40
     old = "b" * 40
     none = "0" * 40
-    asked = new, old, "c" * 40, "?", none
+    asked = new, old, "c" * 40, "?"
 
     def request(replid: str, offset: int, second: int, first: int, last: int) -> Arguments:
         replid2 = none if second == _NEVER_PROMOTED else old
-        return replid, offset, new, replid2, second, first, last
+        return replid, offset, new, replid2, second, first, last + 1
 
+    for replid in asked:  # A server has no backlog before its first replica connects.
+        yield replid, 1, new, none, _NEVER_PROMOTED, None, None
     for last in range(6):
         offsets = range(1, last + 2)
         for first, second in product(offsets, (_NEVER_PROMOTED, *offsets)):
@@ -74,19 +68,19 @@ def _psync_requests(rng: Random) -> Iterator[Arguments]:
 
 def _elections(rng: Random) -> Iterator[Arguments]:
     for sentinels in range(1, 17):
-        yield from product([sentinels], range(1, sentinels + 1), range(1, sentinels + 3))
+        yield from product([sentinels], range(1, sentinels + 3))
     for _ in range(_SAMPLE):
         sentinels = rng.randint(17, rng.choice([40, 900]))
-        yield sentinels, rng.randint(1, sentinels), rng.randint(1, sentinels + 2)
+        yield sentinels, rng.randint(1, sentinels + 2)
 
 
 def _vote_requests(rng: Random) -> Iterator[Arguments]:
     for known in range(13):
-        yield from product(range(known + 1), range(known + 1), [known])
+        yield from product(range(known + 1), [known], range(known + 1))
     for _ in range(_SAMPLE):
         known = _large(rng)
         near = known, known - 1, rng.randint(0, known)
-        yield rng.choice(near), rng.choice([*near, 0]), known
+        yield rng.choice([*near, 0]), known, rng.choice(near)
 
 
 def _replicas(rng: Random) -> Iterator[Arguments]:
@@ -122,7 +116,7 @@ def _commands(rng: Random) -> Iterator[Arguments]:
         # Only an owner migrates a slot, and only another node imports it.
         is_migrating = is_moving and is_owner
         is_importing = is_moving and not is_owner
-        for missing in range(keys + 1):
+        for missing in range(keys + 1) if is_moving else [0]:
             yield is_owner, is_migrating, is_importing, is_asking, keys, missing
 
 
@@ -142,7 +136,7 @@ def _failure_reports(rng: Random) -> Iterator[Arguments]:
         expired = [limit + rng.randint(1, 9 * limit) for _ in range(rng.randint(0, 2))]
         is_pfail = rng.random() < 0.8
         is_voter = rng.random() < 0.5
-        yield is_pfail, is_voter, tuple(sorted(valid + expired)), voters, limit // 2
+        yield is_pfail, is_voter, tuple(expired + valid), voters, limit // 2
 
 
 def _claims(rng: Random) -> Iterator[Arguments]:
@@ -153,64 +147,28 @@ def _claims(rng: Random) -> Iterator[Arguments]:
         yield claim, owner, rng.random() < 0.3
 
 
-def _can_continue(
-    replid: str, offset: int, new: str, old: str, second: int, first: int, last: int
-) -> bool:
-    shares_history = replid == new or (replid == old and offset <= second)
-    return shares_history and first <= offset <= last + 1
-
-
-def _votes_needed(sentinels: int, reachable: int, quorum: int) -> int:
-    return max(sentinels // 2 + 1, quorum)
-
-
-def _may_grant(epoch: int, voted_epoch: int, known_epoch: int) -> bool:
-    return epoch > voted_epoch and epoch == known_epoch
-
-
-def _sort_key(host: str, priority: int, offset: int, run_id: str) -> tuple[int, int, str]:
-    return priority, -offset, run_id
-
-
-def _route(
-    is_owner: bool, is_migrating: bool, is_importing: bool, is_asking: bool, keys: int, missing: int
-) -> str:
-    if is_migrating and missing:
-        return "ASK" if missing == keys else "TRYAGAIN"
-    if is_importing and is_asking:
-        return "TRYAGAIN" if missing and keys > 1 else "SERVE"
-    return "SERVE" if is_owner else "MOVED"
-
-
-def _has_failed(
-    is_pfail: bool, is_voter: bool, ages_ms: Sequence[int], voters: int, timeout_ms: int
-) -> bool:
-    reports = sum(age_ms <= 2 * timeout_ms for age_ms in ages_ms)
-    if is_voter:
-        reports += 1
-    return is_pfail and reports > voters // 2
-
-
-def _claim_wins(claim_epoch: int, owner_epoch: int | None, is_released: bool) -> bool:
-    return owner_epoch is None or is_released or claim_epoch > owner_epoch
-
-
-_SPECIFICATIONS: Final = {
-    "can_continue": _Specification(_psync_requests, _can_continue),
-    "votes_needed": _Specification(_elections, _votes_needed),
-    "may_grant": _Specification(_vote_requests, _may_grant),
-    "sort_key": _Specification(_replicas, _sort_key),
-    "key_slot": _Specification(_keys, slot_of),
-    "route": _Specification(_commands, _route),
-    "has_failed": _Specification(_failure_reports, _has_failed),
-    "claim_wins": _Specification(_claims, _claim_wins),
+_GENERATORS: Final[dict[str, Callable[[Random], Iterator[Arguments]]]] = {
+    "why_no_partial_resync": _psync_requests,
+    "votes_needed": _elections,
+    "why_refused": _vote_requests,
+    "sort_key": _replicas,
+    "slot_of": _keys,
+    "route": _commands,
+    "has_failed": _failure_reports,
+    "judge": _claims,
 }
 
 
 @cache
 def arguments_of(function: str) -> list[Arguments]:
     """Return the arguments on which a function is compared."""
-    return list(_SPECIFICATIONS[function].arguments(Random(0)))
+    return list(_GENERATORS[function](Random(0)))
+
+
+def _built_in_result(rule: Rule, inputs: Arguments) -> Any:
+    """Return the result of the server's function, in the form in which a student's comes back."""
+    result = rule.function(*rule.arguments(inputs))
+    return result.name if isinstance(result, Enum) else result
 
 
 def difference(exercise: Write, own: Replacement) -> str:
@@ -223,7 +181,7 @@ def difference(exercise: Write, own: Replacement) -> str:
     if exercise.results:
         expected = _read_table(Path(exercise.results), name)
     else:
-        expected = [_SPECIFICATIONS[name].result(*each) for each in arguments]
+        expected = [_built_in_result(RULES[name], each) for each in arguments]
     found = own.call_each(name, arguments)
 
     def shown(index: int) -> str:

@@ -1,6 +1,6 @@
 """Loading and calling a student's Python file, with a plain message for each way it can fail.
 
-A function gets plain values, and its result is converted to a plain value, so the same interface
+A function gets plain values or namespaces of them, and returns a plain value, so the same interface
 works within one process (``LocalModule``) and between two (``isolation.py``). Run as a script, this
 module is the other process. That process cannot import pyredis, so all that it needs is in this one
 file, which imports only the standard library.
@@ -11,8 +11,8 @@ from __future__ import annotations
 import ast
 import io
 import json
-import marshal
 import os
+import pickle
 import random
 import runpy
 import sys
@@ -359,9 +359,9 @@ class _Worker:
 def _serve() -> None:
     """Answer the requests on standard input, until it ends.
 
-    A request is a length, and then the marshaled tuple ``(number, verb, *arguments)``. Its reply is
+    A request is a length, and then the pickled tuple ``(number, verb, *arguments)``. Its reply is
     one line: ``[number, "ok", result]`` or ``[number, "error", message]``. Replies are JSON because
-    a student's code can forge them, and unmarshaling untrusted data is not safe.
+    a student's code can forge them, and unpickling untrusted data is not safe.
     """
     requests = os.fdopen(os.dup(0), "rb")
     replies = os.fdopen(os.dup(1), "wb")
@@ -370,7 +370,7 @@ def _serve() -> None:
     random.seed(0)
     worker = _Worker()
     while size := int.from_bytes(requests.read(LENGTH_BYTES)):
-        number, *request = marshal.loads(requests.read(size))
+        number, *request = pickle.loads(requests.read(size))
         try:
             reply = ["ok", to_json(worker.answer(request))]
         except SubmissionError as error:

@@ -63,9 +63,9 @@ def majority_of_one(voters: int) -> int:
     return 1
 
 
-def count_all_as_reporting(cluster: Cluster, node: KnownNode) -> int:
-    """Count all voters as reporting the node, so that one PFAIL becomes FAIL."""
-    return len(cluster.voters())
+def fail_without_reports(is_pfail: bool, *evidence: object) -> bool:
+    """Ignore what the voters report, so that one node's PFAIL becomes FAIL."""
+    return is_pfail
 
 
 def assume_majority(cluster: Cluster) -> bool:
@@ -162,8 +162,8 @@ SAFEGUARDS: Final = (
         "quorum",
         "FAIL needs reports from a majority, because a single node may itself be cut off.",
         place=health,
-        function="count_agreeing_voters",
-        unprotected=count_all_as_reporting,
+        function="has_failed",
+        unprotected=fail_without_reports,
     ),
     Safeguard(
         "minority-stops",

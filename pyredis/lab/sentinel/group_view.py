@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.protocol.client.replies import text
-from pyredis.sentinel.rules.election import votes_needed
+from pyredis.sentinel.rules.election import count_voters, votes_needed
 
 if TYPE_CHECKING:
     from pyredis.lab.nodes.server import SimDataNode
@@ -62,7 +62,10 @@ class GroupView(NamedTuple):
     @property
     def has_majority(self) -> bool:
         """Whether these Sentinels are enough to elect a leader."""
-        return len(self.groups) >= max(map(votes_needed, self.groups.values()))
+        return all(
+            len(self.groups) >= votes_needed(count_voters(group), group.settings.quorum)
+            for group in self.groups.values()
+        )
 
     def outage(self) -> str:
         """Return why the group lacks a single agreed, writable primary, or "" if it has one."""

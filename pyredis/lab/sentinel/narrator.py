@@ -299,8 +299,7 @@ def _ballots(groups: list[Group], names: Names) -> Iterator[State]:
                 for voter, vote in votes.items()
                 if vote.leader == group.my_id and vote.epoch == epoch
             ]
-            # The rule is looked up at each call, since a disabled safeguard replaces it.
-            yield {"epoch": epoch, "voters": voters, "needed": election.votes_needed(group)}
+            yield {"epoch": epoch, "voters": voters, "needed": election.tally(group).needed}
 
 
 def _timers(node: SentinelNode, clock: Clock, names: Names) -> Iterator[Timer]:

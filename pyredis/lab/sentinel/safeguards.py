@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from pyredis.base.quorum import majority
 from pyredis.lab.run.safeguards import Safeguard
 from pyredis.replication import copies
 from pyredis.sentinel import configuration, toolkit
@@ -56,15 +55,14 @@ def grant_repeatedly(last: Vote, current_epoch: int, epoch: int) -> Refusal | No
     return _why_refused(Vote(), current_epoch, epoch)
 
 
-def quorum_only(group: Group) -> int:
+def quorum_only(voters: int, quorum: int) -> int:
     """Require only ``quorum`` votes, so two disjoint sets of Sentinels can each elect a leader."""
-    return group.settings.quorum
+    return quorum
 
 
-def majority_of_reachable(group: Group) -> int:
-    """Require a majority of only those Sentinels that are not SDOWN, and the quorum."""
-    reachable = 1 + sum(not peer.is_down for peer in group.peers.values())
-    return max(majority(reachable), group.settings.quorum)
+def count_reachable(group: Group) -> int:
+    """Count as voters only those Sentinels that are not SDOWN."""
+    return 1 + sum(not peer.is_down for peer in group.peers.values())
 
 
 def reuse_epoch(group: Group) -> int:
@@ -180,8 +178,8 @@ SAFEGUARDS: Final = (
         "dead-voters",
         "Sentinels that are down count as voters, or each side of a partition elects a leader.",
         place=election,
-        function="votes_needed",
-        unprotected=majority_of_reachable,
+        function="count_voters",
+        unprotected=count_reachable,
     ),
     Safeguard(
         "new-epoch",

@@ -98,55 +98,60 @@ ANSWERS = {
     ),
     "partial-resync": Answers(
         """\
-def can_continue(replid, offset, my_replid, my_replid2, second_offset, first, last):
-    is_known = replid == my_replid or (replid == my_replid2 and offset <= second_offset)
-    return is_known and first <= offset <= last + 1
+def why_no_partial_resync(self, backlog, replid, offset):
+    if replid == "?":
+        return "FULL_SYNC_REQUESTED"
+    is_old = replid == self.replid2
+    if replid != self.replid and not is_old:
+        return "UNKNOWN_REPLID"
+    if is_old and offset > self.second_offset:
+        return "PAST_THE_FORK"
+    return None if backlog and backlog.first <= offset <= backlog.end else "NOT_IN_BACKLOG"
 """,
         {
-            "up-to-date": ("last + 1", "last", "newest byte"),
-            "no-backlog": ("first <= offset", "offset", "missing bytes"),
-            "no-id": ("is_known and", "replid != '?' and", "by chance"),
-            "no-second-id": ("replid == my_replid2", "False", "Under which ID"),
-            "fork-off-by-one": ("<= second_offset", "< second_offset", "up to which offset"),
-            "no-fork": (" and offset <= second_offset", "", "For how long"),
-            "backlog-for-one-id": ("first <=", "first * (replid == my_replid) <=", "What else"),
+            "up-to-date": ("<= backlog.end", "< backlog.end", "newest byte"),
+            "no-backlog": ("backlog.first <= offset", "offset", "missing bytes"),
+            "no-id": ("replid != self.replid and not is_old", "False", "by chance"),
+            "no-second-id": ("replid == self.replid2", "False", "Under which ID"),
+            "fork-off-by-one": ("> self.second", ">= self.second", "up to which offset"),
+            "no-fork": ("offset > self.second_offset", "False", "For how long"),
+            "backlog-for-one-id": ("first <=", "first * (not is_old) <=", "What else"),
             "oldest-byte": ("first <= offset", "first < offset", "oldest byte"),
-            "any-second-id": ("replid == my_replid2 and ", "", "either of the two"),
+            "any-second-id": ("== self.replid2", "!= self.replid", "either of the two"),
         },
     ),
     "quorum-arithmetic": Answers(
         """\
-def votes_needed(sentinels, reachable, quorum):
-    return max(sentinels // 2 + 1, quorum)
+def votes_needed(voters, quorum):
+    return max(voters // 2 + 1, quorum)
 """,
         {
-            "all": ("sentinels // 2 + 1", "sentinels", "Two Sentinels are left"),
-            "quorum-only": ("sentinels // 2 + 1", "1", "Add up the votes"),
-            "reachable": ("sentinels //", "reachable //", "cannot tell"),
-            "half": ("sentinels // 2 + 1", "(sentinels + 1) // 2", "even number"),
+            "all": ("voters // 2 + 1", "voters", "Two Sentinels are left"),
+            "quorum-only": ("voters // 2 + 1", "1", "Add up the votes"),
+            "half": ("voters // 2 + 1", "(voters + 1) // 2", "even number"),
             "no-quorum": ("1, quorum)", "1, 1)", "second requirement"),
-            "all-but-one": ("sentinels // 2 + 1", "sentinels - 1", "grow faster"),
+            "all-but-one": ("voters // 2 + 1", "voters - 1", "grow faster"),
         },
     ),
     "vote-rule": Answers(
         """\
-def may_grant(epoch, voted_epoch, known_epoch):
-    return epoch > voted_epoch and epoch >= known_epoch
+def why_refused(last, current_epoch, epoch):
+    if last.epoch >= epoch:
+        return "ALREADY_VOTED"
+    return "STALE_EPOCH" if epoch != current_epoch else None
 """,
         {
-            "once-ever": ("epoch > voted_epoch", "voted_epoch == 0", "how long does a vote bind"),
-            "twice": ("epoch > voted", "epoch >= voted", "two candidates"),
-            "stale": (" and epoch >= known_epoch", "", "learned its result"),
-            "next-only": (
-                "epoch >= known_epoch",
-                "epoch == voted_epoch + 1 >= known_epoch",
-                "one by one",
-            ),
+            "once-ever": ("last.epoch >= epoch", "last.epoch", "how long does a vote bind"),
+            "twice": (">= epoch", "> epoch", "two candidates"),
+            "stale": ("epoch != current_epoch", "False", "learned its result"),
+            "next-only": ("last.epoch >= epoch", "last.epoch + 1 != epoch", "one by one"),
         },
     ),
     "replica-choice": Answers(
         """\
-def sort_key(host, priority, offset, run_id):
+def sort_key(replica):
+    priority, offset = replica.report.priority, replica.report.replica_offset
+    host, run_id = replica.host, replica.run_id
     return (priority, -offset, run_id)
 """,
         {
@@ -160,7 +165,9 @@ def sort_key(host, priority, offset, run_id):
     ),
     "replica-choice-zones": Answers(
         """\
-def sort_key(host, priority, offset, run_id):
+def sort_key(replica):
+    priority, offset = replica.report.priority, replica.report.replica_offset
+    host, run_id = replica.host, replica.run_id
     is_far = not host.startswith("east")
     return (-offset, is_far, priority, run_id)
 """,
@@ -175,7 +182,7 @@ def sort_key(host, priority, offset, run_id):
         """\
 from binascii import crc_hqx
 
-def key_slot(key):
+def slot_of(key):
     start = key.find(b"{")
     end = key.find(b"}", start + 1)
     if start >= 0 and end > start + 1:
@@ -196,7 +203,7 @@ def key_slot(key):
         """\
 from binascii import crc_hqx
 
-def key_slot(key):
+def slot_of(key):
     tag, closed, _ = key.partition(b"{")[2].partition(b"}")
     entity = b":".join(key.split(b":")[:2])
     return crc_hqx(tag if tag and closed else entity, 0) % 16384
@@ -249,20 +256,20 @@ def has_failed(is_pfail, is_voter, report_ages_ms, voters, node_timeout_ms):
     ),
     "slot-claims": Answers(
         """\
-def claim_wins(claim_epoch, owner_epoch, is_released):
-    return owner_epoch is None or claim_epoch > owner_epoch or is_released
+def judge(config_epoch, owner_epoch, is_released):
+    if owner_epoch is None:
+        return "UNASSIGNED"
+    if config_epoch > owner_epoch:
+        return "LARGER_EPOCH"
+    return "RELEASED" if is_released else "EPOCH_NOT_LARGER"
 """,
         {
-            "no-owner-is-0": (
-                "owner_epoch is None or claim_epoch > owner_epoch",
-                "claim_epoch > (owner_epoch or 0)",
-                "first claim",
-            ),
-            "first-wins": ("claim_epoch > owner_epoch", "False", "won the election"),
-            "last-wins": ("claim_epoch > owner_epoch", "True", "latest message"),
+            "no-owner-is-0": ('return "UNASSIGNED"', "owner_epoch = 0", "first claim"),
+            "first-wins": ("config_epoch > owner_epoch", "False", "won the election"),
+            "last-wins": ("config_epoch > owner_epoch", "True", "latest message"),
             "equal-wins": (">", ">=", "same config epoch"),
             "epoch-0-is-no-owner": ("owner_epoch is None", "not owner_epoch", "still an owner"),
-            "never-released": (" or is_released", "", "no longer claims"),
+            "never-released": ("if is_released", "if False", "no longer claims"),
         },
     ),
 }

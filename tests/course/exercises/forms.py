@@ -11,19 +11,20 @@ from itertools import product
 from random import Random
 from typing import Any
 
+SORT_KEY = """sort_key(replica):
+    priority, offset = replica.report.priority, replica.report.replica_offset
+    host, run_id = replica.host, replica.run_id"""
 HEADS = {
-    "partial-resync": (
-        "can_continue(replid, offset, my_replid, my_replid2, second_offset, first, last)"
-    ),
-    "quorum-arithmetic": "votes_needed(sentinels, reachable, quorum)",
-    "vote-rule": "may_grant(epoch, voted_epoch, known_epoch)",
-    "replica-choice": "sort_key(host, priority, offset, run_id)",
-    "replica-choice-zones": "sort_key(host, priority, offset, run_id)",
-    "hash-slots": "key_slot(key)",
-    "hash-slots-entities": "key_slot(key)",
-    "ask-or-moved": "route(is_owner, is_migrating, is_importing, is_asking, keys, missing)",
-    "pfail-to-fail": "has_failed(is_pfail, is_voter, report_ages_ms, voters, node_timeout_ms)",
-    "slot-claims": "claim_wins(claim_epoch, owner_epoch, is_released)",
+    "partial-resync": "why_no_partial_resync(self, backlog, replid, offset):",
+    "quorum-arithmetic": "votes_needed(voters, quorum):",
+    "vote-rule": "why_refused(last, current_epoch, epoch):",
+    "replica-choice": SORT_KEY,
+    "replica-choice-zones": SORT_KEY,
+    "hash-slots": "slot_of(key):",
+    "hash-slots-entities": "slot_of(key):",
+    "ask-or-moved": "route(is_owner, is_migrating, is_importing, is_asking, keys, missing):",
+    "pfail-to-fail": "has_failed(is_pfail, is_voter, report_ages_ms, voters, node_timeout_ms):",
+    "slot-claims": "judge(config_epoch, owner_epoch, is_released):",
 }
 CRC = """
     crc = 0
@@ -52,25 +53,22 @@ SPLIT = """parts = key.split(b"{", 1)
 # The bodies of functions
 CORRECT = {
     "partial-resync": [
-        """if offset < first or offset > last + 1:
-        return False
-    if replid == my_replid:
-        return True
-    return replid == my_replid2 and second_offset != -1 and offset <= second_offset""",
-        """ends = {my_replid2: min(second_offset, last + 1), my_replid: last + 1}
-    return first <= offset <= ends.get(replid, 0)""",
-        """limit = {my_replid: float("inf"), my_replid2: second_offset}.get(replid, -1)
-    return int(offset in range(first, last + 2)) * (offset <= limit)""",
+        """limits = {self.replid: float("inf"), self.replid2: self.second_offset}
+    if replid not in limits:
+        return "FULL_SYNC_REQUESTED" if replid == "?" else "UNKNOWN_REPLID"
+    if offset > limits[replid]:
+        return "PAST_THE_FORK"
+    if backlog is None or offset not in range(backlog.first, backlog.end + 1):
+        return "NOT_IN_BACKLOG\"""",
     ],
     "quorum-arithmetic": [
-        "return max(quorum, (sentinels - sentinels % 2) / 2 + 1)",
-        "votes = quorum\n    while 2 * votes <= sentinels:\n        votes += 1\n    return votes",
-        "import math\n    return sorted([math.ceil((sentinels + 1) / 2), quorum])[-1]",
+        "return max(quorum, (voters - voters % 2) / 2 + 1)",
+        "votes = quorum\n    while 2 * votes <= voters:\n        votes += 1\n    return votes",
+        "import math\n    return sorted([math.ceil((voters + 1) / 2), quorum])[-1]",
     ],
     "vote-rule": [
-        "return epoch == known_epoch != voted_epoch",
-        "if epoch < known_epoch:\n        return 0\n    return 1 if voted_epoch < epoch else 0",
-        "return epoch >= max(voted_epoch + 1, known_epoch)",
+        """if not epoch == current_epoch != last.epoch:
+        return "STALE_EPOCH" if epoch > last.epoch else "ALREADY_VOTED\"""",
     ],
     "replica-choice": [
         """import collections
@@ -133,29 +131,27 @@ CORRECT = {
     return all([is_pfail, valid + is_voter > voters / 2])""",
     ],
     "slot-claims": [
-        """if is_released or owner_epoch is None:
-        return True
-    return owner_epoch < claim_epoch""",
-        "return claim_epoch > (-1 if is_released or owner_epoch is None else owner_epoch)",
-        "return int(is_released) or owner_epoch is None or claim_epoch - owner_epoch >= 1",
+        """if owner_epoch is not None and config_epoch - owner_epoch < 1:
+        return ["EPOCH_NOT_LARGER", "RELEASED"][is_released]
+    return "UNASSIGNED" if owner_epoch is None else "LARGER_EPOCH\"""",
     ],
 }
 # Changes to the solution, as old and new text, that few arguments reveal
 SLIGHTLY_WRONG = {
     "partial-resync": [
-        ("last + 1", "last + 1 and first <= last"),
-        ("last + 1", "last + 1 and offset > 1"),
-        ("replid == my_replid ", "replid[:8] == my_replid[:8] "),
-        ("last + 1", "last + 1 and last - offset < 2**20"),
+        ("backlog.end", "backlog.end and backlog.first < backlog.end"),
+        ("backlog.end", "backlog.end and offset > 1"),
+        ("replid != self.replid ", "replid[:8] != self.replid[:8] "),
+        ("backlog.end", "backlog.end and backlog.end - offset < 2**20"),
     ],
     "quorum-arithmetic": [
-        ("    return", "    if sentinels <= 2: return quorum\n    return"),
-        ("1, quorum)", "1, min(quorum, sentinels))"),
-        ("sentinels // 2", "min(sentinels, 21) // 2"),
+        ("    return", "    if voters <= 2: return quorum\n    return"),
+        ("1, quorum)", "1, min(quorum, voters))"),
+        ("voters // 2", "min(voters, 21) // 2"),
     ],
     "vote-rule": [
-        (">= known_epoch", ">= known_epoch - (known_epoch > 100)"),
-        (">= known_epoch", ">= known_epoch and epoch - voted_epoch < 50"),
+        ("!= current_epoch", "< current_epoch - (current_epoch > 100)"),
+        ("!= current_epoch", "!= current_epoch or epoch - last.epoch >= 50"),
     ],
     "replica-choice": [
         ("-offset, run_id", "-offset, run_id[:8]"),
@@ -180,29 +176,30 @@ SLIGHTLY_WRONG = {
 
 
 def correct_forms(name: str) -> list[str]:
-    return [f"def {HEADS[name]}:\n    {body}\n" for body in CORRECT[name]]
+    return [f"def {HEADS[name]}\n    {body}\n" for body in CORRECT[name]]
 
 
 def possible(function: str) -> Iterator[tuple[Any, ...]]:
     random, both = Random(1), (False, True)
-    if function == "can_continue":
+    if function == "why_no_partial_resync":
         ids = [digit * 40 for digit in "1230"]
+        yield ids[0], 5, ids[0], ids[3], -1, None, None
         for replid, offset, second, first, last in product(
-            [*ids, "?"], range(-2, 15), range(-1, 13), range(1, 13), range(12)
+            [*ids[:3], "?"], range(-2, 15), range(-1, 13), range(1, 13), range(12)
         ):
             if second and max(first, second) <= last + 1:
-                yield replid, offset, ids[0], ids[1 if second > 0 else 3], second, first, last
+                yield replid, offset, ids[0], ids[1 if second > 0 else 3], second, first, last + 1
     elif function == "votes_needed":
-        yield from (each for each in product(range(1, 51), repeat=3) if each[1] <= each[0])
-    elif function == "may_grant":
-        yield from (each for each in product(range(40), repeat=3) if max(each) == each[2])
+        yield from product(range(1, 51), repeat=2)
+    elif function == "why_refused":
+        yield from (each for each in product(range(40), repeat=3) if max(each) == each[1])
     elif function == "sort_key":
         zones = "east", "west", "central", "southeast", "n"
         for _ in range(20_000):
             host = random.choice(zones) + str(random.randrange(30))
             offset = random.randrange(3) + random.choice([0, 10**3, 10**9, 2**60])
             yield host, random.randint(1, 300), offset, random.randbytes(20).hex()
-    elif function == "key_slot":
+    elif function == "slot_of":
         yield from ((bytes(key),) for size in range(8) for key in product(b"x:{}", repeat=size))
         for _ in range(20_000):
             letters = b"{}:" * 20 + random.randbytes(100)
@@ -211,7 +208,7 @@ def possible(function: str) -> Iterator[tuple[Any, ...]]:
         for owner, out, into, asking, keys, missing in product(
             *[both] * 4, range(1, 60), range(60)
         ):
-            if missing <= keys and not (into if owner else out):
+            if missing <= (keys if out or into else 0) and not (into if owner else out):
                 yield owner, out, into, asking, keys, missing
     elif function == "has_failed":
         for _ in range(40_000):
@@ -223,6 +220,6 @@ def possible(function: str) -> Iterator[tuple[Any, ...]]:
             ages = [
                 random.randint(0, 4 * timeout) for _ in range(random.randint(0, voters - is_voter))
             ]
-            yield random.choice(both), is_voter, tuple(sorted(ages)), voters, timeout
+            yield random.choice(both), is_voter, tuple(ages), voters, timeout
     else:
         yield from product(range(100), [None, *range(100)], both)

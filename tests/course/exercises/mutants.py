@@ -8,6 +8,7 @@ from typing import Any
 from pyredis.course.exercises.grading import grade_in_steps
 from pyredis.course.exercises.library import find_exercise
 from pyredis.course.exercises.marks import Check
+from pyredis.course.exercises.rules import RULES
 from tests.course.exercises.forms import possible
 from tests.soak.mutation import faults
 
@@ -33,7 +34,7 @@ def behavior(function: str, source: str, arguments: list[tuple[Any, ...]]) -> ob
 def check_mutants(name: str, source: str) -> int:
     """Check that a mutant fails if and only if it differs. Return how many differ."""
     function = find_exercise(name).function
-    arguments = list(possible(function))
+    arguments = list(map(RULES[function].arguments, possible(function)))
     right, differing = behavior(function, source, arguments), []
     for fault in faults.find("solution.py", source):
         mutant = ast.unparse(faults.plant(source, fault))

@@ -21,7 +21,7 @@ BROKEN = {
     "stubborn": ("while True:\n        try: int()\n        except: pass", "an endless loop?"),
     "swallowed": ("while True:\n        try: {}[7]\n        except: pass", "last was KeyError(7)"),
     "comprehension": ("any(0 for _ in iter(int, 1))", "line 3: the code was still running"),
-    "recursion": ("return key_slot(key)", ": RecursionError"),
+    "recursion": ("return slot_of(key)", ": RecursionError"),
     "exception": ("return 1 // 0", "line 3: ZeroDivisionError"),
     "type": ("return '7'", "returned '7', but must return an integer from 0 to 16383."),
     "fraction": ("return 0.5", "returned 0.5, but must return an integer"),
@@ -47,7 +47,7 @@ HOSTILE = {
 
 
 def source(body: str) -> str:
-    return f"import os, sys, time\ndef key_slot(key):\n    {body}\n"
+    return f"import os, sys, time\ndef slot_of(key):\n    {body}\n"
 
 
 def fill(folder: Path) -> dict[str, str]:

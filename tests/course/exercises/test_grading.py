@@ -52,7 +52,7 @@ def test_a_failure_is_shrunk_and_compared_with_the_reference() -> None:
     own, reference = (loads(dumps(story)) for story in result["stories"])
     assert (own["passed"], reference["passed"]) == (False, True)
     assert own["scenario"].partition("\n")[2] == result["scenario"]
-    assert result["last_calls"][-1].endswith("returned False")
+    assert result["last_calls"][-1].endswith("returned 'NOT_IN_BACKLOG'")
     json.dumps(result)
 
 
@@ -80,9 +80,7 @@ def test_a_boundary_case_fails_a_function_that_passes_all_runs() -> None:
 
 
 def test_grading_goes_on_after_a_failure_and_adds_up_points() -> None:
-    source = RESYNC.solution.replace(
-        "    is_known =", "    assert last < 10**9 and (offset < 9 or last > 10**3)\n    is_known ="
-    )
+    source = RESYNC.solution.replace("    is_old =", "    assert offset < 9\n    is_old =")
     crash = replace(CUT, scenario=f"at 500ms n1: SET k v\n{CUT.scenario}", points=2)
     result = grade(resync_with(crash, replace(CUT, points=0.5)), source, explain=False)
     points = [(each["points"], each["max_points"]) for each in result["checks"]]
@@ -100,7 +98,7 @@ def test_a_decision_that_breaks_a_server_is_no_bug_report(
     )  # stands for code that relies on the rule
     exercise = find_exercise("vote-rule")
     exercise = replace(exercise, case=exercise.case[case : case + 1], variant=True)
-    result = grade(exercise, "def may_grant(*arguments): return True")
+    result = grade(exercise, "def why_refused(*arguments): return None")
     assert "cannot carry out the decisions of your function" in result["message"]
     assert result["stories"]
     assert not re.search("BUG REPORT|Traceback", json.dumps(result))
@@ -132,7 +130,7 @@ def test_an_exercise_names_no_foreign_file(name: str, tmp_path: Path) -> None:
 
 
 def test_a_case_that_never_calls_the_function_is_refused() -> None:
-    with pytest.raises(ExerciseError, match="never calls can_continue"):
+    with pytest.raises(ExerciseError, match="never calls why_no_partial_resync"):
         grade(replace(resync_with(CUT), setup="nodes n1 n3"), RESYNC.solution)
 
 
@@ -169,7 +167,7 @@ def test_a_run_with_too_many_events_is_stopped(monkeypatch: pytest.MonkeyPatch) 
         ("attack-restart", "at 4s kill {n1,n2,n3}\nat 5s start {n1,n2,n3}", "but has 6"),
         ("attack-restart", "at 4s kill {n1,n2}", "may touch 1 of the servers, but can touch 2"),
         ("attack-restart", "at 4s kill primary\nat 5s kill primary", "but can touch 2"),
-        ("hash-slots", "def slot(key): pass", "does not define the function key_slot"),
+        ("hash-slots", "def slot(key): pass", "does not define the function slot_of"),
         ("hash-slots", "\0", "hash-slots.py"),
     ],
 )
@@ -186,7 +184,7 @@ def test_an_attack_must_depend_on_the_disabled_safeguard() -> None:
 
 
 TEXTS = 'title = "T"\ntask = "T"\n'
-HEAD = f'kind = "write"\n{TEXTS}function = "key_slot"\n'
+HEAD = f'kind = "write"\n{TEXTS}function = "slot_of"\n'
 CASE = '[[case]]\nname = "n"\nhint = "h"\nscenario = "nodes a"\n'
 QUESTION = (
     f'kind = "predict"\n{TEXTS}scenario = "nodes a\\nend 1s"\n'
@@ -216,7 +214,7 @@ def test_a_question_without_a_right_answer_is_refused(tmp_path: Path, choices: s
         ),
         *(
             (f"{HEAD}{CASE}[[boundary]]\nhint = 'h'\nclaim = '{claim}'", "must be CALL == VALUE")
-            for claim in ("key_slot() == 1", "exit(1) == 1", "key_slot(1) < key_slot(2)", "1 =")
+            for claim in ("slot_of() == 1", "exit(1) == 1", "slot_of(1) < slot_of(2)", "1 =")
         ),
         (f"{QUESTION}tolerance = -1", "must not be negative"),
         (f'{QUESTION}choices = ["(nil)"]', "one short word"),
@@ -227,7 +225,7 @@ def test_a_question_without_a_right_answer_is_refused(tmp_path: Path, choices: s
         (f"{HEAD}{CASE}seed = 1", "unknown key 'seed'"),
         (f"{HEAD}{CASE}seeds = 1", "seeds must be a list"),
         (f"{HEAD}{CASE}random = true", "random must be of the type int"),
-        (HEAD.replace("key_slot", "f") + CASE, "function must be one of"),
+        (HEAD.replace("slot_of", "f") + CASE, "function must be one of"),
         (HEAD + CASE.replace("nodes", "knots"), "the case 'n', line 1: expected"),
     ],
 )

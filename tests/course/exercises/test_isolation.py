@@ -32,7 +32,7 @@ ESCAPES = {
     "delete": "os.remove('FOLDER/zed.py')",
     "rename": "os.rename('FOLDER/zed.py', 'FOLDER/gone')",
     "chmod": "os.chmod('FOLDER/zed.py', 0)",
-    "neighbor": "exec(open('FOLDER/zed.py').read(), globals()); return key_slot(key)",
+    "neighbor": "exec(open('FOLDER/zed.py').read(), globals()); return slot_of(key)",
     "list": "os.listdir('FOLDER')",
     "parent": "os.readlink(f'/proc/{os.getppid()}/cwd')",
     "parent-memory": f"open('/proc/{os.getpid()}/mem', 'rb')",
@@ -147,7 +147,7 @@ def test_code_that_gets_no_cpu_does_not_fail(monkeypatch: pytest.MonkeyPatch) ->
         os.waitid(os.P_PID, module._process.pid, os.WSTOPPED)
         monkeypatch.setattr(isolation, "_POLL_S", 0.0001)
         monkeypatch.setattr(limits, "is_asleep", poll)
-        assert module.call("key_slot", (b"foo",)).value == 12182
+        assert module.call("slot_of", (b"foo",)).value == 12182
 
 
 @pytest.mark.skipif(not system.IS_LINUX, reason="confinement needs Linux")
@@ -160,7 +160,7 @@ def test_without_landlock_no_file_can_be_opened(
     with isolated(f"import re, os\n{SOLUTION}\nread = open", "my.py", limits=Limits()) as module:
         assert module.is_confined
         assert "lacks Landlock" in module.warnings[0]
-        assert module.call("key_slot", (b"foo",)).value == 12182
+        assert module.call("slot_of", (b"foo",)).value == 12182
         with pytest.raises(SubmissionError, match="PermissionError"):
             module.call("read", (os.__file__,))
 
@@ -188,7 +188,7 @@ def test_missing_limits_are_reported(
     (tmp_path / "limits.py").write_text(f"def limit_self(cpu_s, memory_mb): return {tuple(none)}")
     monkeypatch.setattr(limits, "__file__", str(tmp_path / "limits.py"))
     with isolated(SOLUTION, "my.py", limits=Limits()) as module:
-        assert module.call("key_slot", (b"foo",)).value == 12182
+        assert module.call("slot_of", (b"foo",)).value == 12182
         assert not module.is_confined
         assert "it has all your rights" in module.warnings[0]
         assert "This system cannot limit the memory of a submission." in module.warnings

@@ -16,7 +16,7 @@ from pyredis.tools.lab.own_rules import server_command
 from tests.course.exercises.answers import ANSWERS
 
 # The built-in rule promotes b, and this function c.
-PERVERSE = "def sort_key(host, priority, offset, run_id):\n    return (-priority,)\n"
+PERVERSE = "def sort_key(replica):\n    return (-replica.report.priority,)\n"
 SCENARIO = """\
 nodes a b c
 config {b,c}: replicaof {a}
@@ -50,7 +50,10 @@ def test_the_function_decides_in_the_simulator(
 
 @pytest.mark.parametrize(
     ("text", "message"),
-    [("x = 1", "my.py defines none of the functions can_continue, "), ("(", "syntax error")],
+    [
+        ("x = 1", "my.py defines none of the functions why_no_partial_resync, "),
+        ("(", "syntax error"),
+    ],
 )
 def test_an_unusable_file_gets_one_sentence(
     folder: Path, capsys: pytest.CaptureFixture[str], text: str, message: str
@@ -83,7 +86,9 @@ def test_the_function_chooses_among_real_redis_servers(folder: Path) -> None:
 
 @pytest.mark.needs("redis-server")
 def test_the_function_answers_the_psync_of_a_redis_replica(folder: Path) -> None:
-    Path("my.py").write_text("def can_continue(*arguments):\n    return False\n")
+    Path("my.py").write_text(
+        "def why_no_partial_resync(*arguments):\n    return 'UNKNOWN_REPLID'\n"
+    )
     programs = tuple(server_command(Path("my.py"))), local.REDIS
     with local.LocalReplicationGroup(programs) as group:
         primary = group.servers[0]
@@ -96,11 +101,11 @@ def test_the_function_answers_the_psync_of_a_redis_replica(folder: Path) -> None
 
 @pytest.mark.slow
 def test_a_real_server_exits_if_the_function_fails(folder: Path) -> None:
-    Path("my.py").write_text("def key_slot(key):\n    return None\n")
+    Path("my.py").write_text("def slot_of(key):\n    return None\n")
     with local.LocalCluster([(tuple(server_command(Path("my.py"))),)]) as cluster:
         node = cluster.servers[0]
         with pytest.raises(TransportError):
             node.call("GET", "key")
-        assert "key_slot(key=b'key') returned None" in node.read_log()
+        assert "slot_of(key=b'key') returned None" in node.read_log()
     done = subprocess.run(server_command(Path("absent.py")), capture_output=True, text=True)
     assert (done.returncode, done.stderr) == (2, "there is no file absent.py\n")

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import inspect
 import os
 from dataclasses import replace
 from pathlib import Path
+from textwrap import dedent
 
 import pytest
 
@@ -12,10 +14,12 @@ from pyredis.course.exercises import specification
 from pyredis.course.exercises.grading import grade
 from pyredis.course.exercises.library import find_exercise
 from pyredis.course.exercises.model import ExerciseError
+from pyredis.course.exercises.rules import RULES
 from pyredis.course.exercises.submission import LocalModule
 from tests.course.exercises.answers import ANSWERS
 from tests.course.exercises.forms import CORRECT, SLIGHTLY_WRONG, correct_forms
 from tests.course.exercises.mutants import check_mutants, compared
+from tests.support import ROOT
 
 
 @pytest.mark.slow
@@ -36,17 +40,30 @@ def test_correct_functions_pass_and_slightly_wrong_ones_fail(name: str) -> None:
         assert " returned " in compared(name, solution.replace(old, new))["message"], new
 
 
+@pytest.mark.parametrize(
+    "name", ["partial-resync", "vote-rule", "replica-choice", "ask-or-moved", "slot-claims"]
+)
+def test_the_body_of_the_servers_function_completes_the_template(name: str) -> None:
+    exercise = find_exercise(name)
+    rule = RULES[exercise.function]
+    source = inspect.getsource(rule.function)
+    assert source in (ROOT / rule.file).read_text("utf-8")
+    _, _, body = dedent(source).rpartition('"""\n')
+    completed = exercise.template().replace("    raise NotImplementedError\n", body)
+    assert compared(name, completed)["message"] == ""
+
+
 def test_a_dataclass_is_a_sort_key() -> None:
     source = """
 from dataclasses import dataclass, field
 @dataclass(order=True)
-class sort_key:
+class Key:
     host: str = field(compare=False)
     priority: int
     offset: int
     run_id: str
-    def __post_init__(self):
-        self.offset *= -1
+def sort_key(each):
+    return Key(each.host, each.report.priority, -each.report.replica_offset, each.run_id)
 """
     assert compared("replica-choice", source)["passed"]
 
