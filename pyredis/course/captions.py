@@ -6,7 +6,7 @@
       check: {n1,n2}.role == primary
 
 The question of a prediction has the same form. ``events.py`` defines the events, and ``frames.py``
-the checks.
+the checks. A caption can also name the function that has decided (``excerpts.py``).
 """
 
 from __future__ import annotations
@@ -77,6 +77,14 @@ class Subject(TypedDict):
     item: str  # the other end of a link, the index of an entry, or ""
 
 
+class CodeRequest(TypedDict):
+    """The function to show after a caption."""
+
+    target: str  # "pyredis/FILE.py::NAME"
+    node: str  # the server that calls it
+    values: list[str]  # expressions from its source
+
+
 class Caption(TypedDict):
     """A sentence about one frame of a run."""
 
@@ -84,6 +92,7 @@ class Caption(TypedDict):
     text: str
     subjects: list[Subject]
     checks: list[Check]
+    code: CodeRequest | None
 
 
 def parse_moment(line: str) -> Moment:
@@ -102,6 +111,17 @@ def parse_moment(line: str) -> Moment:
         case _:
             raise ValueError(f"expected 'on EVENT', 'at TIME' or 'then', found {line!r}")
     return moment
+
+
+def parse_code(code: str, values: str) -> CodeRequest | None:
+    """Parse the words after ``code:`` and ``values:``, if there are any. Raises ValueError."""
+    match code.split():
+        case [] if not values:
+            return None
+        case [target, "on", node] if values:
+            expressions = [each.strip() for each in values.split(";")]
+            return {"target": target, "node": node, "values": expressions}
+    raise ValueError("expected both 'code: FILE::NAME on NODE' and 'values: EXPRESSION; ...'")
 
 
 def parse_subjects(text: str) -> list[Subject]:

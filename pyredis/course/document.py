@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable, Collection, Iterable
 from typing import Final, Literal, NoReturn, TypeAlias, TypedDict
 
-from pyredis.course.captions import Caption, parse_moment, parse_subjects
+from pyredis.course.captions import Caption, parse_code, parse_moment, parse_subjects
 from pyredis.course.frames import parse_checks
 from pyredis.lab.scenario.tokenizer import without_comment
 
@@ -317,6 +317,8 @@ class _Parser:
             self._fail("expected a question")
         first, *answers = _items(lines)
         question = self._caption(first)
+        if question["code"]:
+            self._fail("only a caption of a 'watch' block can show code")
         choices = [_choice(item) for item in answers if item[0].startswith("* ")]
         others = [_joined(item) for item in answers if not item[0].startswith("* ")]
         fields = self._fields(others, ("measure", "tolerance", "mistake"))
@@ -344,17 +346,18 @@ class _Parser:
 
     def _caption(self, item: list[str]) -> Caption:
         moment, *body = item
-        fields = self._fields(body, ("mark", "check"))
+        fields = self._fields(body, ("mark", "check", "code", "values"))
         try:
             caption: Caption = {
                 "moment": parse_moment(moment),
                 "text": _joined(fields[""]),
                 "subjects": parse_subjects(_joined(fields["mark"])),
                 "checks": [check for line in fields["check"] for check in parse_checks(line)],
+                "code": parse_code(_joined(fields["code"]), ";".join(fields["values"])),
             }
         except ValueError as error:
             self._fail(str(error))
-        if not all(fields.values()):
+        if not (fields[""] and fields["mark"] and fields["check"]):
             self._fail(f"{moment!r} needs indented lines: a sentence, 'mark: ...' and 'check: ...'")
         return caption
 

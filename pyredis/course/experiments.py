@@ -9,7 +9,8 @@ is the left side of such a condition, such as ``lost-writes`` or ``reply x``, or
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from string import ascii_lowercase
 from textwrap import shorten
 from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
@@ -17,9 +18,11 @@ from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
 from pyredis.course.captions import Caption, MomentError, Position, advance, check_caption
 from pyredis.course.document import CourseError, Document, Prediction, Task, Watch
 from pyredis.course.events import find_event, parse_selector
+from pyredis.course.excerpts import Excerpt, Tracer
 from pyredis.course.feedback import describe_failure
 from pyredis.course.library import find_code
 from pyredis.lab.checks.losses import seconds
+from pyredis.lab.run.safeguards import patched
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario import conditions
 from pyredis.lab.scenario.expect import check_condition
@@ -34,6 +37,7 @@ from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.client.replies import show, text
 
 if TYPE_CHECKING:
+    from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.story.format import Event, Story
 
@@ -42,6 +46,8 @@ PAGE_SEED: Final = 1
 
 _EVENT_CONDITION: Final = re.compile(r"(no )?event (.+)")
 _NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
+
+_Traced = tuple[str, str]  # a function's target, and the node that calls it
 
 
 class Scene(TypedDict):
@@ -52,6 +58,7 @@ class Scene(TypedDict):
     time: int  # in microseconds
     event: int | None  # the ID in the story; None if the moment is not that of an event
     sentence: str  # the event's own text, or ""
+    excerpt: Excerpt | None  # None if the caption names no function, or that was not called
 
 
 class Result(TypedDict):
@@ -110,7 +117,11 @@ def run_experiment(
     source = scenario_text(document, name)
     scenario, runner = _prepare(document, name, source)
     runs: list[Simulation] = []
-    recording = record(scenario, seed, runner, on_end=runs.append)
+    tracers = _tracers(document, name, lambda: runs[0].servers)
+    with ExitStack() as patches:
+        for tracer in tracers.values():
+            patches.enter_context(patched([tracer.patch()]))
+        recording = record(scenario, seed, runner, on_start=runs.append)
     story = recording.story
     if finds_causes:
         finish(Inquiry(recording, runner).of_harm())
@@ -122,7 +133,7 @@ def run_experiment(
                 result["values"][row["measure"]] = queries.value(row["measure"])
         elif block["type"] == "predict" and block["experiment"] == name:
             _evaluate_prediction(block, queries, result)
-    _place_captions(document, name, result)
+    _place_captions(document, name, result, tracers)
     return result
 
 
@@ -147,7 +158,23 @@ def _numbered_captions(document: Document, name: str) -> Iterator[tuple[int, int
                 yield block_index, index, caption
 
 
-def _place_captions(document: Document, name: str, result: Result) -> None:
+def _tracers(
+    document: Document, name: str, servers: Callable[[], Mapping[str, SimNode]]
+) -> dict[_Traced, Tracer]:
+    """Return a tracer for each function that a caption shows, and each node that calls it."""
+    expressions: dict[_Traced, list[str]] = {}
+    for _, _, caption in _numbered_captions(document, name):
+        if code := caption["code"]:
+            expressions.setdefault((code["target"], code["node"]), []).extend(code["values"])
+    return {
+        (target, node): Tracer({"target": target, "node": node, "values": values}, servers)
+        for (target, node), values in expressions.items()
+    }
+
+
+def _place_captions(
+    document: Document, name: str, result: Result, tracers: Mapping[_Traced, Tracer]
+) -> None:
     """Go forward through the run, and add a scene or a misfit for each caption."""
     story = result["story"]
     position = Position()
@@ -162,6 +189,9 @@ def _place_captions(document: Document, name: str, result: Result) -> None:
         if reasons := "; ".join(check_caption(caption, story, time_us)):
             result["misfits"].append(f"'{beginning}' at {seconds(time_us)}: {reasons}")
             continue
+        excerpt = None
+        if code := caption["code"]:
+            excerpt = tracers[code["target"], code["node"]].excerpt(time_us, code["values"])
         result["scenes"].append(
             {
                 "block": block_index,
@@ -169,6 +199,7 @@ def _place_captions(document: Document, name: str, result: Result) -> None:
                 "time": time_us,
                 "event": event["id"] if event else None,
                 "sentence": event["text"] if event else "",
+                "excerpt": excerpt,
             }
         )
 
@@ -239,6 +270,7 @@ def check_document(document: Document, seed: int = PAGE_SEED) -> Iterator[str]:
         yield from _check_run(document, name, result)
         if seed == PAGE_SEED:
             yield from (f"{name}: {misfit}" for misfit in result["misfits"])
+            yield from (f"{name}: {problem}" for problem in _check_excerpts(document, result))
     for block in document["blocks"]:
         if block["type"] == "predict":
             name = block["experiment"]
@@ -256,6 +288,19 @@ def _check_run(document: Document, name: str, result: Result) -> Iterator[str]:
     for event in result["story"]["events"]:
         if event["type"] == "violation" and (event["kind"] == "expectation" or not is_unsafe):
             yield f"{name}: {event['text']}"
+
+
+def _check_excerpts(document: Document, result: Result) -> Iterator[str]:
+    for scene in result["scenes"]:
+        block = document["blocks"][scene["block"]]
+        code = block["captions"][scene["caption"]]["code"] if block["type"] == "watch" else None
+        if code is None:
+            continue
+        if scene["excerpt"] is None:
+            yield f"{code['node']} has not called {code['target']} by {seconds(scene['time'])}"
+            continue
+        for expression in scene["excerpt"]["missing"]:
+            yield f"no line of {code['target']} that has run has a value for '{expression}'"
 
 
 def _check_choices(prediction: Prediction, result: Result) -> Iterator[str]:

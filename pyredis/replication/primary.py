@@ -542,7 +542,8 @@ class Primary:
         0, because it may still be loading its snapshot.
         """
         online = self._in_phase(Phase.ONLINE)
-        return sum(each.has_acked and each.acked_offset >= offset for each in online)
+        acked_offsets = [each.acked_offset for each in online if each.has_acked]
+        return sum(acked >= offset for acked in acked_offsets)
 
     def count_fsynced(self, offset: int) -> int:
         """Return the number of online replicas that have fsynced ``offset`` to their AOF."""

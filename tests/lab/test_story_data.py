@@ -48,7 +48,7 @@ def test_streams_agree_with_info_and_the_ledgers() -> None:
         for label, command in QUESTIONS.items()
     )
     runs: list[Any] = []
-    story = record(parse_scenario(FORK + steps), 1, on_end=runs.append).story
+    story = record(parse_scenario(FORK + steps), 1, on_start=runs.append).story
     for node, time_ms in moments:
         raw, ledger, size = (runs[0].replies[f"{each}-{node}-{time_ms}"] for each in QUESTIONS)
         info, drawn = parse_info(text(raw)), state(story, node, 1000 * time_ms + 10_000)

@@ -16,7 +16,7 @@ from markdown_it.tree import SyntaxTreeNode
 from pyredis.course.captions import Caption
 from pyredis.course.document import Block, Document, Prediction, Reference
 from pyredis.course.exercises.library import all_exercises
-from pyredis.course.library import Kind, find_code, installed
+from pyredis.course.library import Kind, find_code, installed, repository_path
 from pyredis.lab.web.api import Json
 
 Tree = list[Any]
@@ -104,7 +104,11 @@ class _Converter:
         return {}
 
     def _caption(self, caption: Caption) -> Json:
-        return {"text": self._phrase(caption["text"]), "subjects": caption["subjects"]}
+        return {
+            "text": self._phrase(caption["text"]),
+            "subjects": caption["subjects"],
+            "has_code": caption["code"] is not None,
+        }
 
     def _prediction(self, block: Prediction) -> Json:
         return {
@@ -119,7 +123,12 @@ class _Converter:
     def _code(self, reference: Reference) -> Json:
         code = find_code(reference["target"])
         file, _, name = reference["target"].partition("::")
-        return {**code, "file": file, "name": name, "note": self._phrase(reference["note"])}
+        return {
+            **code,
+            "file": repository_path(file),
+            "name": name,
+            "note": self._phrase(reference["note"]),
+        }
 
     def _tree(self, parent: SyntaxTreeNode) -> Tree:
         return [item for node in parent.children for item in self._items(node)]

@@ -179,7 +179,7 @@ class SimNode:
         self._held_until_us = 0
         self._is_held = False  # it waits for its disk, or sleeps
         self._cron_missed = False
-        self._in_batch = False
+        self.in_batch = False
 
     def make_clock(self) -> SimClock:
         """Create the host's clock, which stands still during a batch."""
@@ -326,7 +326,7 @@ class SimNode:
 
     def _on_disk_action(self, action: str) -> None:
         self.trace.add(self.world.now_us, "disk", self.name, action)
-        if action in _SYNCING and self._in_batch:
+        if action in _SYNCING and self.in_batch:
             self.hold(self.sync_us)
             if self.sync_us > SLOW_US:
                 self.slow_sync_end_us = self.now_us
@@ -373,7 +373,7 @@ class SimNode:
     def later(self, call: Callable[..., None], *args: Any) -> None:
         """Run ``call(*args)`` in a batch as soon as the process can run, unless it exits first."""
         if self.state is _UP and not self._is_held:
-            if not self._in_batch:
+            if not self.in_batch:
                 self._run_batch(call, *args)
                 return
             self.world.after(0, self._run_inbox)
@@ -383,7 +383,7 @@ class SimNode:
     def _run_batch(self, call: Callable[..., None], *args: Any) -> None:
         """Run ``call(*args)`` as one event loop iteration; send the output unless blocked."""
         program = self.program
-        self._in_batch = True
+        self.in_batch = True
         try:
             program.begin_batch()
             call(*args)
@@ -404,7 +404,7 @@ class SimNode:
         except Exception:
             self._defect()
         finally:
-            self._in_batch = False
+            self.in_batch = False
 
     def _run_inbox(self) -> None:
         """Handle all queued events in one event loop iteration."""
@@ -486,7 +486,7 @@ class SimNode:
         caller simulates the waiting time.
         """
         found: list[Reply] = []
-        if self.state is _UP and not self._is_held and not self._in_batch:
+        if self.state is _UP and not self._is_held and not self.in_batch:
             self._run_batch(self._take_requests, requests, found, connection)
             if self.state is _UP and self._is_held:
                 self.program.reply_now(connection)
@@ -513,4 +513,4 @@ class SimNode:
 
     def _can_reply(self) -> bool:
         is_free = self._held_until_us <= self.world.now_us + _SHORT_BLOCK_US
-        return self.state is _UP and is_free and not self._in_batch
+        return self.state is _UP and is_free and not self.in_batch

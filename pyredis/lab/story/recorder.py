@@ -71,19 +71,19 @@ def record(
     seed: int,
     runner: Runner | None = None,
     trace: Trace | None = None,
-    on_end: Callable[[Simulation], None] | None = None,
+    on_start: Callable[[Simulation], None] | None = None,
 ) -> Recording:
     """Run a scenario in the simulator, as ``runner.run`` does, and record its story.
 
-    ``on_end`` is called with the finished simulation, whose servers can still be queried.
+    ``on_start`` gets the simulation before it runs. Its servers can still be queried afterwards.
     """
     runner = runner or Runner()
     with runner.simulation(scenario, seed, trace) as run:
         recorder = _Recorder(run)
+        if on_start is not None:
+            on_start(run)
         outcome = run.run()
         story = recorder.story(outcome, runner.disabled)
-        if on_end is not None:
-            on_end(run)
     return Recording(outcome, story)
 
 

@@ -33,6 +33,7 @@ if TYPE_CHECKING:
         Task,
         Watch,
     )
+    from pyredis.course.excerpts import Excerpt
     from pyredis.lab.story.format import State, Story
 
 _WIDTH_MAX: Final = 100
@@ -185,6 +186,25 @@ class Printer:
         if changed := [each for each in self._roles[name] if each not in known]:
             row.add_row("", Text(f"[{'now ' if known else ''}{', '.join(changed)}]", "dim"))
         self._print(row)
+        if scene["excerpt"] is not None:
+            self._excerpt(scene["excerpt"])
+
+    def _excerpt(self, excerpt: Excerpt) -> None:
+        """Print a function, with ">" before the lines that have run, and their values below."""
+        rows = Table.grid(padding=(0, 1))
+        rows.add_column(justify="right", no_wrap=True, style="dim")
+        rows.add_column(overflow="fold")
+        for line in excerpt["lines"]:
+            text = line["text"]
+            margin = (0, 0, 0, len(text) - len(text.lstrip()))
+            sign, style = (">", "") if line["has_run"] else (" ", "dim")
+            rows.add_row(f"{sign} {line['number']:3}", Padding(Text(text.lstrip(), style), margin))
+            if values := "; ".join(line["values"]):
+                rows.add_row("", Padding(Text(f"^ {values}", "cyan"), margin))
+        if excerpt["result"]:
+            rows.add_row("", Text(f"It returns {excerpt['result']}.", "cyan"))
+        head = f"{excerpt['node']} has run the lines with '>' in {excerpt['file']}:"
+        self._print(Text(head, "bold"), rows, indent=2)
 
     def _reveal(self) -> None:
         """Print the answers to the open predictions, and what is wrong with the other answers."""

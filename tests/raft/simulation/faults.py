@@ -144,7 +144,7 @@ class Faults:
         disk, target = node.disk, self._rng.choice(["write", "sync", "create", "rename", "remove"])
 
         def cut(action: str) -> None:
-            if action == target and node._in_batch:
+            if action == target and node.in_batch:
                 disk._on_action = node._on_disk_action
                 raise PowerCut
             node._on_disk_action(action)

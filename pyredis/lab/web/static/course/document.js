@@ -9,6 +9,7 @@ import {
   scenarioListing,
   taskForm,
 } from "./activities.js";
+import { decidingCode } from "./excerpt.js";
 import { ending, Experiments } from "./experiments.js";
 import { Figure } from "./figure.js";
 import { control, link, prose, showDialog, verdict } from "./parts.js";
@@ -232,6 +233,8 @@ export class DocumentPage {
         });
       case "review":
         return judged.map((each) => judgment(blocks[each], this.state[each]));
+      case "code":
+        return decidingCode(this.#scene(runs[0]).excerpt);
       case "task":
         return this.#task(block);
       case "compare":

@@ -2,6 +2,7 @@
 //
 //     type       the picture                             beside it
 //     caption    the caption's moment                    the text that leads to it
+//     code       stays as it was                         the function that has decided, with its values
 //     question   the deciding moment                     the choices
 //     review     stays as it was                         verdicts, and the text that follows a run
 //     task       the run to repair, or the attempt       the scenario, and a field for more lines
@@ -46,9 +47,9 @@ export function stepsOf({ blocks }) {
   const concludePicture = () => {
     const last = steps.at(-1);
     const end = notes.findIndex((node) => isHeading(node) || isTable(node));
-    if (!["caption", "review", "compare"].includes(last?.type) || end === 0) return;
+    if (!["caption", "code", "review", "compare"].includes(last?.type) || end === 0) return;
     const conclusion = notes.splice(0, end < 0 ? notes.length : end);
-    if (last.type !== "caption") last.notes.push(...conclusion);
+    if (["review", "compare"].includes(last.type)) last.notes.push(...conclusion);
     else if (conclusion.length) steps.push({ ...last, type: "review", notes: conclusion });
   };
 
@@ -70,7 +71,9 @@ export function stepsOf({ blocks }) {
     if (notes.some(isTable) || (type === "predict" && !notes.every(isHeading))) add("text");
     if (type === "watch") {
       for (const caption of block.captions.keys()) {
-        add("caption", { runs: [experiment], block: index, caption });
+        const place = { runs: [experiment], block: index, caption };
+        add("caption", place);
+        if (block.captions[caption].has_code) add("code", place);
       }
       review(experiment, { block: index, caption: block.captions.length - 1 });
     } else if (type === "predict") {
