@@ -29,6 +29,7 @@ class Defect(NamedTuple):
 
     summary: str  # the first line of the report
     replicated_command: str  # the name of the primary's command that has failed here, or ""
+    error: BaseException | None  # None for an inconsistency, and for a count of repeats
 
 
 @dataclass(slots=True)
@@ -67,23 +68,29 @@ class Defects:
         if repeats is None:
             self._reported[key] = _Repeats(now_ns)
             lines = traceback_lines(self._hides(), error)
-            self.log_bug(f"{what} failed{detail}: {lines[-1]}", *lines)
+            self.log_bug(f"{what} failed{detail}: {lines[-1]}", *lines, error=error)
             return
         repeats.count += 1
         if now_ns - repeats.logged_ns >= _REPEAT_INTERVAL_NS:
             self._reported[key] = _Repeats(now_ns)
             self.log_bug(f"{what} failed again, {repeats.count} times since the last report")
 
-    def log_bug(self, summary: str, *details: str) -> None:
+    def log_bug(self, summary: str, *details: str, error: BaseException | None = None) -> None:
         """Log a report of an unexpected exception without a rate limit, and notify observers."""
-        self.log(f"{BUG_REPORT} {summary}", *details)
+        self.log(f"{BUG_REPORT} {summary}", *details, error=error)
 
-    def log(self, summary: str, *details: str, replicated_command: str = "") -> None:
+    def log(
+        self,
+        summary: str,
+        *details: str,
+        replicated_command: str = "",
+        error: BaseException | None = None,
+    ) -> None:
         """Log a report of a bug or an inconsistency without a rate limit, and notify observers."""
         for line in (summary, *details):
             self._log(line)
         for observer in self.observers:
-            observer(Defect(summary, replicated_command))
+            observer(Defect(summary, replicated_command, error))
 
 
 def reported_exceptions(log: str) -> list[str]:

@@ -35,7 +35,7 @@ from pyredis.lab.run.safeguards import Patch
 from pyredis.lab.story import recorder
 
 _SKIPPED_LINES_MAX: Final = 4  # A longer stretch of lines that did not run is left out.
-_LONG_ID: Final = re.compile(r"\b([0-9a-f]{6})[0-9a-f]{34}\b")
+_LONG_ID: Final = re.compile(r"\b([0-9a-f]{4})[0-9a-f]{36}\b")  # The cards show four digits, too.
 
 
 class Line(TypedDict):

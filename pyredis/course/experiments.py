@@ -150,7 +150,7 @@ def captions_of(block: Watch | Prediction) -> list[Caption]:
     return block["captions"] if block["type"] == "watch" else [block["question"]]
 
 
-def _numbered_captions(document: Document, name: str) -> Iterator[tuple[int, int, Caption]]:
+def numbered_captions(document: Document, name: str) -> Iterator[tuple[int, int, Caption]]:
     """Yield each caption of an experiment, after the index of its block and its own."""
     for block_index, block in enumerate(document["blocks"]):
         if (block["type"] == "watch" or block["type"] == "predict") and block["experiment"] == name:
@@ -163,7 +163,7 @@ def _tracers(
 ) -> dict[_Traced, Tracer]:
     """Return a tracer for each function that a caption shows, and each node that calls it."""
     expressions: dict[_Traced, list[str]] = {}
-    for _, _, caption in _numbered_captions(document, name):
+    for _, _, caption in numbered_captions(document, name):
         if code := caption["code"]:
             expressions.setdefault((code["target"], code["node"]), []).extend(code["values"])
     return {
@@ -178,7 +178,7 @@ def _place_captions(
     """Go forward through the run, and add a scene or a misfit for each caption."""
     story = result["story"]
     position = Position()
-    for block_index, index, caption in _numbered_captions(document, name):
+    for block_index, index, caption in numbered_captions(document, name):
         beginning = shorten(caption["text"], 40, placeholder="...")
         try:
             position = advance(story, position, caption["moment"])

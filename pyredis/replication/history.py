@@ -90,6 +90,7 @@ class ReplicationHistory:
            point where the two streams forked.
         2. The backlog holds the stream from ``offset`` to its end (which may be zero bytes).
         """
+        # The offset is that of the first byte that the replica lacks: its own offset plus 1.
         replid = replid.lower()
         if replid == "?":
             return Refusal.FULL_SYNC_REQUESTED
@@ -97,7 +98,6 @@ class ReplicationHistory:
             return Refusal.UNKNOWN_REPLID
         if replid != self.replid and offset > self.second_offset:
             return Refusal.PAST_THE_FORK
-        # A replica that asks for ``backlog.end`` has missed nothing.
         if backlog is None or not backlog.first <= offset <= backlog.end:
             return Refusal.NOT_IN_BACKLOG
         return None

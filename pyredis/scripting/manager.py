@@ -14,6 +14,7 @@ added by SCRIPT LOAD are never evicted.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
@@ -471,7 +472,9 @@ class Scripting:
     def on_internal_error(self, where: str) -> Error:
         """Log the internal exception being handled, and return an error for the script."""
         hidden = self.engine.config.hide_user_data_from_log
-        self.engine.jobs.defects.log_bug(f"{where} failed in a script", *traceback_lines(hidden))
+        self.engine.jobs.defects.log_bug(
+            f"{where} failed in a script", *traceback_lines(hidden), error=sys.exception()
+        )
         self.engine.stats.unexpected_errors += 1
         return Error("ERR internal error, see the server's log")
 

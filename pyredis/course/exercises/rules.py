@@ -154,7 +154,7 @@ class Replacement:
         so it may also break after a wrong decision. That is not reported as a bug of the server.
         """
         patches: list[Patch] = [
-            (Defects, "log_bug", lambda defects, *lines: defects.log(self.breakdown())),
+            (Defects, "log_bug", lambda defects, *lines, error=None: defects.log(self.breakdown())),
             (simulated, "traceback_lines", lambda hidden: [self.breakdown()]),
         ]
         for rule in self.rules:

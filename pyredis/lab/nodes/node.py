@@ -20,6 +20,7 @@ queued events. Computation takes no virtual time; an fsync takes ``sync_us``.
 from __future__ import annotations
 
 import enum
+import traceback
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
 
 _SHORT_BLOCK_US: Final = US_PER_MS
 _FIRST_CRON_MAX_US: Final = 100 * US_PER_MS  # Processes that boot together must not tick together.
+_CALLS_SHOWN: Final = 3  # A mistake is often in a caller of the function that has raised.
 _SYNCING: Final = frozenset(("sync", "sync_directory"))
 
 OnReply = Callable[[Reply], None]
@@ -224,7 +226,7 @@ class SimNode:
         """Pass on a defect that the program has logged, unless the scenario has caused it."""
         command = defect.replicated_command
         if not (command and self.may_fail_in_stream(command)):
-            self.on_defect(f"{self.name}: {defect.summary}")
+            self.on_defect(f"{self.name}: {defect.summary}{_last_calls(defect.error)}")
 
     def _cannot_start(self, error: Exception) -> None:
         """Report as a defect that the program rejects the files it wrote before a restart."""
@@ -233,7 +235,7 @@ class SimNode:
         self.ended_us = self.world.now_us
         self.exited_unexpectedly = True
         self.trace.add(self.world.now_us, "down", self.name, self.end)
-        self.on_defect(f"{self.name} cannot start again: {error}")
+        self.on_defect(f"{self.name} cannot start again: {error}{_last_calls(error)}")
 
     def kill(self, how: str = "killed", *, on_purpose: bool = True) -> None:
         """End the process (SIGKILL). The host closes its connections and keeps its files.
@@ -514,3 +516,10 @@ class SimNode:
     def _can_reply(self) -> bool:
         is_free = self._held_until_us <= self.world.now_us + _SHORT_BLOCK_US
         return self.state is _UP and is_free and not self.in_batch
+
+
+def _last_calls(error: BaseException | None) -> str:
+    """Return the end of an exception's traceback, as lines to append to a message."""
+    if error is None:
+        return ""
+    return "\n" + "".join(traceback.format_tb(error.__traceback__, -_CALLS_SHOWN)).rstrip()

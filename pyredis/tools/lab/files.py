@@ -6,11 +6,11 @@ import argparse
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import cast
 
 from pyredis import lab
 from pyredis.base.printing import echo
 from pyredis.commands.table import command_table
+from pyredis.course.document import Document
 from pyredis.course.experiments import scenario_text
 from pyredis.course.library import Kind, find
 from pyredis.lab.run.validation import check_config
@@ -35,7 +35,7 @@ def read_scenario(name: str, settings: Sequence[str] = ()) -> tuple[str, Scenari
     for warning in _warnings(scenario):
         echo(warning, file=sys.stderr)
     for setting in settings:
-        text = text.removesuffix("\n") + f"\nset {setting.replace('=', ' ', 1)}\n"
+        text = text.removesuffix("\n") + f"\n{set_statement(setting)}\n"
         last_line = text.count("\n")
         try:
             scenario = parse_scenario(text, name)
@@ -46,16 +46,31 @@ def read_scenario(name: str, settings: Sequence[str] = ()) -> tuple[str, Scenari
     return text, scenario
 
 
+def find_experiment(kind: Kind, name: str) -> tuple[Document, str] | None:
+    """Return the document and the scenario's name in ``KIND/DOCUMENT/NAME``; None for other names.
+
+    Raises CourseError if there is no such document.
+    """
+    prefix, _, rest = name.partition("/")
+    if prefix != kind or "/" not in rest or Path(name).exists():
+        return None
+    document, _, experiment = rest.rpartition("/")
+    return find(kind, document), experiment
+
+
+def set_statement(setting: str) -> str:
+    """Return the line of a scenario for the NAME=VALUE of ``--set``."""
+    return f"set {setting.replace('=', ' ', 1)}"
+
+
 def _read_text(name: str) -> str:
     """Read a file, a built-in scenario, or one of the course, such as ``lesson/1/healthy``."""
+    if found := find_experiment("lesson", name):
+        # A lesson's scenarios are there to be changed, so the author's claims must not end a run.
+        return scenario_text(*found, with_expectations=False)
+    if found := find_experiment("pitfall", name):
+        return scenario_text(*found)
     path = Path(name)
-    kind, _, rest = name.partition("/")
-    if not path.exists() and kind in ("lesson", "pitfall") and "/" in rest:
-        document, _, experiment = rest.rpartition("/")
-        # A lesson's scenarios are there to be changed, so the author's claims are left out.
-        return scenario_text(
-            find(cast("Kind", kind), document), experiment, with_expectations=kind == "pitfall"
-        )
     if not path.exists() and (SHIPPED / f"{name}.txt").exists():
         path = SHIPPED / f"{name}.txt"
     try:

@@ -7,8 +7,10 @@ import re
 import shlex
 from contextlib import nullcontext
 from pathlib import Path
+from textwrap import fill
 
 from pyredis.base.printing import echo
+from pyredis.course.differences import differences
 from pyredis.course.introduction import SCENARIO, add_introduction
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.display import status_line
@@ -34,15 +36,18 @@ from pyredis.tools.lab.arguments import (
     virtual_time,
 )
 from pyredis.tools.lab.files import (
+    find_experiment,
     load_story,
     make_runner,
     prepare,
     read_scenario,
+    set_statement,
     write_file,
 )
 from pyredis.tools.lab.own_rules import own_functions, server_command
 
 _PATIENCE_S = 2.0
+_WIDTH = 100
 _COMPARE_WITH_SIMULATION = ""  # the value of --compare if it names no story
 _NODES_AND_PROGRAM = re.compile(r"([\w,-]*)=(.*)", re.DOTALL)  # any other "=" is the program's
 _EXPLAIN_WORK_MAX = 10 * WORK_MAX
@@ -173,12 +178,26 @@ def _run_scenario(options: argparse.Namespace) -> int:
 
 def _print_result(options: argparse.Namespace, outcome: Outcome, story: Story | None) -> None:
     echo("\n".join(outcome.lines(options.file)))
+    if story is not None and not options.real:
+        _compare_with_lesson(options, story)
     if options.details or story is None:
         echo("\n".join(outcome.details()))
     if story is not None:
         echo("", *summary_text(story), sep="\n")
     if options.html is not None:
         print(f"Open in a browser: {options.html.resolve().as_uri()}")
+
+
+def _compare_with_lesson(options: argparse.Namespace, story: Story) -> None:
+    """If the scenario is one of a lesson, print whether the lesson is still true of it."""
+    experiment = find_experiment("lesson", options.file)
+    if experiment is None:
+        return
+    added = [set_statement(each) for each in options.set]
+    found = list(differences(*experiment, options.seed, added, story["without"]))
+    echo("  the outcome DIFFERS from the lesson's:" if found else "  the lesson's claims hold")
+    for sentence in found:
+        echo(fill(sentence, _WIDTH, initial_indent="  - ", subsequent_indent="    "))
 
 
 def _run_simulated(
