@@ -35,6 +35,18 @@ end 5s
 """
 [(NAME, SETTING)] = re.findall(r"lab run (\S+) --set (\S+)", TOURS["One failover"])
 FAILOVER, _ = read_scenario(NAME, [SETTING])
+CLUSTER_FAILOVER, _ = read_scenario("cluster-failover")
+SLOT_MOVE = """
+cluster 3 x 1
+at 3s a1: SET bar 1
+at 3100ms reshard 5061 to b1 steps 2
+at 3500ms a1: MIGRATE {b1} bar 0 1000
+at 3600ms a1: GET bar -> moved
+at 3700ms repair
+expect reply moved contains ASK
+expect owner 5061 == b1
+end 5s
+"""
 
 
 def stops(text: str) -> list[str]:
@@ -57,8 +69,13 @@ def first_calls(called: list[str], first: str, event: str) -> list[str]:
 
 @pytest.mark.parametrize(
     ("title", "scenario", "event"),
-    [("One eviction", EVICTION, "Evictor._evict_key"), ("One failover", FAILOVER, "start")],
-    ids=["eviction", "failover"],
+    [
+        ("One eviction", EVICTION, "Evictor._evict_key"),
+        ("One failover", FAILOVER, "start"),
+        ("One failover in a cluster", CLUSTER_FAILOVER, "set_health"),
+        ("One slot's move", SLOT_MOVE, "setslot"),
+    ],
+    ids=["eviction", "failover", "cluster", "slot"],
 )
 def test_a_simulated_run_takes_the_tour(title: str, scenario: str, event: str) -> None:
     tour = stops(TOURS[title])

@@ -68,6 +68,7 @@ nav:
       - fakeredis.md
   - How to study:
       - course.md
+      - assignments.md
       - exercises.md
       - client-exercises.md
       - algorithm-projects.md
