@@ -174,9 +174,9 @@ class Tracer:
 
 def _is_for_story() -> bool:
     """Return whether the recorder is calling. It asks the rules what a node would decide."""
-    modules = (frame.f_globals.get("__name__") for frame, _ in walk_stack(sys._getframe()))
-    for module in modules:
-        if module in (recorder.__name__, SimNode.__module__):  # The node's batch begins there.
+    modules = (str(frame.f_globals.get("__name__")) for frame, _ in walk_stack(sys._getframe()))
+    for module in modules:  # The search ends where the node's batch has begun.
+        if module in (recorder.__name__, SimNode.__module__):
             return module == recorder.__name__
     return False
 
