@@ -10,7 +10,6 @@ from pyredis.sentinel.model.instances import MonitoredNode, Peer
 from pyredis.sentinel.rules import election, hello, monitoring
 
 INFO_WAIT_MS: Final = 200  # longest wait for a fresh INFO; after that, the previous one is used
-TURN_MS: Final = 50  # between two Sentinels' turns: enough to save a vote and send a request
 
 
 # INFO
@@ -37,10 +36,15 @@ def poll(
     return _next_poll_ms(node, since_ms, longest_ms)
 
 
+def awaits_info(node: MonitoredNode) -> bool:
+    """Return whether our last INFO request to a server is unanswered."""
+    return node.info_asked_ms < node.info_requested_ms and bool(node.link.commands.pending)
+
+
 def _next_poll_ms(node: MonitoredNode, since_ms: int, longest_ms: int) -> int:
-    if node.info_asked_ms < node.info_requested_ms and node.link.commands.pending:
-        # The last request is unanswered. On a slow link, the replies to further ones would queue up
-        # before that to PING, and a healthy server would become SDOWN.
+    if awaits_info(node):
+        # On a slow link, the replies to further requests would queue up before that to PING, and
+        # a healthy server would become SDOWN.
         return node.info_requested_ms + longest_ms
     return next_retry_ms(since_ms, node.info_requested_ms, longest_ms)
 

@@ -15,7 +15,8 @@ fails if:
 - it applies a write twice, or applies a write that it has refused;
 - a process crashes, or the roles and the data do not converge.
 
-Redis' protocol permits some of these failures too, so compare with the results of Redis.
+Redis' protocol permits some of these failures too, so compare with the results of Redis. With
+``--extensions all``, none of them is expected.
 
 A Raft group also fails if it loses any write, if the members' digests differ in the end, or if the
 history of some further clients is not linearizable. ``--history`` shows that a Sentinel group's

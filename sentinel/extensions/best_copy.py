@@ -55,7 +55,8 @@ class BestCopy(Extension):
 
     def act(self, now_ms: int) -> int:
         group = self.group
-        for node in group.nodes():  # a new connection may lead to a new process
+        toolkit.refresh(group, now_ms, group.primary)  # A new connection may lead to a new process.
+        for node in group.replicas.values():
             toolkit.refresh(group, now_ms, node, toolkit.failure_ms(group))
         self._track_outage(now_ms)
         self._abort_if_copy_lost(now_ms)

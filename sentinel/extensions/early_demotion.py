@@ -13,6 +13,8 @@ while we are in contact with a majority, who would have told us of a later elect
 **The price:** a SLAVEOF that a partition has delayed can arrive after a switch back.
 """
 
+from typing import Final
+
 from pyredis.base.quorum import majority
 from pyredis.base.timers import NEVER
 from pyredis.sentinel import toolkit
@@ -22,6 +24,8 @@ from pyredis.sentinel.model.failover import Transition
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import node_commands, reconfigure
+
+TURN_MS: Final = 50  # between the corrections of two Sentinels
 
 
 class EarlyDemotion(Extension):
@@ -87,7 +91,7 @@ class EarlyDemotion(Extension):
         """
         group = self.group
         noticed_at_ms = max(node.role_since_ms, node.up_since_ms)
-        turn_at_ms = noticed_at_ms + toolkit.TURN_MS * toolkit.rank(group, now_ms)
+        turn_at_ms = noticed_at_ms + TURN_MS * toolkit.rank(group, now_ms)
         is_repeated = node.commanded_ms > max(group.switched_ms, node.link.commands.since_ms)
         if is_repeated:
             return max(turn_at_ms, node.commanded_ms + group.shared.periods.ping_ms)

@@ -9,12 +9,12 @@ takes a tick, and the promotion shows only in the next INFO. Scenario: ``fast-fa
 from being slow must then be arranged:
 
 - All Sentinels notice a crash at the same instant, and each would vote for itself. So they take
-  turns: the first in ``toolkit.rank`` starts at once, the second 50 ms later unless it has voted
+  turns: the first in ``toolkit.rank`` starts at once, the next a second later unless it has voted
   by then, and so on.
 - The leader could select a replica before the offsets have arrived, so it waits for them.
 
-**The price:** a primary that would have returned a second later is replaced, and ``+switch-master``
-precedes ``+failover-end``.
+**The price:** a primary that would have returned a second later is replaced. A Sentinel that misses
+its turn delays the failover by a second. ``+switch-master`` precedes ``+failover-end``.
 """
 
 from __future__ import annotations
@@ -26,16 +26,18 @@ from pyredis.sentinel import toolkit
 from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import ElectionScheduled
 from pyredis.sentinel.model.failover import State, Transition
-from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import detection, election, monitoring
 
+TURN_MS: Final = 1000
+"""The time for a peer to save its vote and ask for ours, even on a slow disk or link. If that takes
+longer, the vote may be split, which costs twice ``failover-timeout``."""
 HELLO_DELAY_MS: Final = 200  # before Redis' Sentinels are told of a dead primary's successor
 
 
-def turn_ms(group: Group, rank: int) -> int:
+def turn_ms(rank: int) -> int:
     """Return how long the Sentinel of this rank waits before it becomes a candidate."""
-    return rank * toolkit.TURN_MS
+    return rank * TURN_MS
 
 
 class FastFailover(Extension):
@@ -96,15 +98,15 @@ class FastFailover(Extension):
             self.start_ms = None
         elif self.start_ms is None:
             rank = toolkit.rank(group, now_ms)
-            self.start_ms = now_ms + turn_ms(group, rank)
+            self.start_ms = now_ms + turn_ms(rank)
             self._turn_epoch = group.shared.current_epoch
-            group.emit(ElectionScheduled(group.name, turn_ms(group, rank), rank))
+            group.emit(ElectionScheduled(group.name, turn_ms(rank), rank))
         elif now_ms >= self.start_ms and (epoch := self._turn_epoch) is not None:
             # Groups often fail together. If a peer has just begun with another, its request for
             # this one may be on its way, and a new epoch of ours would disturb both elections.
             votes = (each.vote for each in group.shared.groups if each is not group)
             if any(vote.epoch > epoch and vote.leader != group.my_id for vote in votes):
-                self.start_ms = now_ms + turn_ms(group, toolkit.rank(group, now_ms))
+                self.start_ms = now_ms + turn_ms(toolkit.rank(group, now_ms))
                 self._turn_epoch = None
 
     def _is_delayed_by_another(self, now_ms: int) -> bool:
@@ -119,6 +121,8 @@ class FastFailover(Extension):
         if not now_ms < self._next_ping_ms <= now_ms + period_ms:
             self._next_ping_ms = now_ms + period_ms
             for member in group.members():
+                if isinstance(member, MonitoredNode) and toolkit.awaits_info(member):
+                    continue  # On a slow link, this PING would time out behind that reply.
                 if now_ms - member.link.ping_sent_ms > period_ms // 2:  # else another group has
                     member.link.ping(now_ms)
         return self._next_ping_ms
@@ -145,7 +149,8 @@ class FastFailover(Extension):
         group = self.group
         report = node.report
         info_ms = self.group.shared.periods.info_ms
-        since_ms = max(node.up_since_ms, node.commanded_ms, group.switched_ms)
+        # The end of an SDOWN is no such change: on a slow link, the reply would cause the next.
+        since_ms = max(node.commanded_ms, group.switched_ms)
         if node is group.primary:  # replicas may still be connecting to it
             if not group.replicas or now_ms - max(since_ms, node.link.commands.since_ms) < info_ms:
                 return toolkit.poll(group, now_ms, node, since_ms, info_ms)

@@ -24,6 +24,7 @@ from pyredis.cluster.model.messages import (
     Heartbeat,
 )
 from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.rules import election
 from pyredis.cluster.server import explain
 from pyredis.config import ha_extensions
 from tests.cluster.rig import (
@@ -209,6 +210,12 @@ def test_a_replica_that_redis_bars_is_never_elected(has_restarted: bool) -> None
         assert reason is Ineligibility.DATA_TOO_OLD
         assert text.endswith("CLUSTER FAILOVER FORCE promotes it anyway.")
         rig.wait(60_000)
+
+
+def test_haste_elects_no_replica_whose_data_is_about_to_be_too_old() -> None:
+    rig = candidate("fast-election")
+    rig.server.last_contact_ms = rig.now - DATA_AGE_MAX_MS + 1
+    assert delay_ms(rig) == election.FIXED_DELAY_MS + election.RANDOM_DELAY_MS
 
 
 # addresses

@@ -153,6 +153,7 @@ def test_a_cluster_survives_a_reshard_a_crash_and_a_manual_failover(
     with nodes(tmp_path, kinds) as group:
         places = [f"{HOST}:{each.port}" for each in group]
         create(group, replicas=1)
+        settle(group)
         first, second = group[0], group[1]
         first_id, second_id = my_id(first), my_id(second)
         with Writer(second) as writer:

@@ -70,6 +70,19 @@ def test_skipping_an_eligible_replica_is_a_violation() -> None:
     assert "although c had them and could be promoted" in violation(run(GROUP + B_IS_BEHIND))
 
 
+@pytest.mark.slow
+def test_a_slow_link_does_not_excuse_skipping_a_replica(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyredis.sentinel.rules.selection.sort_key", lambda node: node.name)
+    faults = """
+        set ha-extensions none
+        at 4s partition a from b
+        at 9s throttle c -> s 50kb
+        at 12s kill a
+        end 16s
+    """
+    assert "although c had them and could be promoted" in violation(run(GROUP + faults))
+
+
 def test_a_healthy_primary_must_not_be_replaced() -> None:
     text = GROUP.replace("until 5s", "until 5s rate 200") + "network delay 20ms..21ms\nend 7s"
     outcome = run(text, (4, follows("b", None)), (4.5, follows("a", "b")))

@@ -171,3 +171,10 @@ expect at 3650ms primary m in "b|c"
 expect at 4s s: SENTINEL WHY m contains "cannot save its file"
 end 4s
 """)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("slowness", ["slow-disk {s,t,u} 300ms", "delay {s,t,u} -> {s,t,u} 300ms"])
+def test_slow_sentinels_do_not_split_the_vote(slowness: str) -> None:
+    steps = f"at 3s {slowness}\nat 3500ms kill a\nexpect config-epoch m == 1\nend 9s"
+    play(steps, down_after="2s")

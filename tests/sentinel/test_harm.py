@@ -4,37 +4,83 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner
 from pyredis.lab.story.recorder import record
-from pyredis.sentinel.model import holdings
-from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import MonitoredNode
+from pyredis.sentinel.extensions.best_copy import BestCopy
+from pyredis.sentinel.model.attachment import Delay
+from pyredis.sentinel.model.failover import Selection
 from tests.soak import harm
+from tests.soak.harm import Effect, Verdict
 
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.gate
-@pytest.mark.parametrize(("kind", "seed"), [("sentinel", 59), ("cluster", 43), ("cluster", 89)])
-def test_a_replica_that_lacks_keys_is_not_promoted(kind: str, seed: int) -> None:
-    """The replica is detached, or has restarted, when its primary fails for a long time."""
-    case = harm.draw(kind, seed)
-    assert harm.run(case, "all").acknowledged
-    assert not harm.harmed_keys(case)
+def pair(faults: str) -> Scenario:
+    """Return a primary with an AOF, a replica without files, one Sentinel, and these faults."""
+    return parse_scenario(f"""
+        nodes a b
+        config a: appendonly yes
+        config b: replicaof {{a}}
+        set repl-diskless-sync-delay 0
+        sentinels s
+        monitor m a quorum 1 down-after 1s
+        load w to m rate 10 from 1s until 9s wait 1 100ms
+        {faults}
+        end 25s
+    """)
 
 
-def test_a_replica_that_was_cut_off_from_its_primary_may_be_elected_late() -> None:
-    assert harm.run(harm.draw("cluster", 555), "all").acknowledged
+BOTH_CRASH = "at 3s kill {a,b}\nat 3s erase b\nat 3s start b\n"
 
 
-@pytest.mark.parametrize("seed", [512, 563])
-def test_haste_elects_no_replica_whose_data_is_about_to_be_too_old(seed: int) -> None:
-    assert not harm.harmed_keys(harm.draw("cluster", seed))
+def test_an_ordinary_failover_is_harmless() -> None:
+    assert harm.judge(pair("at 3s kill a"), seed=1) == (Verdict.HARMLESS, "")
 
 
-def test_a_primary_that_has_just_returned_is_not_replaced() -> None:
-    """It is back at 42.7 s, and its replica connects to it before the Sentinels do."""
-    assert 43_000 in harm.run(harm.draw("sentinel", 271), "all").kept
+def test_an_extension_that_keeps_a_group_down_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(BestCopy, "delay", lambda self, now_ms: Delay(now_ms + 1000, "a veto"))
+    verdict, text = harm.judge(pair(BOTH_CRASH), seed=1)
+    assert verdict is Verdict.HARMED
+    assert text.endswith("1 clients stay unserved")
+
+
+def test_an_extension_that_loses_confirmed_writes_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The planted fault promotes the empty replica, which Redis excludes for its priority."""
+
+    def admit_all(extension: BestCopy, now_ms: int, selection: Selection) -> None:
+        selection.eligible = list(extension.group.replicas.values())
+
+    monkeypatch.setattr(BestCopy, "revise", admit_all)
+    monkeypatch.setattr(Simulation, "report", lambda self, violation: None)
+    settings = "config b: replica-priority 0\nset ha-data-wait 0\n"
+    verdict, text = harm.judge(pair(f"{settings}{BOTH_CRASH}at 6s start a"), seed=1)
+    assert verdict is Verdict.HARMED
+    assert text.startswith("19 confirmed writes are lost")
+
+
+def test_a_failover_that_redis_would_make_a_moment_later_is_explained() -> None:
+    """The primary returns after the extensions have replaced it, but before Redis does so."""
+    faults = """
+        at 3200ms pause a
+        at 3200ms kill b
+        at 3200ms erase b
+        at 3200ms start b
+        at 4600ms resume a
+    """
+    scenario = pair(f"set ha-data-wait 0\n{faults}")
+    verdict, text = harm.judge(scenario, seed=1)
+    assert verdict is Verdict.EXPLAINED, text
+
+
+def test_the_table_counts_a_gain_and_its_price() -> None:
+    scenario = pair(f"{BOTH_CRASH}at 8s start a")
+    plain, extended = (harm.run(scenario, 1, name) for name in ("none", "best-copy"))
+    assert list(harm.effects(plain, extended)) == [Effect.SAVES, Effect.LONGER]
+    assert list(harm.effects(extended, plain)) == [Effect.COSTS, Effect.SHORTER]
+    assert not list(harm.effects(plain, plain))
 
 
 @pytest.mark.gate
@@ -60,21 +106,7 @@ def test_slow_links_make_no_healthy_server_seem_down(slowness: str) -> None:
         assert all("marked a " in text for text in events if "as down (SDOWN)" in text)
 
 
-def test_the_promotion_of_a_detached_replica_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    def has_taken_over(group: Group, node: MonitoredNode) -> bool:
-        return node.report.is_primary and node is not group.primary
-
-    monkeypatch.setattr(holdings, "has_taken_over", has_taken_over)
-    assert harm.harmed_keys(harm.draw("sentinel", 59)) == {5000, 5500, 6000, 6500}
-
-
-def test_a_failover_that_redis_makes_a_second_later_is_explained() -> None:
-    case, explanations = verdict = harm.judge(harm.draw("sentinel", 46))
-    (explanation,) = explanations.values()
-    assert explanation is not None
-    assert (
-        sum(one != other for one, other in zip(case.faults, explanation.faults, strict=True)) == 1
-    )
-    assert "'none' loses them too with 'pause a'" in "\n".join(
-        harm.describe(verdict, shows_runs=False)
-    )
+def test_a_primary_is_not_replaced_because_its_info_outlasts_down_after() -> None:
+    scenario = pair("set ha-extensions all\nat 4s throttle a -> s 5kb\nexpect config-epoch m == 0")
+    for outcome in Runner().run_seeds(scenario, (1, 2, 3)):
+        assert not outcome.violations

@@ -7,8 +7,8 @@ import pytest
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.simulator import Runner
-from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.rules import election, reconfigure
+from pyredis.sentinel.extensions import fast_failover
+from pyredis.sentinel.rules import reconfigure
 from tests.support.scenarios import parse_demanding
 
 GROUP = """\
@@ -18,10 +18,6 @@ config *: repl-diskless-sync-delay 0
 sentinels s t
 monitor mymaster a quorum 2 down-after 2s failover-timeout %s
 eventually within 10m settled
-"""
-FAILED_SWITCH = """\
-at 3s a: ACL SETUSER default -failover
-at 3s s: SENTINEL FAILOVER mymaster COORDINATED
 """
 
 
@@ -35,50 +31,31 @@ def failure(outcome: Outcome) -> tuple[str, float]:
     return outcome.violations[0].kind, outcome.violations[0].time_us / 1e6
 
 
-@pytest.fixture
-def backoff(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Patch Sentinel so that every vote delays the next failover by twice failover-timeout."""
-
-    def start_late(group: Group) -> int:
-        is_late = group.vote.epoch and group.odown_since_ms and not group.failover.is_active
-        return group.odown_since_ms + 2 * group.settings.failover_timeout_ms if is_late else 0
-
-    monkeypatch.setattr(election, "next_attempt_ms", start_late)
-
-
 def test_all_three_checks_apply_to_a_primary_that_stays_down() -> None:
-    outcome = run(f"{FAILED_SWITCH}at 5500ms kill primary of mymaster\nend 6s")
+    outcome = run("at 5500ms kill primary of mymaster\nend 6s")
     assert outcome.succeeded, outcome.violations[0]
     for check in ("failover-time", "liveness", "agreement"):
         assert outcome.checks_made[check] == 1, check
 
 
-@pytest.mark.usefixtures("backoff")
-def test_a_short_backoff_exceeds_the_failover_time() -> None:
-    outcome = run(f"{FAILED_SWITCH}at 5500ms kill a\nend 6s", timeout="2s")
+def test_a_late_election_exceeds_the_failover_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fast_failover, "turn_ms", lambda rank: 4000)
+    outcome = run("at 5500ms kill a\nend 6s", timeout="2s")
     assert failure(outcome) == ("failover-time", 10.0)
-
-
-@pytest.mark.slow
-@pytest.mark.usefixtures("backoff")
-def test_the_default_backoff_exceeds_the_liveness_bound() -> None:
-    # The second fault keeps failover-time from applying.
-    outcome = run(f"{FAILED_SWITCH}at 5500ms kill a\nat 6s cut s t\nend 7s")
-    assert failure(outcome) == ("liveness", 70.0)
 
 
 @pytest.mark.slow
 def test_a_second_primary_violates_liveness(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconfigure, "primary_looks_sane", lambda group, now_ms: False)
     outcome = run("at 3s c: REPLICAOF NO ONE\nend 4s", timeout="2s")
-    assert failure(outcome) == ("liveness", 59.0)
+    assert failure(outcome) == ("liveness", 69.0)
     assert outcome.violations[0].text.endswith("all Sentinels name a, but c is a primary too")
 
 
 @pytest.mark.slow
 def test_a_replica_of_the_wrong_server_violates_agreement(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconfigure, "primary_looks_sane", lambda group, now_ms: False)
-    assert failure(run("at 3s c: REPLICAOF b\nend 4s", timeout="2s")) == ("agreement", 61.0)
+    assert failure(run("at 3s c: REPLICAOF b\nend 4s", timeout="2s")) == ("agreement", 71.0)
 
 
 @pytest.mark.slow

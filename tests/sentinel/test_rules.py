@@ -121,7 +121,7 @@ def test_sdown_reports_of_peers_expire() -> None:
         return {word for peer in group.peers.values() for word in flags(group, world.now_ms, peer)}
 
     world.freeze(primary)
-    world.run(2000)
+    world.run(2500)
     assert seen() == {"sentinel", "master_down"}
     world.thaw(primary)
     world.run(5 * group.shared.periods.ask_ms)

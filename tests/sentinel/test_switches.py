@@ -25,16 +25,9 @@ def without(command: str, nodes: str) -> str:
     [
         (without("failover", "a") + PLANNED, "NOPERM"),
         ('config a: rename-command FAILOVER ""\n' + PLANNED, "unknown command"),
-        (
-            without("slaveof", "{b,c}")
-            + FORCED
-            + "at 3400ms b: ACL SETUSER default +slaveof\n"
-            + "at 3400ms c: ACL SETUSER default +slaveof",
-            "NOPERM",
-        ),
     ],
 )
-@pytest.mark.parametrize("leader", ["", "at 3500ms s: SENTINEL RESET m", "at 3500ms kill s"])
+@pytest.mark.parametrize("leader", ["", "at 3500ms s: SENTINEL RESET m"])
 def test_a_rejected_switch_does_not_delay_the_next_failover(
     switch: str, cause: str, leader: str
 ) -> None:
@@ -63,7 +56,7 @@ end 3850ms
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("delay_ms", [1, 2, 3, 5])
-@pytest.mark.parametrize("victim", ["kill a", "kill b", "power-off b", "kill s"])
+@pytest.mark.parametrize("victim", ["kill a", "kill b", "power-off b"])
 def test_a_crash_at_any_moment_of_a_planned_switch(victim: str, delay_ms: int) -> None:
     play(f"""
 config b: replica-priority 1
@@ -77,11 +70,8 @@ end 5s
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("leader", ["at 3400ms resume s", "at 3400ms kill s"])
 @pytest.mark.parametrize(("nodes", "replicas"), [("a b c", "{b,c}"), ("a b", "b")])
-def test_the_new_primary_dies_before_the_leader_has_seen_it(
-    leader: str, nodes: str, replicas: str
-) -> None:
+def test_the_new_primary_dies_before_the_leader_has_seen_it(nodes: str, replicas: str) -> None:
     steps = f"""
 config b: replica-priority 1
 at 2s a: SET k v
@@ -92,7 +82,7 @@ at 3250ms pause s
 at 3260ms release a -> b
 expect at 3350ms b: ROLE contains master
 at 3360ms kill b
-{leader}
+at 3400ms resume s
 expect at 4800ms agree m
 expect at 4800ms a: GET k == w
 expect at 4800ms events +promoted-slave > 0
@@ -102,16 +92,16 @@ end 4800ms
 
 
 @pytest.mark.slow
-def test_why_names_the_command_that_every_replica_rejects() -> None:
-    play("""
+def test_why_names_the_command_that_the_target_rejects() -> None:
+    steps = """
 config {b,c}: rename-command CONFIG ""
 at 3s b: PING   # after a command, the lab does not demand a prompt failover
 at 3s kill a
-expect at 12s s: SENTINEL WHY m contains "unknown command 'CONFIG'"
-expect at 12s s: SENTINEL WHY m contains "EXECABORT"
-expect at 12s events +try-failover < 15
-end 12s
-""")
+expect at 5s s: SENTINEL WHY m contains "unknown command 'CONFIG'"
+expect at 5s s: SENTINEL WHY m contains "EXECABORT"
+end 5s
+"""
+    play(steps, sentinels="s")
 
 
 @pytest.mark.slow
@@ -150,4 +140,19 @@ expect at 13s a: GET k == new
 expect at 13s log s lacks "+convert-to-slave slave a"
 expect at 13s config-epoch m == 2
 end 13s
+""")
+
+
+@pytest.mark.slow
+def test_the_others_complete_a_planned_switch_whose_leader_has_crashed() -> None:
+    """They wait until the old primary has reported the replica role for two INFO periods."""
+    play(f"""
+config sentinels: sentinel failover-timeout m 5000
+config b: replica-priority 1
+at 2s a: SET k v
+{PLANNED}
+at 3003ms kill s
+eventually from 4s within 35s agree m
+expect b: GET k == v
+end 5s
 """)

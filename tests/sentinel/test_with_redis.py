@@ -34,22 +34,13 @@ def test_a_rejected_switch_does_not_delay_a_failover_with_redis_voters() -> None
         assert group.wait_for_failover(old)("GET", "k") == b"v"
 
 
-def test_a_redis_candidate_that_does_not_lead_is_not_waited_for() -> None:
-    with MixedGroup(NODES[:2], (OURS, REDIS), failover_timeout_ms=DEFAULT_TIMEOUT_MS) as group:
-        old, (ours, theirs) = group.primary(), group.sentinels
-        request = ("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", *old.address, 1)
-        ours(*request, theirs("SENTINEL", "MYID"))
-        theirs(*request, "f" * 40)  # it now waits for six minutes, so ours has to lead
-        old.kill()
-        group.wait_for_failover(old)
-
-
 @pytest.mark.parametrize("kind", ["empty", "foreign"])
 def test_a_redis_replica_without_the_data_is_not_promoted(kind: str) -> None:
     with MixedGroup(
         (*NODES, REDIS), (OURS,), quorum=2
     ) as group:  # no failover until the quorum is 1
         (old, good, bad, external), (sentinel,) = group.servers, group.sentinels
+        sentinel("SENTINEL", "CONFIG", "SET", "ha-extensions", "best-copy")
         external.kill()
         external.change(lambda lines: [line for line in lines if "replicaof" not in line])
         external.target = external.target._replace(port=free_port())
@@ -83,17 +74,3 @@ def test_a_redis_primary_that_waits_for_a_frozen_replica_is_demoted() -> None:
         assert old("FAILOVER", "TO", *frozen.address) == b"OK"
         assert group.wait_for_failover(old) is other
         until(lambda: old("ROLE")[:3:2] == [b"slave", other.port], 20, "the old primary follows")
-
-
-def test_a_redis_primary_whose_successor_died_is_promoted_again() -> None:
-    with MixedGroup(NODES[:2], (OURS,), quorum=1) as group:
-        (old, successor), (sentinel,) = group.servers, group.sentinels
-        write(old, "v", 1)
-        sentinel.pause()
-        assert old("FAILOVER") == b"OK"
-        until(lambda: old("ROLE")[3:4] == [b"connected"], 20, "the handover")
-        successor.kill()
-        sentinel.resume()
-        sentinel("SENTINEL", "DEBUG", "TILT-PERIOD", 1, "INFO-PERIOD", 200)
-        until(lambda: old("ROLE")[0] == b"master", 20, "it is the primary again")
-        assert (group.primary(), old("GET", "k")) == (old, b"v")

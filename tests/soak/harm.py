@@ -1,19 +1,17 @@
-"""A search for harm: faults under which the extensions lose a key that Redis' algorithms keep.
+"""Compare the extensions with Redis' algorithms, on the scenarios of the ordinary campaigns.
 
-    python -m tests.soak harm sentinel --seeds 1..1000
-    python -m tests.soak harm cluster --seeds 7..7 --show    also print the runs, as scenarios
+    python -m tests.soak harm sentinels --seeds 1..500
+    python -m tests.soak harm cluster --seeds 7..7 --show      print the scenario instead
+    python -m tests.soak harm cluster --seeds 1..100 --table   the gains and losses of each one
 
-Each seed draws a group and a few faults, and the simulator runs them with ``ha-extensions all`` and
-with ``none``. A client writes a new key twice a second, named after the time, to the primary that
-most Sentinels or nodes name. Every fault is repaired, and the group gets time to converge. A key is
-*harmed* if both runs acknowledged it, and only the run with ``none`` still has it. Every sixth
-seed also has slow disks or slow links.
+Each client follows every write with a WAIT for all replicas. A seed shows *harm* if, with
+``ha-extensions all``, a confirmed write is lost that ``none`` keeps, or a group stays down that
+serves with ``none``.
 
-An extension changes when things happen, so it can be unlucky where Redis is lucky: a partition
-heals just before Redis would have failed over. Therefore a series of harmed keys is *explained* if
-one fault can be moved in time so that ``none`` acknowledges and loses the whole series too. There
-is no other exception. The exit status is 1 if a series has no explanation. One for each key would
-be too weak: two long moves can together explain the promotion of a replica that Redis bars.
+An extension changes when things happen, so it can be unlucky where Redis is lucky: a primary
+returns just before Redis would have replaced it. Therefore harm is *explained* if ``none`` suffers
+all of it too when one interval between two faults is longer or shorter. There is no other
+exception. The exit status is 1 if any harm is unexplained, or a check of the simulator fails.
 """
 
 from __future__ import annotations
@@ -21,320 +19,275 @@ from __future__ import annotations
 import argparse
 import sys
 from collections import Counter
-from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from enum import Enum
 from functools import partial
-from itertools import count, takewhile
-from random import Random
 from typing import Final, NamedTuple
 
+from pyredis.config import ha_extensions
+from pyredis.lab.clients.client import SimClient
+from pyredis.lab.clients.load import Wait
+from pyredis.lab.clients.outages import outages
 from pyredis.lab.run.simulation import Simulation
-from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.scenario.actions import Action
+from pyredis.lab.scenario.actions.cluster import Repair
+from pyredis.lab.scenario.groups import agreed_primary
+from pyredis.lab.scenario.model import NodeDirective, Scenario, Step
+from pyredis.lab.scenario.render import render
+from pyredis.lab.sentinel.group_view import serves
 from pyredis.lab.simulator import Runner, map_seeds, reduced_gc
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.tools.lab.arguments import positive_int, seed_range
+from tests.lab.campaigns import GENERATORS
 
-TIMEOUT_MS: Final = 1000  # down-after-milliseconds, or cluster-node-timeout
-LONGEST_FAULT: Final = 30  # timeouts
-FIRST_WRITE_MS: Final = 2500  # the group has formed by then
-FIRST_FAULT_MS: Final = 4000
-WRITE_PERIOD_MS: Final = 500
-SHUTDOWN_MS: Final = 11_000  # a primary waits up to ten seconds for its replicas
-CONVERGENCE_MS: Final = 60_000  # the longest wait after the last repair
-TAG: Final = "{3560}"  # its hash slot is 0
-
-
-@dataclass(frozen=True)
-class Fault:
-    """Actions of the scenario language that break something, and those that repair it."""
-
-    start_ms: int
-    end_ms: int
-    breaks: tuple[str, ...]
-    repairs: tuple[str, ...]
-
-    def moved(self, start_by_ms: int, end_by_ms: int) -> Fault:
-        return replace(self, start_ms=self.start_ms + start_by_ms, end_ms=self.end_ms + end_by_ms)
-
-    def __str__(self) -> str:
-        return f"'{self.breaks[0]}' from {self.start_ms / 1000:g} s to {self.end_ms / 1000:g} s"
+EXTENSIONS: Final = {"sentinels": ha_extensions.SENTINEL, "cluster": ha_extensions.CLUSTER}
+_WAIT_MS: Final = 100
+_PATIENCE_S: Final = 60  # how long after its scenario a group may still recover
+_SHIFTS_MS: Final = (2000, 1000, -1000, 4000, 300, -300, 12_000)
+# The table ignores smaller differences, which any change of timing causes.
+_WRITES_MIN: Final = 3
+_OUTAGE_MIN_US: Final = 500 * US_PER_MS
 
 
-@dataclass(frozen=True)
-class Case:
-    """A group, of which ``copies`` are the nodes that hold the keys, and its faults."""
-
-    seed: int
-    setup: tuple[str, ...]  # statements of the scenario language
-    copies: tuple[str, ...]
-    primary: str  # how the scenario language names their current primary
-    faults: tuple[Fault, ...]
-
-    @property
-    def repaired_ms(self) -> int:
-        return max(fault.end_ms for fault in self.faults)
-
-    def scenario(self, extensions: str) -> str:
-        """Return the text of the scenario. The reply to each write is kept under its time."""
-        lines = [*self.setup, f"set ha-extensions {extensions}"]
-        for fault in self.faults:
-            lines += [f"at {fault.start_ms}ms {action}" for action in fault.breaks]
-            lines += [f"at {fault.end_ms}ms {action}" for action in fault.repairs]
-        # A node that was still shutting down when it was to be started has exited by then.
-        lines.append(f"at {self.repaired_ms + SHUTDOWN_MS}ms start {{{','.join(self.copies)}}}")
-        for time_ms in range(FIRST_WRITE_MS, self.repaired_ms + 15 * TIMEOUT_MS, WRITE_PERIOD_MS):
-            lines.append(f"at {time_ms}ms {self.primary}: SET {TAG}{time_ms} 1 -> k{time_ms}")
-        return "\n".join([*lines, f"end {self.repaired_ms + CONVERGENCE_MS}ms\n"])
-
-
-# Drawing a case
-
-
-def draw(kind: str, seed: int) -> Case:
-    """Return the case of a seed. ``kind`` is "sentinel" or "cluster"."""
-    rng = Random(f"{kind} {seed}")
-    copies = ("a", "b", "c")[: rng.choice((2, 3, 3))]
-    if kind == "sentinel":
-        voters, primary = ("s1", "s2", "s3"), "primary"
-        setup = [
-            f"nodes {' '.join(copies)}",
-            *(f"config {name}: replicaof {{a}}" for name in copies[1:]),
-            f"sentinels {' '.join(voters)}",
-            f"monitor mymaster a quorum 2 down-after {TIMEOUT_MS}ms failover-timeout 5s",
-        ]
-        if rng.random() < 0.3:
-            setup.append(f"config {rng.choice(copies)}: replica-priority 10")
+def draw(kind: str, seed: int) -> Scenario:
+    """Return a campaign's scenario, with clients that only write, and wait for all replicas."""
+    scenario = GENERATORS[kind](seed)
+    if scenario.is_cluster:
+        copies = len(scenario.shards[0])
     else:
-        voters, primary = ("p", "q"), "primary of slot 0"
-        setup = [
-            f"cluster {{{','.join(copies)}}} {{p}} {{q}}",
-            f"config *: cluster-node-timeout {TIMEOUT_MS}",
-            f"config *: cluster-replica-validity-factor {rng.choice((10, 10, 0))}",
-        ]
-    setup += _storage(rng, copies)
-    setup.append(f"config {{{','.join(copies)}}}: repl-diskless-sync-delay 0")
-    faults = []
-    for name, start, end in _periods(rng, copies, voters):
-        actions = _actions(rng, name, copies, voters, is_cluster=kind == "cluster")
-        faults.append(Fault(int(start * TIMEOUT_MS), int(end * TIMEOUT_MS), *actions))
-    if seed % 6 == 0:
-        faults.append(_slowness(rng, (*copies, *voters), faults))
-    shift_ms = FIRST_FAULT_MS + rng.randrange(TIMEOUT_MS) - min(each.start_ms for each in faults)
-    shifted = (each.moved(shift_ms, shift_ms) for each in faults)
-    return Case(seed, tuple(setup), copies, primary, tuple(shifted))
+        copies = len(scenario.nodes) // sum(1 for load in scenario.loads if load.group)
+    wait = Wait(copies - 1, _WAIT_MS)
+    loads = tuple(load._replace(wait=wait, mix=()) for load in scenario.loads)
+    config = tuple(line for line in scenario.config if not line.text.startswith("ha-"))
+    return replace(scenario, loads=loads, config=config)
 
 
-def _slowness(rng: Random, hosts: tuple[str, ...], faults: list[Fault]) -> Fault:
-    """Return slow disks or slow links for some hosts, which last as long as all other faults."""
-    start_ms = min(each.start_ms for each in faults)
-    end_ms = max(each.end_ms for each in faults)
-    slow = ",".join(rng.sample(hosts, rng.randint(1, len(hosts))))
-    if rng.random() < 0.5:
-        action = f"slow-disk {{{slow}}} {rng.choice((100, 300, 600))}ms"
-        repair = f"slow-disk {{{slow}}} 0s"
-    else:
-        action = f"throttle {{{','.join(hosts)}}} -> {{{slow}}} {rng.choice((5, 20))}kb"
-        repair = "heal"
-    return Fault(start_ms, end_ms, (action,), (repair,))
+# One run
 
 
-def _storage(rng: Random, copies: tuple[str, ...]) -> Iterator[str]:
-    """Yield how each node keeps its data: in most groups all do the same."""
-    ways = ("appendonly yes", "appendonly yes", 'save ""', "save 3600 1")
-    common = rng.choice(ways)
-    for name in copies:
-        yield f"config {name}: {common if rng.random() < 0.8 else rng.choice(ways)}"
+class Write(NamedTuple):
+    """A write, identified by its time, since its number differs from run to run."""
+
+    client: str
+    tick: int  # the time of its acknowledgement, in intervals of its client
 
 
-def _periods(
-    rng: Random, copies: tuple[str, ...], voters: tuple[str, ...]
-) -> Iterator[tuple[str, float, float]]:
-    """Yield the host, start and end of each fault, in timeouts since the primary's own fault.
+class Result(NamedTuple):
+    """What the clients of one run have experienced."""
 
-    A failover is at risk if it finds the replicas in a bad state, so their faults overlap that one.
-    """
-
-    def length(longest: float = LONGEST_FAULT) -> float:
-        return rng.uniform(0.1, 4) if rng.random() < 0.35 else rng.uniform(4, longest)
-
-    yield copies[0], 0, length()
-    for name in copies[1:]:
-        if rng.random() < 0.9:
-            start = 1 - length(LONGEST_FAULT - 5)
-            end = min(length() - 1, start + LONGEST_FAULT)
-            yield name, start, max(end, start + 0.1)
-    for name in rng.choices((*copies, *copies, *voters), k=rng.choice((0, 0, 1, 2))):
-        start = rng.uniform(-5, 15)
-        yield name, start, start + length()
+    kept: set[Write]
+    lost: set[Write]
+    confirmed: set[Write]  # by WAIT, on all replicas
+    unserved: set[str]  # the clients whose group or slot stays down
+    outage_us: int  # the total of the client that was worst off
+    violation: str  # the first failed check, or ""
 
 
-def _actions(
-    rng: Random, name: str, copies: tuple[str, ...], voters: tuple[str, ...], is_cluster: bool
-) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the actions that begin and that end a random fault of one host."""
+class _BeforeRepair:
+    """An observer that records which clients a cluster did not serve without its operator."""
 
-    def partition(others: tuple[str, ...]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        side = "{" + ",".join(each for each in others if each != name) + "}"
-        releases = f"release {name} -> {side}", f"release {side} -> {name}"
-        return (f"partition {name} from {side}",), releases
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        self.unserved: set[str] | None = None
 
-    start = (f"start {name}",)
-    choices = [
-        (5, ((f"kill {name}",), start)),
-        (2, ((f"stop {name}",), start)),
-        (1, ((f"power-off {name}",), start)),
-        (1, ((f"kill {name}",), (f"erase {name}", *start))),
-        (1, ((f"pause {name}",), (f"resume {name}",))),
-        (2, partition((*copies, *voters))),
-    ]
-    if name in copies:
-        # A replica that cannot log in to its primary knows that its link is down.
-        lock_out = f"{name}: CONFIG SET masterauth wrong", f"{name}: CLIENT KILL TYPE master"
-        choices += [(4, (lock_out, (f'{name}: CONFIG SET masterauth ""',))), (1, partition(copies))]
-        if not is_cluster:  # the Sentinels repair this
-            choices.append((1, ((f"{name}: REPLICAOF NO ONE",), ())))
-    weights, actions = zip(*choices, strict=True)
-    return rng.choices(actions, weights)[0]  # type: ignore[no-any-return]
+    def on_step(self, step: Step) -> None:
+        pass
+
+    def after_step(self) -> None:
+        pass
+
+    def on_operator_command(self, action: Action, node: str, command: str) -> None:
+        if isinstance(action, Repair) and self.unserved is None:
+            self.unserved = _unserved(self._simulation)
 
 
-# Running a case
-
-
-class Keys(NamedTuple):
-    """The result of a run. A key is given by the time of its write, in milliseconds."""
-
-    acknowledged: frozenset[int]
-    kept: frozenset[int]  # by any node at the end, even if the group is still down
-
-    @property
-    def lost(self) -> frozenset[int]:
-        return self.acknowledged - self.kept
-
-
-def run(case: Case, extensions: str) -> Keys:
-    """Simulate a case until all nodes have the same keys again, or until the end.
-
-    Raises AssertionError if one of the simulator's own checks stops the run.
-    """
-    with Runner().simulation(parse_scenario(case.scenario(extensions)), case.seed) as simulation:
-        simulation.start()
-        for wait_ms in range(1100, CONVERGENCE_MS, 1000):
-            simulation.advance((case.repaired_ms + wait_ms) * 1000)
-            if simulation.is_over:
-                raise AssertionError(f"seed {case.seed}: {simulation.conclude().violations[0]}")
-            held = {_keys(simulation, name) for name in case.copies}
-            if len(held) == 1 and _has_converged(simulation, case):
+def run(scenario: Scenario, seed: int, extensions: str) -> Result:
+    """Simulate a scenario with this value of ``ha-extensions`` on all servers."""
+    lines = (NodeDirective(name, f"ha-extensions {extensions}") for name in scenario.servers)
+    scenario = replace(scenario, config=(*scenario.config, *lines))
+    with reduced_gc(), Runner().simulation(scenario, seed) as simulation:
+        simulation.observer = before_repair = _BeforeRepair(simulation)
+        outcome = simulation.run()
+        # A run ends early if the liveness checks demand no recovery, which may still happen.
+        for _ in range(_PATIENCE_S):
+            if not outcome.succeeded or not _unserved(simulation):
                 break
-        acknowledged = (label for label, reply in simulation.replies.items() if reply == "OK")
-        return Keys(frozenset(int(label[1:]) for label in acknowledged), frozenset().union(*held))
+            simulation.world.run(simulation.world.now_us + US_PER_S)
+
+    kept, lost, confirmed, outages_us = set(), set(), set(), []
+    for client in simulation.clients.values():
+        losses = simulation.checkers.findings_of(client).lost
+        lost_numbers = {number for loss in losses for number in loss.numbers}
+        for number, reply in client.ledger.acknowledged.items():
+            tick = (reply.time_us - client.load.start_us) // client.load.interval_us
+            write = Write(client.name, tick)
+            if number in lost_numbers:
+                lost.add(write)
+            else:
+                kept.add(write)
+            if client.ledger.confirmed([number]):
+                confirmed.add(write)
+        gaps = outages(client, outcome.until_us)
+        lengths_us = (gap.end_us - gap.start_us for gap in gaps)
+        outages_us.append(sum(each for each in lengths_us if each >= _OUTAGE_MIN_US))
+    unserved = before_repair.unserved or _unserved(simulation)
+    violation = "" if outcome.succeeded else f"with {extensions}, at {outcome.violations[0]}"
+    return Result(kept, lost, confirmed, unserved, max(outages_us), violation)
 
 
-def _keys(simulation: Simulation, name: str) -> frozenset[int]:
-    reply = simulation.ask(name, ["KEYS", "*"])
-    keys = reply if isinstance(reply, list) else []  # it may be down, or loading
-    return frozenset(int(key[len(TAG) :]) for key in keys)
+def _unserved(simulation: Simulation) -> set[str]:
+    return {name for name, each in simulation.clients.items() if not _is_served(simulation, each)}
 
 
-def _has_converged(simulation: Simulation, case: Case) -> bool:
-    """Return whether one node is a primary, and all others are connected to it."""
-    roles = [simulation.ask(name, ["ROLE"]) for name in case.copies]
-    return sum(isinstance(role, list) and b"connected" in role for role in roles) == len(roles) - 1
+def _is_served(simulation: Simulation, client: SimClient) -> bool:
+    """Return whether a client would now find a primary that accepts its key."""
+    names = list(simulation.nodes)
+    if client.load.group:
+        primary, _ = agreed_primary(simulation, client.load.group)
+        names = [name for name in names if name == primary]
+    probe = ["EXISTS", client.ledger.key.decode()]
+    for name in filter(simulation.is_up, names):
+        reply = simulation.ask(name, probe)
+        is_accepted = isinstance(reply, int) or str(reply).startswith("ASK ")
+        if is_accepted and serves(simulation.nodes[name]):
+            return True
+    return False
 
 
-# Judging a case
+# The search for harm
 
 
-class Verdict(NamedTuple):
-    """For each series of keys that only the extensions lose: the case that explains it, or None."""
+class Verdict(Enum):
+    """The result of one seed."""
 
-    case: Case
-    explanations: dict[frozenset[int], Case | None]
-
-    @property
-    def name(self) -> str:
-        if not self.explanations:
-            return "without a difference"
-        return "explained" if all(self.explanations.values()) else "HARMED"
+    HARMLESS = "without harm"
+    EXPLAINED = "explained"
+    HARMED = "HARMED"
+    FAILED = "FAILED a check"
 
 
-def harmed_keys(case: Case) -> frozenset[int]:
-    """Return the keys that both runs acknowledge, and only the one with extensions loses."""
-    if not (lost := run(case, "all").lost):
-        return lost
-    plain = run(case, "none")
-    return lost & plain.acknowledged & plain.kept
+def judge(scenario: Scenario, seed: int) -> tuple[Verdict, str]:
+    """Compare ``all`` with ``none``. Return the verdict, and a description of any difference."""
+    extended = run(scenario, seed, "all")
+    if extended.violation:
+        return Verdict.FAILED, extended.violation
+    if not extended.lost & extended.confirmed and not extended.unserved:
+        return Verdict.HARMLESS, ""
+    plain = run(scenario, seed, "none")
+    if plain.violation:
+        return Verdict.FAILED, plain.violation
+    lost = extended.lost & extended.confirmed & plain.kept
+    unserved = extended.unserved - plain.unserved
+    if not lost and not unserved:
+        return Verdict.HARMLESS, ""
+    harm = f"{len(lost)} confirmed writes are lost, and {len(unserved)} clients stay unserved"
+    for change, moved in _moves(scenario):
+        plain = run(moved, seed, "none")
+        if not plain.violation and lost <= plain.lost and unserved <= plain.unserved:
+            return Verdict.EXPLAINED, f"{harm}; also with none, if {change}"
+    return Verdict.HARMED, harm
 
 
-def judge(case: Case) -> Verdict:
-    """Compare the runs with and without extensions, and look for an explanation if they differ."""
-    explanations: dict[frozenset[int], Case | None] = dict.fromkeys(_series(harmed_keys(case)))
-    for moved in _moves(case):
-        if all(explanations.values()):
-            break
-        lost = run(moved, "none").lost
-        explanations |= {
-            keys: moved for keys, found in explanations.items() if not found and keys <= lost
-        }
-    return Verdict(case, explanations)
+def _moves(scenario: Scenario) -> Iterator[tuple[str, Scenario]]:
+    """Yield the scenario with one interval between steps changed, and a clause that says how."""
+    for shift_ms in _SHIFTS_MS:
+        shift_us = shift_ms * US_PER_MS
+        previous_us = 0
+        for step in scenario.steps:
+            interval_us = step.time_us - previous_us
+            previous_us = step.time_us
+            # Steps within a millisecond are parts of one fault.
+            if interval_us > max(US_PER_MS, -shift_us) and step.time_us <= scenario.end_us:
+                at_s = step.time_us / US_PER_S
+                change = f"the steps from '{step.action}' at {at_s:g} s move by {shift_ms} ms"
+                yield change, _shifted(scenario, step.time_us, shift_us)
 
 
-def _series(keys: frozenset[int]) -> Iterator[frozenset[int]]:
-    """Yield the keys in groups that were written without a gap."""
-    for first in sorted(key for key in keys if key - WRITE_PERIOD_MS not in keys):
-        yield frozenset(takewhile(keys.__contains__, count(first, WRITE_PERIOD_MS)))
-
-
-def _moves(case: Case) -> Iterator[Case]:
-    """Yield the case with the start of one fault moved, or its end, or both; small moves first."""
-    for timeouts in (1, 2, 0.3, 4, 8, 0.1, 12, 20, 30):
-        for shift_ms in (int(timeouts * TIMEOUT_MS), int(-timeouts * TIMEOUT_MS)):
-            for index, fault in enumerate(case.faults):
-                for shifts_ms in ((0, shift_ms), (shift_ms, 0), (shift_ms, shift_ms)):
-                    moved = fault.moved(*shifts_ms)
-                    if FIRST_WRITE_MS < moved.start_ms < moved.end_ms:
-                        faults = (*case.faults[:index], moved, *case.faults[index + 1 :])
-                        yield replace(case, faults=faults)
-
-
-def _judge_seed(kind: str, seed: int) -> Verdict:
-    with reduced_gc():
-        return judge(draw(kind, seed))
-
-
-def describe(verdict: Verdict, shows_runs: bool) -> Iterator[str]:
-    """Yield the lines that report a difference."""
-    case, explanations = verdict
-    yield f"seed {case.seed}: {verdict.name}"
-    yield from (f"  {fault}" for fault in case.faults)
-    for keys, explanation in explanations.items():
-        period = f"from {min(keys) / 1000:g} s to {max(keys) / 1000:g} s"
-        moved = (
-            [each for each in explanation.faults if each not in case.faults] if explanation else []
-        )
-        ending = f"'none' loses them too with {moved[0]}" if moved else "no explanation was found"
-        yield f"  only 'all' loses the {len(keys)} keys {period}; {ending}"
-    if shows_runs:
-        yield f"\n# The run that loses them, with --seed {case.seed}\n{case.scenario('all')}"
-        for explanation in filter(None, explanations.values()):
-            yield f"# An explanation\n{explanation.scenario('none')}"
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(
-        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+def _shifted(scenario: Scenario, from_us: int, shift_us: int) -> Scenario:
+    steps = tuple(
+        replace(step, time_us=step.time_us + shift_us) if step.time_us >= from_us else step
+        for step in scenario.steps
     )
-    parser.add_argument("kind", choices=("sentinel", "cluster"))
-    parser.add_argument("--seeds", default="1..100", metavar="FIRST..LAST")
-    parser.add_argument("--jobs", type=int, default=1, help="the number of processes")
-    parser.add_argument("--show", action="store_true", help="print the runs that differ")
-    options = parser.parse_args()
-    first, last = map(int, options.seeds.split(".."))
-    counts = Counter[str]()
-    seeds = range(first, last + 1)
-    for verdict in map_seeds(partial(_judge_seed, options.kind), seeds, options.jobs):
-        counts[verdict.name] += 1
-        if verdict.explanations:
-            print(*describe(verdict, options.show), sep="\n", flush=True)
-    print(f"{len(seeds)} seeds:", ", ".join(f"{n} {name}" for name, n in counts.most_common()))
-    return int("HARMED" in counts)
+    return replace(scenario, steps=steps, end_us=scenario.end_us + max(0, shift_us))
+
+
+def _judge_seed(kind: str, seed: int) -> tuple[Verdict, str]:
+    return judge(draw(kind, seed), seed)
+
+
+def _search(kind: str, seeds: Sequence[int], jobs: int) -> int:
+    counts = Counter[Verdict]()
+    results = map_seeds(partial(_judge_seed, kind), seeds, jobs)
+    for seed, (verdict, text) in zip(seeds, results, strict=True):
+        counts[verdict] += 1
+        if text:
+            print(f"seed {seed}: {verdict.value}: {text}", flush=True)
+    print(f"{len(seeds)} seeds:", ", ".join(f"{counts[each]} {each.value}" for each in Verdict))
+    return int(Verdict.HARMED in counts or Verdict.FAILED in counts)
+
+
+# The table
+
+
+class Effect(Enum):
+    """How a run differs from that with ``none``. The values are the table's headings."""
+
+    SAVES = "fewer writes lost"
+    COSTS = "more writes lost"
+    SHORTER = "shorter outage"
+    LONGER = "longer outage"
+
+
+def effects(plain: Result, extended: Result) -> Iterator[Effect]:
+    """Yield what an extension has gained or lost in one scenario."""
+    saved = len(plain.lost) - len(extended.lost)
+    if abs(saved) >= _WRITES_MIN:
+        yield Effect.SAVES if saved > 0 else Effect.COSTS
+    saved_us = plain.outage_us - extended.outage_us
+    if abs(saved_us) >= _OUTAGE_MIN_US:
+        yield Effect.SHORTER if saved_us > 0 else Effect.LONGER
+
+
+def _run_each(kind: str, seed: int) -> dict[str, Result]:
+    scenario = draw(kind, seed)
+    return {name: run(scenario, seed, name) for name in ("none", *EXTENSIONS[kind], "all")}
+
+
+def _print_table(kind: str, seeds: Sequence[int], jobs: int) -> int:
+    counts = {name: Counter[Effect]() for name in (*EXTENSIONS[kind], "all")}
+    status = 0
+    for seed, results in zip(seeds, map_seeds(partial(_run_each, kind), seeds, jobs), strict=True):
+        for name, counter in counts.items():
+            counter.update(effects(results["none"], results[name]))
+        for result in results.values():
+            if result.violation:
+                print(f"seed {seed}: {Verdict.FAILED.value}: {result.violation}")
+                status = 1
+    print("| extension |", " | ".join(each.value for each in Effect), "|")
+    for name, counter in counts.items():
+        print(f"| `{name}` |", " | ".join(str(counter[each]) for each in Effect), "|")
+    return status
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the command, and return its exit status."""
+    parser = argparse.ArgumentParser("python -m tests.soak harm", description=__doc__)
+    parser.formatter_class = argparse.RawDescriptionHelpFormatter
+    parser.add_argument("kind", choices=EXTENSIONS)
+    parser.add_argument("--seeds", type=seed_range, default=range(1, 101), metavar="A..B")
+    parser.add_argument("--jobs", type=positive_int, default=1, help="the number of processes")
+    modes = parser.add_mutually_exclusive_group()
+    modes.add_argument("--show", action="store_true", help="only print the scenarios")
+    modes.add_argument("--table", action="store_true", help="compare each extension with none")
+    options = parser.parse_args(arguments)
+    if options.show:
+        for seed in options.seeds:
+            print(render(draw(options.kind, seed)))
+        return 0
+    if options.table:
+        return _print_table(options.kind, options.seeds, options.jobs)
+    return _search(options.kind, options.seeds, options.jobs)
 
 
 if __name__ == "__main__":

@@ -6,8 +6,8 @@
 ``healthy`` starts the Sentinels on healthy groups. It passes if they all meet, none reports SDOWN
 or TILT, and each INFO is answered within 100 ms, from the first answer of a Sentinel on.
 
-``killed`` kills all primaries at once. A run passes if, within down-after plus two seconds, every
-Sentinel names the former replica of every group and that server is a primary.
+``killed`` kills all primaries at once. A run passes if, after down-after and the time of two split
+votes, every Sentinel names the former replica of every group and that server is a primary.
 
 The data nodes are redis-server processes, since hundreds are needed. ``--sentinel redis`` runs
 redis-sentinel for comparison. The exit status is 1 if a limit is missed. The latencies mean
@@ -31,8 +31,10 @@ from pyredis.local import HOST, WaitTimeoutError, free_port
 from tests.sentinel.groups import DATA, OURS, REDIS, SENTINELS, Process, new_process, until
 
 INFO_LIMIT_MS: Final = 100
-FAILOVER_MARGIN_MS: Final = 2000
-PATIENCE_S: Final = 15
+FAILOVER_TIMEOUT_MS: Final = 3000
+SPLIT_VOTE_MS: Final = 2 * FAILOVER_TIMEOUT_MS + 1000
+FAILOVER_MARGIN_MS: Final = 2 * SPLIT_VOTE_MS + 3000
+PATIENCE_S: Final = 40
 _DATA_LINES: Final = ('save ""', "repl-diskless-sync-delay 0", "hz 1")
 
 
@@ -88,6 +90,7 @@ def running(options: argparse.Namespace, replicas: int) -> Iterator[Fleet]:
         for number, each in enumerate(primaries):
             lines.append(f"sentinel monitor g{number} {HOST} {each.port} 2")
             lines.append(f"sentinel down-after-milliseconds g{number} {options.down_after}")
+            lines.append(f"sentinel failover-timeout g{number} {FAILOVER_TIMEOUT_MS}")
         sentinels = [launch(SENTINELS[options.sentinel], *lines) for _ in range(3)]
         for each in sentinels:
             each.wait_until_ready()

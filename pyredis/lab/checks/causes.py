@@ -179,7 +179,7 @@ class LossAnalysis:
         replaced = self._holder_replaced_by(period)
         old = start.peers.get(replaced.node)
         if old is None:  # It is the same server, which lost the write while it was a replica.
-            return Verdict(Cause.NOT_REPLICATED, f"{promoted} again; no other replica had them")
+            return self._judge_replicas(period, f"{promoted} again")
         if election.is_handover and period.parent is replaced and self._write.is_in(old.held):
             return Verdict.violation(f"{replaced.node} handed over, but {promoted} without them")
         if not old.fault:
@@ -194,9 +194,18 @@ class LossAnalysis:
             if election.request is not None and not election.is_handover:
                 return Verdict(Cause.ORDERED, f"{election.request}; {why}")
             return Verdict(Cause.TWO_PRIMARIES, f"{old.fault}; {why}")
-        return Verdict(
-            Cause.NOT_REPLICATED, f"{old.fault}; {promoted}; no eligible replica had them"
-        )
+        return self._judge_replicas(period, f"{old.fault}; {promoted}")
+
+    def _judge_replicas(self, period: PrimaryPeriod, why: str) -> Verdict:
+        """Return the cause of a loss in a justified failover, by the replicas with the write."""
+        holders = [
+            name
+            for name, peer in period.start.peers.items()
+            if peer.is_promotable and self._write.is_in(peer.held)
+        ]
+        if holders:
+            return Verdict(Cause.PASSED_OVER, f"{why}, although {' and '.join(holders)} had them")
+        return Verdict(Cause.NOT_REPLICATED, f"{why}; no eligible replica had them")
 
     def _judge_choice(self, period: PrimaryPeriod, passed_over: list[str]) -> Verdict:
         """Judge a failover that has passed over candidates with the write."""

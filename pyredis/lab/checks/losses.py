@@ -23,7 +23,7 @@ class Cause(enum.Enum):
     """Why an acknowledged write may be gone without a defect."""
 
     NOT_REPLICATED = "not-replicated"
-    """Its primary was lost or cut off, and no replica that could take over had the write."""
+    """Its primary was lost or cut off, and no running replica that may take over had the write."""
     NOT_PERSISTED = "not-persisted"
     """Every process that had the write ended, and no fsync policy guaranteed it."""
     ORDERED = "ordered"
@@ -36,6 +36,8 @@ class Cause(enum.Enum):
     """Two primaries accepted writes, and the failover kept the data of the other one."""
     PRIORITY = "priority"
     """Sentinel preferred a replica with a better ``replica-priority`` to one with more data."""
+    PASSED_OVER = "passed-over"
+    """A running replica had the write, but the failover did not reach it, or had an old offset."""
     INTERRUPTED_MOVE = "interrupted-move"
     """A failover or a restart during the move of a slot separated the slot from its keys."""
 

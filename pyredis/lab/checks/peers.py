@@ -33,9 +33,19 @@ def snapshot(
         electable=electable,
         period=peer.period,
         is_primary=peer.is_ready_primary,
+        is_promotable=_is_promotable(model, peer),
         fault=_describe_fault(model, peer, _faults_count_from_us(peer, election)),
         replicaof=peer.replication.replicaof,
     )
+
+
+def _is_promotable(model: FailoverModel, peer: DataCopy) -> bool:
+    if not peer.is_ready or peer.node not in model.replicas():
+        return False
+    config = peer.node.engine.config
+    if model.moves_keys:
+        return not config.cluster_replica_no_failover
+    return config.replica_priority != 0
 
 
 def _received_by(peer: DataCopy, held: Writes, time_us: int) -> Writes:

@@ -20,8 +20,8 @@ from pyredis.lab.scenario.groups import GroupQueries, as_fields
 from pyredis.lab.scenario.procedure import WAIT, WAIT_MS, Procedure, ProcedureError, Request
 from pyredis.protocol.client.replies import Reply, text
 
-LIMIT_MS: Final = 15_000
-"""How long each wait may take. A Sentinel learns of a new replica within ten seconds."""
+LIMIT_MS: Final = 25_000
+"""How long each wait may take. Sentinels demote a former primary within twenty seconds."""
 _PAUSE_MAX_MS: Final = 5000  # of writes; the same as in a cluster
 
 T = TypeVar("T")

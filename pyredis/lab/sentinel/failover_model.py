@@ -2,8 +2,8 @@
 
 The checker needs to know why a server was promoted, and which other replicas could have been. A
 replica could have been promoted if the leader knew it, its priority is not 0, and it was up and
-reachable from before the failover began. The model relies on the Sentinels' typed events, not on
-their own view of the replicas.
+reachable from before the failover began. The model does not take the leader's word against a
+replica. But one that the leader itself found eligible counts too, whatever faults it has had.
 """
 
 from __future__ import annotations
@@ -31,6 +31,9 @@ if TYPE_CHECKING:
     from pyredis.lab.run.simulation import Simulation
 
 _RECONNECT_US: Final = 4 * US_PER_S  # time until a replica that has returned is eligible again
+# The greatest age of an eligible replica's INFO, with the primary down and with it up.
+_INFO_AGE_ODOWN_US: Final = 5 * US_PER_S
+_INFO_AGE_US: Final = 30 * US_PER_S
 
 
 class _Selection(NamedTuple):
@@ -42,6 +45,7 @@ class _Selection(NamedTuple):
     group: str
     old: str  # the primary that is replaced
     is_odown: bool  # that primary was ODOWN, so it could not hand over
+    eligible: frozenset[str]  # in the opinion of the leader
 
 
 class SentinelFailoverModel(FailoverModel):
@@ -107,7 +111,7 @@ class SentinelFailoverModel(FailoverModel):
         candidates = self._candidates(node, selection)
         priority = node.engine.config.replica_priority
         return ElectionRecord(
-            {each.name: selection.begun_us for each in candidates},
+            {each.name: time_us for each, time_us in candidates.items()},
             request,
             is_handover=is_handover,
             replaced=selection.old,
@@ -118,8 +122,20 @@ class SentinelFailoverModel(FailoverModel):
             ignores_data="best-copy" not in selection.leader.sentinel.settings.ha_extensions,
         )
 
-    def _candidates(self, node: SimDataNode, selection: _Selection) -> list[SimDataNode]:
-        """Return the replicas that the leader could have selected instead of ``node``."""
+    def _candidates(self, node: SimDataNode, selection: _Selection) -> dict[SimDataNode, int]:
+        """Return the replicas that the leader could have selected instead of ``node``.
+
+        Each has a time: the leader must have known of the writes that it had received by then.
+        """
+        info_age_us = _INFO_AGE_ODOWN_US if selection.is_odown else _INFO_AGE_US
+        eligible = [each for each in self.replicas() if each.name in selection.eligible]
+        candidates = dict.fromkeys(eligible, selection.time_us - info_age_us)
+        for each in self._healthy_replicas(node, selection):
+            candidates[each] = selection.begun_us
+        return candidates
+
+    def _healthy_replicas(self, node: SimDataNode, selection: _Selection) -> list[SimDataNode]:
+        """Return the other replicas that the leader has had no reason to exclude."""
         old = self.run.nodes.get(selection.old)
         healthy_by_us = selection.begun_us - _RECONNECT_US
         if old is not None and old.state is ProcessState.DOWN:
@@ -169,8 +185,9 @@ class SentinelFailoverModel(FailoverModel):
                 ):
                     group = event.group
                     old = self._name_of(event.primary)
+                    eligible = frozenset(self._name_of(member) for member, _ in event.ranking)
                     selection = _Selection(
-                        time_us, begun_us[group], sentinel, group, old, event.is_odown
+                        time_us, begun_us[group], sentinel, group, old, event.is_odown, eligible
                     )
                     found.append(selection)
         return max(found, key=lambda selection: selection.time_us, default=None)

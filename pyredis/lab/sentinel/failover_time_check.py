@@ -20,7 +20,7 @@ from pyredis.lab.sentinel.group_view import (
     GroupViews,
     extensions_of,
 )
-from pyredis.lab.world.world import US_PER_MS
+from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.sentinel.rules.election import next_attempt_ms
 
 if TYPE_CHECKING:
@@ -114,7 +114,7 @@ class FailoverTimeCheck:
         groups = view.groups.values()
         if not view.has_majority or any(each.failover.is_active for each in groups):
             return False
-        if all(_waits_after_attempt(node, group) for node, group in view.groups.items()):
+        if any(_waits_after_attempt(node, group) for node, group in view.groups.items()):
             return False
         if any(len(each.peers) + 1 < len(view.groups) for each in groups) or view.outage():
             return False
@@ -133,5 +133,5 @@ def _waits_after_attempt(sentinel: SimNode, group: Group) -> bool:
 
 
 def _failover_limit_us(view: GroupView) -> int:
-    next_ping_us = view.down_after_us // 2
+    next_ping_us = min(view.down_after_us, US_PER_S)
     return next_ping_us + view.down_after_us + SLACK_US

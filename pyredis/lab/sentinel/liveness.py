@@ -12,7 +12,8 @@ while servers stay down, provided that a replica can be promoted. Nothing has to
 
 **The bounds**, with the default periods in parentheses:
 
-    failover-time  1.5 x down-after   a power failure shows only at the next PING
+    failover-time  PING period (1 s)  a power failure shows only at the next PING
+                   + down-after
                    + 1.5 s            the election, the promotion, and their disk writes
 
     liveness       INFO period (10 s)                   a primary is seen to report the wrong role
@@ -224,9 +225,20 @@ class GroupLiveness:
             if each is not primary and each.engine.config.replica_priority
         ]
         if primary in view.nodes:
-            return primary.engine.role == "master" or bool(replicas)
+            return primary.engine.role == "master" or self._can_replace_demoted(view, replicas)
         failed_us = since_us if primary is None else primary.fault_free_us
         return self._can_promote(view, replicas, failed_us)
+
+    def _can_replace_demoted(self, view: GroupView, replicas: list[SimDataNode]) -> bool:
+        """Return whether any replica may succeed a primary that reports the replica role.
+
+        Its replicas may lose their links at once, but it is SDOWN only three INFO periods later.
+        With a short down-after, Redis' rules then exclude them as outdated.
+        """
+        info_us = max(each.shared.periods.info_ms for each in view.groups.values()) * US_PER_MS
+        if 3 * info_us + view.down_after_us <= _LINK_DOWN_FACTOR * view.down_after_us:
+            return bool(replicas)
+        return self._can_promote(view, replicas, failed_us=self._world.now_us)
 
     def _can_promote(self, view: GroupView, replicas: list[SimDataNode], failed_us: int) -> bool:
         """Return whether any replica may succeed a primary that failed at ``failed_us``."""

@@ -75,7 +75,7 @@ def restart_as_promotion(group: Group, node: MonitoredNode) -> bool:
     return node.report.is_primary
 
 
-def no_election_delay(group: Group, rank: int) -> int:
+def no_election_delay(rank: int) -> int:
     """Skip the election delay, so that all Sentinels become candidates at once."""
     return 0
 

@@ -13,7 +13,9 @@ A run has up to four phases:
 4. **The final loss**: the current primaries fail and stay down.
 
 Every fifth seed has another course, **a poor choice**: a healthy group loses its primary, and what
-is left to promote is empty, diverged or stale, or the Sentinels cannot save their votes.
+is left to promote is empty, diverged or stale, or the Sentinels cannot save their votes. Every
+tenth has **an original restart**: after a failover, a server comes back as a new container does,
+without data and with the role of its first command line.
 
 The run lasts until the liveness checks (``pyredis/lab/sentinel/liveness.py``) have a verdict. The
 scenario does not help the group recover: it never sends REPLICAOF after the start, and never
@@ -86,7 +88,7 @@ class _ScenarioGenerator(Deployment):
     def scenario(self, seed: int) -> Scenario:
         """Generate all phases and return the scenario."""
         extensions = Extensions.draw(seed, ha_extensions.SENTINEL)
-        steps = [*self.initial_steps(), *(self._phases(seed) if seed % 5 else self._poor_choice())]
+        steps = [*self.initial_steps(), *self._course(seed)]
         scenario = Scenario(
             source=f"group, seed {seed}",
             title=f"group {seed}",
@@ -99,6 +101,13 @@ class _ScenarioGenerator(Deployment):
             end_us=self.end_us + 2 * US_PER_S,
         )
         return with_steps(scenario, steps)
+
+    def _course(self, seed: int) -> Iterator[Step]:
+        if seed % 5 == 0:
+            return self._poor_choice()
+        if seed % 10 == 7:
+            return self._original_restart(seed)
+        return self._phases(seed)
 
     def _phases(self, seed: int) -> Iterator[Step]:
         if self.chance(1, 2):
@@ -407,3 +416,24 @@ class _ScenarioGenerator(Deployment):
         if self.chance(1, 3):
             self.end_us += self._ms(0, 5 * self.down_after_ms)
             yield Step(self.end_us, Start(self.primary))
+
+    # An original restart
+
+    def _original_restart(self, seed: int) -> Iterator[Step]:
+        """Replace the primary, and then restart a server as it was first started."""
+        time_us = _START_US + self._ms(0, 1000)
+        if self.chance(1, 2):
+            yield self._request_failover(time_us, self.one_of(*self.sentinels), "COORDINATED")
+        else:
+            yield Step(time_us, self.crash(self.primary))
+            time_us += self.down_after_ms * US_PER_MS + self._ms(1000, 4000)
+            yield Step(time_us, Start(self.primary))
+        time_us += self._ms(1000, 15_000)
+        current = Primary(group=self.name)
+        yield Step(time_us, Kill(self.one_of(current, current, self.one_of(*self.nodes))))
+        back_us = time_us + self._ms(20, self.one_of(200, 2 * self.down_after_ms))
+        for node in self.nodes:  # These steps affect only the server that is down.
+            yield Step(time_us + 1, Erase(node))
+            yield Step(back_us, Start(node))
+        self.end_us = back_us + 2 * self.down_after_ms * US_PER_MS
+        yield from slow_period(seed, self.servers, _START_US, self.end_us)

@@ -31,7 +31,13 @@ SEPARATED = "interrupted-move: separated"
 def peer(held: Writes = HAS, electable: Writes = LACKS, **fields: Any) -> PeerSnapshot:
     """Return the snapshot of a server that has failed."""
     failed = PeerSnapshot(
-        held, electable, period=None, is_primary=False, fault="fault", replicaof=None
+        held,
+        electable,
+        period=None,
+        is_primary=False,
+        is_promotable=False,
+        fault="fault",
+        replicaof=None,
     )
     return failed._replace(**fields)
 

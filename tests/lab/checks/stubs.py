@@ -100,6 +100,7 @@ class StubDataNode(StubHost):
             dbfilename="dump.rdb",
             maxmemory=0,
             replica_priority=100,
+            cluster_replica_no_failover=False,
             replica_read_only=True,
         )
         self.engine = Stub(

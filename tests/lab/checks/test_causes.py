@@ -168,7 +168,8 @@ class TestPromotion:
         peers = {}
         verdict = promote_b(run, peers)
         assert (
-            verdict == "not-replicated: b was promoted at 10.000 s again; no other replica had them"
+            verdict
+            == "not-replicated: b was promoted at 10.000 s again; no eligible replica had them"
         )
 
     def test_a_handover_must_lose_nothing(self, run: PeriodTree) -> None:

@@ -60,7 +60,7 @@ class TestFailoverTime:
 
     def test_the_longest_down_after_counts(self, run: SentinelRun) -> None:
         run.t.group.settings.down_after_ms = 4000
-        assert fail_over(run, spent_us=LIMIT_US + 3 * S) == PASSED
+        assert fail_over(run, spent_us=LIMIT_US + 2 * S) == PASSED
 
     def test_a_paused_primary(self, run: SentinelRun) -> None:
         assert fail_over(run, state=PAUSED) == PASSED

@@ -68,6 +68,17 @@ class TestRecovery:
         run.world.run(TICK_US)
         assert_passed(run, liveness=0, agreement=0)
 
+    @pytest.mark.parametrize(("down_after_ms", "is_due"), [(2000, False), (3000, True)])
+    def test_the_replicas_of_a_demoted_primary_are_outdated_before_it_is_down(
+        self, run: SentinelRun, down_after_ms: int, is_due: bool
+    ) -> None:
+        run.a.engine.role = "slave"
+        run.a.replication.address = ("b", 6379)
+        run.b.link_down_s = run.c.link_down_s = 60
+        run.s.group.settings.down_after_ms = down_after_ms
+        run.world.run(TICK_US)
+        assert bool(run.violations) == is_due
+
     def test_a_healthy_primary_needs_no_successor(self, run: SentinelRun) -> None:
         run.b.config.replica_priority = 0
         run.c.config.replica_priority = 0

@@ -40,7 +40,12 @@ def at(time_us: int, kind: type, **fields: Any) -> TimedEvent:
 
 
 def selects(name: str, time_us: int = 91 * S, **fields: Any) -> TimedEvent:
-    fields = {"replica": member(name), "primary": PRIMARY, "is_odown": False} | fields
+    fields = {
+        "replica": member(name),
+        "primary": PRIMARY,
+        "is_odown": False,
+        "ranking": (),
+    } | fields
     return at(time_us, ReplicaSelected, **fields)
 
 
@@ -86,6 +91,14 @@ class TestPromotion:
         run.a.engine.role = "slave"
         election = election_of_b(run)
         assert election == C_WAS_CANDIDATE
+
+    @pytest.mark.parametrize(("is_odown", "info_age_s"), [(True, 5), (False, 30)])
+    def test_a_replica_with_a_recent_fault_is_a_candidate_if_the_leader_ranked_it(
+        self, run: SentinelRun, is_odown: bool, info_age_s: int
+    ) -> None:
+        run.c.fault_free_us = BEGUN_US
+        selection = selects("b", ranking=[(member("c"), None)], is_odown=is_odown)
+        assert election_of_b(run, selections=[selection]).candidates == {"c": (91 - info_age_s) * S}
 
     def test_a_worse_priority_is_outranked(self, run: SentinelRun) -> None:
         run.c.config.replica_priority = 101
