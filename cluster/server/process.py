@@ -16,7 +16,6 @@ from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.server.assembly import StartError
 from pyredis.server.data_node import DataServer
 from pyredis.server.net.listeners import Listener, ListenError, listen_tcp
-from pyredis.server.net.tls import TLSError, server_context
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
@@ -155,8 +154,6 @@ class ClusterServer(DataServer):
             )
             return False
         try:
-            if config.tls_cluster:
-                server_context(config, for_nodes=True)
             self._bus = listen_tcp(
                 config.bind,
                 port,
@@ -165,7 +162,7 @@ class ClusterServer(DataServer):
                 mark=config.socket_mark_id,
                 on_skipped=lambda reason: self.log("warning", reason),
             )
-        except (ListenError, TLSError) as error:
+        except ListenError as error:
             self.log("warning", str(error))
             self.log("warning", f"Failed listening on port {port} (cluster), aborting.")
             return False

@@ -11,7 +11,6 @@ import os
 import random
 import signal
 from collections.abc import Callable
-from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from pyredis.base.defects import BUG_REPORT
@@ -24,7 +23,7 @@ from pyredis.node.shutdown import ShutdownOptions
 from pyredis.server.assembly import NodeKind, Ports, build_node
 from pyredis.server.net.listeners import ListenError
 from pyredis.server.net.server import Server
-from pyredis.server.net.tls import TLSError, wrap_client
+from pyredis.server.net.tls import TLSError
 from pyredis.server.process import process
 from pyredis.server.process.children import ForkedChildren
 from pyredis.server.process.disk import Directory
@@ -61,7 +60,7 @@ class Program:
         self.host = ProcessHost(
             log,
             home,
-            partial(wrap_client, config),
+            lambda connection: self.server.tls.wrap_client(connection),
             supervised=supervisor.kind,
             exit_on_panic=lambda: config.use_exit_on_panic,
             notify_supervisor=supervisor.notify,
@@ -79,7 +78,7 @@ class Program:
         )
         self.node = build_node(self.make_kind(), config, ports)
         self.engine = self.node.engine
-        self.server = Server(self.node, config, self.loop, log, self._leave)
+        self.server: Server = Server(self.node, config, self.loop, log, self._leave)
         self.oom_score = OomScore(config, log)
         self.status = 0
         self._metrics: MetricsEndpoint | None = None

@@ -17,7 +17,6 @@ from pyredis.raft.server.node import RaftKind, RaftNode
 from pyredis.raft.server.storage import LOCK
 from pyredis.server.data_node import DataServer
 from pyredis.server.metrics.samples import Sample
-from pyredis.server.net.tls import TLSError, client_context
 from pyredis.server.process.host import TcpLine
 
 if TYPE_CHECKING:
@@ -26,6 +25,7 @@ if TYPE_CHECKING:
     from pyredis.config.config import Config
     from pyredis.raft.server.links import Link
     from pyredis.server.metrics.samples import Source
+    from pyredis.server.net.tls import Contexts
 
 _WILDCARDS: Final = frozenset(("*", "::*", "0.0.0.0", "::"))
 _COMPUTING_MIN_S: Final = 0.05  # Less CPU time than this may be an error of measurement.
@@ -60,10 +60,13 @@ class KeepaliveThread(threading.Thread):
     It shares no socket with the loop, and so needs no lock.
     """
 
-    def __init__(self, node: RaftNode, link: Link, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(
+        self, node: RaftNode, link: Link, tls: Contexts, loop: asyncio.AbstractEventLoop
+    ) -> None:
         super().__init__(name="raft-keepalive", daemon=True)
         self._node = node
         self._link = link
+        self._tls = tls
         self._loop = loop
         self._connection: TcpLine | None = None
         self.own_cpu_s = 0.0
@@ -105,22 +108,21 @@ class KeepaliveThread(threading.Thread):
                 commands = [*self._link.login(), command]
             self._connection.send(b"".join(commands))
             is_accepted = all(self._connection.read_line() == b"+OK" for _ in commands)
-        except (OSError, TLSError):
+        except OSError:
             is_accepted = False
         if not is_accepted and self._connection is not None:
             self._connection.close()
             self._connection = None
 
     def _connect(self) -> TcpLine:
-        """Open a connection like that of the link. Raises OSError or TLSError."""
+        """Open a connection like that of the link. Raises OSError."""
         config = self._node.engine.config
         # If an old connection is dead, there must be time left for a new one.
         timeout_s = config.raft_election_timeout / 2 / 1000
-        context = client_context(config) if config.tls_replication else None
         source = (config.bind_source_addr, 0) if config.bind_source_addr else None
         sock = socket.create_connection((self._link.last_host, self._link.port), timeout_s, source)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return TcpLine(context.wrap_socket(sock) if context else sock, timeout_s)
+        return TcpLine(self._tls.wrap_client(sock) if config.tls_replication else sock, timeout_s)
 
 
 class RaftServer(DataServer):
@@ -162,7 +164,7 @@ class RaftServer(DataServer):
         """Start the member, and the threads that speak for it while it is busy."""
         super().ready()
         for link in self.node.service.links.values():
-            KeepaliveThread(self.node, link, self.loop).start()
+            KeepaliveThread(self.node, link, self.server.tls, self.loop).start()
 
     def _is_primary(self) -> bool:
         return bool(self.node.service.machine.leading_term)

@@ -51,7 +51,7 @@ from pyredis.server.net.connection import close_notify, end_input, format_addres
 from pyredis.server.net.listeners import Listener
 from pyredis.server.net.poller import WRITABLE, Poller, Ready
 from pyredis.server.net.resolver import Resolver
-from pyredis.server.net.tls import TLSError, client_context, server_context
+from pyredis.server.net.tls import Contexts
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
@@ -83,12 +83,14 @@ class Driver:
     def __init__(
         self,
         config: Config,
+        tls: Contexts,
         loop: asyncio.AbstractEventLoop,
         deliver: Callable[[Event], None],
         log: LogFn,
     ) -> None:
         """Create a driver that passes each link event to ``deliver``, outside of any batch."""
         self.config = config
+        self.tls = tls
         self.loop = loop
         self.deliver = deliver
         self.log = log
@@ -120,18 +122,7 @@ class Driver:
                 return
             self._last_inbound_number -= 1
             action = Connect(self._last_inbound_number, "", 0, tls=listener.tls)
-            try:  # a new context for each link, so that a new certificate applies at once
-                context = server_context(self.config, for_nodes=True) if listener.tls else None
-            except TLSError as error:
-                self._not_accepted(str(error))
-                sock.close()
-                continue
-            link = (
-                Link(self, action)
-                if context is None
-                else TLSLink(self, action, context, is_server=True)
-            )
-            self._links[link.number] = link
+            link = self._add_link(action, self.tls.for_bus)
             link.adopt(sock)
             if (old := self._links.get(link.number + UNPROVEN_MAX)) and old.awaits_handshake:
                 old.report_lost("The TLS handshake has not ended")
@@ -152,7 +143,7 @@ class Driver:
 
     def _perform(self, action: Action) -> None:
         if isinstance(action, Connect):
-            self._connect(action)
+            self._add_link(action, self.tls.outgoing).open()
         elif (link := self._links.get(action.link)) is not None:
             if isinstance(action, Close):
                 del self._links[action.link]
@@ -239,16 +230,14 @@ class Driver:
                 self._links.pop(event.link).close()
             self.deliver(event)
 
-    def _connect(self, action: Connect) -> None:
-        try:
-            context = client_context(self.config) if action.tls else None
-        except TLSError as error:
+    def _add_link(self, action: Connect, context: ssl.SSLContext | None) -> Link:
+        """Create a link, which uses ``context`` if the action asks for TLS."""
+        if action.tls:
+            assert context is not None, "the setting that asks for TLS has loaded its files"
+            self._links[action.link] = TLSLink(self, action, context)
+        else:
             self._links[action.link] = Link(self, action)
-            self.loop.call_soon(self.report, Lost(action.link, str(error)))
-            return
-        link = TLSLink(self, action, context) if context is not None else Link(self, action)
-        self._links[action.link] = link
-        link.open()
+        return self._links[action.link]
 
 
 class Link:
@@ -496,14 +485,12 @@ class Link:
 class TLSLink(Link):
     """A link to another node that is encrypted with TLS."""
 
-    def __init__(
-        self, driver: Driver, action: Connect, context: ssl.SSLContext, *, is_server: bool = False
-    ) -> None:
+    def __init__(self, driver: Driver, action: Connect, context: ssl.SSLContext) -> None:
         super().__init__(driver, action)
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
-        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server)
-        self._awaits_hello = is_server
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=self._is_inbound)
+        self._awaits_hello = self._is_inbound
 
     def _start_protocol(self) -> None:
         self._handshake()

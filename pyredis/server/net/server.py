@@ -14,7 +14,6 @@ import asyncio
 import contextlib
 import os
 import socket
-import ssl
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -29,12 +28,20 @@ from pyredis.server.net.connection import READ_BYTES, Connection, TLSConnection,
 from pyredis.server.net.driver import LOG_AGAIN_S, Driver
 from pyredis.server.net.listeners import Listener, ListenError, listen_tcp, listen_unix
 from pyredis.server.net.poller import READABLE, WRITABLE, Poller, Ready
-from pyredis.server.net.tls import TLSError, client_context, server_context, user_names
+from pyredis.server.net.tls import Contexts, TLSError, user_names
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Event, LinkUser
     from pyredis.engine.engine import LogFn
     from pyredis.node.node import Node
+
+_RELOADS_TLS = {row.name for row in TABLE if row.name.startswith("tls-")} - {
+    "tls-port",
+    "tls-auth-clients",
+    "tls-auth-clients-user",
+    "tls-auto-reload-interval",
+}
+"""The directives for which CONFIG SET reads the TLS files again, as in Redis."""
 
 
 class Server:
@@ -56,14 +63,14 @@ class Server:
         self.on_exit = on_exit
         self.connections: dict[int, Connection] = {}
         self._poller = Poller(loop, self._on_ready)
+        self.tls = Contexts(config)
         # Each component numbers its links independently, so each has its own driver.
         self._drivers = [
-            (user, Driver(config, loop, partial(self._on_event, user), log))
+            (user, Driver(config, self.tls, loop, partial(self._on_event, user), log))
             for user in node.link_users
         ]
         self._listeners: list[Listener] = []
         self._tcp_bound: tuple[tuple[str, ...], int] | None = None  # (bind, port) of the listeners
-        self._tls: ssl.SSLContext | None = None
         self._tls_loaded_ms = self.engine.monotonic_ms
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms: int | None = None
@@ -79,7 +86,7 @@ class Server:
         """Listen as configured. Raises ListenError or TLSError, leaving nothing open."""
         config = self.config
         try:
-            self._load_tls()
+            self.tls.load()
             if config.port:
                 self._listen(self._open_tcp(config.port))
             if config.tls_port:
@@ -98,8 +105,8 @@ class Server:
             ("bind", "Failed to bind to specified addresses."),
         ):
             config.subscribe((name,), partial(self._relisten_tcp, problem))
-        tls_names = [row.name for row in TABLE if row.name.startswith("tls-")]
-        config.subscribe(tls_names, self._relisten_tls)
+        config.subscribe(_RELOADS_TLS, partial(self._update_tls, self.tls.load))
+        config.subscribe(("tls-port", "tls-auth-clients"), self._relisten_tls)
         self._cron = self.loop.call_later(1 / config.hz, self._on_cron)
         self.engine.poll_clients = self._serve_while_busy
         self.engine.enable_nagle = enable_nagle
@@ -195,21 +202,18 @@ class Server:
         self._listen(fresh)
         self._tcp_bound = (config.bind, config.port)
 
-    def _load_tls(self) -> None:
-        """Read the certificates that the configuration needs. Raises TLSError."""
-        if self.config.tls_replication:
-            client_context(self.config)  # or the fault would show only after a failover
-        if self.config.tls_port:
-            self._tls = server_context(self.config)
-
-    def _relisten_tls(self) -> None:
-        """Rebuild the TLS context after CONFIG SET ``tls-*``; reopen listeners on a new port."""
-        config = self.config
+    def _update_tls(self, update: Callable[[], None]) -> None:
+        """Change the TLS contexts for CONFIG SET. Raises ConfigError."""
         try:
-            self._load_tls()
+            update()
         except TLSError as error:
             self.log("warning", str(error))
             raise ConfigError("Unable to update TLS configuration. Check server logs.") from error
+
+    def _relisten_tls(self) -> None:
+        """Apply CONFIG SET of the TLS port's settings; reopen the listeners on a new port."""
+        config = self.config
+        self._update_tls(self.tls.apply_port_settings)
         if not config.tls_port:
             self._stop_listening(keep=lambda each: not each.tls)
             return
@@ -223,16 +227,13 @@ class Server:
             self._listen(fresh)
 
     def _reload_tls(self) -> None:
-        """Read the certificates again every ``tls-auto-reload-interval`` seconds.
-
-        Links to other nodes need no such step: they read the files for each connection.
-        """
+        """Read the certificates again every ``tls-auto-reload-interval`` seconds."""
         config, now_ms = self.config, self.engine.monotonic_ms
         interval_ms = 1000 * config.tls_auto_reload_interval
-        if config.tls_port and 0 < interval_ms <= now_ms - self._tls_loaded_ms:
+        if 0 < interval_ms <= now_ms - self._tls_loaded_ms:
             self._tls_loaded_ms = now_ms
             try:
-                self._tls = server_context(config)
+                self.tls.load()
             except TLSError as error:
                 self.log("warning", f"{error}. The previous certificates stay in use.")
 
@@ -275,8 +276,8 @@ class Server:
         session = engine.connect(address)
         connection: Connection
         if listener.tls:
-            assert self._tls is not None
-            connection = TLSConnection(sock, session, self._tls, self._on_certificate)
+            assert self.tls.for_clients is not None
+            connection = TLSConnection(sock, session, self.tls.for_clients, self._on_certificate)
         else:
             connection = Connection(sock, session)
         session.wire = connection

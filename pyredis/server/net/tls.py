@@ -1,4 +1,8 @@
-"""Builds server and client ``ssl.SSLContext`` objects from the ``tls-*`` settings and files."""
+"""Builds server and client ``ssl.SSLContext`` objects from the ``tls-*`` settings and files.
+
+As in Redis, no connection reads a file. So an operator can replace the files on all nodes first,
+and then have them loaded.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +39,42 @@ _CA_MISSING = (
 )
 
 
+class Contexts:
+    """The TLS contexts of a server process, with the files as they were at the last ``load``."""
+
+    def __init__(self, config: Config) -> None:
+        self._config = config
+        self.for_clients: ssl.SSLContext | None = None
+        self.for_bus: ssl.SSLContext | None = None  # for incoming links of the cluster bus
+        self.outgoing: ssl.SSLContext | None = None
+
+    def load(self) -> None:
+        """Read the files that the settings need. Raises TLSError, and then changes nothing."""
+        config = self._config
+        for_clients = server_context(config) if config.tls_port else None
+        has_bus = config.tls_cluster and config.cluster_enabled
+        for_bus = server_context(config, for_nodes=True) if has_bus else None
+        # Otherwise the old context stays, since a link that needs it may be about to open.
+        if config.tls_replication or config.tls_cluster:
+            self.outgoing = _client_context(config)
+        self.for_clients = for_clients
+        self.for_bus = for_bus
+
+    def apply_port_settings(self) -> None:
+        """Apply ``tls-port`` and ``tls-auth-clients``, keeping loaded files. Raises TLSError."""
+        config = self._config
+        if self.for_clients is not None:
+            self.for_clients.verify_mode = _verify_mode(config, config.tls_auth_clients)
+        elif config.tls_port:
+            self.for_clients = server_context(config)
+
+    def wrap_client(self, connection: socket.socket) -> ssl.SSLSocket:
+        """Perform a blocking handshake with another node. Raises OSError."""
+        if self.outgoing is None:  # Another thread can see a setting before its files are loaded.
+            raise OSError("TLS is not configured")
+        return self.outgoing.wrap_socket(connection)
+
+
 def server_context(config: Config, *, for_nodes: bool = False) -> ssl.SSLContext:
     """Return the TLS context for incoming connections. Raises TLSError for invalid settings.
 
@@ -43,20 +83,16 @@ def server_context(config: Config, *, for_nodes: bool = False) -> ssl.SSLContext
     """
     if not config.tls_cert_file:
         raise TLSError("No tls-cert-file configured!")
-    verifies_clients = for_nodes or config.tls_auth_clients != "no"
-    if verifies_clients and not (config.tls_ca_cert_file or config.tls_ca_cert_dir):
-        raise TLSError(_CA_MISSING)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.verify_mode = _verify_mode(config, "yes" if for_nodes else config.tls_auth_clients)
     with _as_tls_error(config):
         context.load_cert_chain(
             config.tls_cert_file, config.tls_key_file or None, config.tls_key_file_pass or None
         )
-        if verifies_clients:
+        if _has_authority(config):
             context.load_verify_locations(
                 config.tls_ca_cert_file or None, config.tls_ca_cert_dir or None
             )
-            required = for_nodes or config.tls_auth_clients == "yes"
-            context.verify_mode = ssl.CERT_REQUIRED if required else ssl.CERT_OPTIONAL
         if not config.tls_prefer_server_ciphers:
             context.options &= ~ssl.OP_CIPHER_SERVER_PREFERENCE
         if not config.tls_session_caching:
@@ -66,14 +102,27 @@ def server_context(config: Config, *, for_nodes: bool = False) -> ssl.SSLContext
     return context
 
 
-def client_context(config: Config) -> ssl.SSLContext:
+def _has_authority(config: Config) -> bool:
+    return bool(config.tls_ca_cert_file or config.tls_ca_cert_dir)
+
+
+def _verify_mode(config: Config, auth_clients: str) -> ssl.VerifyMode:
+    """Return the mode for a value of ``tls-auth-clients``. Raises TLSError if it lacks a CA."""
+    if auth_clients == "no":
+        return ssl.CERT_NONE
+    if not _has_authority(config):
+        raise TLSError(_CA_MISSING)
+    return ssl.CERT_REQUIRED if auth_clients == "yes" else ssl.CERT_OPTIONAL
+
+
+def _client_context(config: Config) -> ssl.SSLContext:
     """Return the TLS context for links to other nodes. Raises TLSError for invalid settings.
 
     The peer's certificate must be signed by the configured CA. Its host name is not verified,
     because nodes are reached at whatever address they currently have. This node presents its client
     certificate if one is configured, otherwise its server certificate.
     """
-    if not (config.tls_ca_cert_file or config.tls_ca_cert_dir):
+    if not _has_authority(config):
         raise TLSError(_CA_MISSING)
     certificate, key, password = (
         (config.tls_client_cert_file, config.tls_client_key_file, config.tls_client_key_file_pass)
@@ -90,14 +139,6 @@ def client_context(config: Config) -> ssl.SSLContext:
             context.load_cert_chain(certificate, key or None, password or None)
         _restrict(context, config)
     return context
-
-
-def wrap_client(config: Config, connection: socket.socket) -> ssl.SSLSocket:
-    """Perform a blocking handshake with another node. Raises OSError, also for bad settings."""
-    try:
-        return client_context(config).wrap_socket(connection)
-    except TLSError as error:
-        raise OSError(str(error)) from error
 
 
 def user_names(certificate: Mapping[str, Any], field: str) -> list[bytes]:

@@ -35,6 +35,8 @@ def tls_bench(bench: Bench, authority: trustme.CA, tmp_path: Path) -> Bench:
             ("tls-ca-cert-file", str(tmp_path / "ca.pem")),
             ("tls-cert-file", str(tmp_path / "cert.pem")),
             ("tls-key-file", str(tmp_path / "key.pem")),
+            ("tls-replication", "yes"),
         ]
     )
+    bench.driver.tls.load()
     return bench

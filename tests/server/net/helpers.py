@@ -11,6 +11,7 @@ from typing import Any
 from pyredis.base.interfaces.machine import Connect, Connected, Event
 from pyredis.config.config import Config
 from pyredis.server.net.driver import Driver
+from pyredis.server.net.tls import Contexts
 from tests.support import PyredisProcess, WireClient
 from tests.support.systems import unix_module
 
@@ -37,7 +38,11 @@ class Bench:
         self.on_event: Callable[[Event], None] = lambda event: None
         self.logged: list[str] = []
         self.driver = Driver(
-            self.config, loop, self._deliver, lambda level, text: self.logged.append(text)
+            self.config,
+            Contexts(self.config),
+            loop,
+            self._deliver,
+            lambda level, text: self.logged.append(text),
         )
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.listener.settimeout(10)

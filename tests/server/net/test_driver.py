@@ -33,6 +33,7 @@ from pyredis.base.interfaces.machine import (
 )
 from pyredis.server.net.driver import BATCH_MAX
 from pyredis.server.net.listeners import Listener
+from pyredis.server.net.tls import TLSError
 from tests.server.net.helpers import Bench, local_host
 from tests.support import PyredisProcess, RedisProcess, WireClient, free_port
 
@@ -379,9 +380,8 @@ def test_link_carries_data_over_tls(tls_bench: Bench, authority: trustme.CA) -> 
     tls_bench.run(lambda: isinstance(tls_bench.events[-1], Lost))
 
 
-def test_a_silent_peer_makes_room_for_later_ones(tls_bench: Bench, monkeypatch: Any) -> None:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    monkeypatch.setattr("pyredis.server.net.driver.server_context", lambda *_, **__: context)
+def test_a_silent_peer_makes_room_for_later_ones(tls_bench: Bench) -> None:
+    tls_bench.driver.tls.for_bus = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     sock = socket.create_server(("127.0.0.1", 0), backlog=UNPROVEN_MAX + 1)
     sock.setblocking(False)
     tls_bench.driver.listen([Listener(sock, tls=True)])
@@ -441,6 +441,7 @@ def test_tls_uses_a_separate_client_certificate(
     client.private_key_and_cert_chain_pem.write_to_path(tmp_path / "client.pem")
     path = str(tmp_path / "client.pem")
     tls_bench.config.set([("tls-client-cert-file", path), ("tls-client-key-file", path)])
+    tls_bench.driver.tls.load()
     assert talk(tls_bench, authority, authority, b"x") == b"x"
 
 
@@ -459,16 +460,13 @@ def test_tls_fails_against_a_plaintext_server(tls_bench: Bench) -> None:
     assert "WRONG_VERSION" in event.reason
 
 
-def test_tls_link_fails_without_tls_configuration(tls_bench: Bench) -> None:
-    tls_bench.config.set([("tls-ca-cert-file", "")])
-    tls_bench.driver.perform([Connect(1, "127.0.0.1", tls_bench.port, tls=True), Send(1, b"x")])
-    event = tls_bench.until(1)
-    assert isinstance(event, Lost)
-    assert event.reason.startswith("Certificates of peers cannot be verified without a CA")
-    tls_bench.config.set([("tls-ca-cert-file", "/nonexistent.pem")])
-    tls_bench.driver.perform([Connect(2, "127.0.0.1", tls_bench.port, tls=True), Close(2)])
-    tls_bench.driver.perform([Connect(3, "127.0.0.1", tls_bench.port, tls=True)])
-    assert tls_bench.until(2) == Lost(3, "Failed to configure TLS: /nonexistent.pem")
+def test_a_link_uses_the_files_of_the_last_successful_load(
+    tls_bench: Bench, authority: trustme.CA, tmp_path: Path
+) -> None:
+    (tmp_path / "ca.pem").unlink()
+    with pytest.raises(TLSError, match=r"ca\.pem"):
+        tls_bench.driver.tls.load()
+    assert talk(tls_bench, authority, authority, b"x") == b"x"
 
 
 # In the server
@@ -541,12 +539,10 @@ def test_reset_after_slowly_read_data_is_handled(
 
 
 def test_accept_failures_are_logged_once(bench: Bench) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as sock:
-        sock.setblocking(False)
-        for _ in range(3):
-            bench.peers.append(socket.create_connection(sock.getsockname()))
-        bench.driver._accept(Listener(sock, tls=True))  # no certificate is configured
-    bench.driver._accept(Listener(sock))  # the socket is closed, so accept fails
+    sock = socket.socket()
+    sock.close()
+    for _ in range(3):
+        bench.driver._accept(Listener(sock))
     (line,) = bench.logged
     assert line.startswith("Error accepting a connection from another node: ")
 

@@ -57,6 +57,7 @@ def test_node(tls_bench: Bench) -> None:
             raise BlockingIOError
 
     waiting = [sock]
+    tls_bench.driver.tls.for_bus = server_context(tls_bench.config, for_nodes=True)
     with Backlog() as backlog:
         tls_bench.driver._accept(Listener(backlog, tls=True))
     assert isinstance(tls_bench.until(1), Lost)
