@@ -2,6 +2,7 @@
 
 import pytest
 
+from pyredis.engine.gates import LOADING
 from pyredis.raft.actions import TransferAbandoned
 from tests.raft.rig import Rig
 from tests.raft.simulation import TIMEOUT_US
@@ -90,6 +91,37 @@ def test_the_leader_stays_if_no_follower_can_serve(rig: Rig) -> None:
     client("FAILOVER")
     assert client.send("INCR count", wait_us=3 * TIMEOUT_US) == [1]
     assert leader.decisions[-1][1] == TransferAbandoned()
+
+
+def test_a_successor_first_applies_even_a_short_entry(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, successor, client = rig.leader, rig.followers[0], rig.connect()
+    with monkeypatch.context() as patch:
+        patch.setattr(successor.service.dataset, "advance", lambda commit_index: None)
+        patch.setattr(successor.service, "deadline", successor.service.machine.deadline)
+        client.send("INCR count", f"FAILOVER TO {successor.name} 6379", wait_us=TIMEOUT_US // 4)
+        assert rig.leader is old
+    rig.run(TIMEOUT_US)
+    assert rig.leader is successor
+
+
+@pytest.mark.parametrize("has_snapshot", [False, True])
+def test_a_deposed_leader_refuses_reads_until_it_has_its_committed_data_again(
+    rig: Rig, has_snapshot: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, writer, reader = rig.leader, rig.connect(), rig.connect()
+    if has_snapshot:
+        writer.send("BGREWRITEAOF", wait_us=TIMEOUT_US)
+    writer("SET key committed")
+    rig.isolate(old)
+    with monkeypatch.context() as patch:
+        patch.setattr("pyredis.raft.server.dataset.SLICE_NS", 0)  # No entry is applied.
+        patch.setattr(old.service, "deadline", old.service.machine.deadline)
+        writer.send("SET key uncommitted", wait_us=2 * TIMEOUT_US)
+        assert reader.send("READONLY", "GET key") == ["OK", LOADING]
+    rig.run(TIMEOUT_US)
+    assert reader("GET key") == b"committed"
 
 
 @pytest.mark.parametrize("sync_timeouts", [0.5, 2])

@@ -57,8 +57,11 @@ def test_an_endless_script_is_undone_and_costs_the_group_no_member() -> None:
     with local.LocalRaftGroup(election_timeout_ms=TIMEOUT_MS, directives=directives) as group:
         first = group.primary()
         first.call("SET", "count", 7)
-        with pytest.raises(ResponseError, match="without any effect"):
-            first.call("EVAL", endless, 0, "INCR")
+        with first.connect() as client:
+            client.call("READONLY")
+            script, read = client.pipeline([["EVAL", endless, 0, "INCR"], ["GET", "count"]])
+        assert "without any effect" in script
+        assert read.startswith("LOADING")
         with group.primary().connect() as client, pytest.raises(TransportError):
             client.pipeline([["MULTI"], ["EVAL", endless, 0, "GET"], ["INCR", "count"], ["EXEC"]])
         group.wait_until_stable()

@@ -377,7 +377,7 @@ SAFEGUARDS: Final = (
         "ready-successor",
         "A member that is loading does not take over, or clients would wait for its data.",
         place=Dataset,
-        function="is_nearly_current",
+        function="is_current",
         unprotected=_always,
     ),
     Safeguard(

@@ -29,6 +29,7 @@ class Transfer:
         self.invited_term = 0  # the last in which this member has stood at a leader's request
         self._candidates: list[str] = []
         self._round = 0  # a candidate must have answered this round, to show that it is alive
+        self._round_commit_index = 0  # what that round has told the followers
         self._asked: set[str] = set()  # since the last heartbeat
 
     @property
@@ -49,6 +50,7 @@ class Transfer:
         """Begin the choice of a successor, among those that answer a heartbeat."""
         self.successor = None
         self._round = self._quorum.begin_round()
+        self._round_commit_index = self._raft.commit_index
         self._raft.on_heartbeat_timeout()
 
     def proceed(self) -> None:
@@ -56,6 +58,8 @@ class Transfer:
         raft = self._raft
         if raft.role is not Role.LEADER:
             return
+        if self._round_commit_index < raft.commit_index:
+            self._call_followers()  # They apply the last entries when they learn of the commit.
         # Only one is asked at a time, since two would split the votes.
         if self.successor is None:
             self.successor = next(filter(self._is_eligible, self._candidates), None)
@@ -75,7 +79,6 @@ class Transfer:
         if has_declined and peer == self.successor and raft.role is Role.LEADER:
             self.successor = None
             self._candidates.sort(key=lambda candidate: candidate == peer)  # It goes to the end.
-            raft.on_heartbeat_timeout()  # It may lack only the news of the last commit.
 
     def on_heartbeat_timeout(self) -> None:
         """Allow another request, since the last may have been lost. Give up a silent successor."""

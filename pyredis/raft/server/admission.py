@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.engine.gates import POSTPONED, flags_of, requests_of
+from pyredis.engine.gates import LOADING, POSTPONED, flags_of, requests_of
 from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
@@ -76,7 +76,7 @@ class Admission:
         # The commands of a script come here one by one, once the script itself has been admitted.
         may_read = session.readonly or session.in_script
         if may_read and "write" not in flags and not flags >= {"pubsub", "may_replicate"}:
-            return None
+            return Error(LOADING) if self._service.is_rebuilding else None
         self._service.former_clients.on_refusal(session)
         return self._service.not_the_leader(session)
 

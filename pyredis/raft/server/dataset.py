@@ -20,7 +20,6 @@ from pyredis.persistence.loading import SLICE_NS, LoadError, Loading
 from pyredis.persistence.saver import RETRY_DELAY_MS
 from pyredis.persistence.store import StoreError, store
 from pyredis.protocol.resp import encode_command
-from pyredis.raft.log import MESSAGE_MAX_BYTES
 from pyredis.raft.server.clients import close_listeners
 from pyredis.raft.server.storage import snapshot_name
 from pyredis.replication.incoming_stream import BrokenStreamError, IncomingStream
@@ -105,6 +104,7 @@ class Dataset:
         self._rebuilt_index = 0  # of that entry
         self.rebuilt_ms = 0  # the wall time of the last ``rebuild``
         self._snapshot_retry_ms = 0
+        self.is_rebuilding = False  # the data lacks committed entries from before the ``rebuild``
         self.failure = ""  # why this member has stopped, if it has
         self.applied_index = 0  # the last entry whose effects the data has
         self.is_snapshot_wanted = False  # by a client, whatever the size of the log
@@ -114,16 +114,15 @@ class Dataset:
         """Whether the data is not usable, because a snapshot is being read."""
         return self._loading is not None
 
-    def is_nearly_current(self) -> bool:
-        """Return whether the rest of the log can be applied in a moment."""
-        if self.is_loading or self.applied_index < self._log.snapshot_index:
-            return False
-        return self._log.bytes_after(self.applied_index) <= MESSAGE_MAX_BYTES
+    def is_current(self) -> bool:
+        """Return whether the whole log is applied. The size of an entry does not show its cost."""
+        return not self.is_loading and self.applied_index == self._log.last_index
 
     def rebuild(self) -> None:
         """Discard the data, and begin to load the snapshot. ``advance`` does the rest."""
         engine, log = self._engine, self._log
         self.applied_index = log.snapshot_index
+        self.is_rebuilding = True
         self._rebuilt_term = log.last_term
         self._rebuilt_index = log.last_index
         self.rebuilt_ms = engine.ks.now_ms
@@ -156,6 +155,8 @@ class Dataset:
             command = self._log[self.applied_index].command
             if len(command) > ID_LENGTH and engine.exit_status is None:
                 self._apply(command)
+        if self.applied_index >= min(commit_index, self._rebuilt_index):
+            self.is_rebuilding = False
 
     def _load(self, loading: Loading) -> bool:
         """Read a part of the snapshot. Return whether it is complete and installed."""

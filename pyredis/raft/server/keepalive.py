@@ -13,7 +13,8 @@ once it has used no CPU time for ``STALL_MAX_MS``, plus time for a large entry. 
 killed or stopped falls silent at once.
 
 A script that goes on after that is aborted. Otherwise a client that repeats it on the next leader,
-or runs it on the followers, would take one member after another out of the group.
+or runs it on the followers, would take one member after another out of the group. The abort comes
+from Lua's hook, which does not run inside a function of C, such as ``string.gsub``.
 """
 
 from __future__ import annotations

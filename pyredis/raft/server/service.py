@@ -93,7 +93,7 @@ class Service(StateMachineComponent):
         interval_ms = self.machine.heartbeat_interval_ms
         self.long_requests = LongRequests(engine, interval_ms, self._await_request)
         self.former_clients = FormerClients(engine)
-        self.machine.transfer.can_serve = self.dataset.is_nearly_current
+        self.machine.transfer.can_serve = self.dataset.is_current
         self.group_id = notes.group_id
         self.is_started = False
         self.is_serving = False  # This member leads, and has applied all entries of earlier terms.
@@ -317,6 +317,11 @@ class Service(StateMachineComponent):
         """Whether the data has effects that are not committed, or lacks some that are."""
         has_effects = bool(self.effects.pieces or self.engine.ks.unit.commands)
         return has_effects or self._must_rebuild or self.dataset.applied_index != self._commit_index
+
+    @property
+    def is_rebuilding(self) -> bool:
+        """Whether the data is being built anew, or is about to be, and so must not be read."""
+        return self._must_rebuild or self.dataset.is_rebuilding
 
     @property
     def _commit_index(self) -> int:
