@@ -254,7 +254,14 @@ class Cluster:
 
     def log(self, level: str, text: str) -> None:
         """Write a line to the log."""
-        self.actions.append(Log(level, text))
+        self.actions.append(Log(level, self.with_names(text)))
+
+    def with_names(self, text: str) -> str:
+        """Return a log line with each node's ``cluster-announce-human-nodename`` after its ID."""
+        for node in self.nodes.values():
+            if node.human_name:
+                text = text.replace(node.id, f"{node.id} ({node.human_name})")
+        return text
 
     def emit(self, decision: ClusterDecision) -> None:
         """Report a rule's decision to the observers, and to the log if it has a level."""

@@ -92,7 +92,7 @@ def on_gossip(cluster: Cluster, sender: KnownNode, gossip: tuple[Gossip, ...]) -
                 health.add_report(cluster, node, sender)
         else:
             # The sender reaches the node, which withdraws any earlier failure report of the sender.
-            node.failure_reports.pop(sender.id, None)
+            health.remove_report(cluster, node, sender)
             if node.health is Health.OK:
                 _adopt_pong_time(cluster, node, entry)
             else:

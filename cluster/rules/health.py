@@ -89,7 +89,7 @@ def add_report(cluster: Cluster, node: KnownNode, voter: KnownNode) -> None:
     if node is cluster.myself or node is voter:
         return
     if voter.id not in node.failure_reports:
-        cluster.log("debug", f"Node {voter.id} reported node {node.id} as not reachable.")
+        cluster.log("verbose", f"Node {voter.id} reported node {node.id} as not reachable.")
     node.failure_reports[voter.id] = cluster.now_ms
     check_fail(cluster, node)
 
@@ -106,6 +106,12 @@ def report_ages(cluster: Cluster, node: KnownNode) -> tuple[int, ...]:
 def count_recent(report_ages_ms: tuple[int, ...], node_timeout_ms: int) -> int:
     """Return how many reports are valid. They expire, so that unrelated outages do not add up."""
     return sum(age_ms <= 2 * node_timeout_ms for age_ms in report_ages_ms)
+
+
+def remove_report(cluster: Cluster, node: KnownNode, voter: KnownNode) -> None:
+    """Record that ``voter`` reaches ``node`` (``clusterNodeDelFailureReport``)."""
+    if node.failure_reports.pop(voter.id, None) is not None:
+        cluster.log("verbose", f"Node {voter.id} reported node {node.id} is back online.")
 
 
 def count_reports(cluster: Cluster, node: KnownNode) -> int:

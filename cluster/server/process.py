@@ -42,11 +42,10 @@ class NodesFile:
     Only the lock holder writes, so the temporary file has a fixed name, and one left by a crash is
     overwritten the next time.
 
-    Renaming over a file is slow even without fsync. So a write that only has to survive a process
-    crash is done in place, if it fits into the old file and into one memory page. A power failure
-    then leaves the old or the new text, on disks whose sectors are that large. Empty lines pad the
-    text. The size must not change, because it reaches the disk separately and could cut off the
-    last line, which holds the vote.
+    Renaming over a file needs two syncs. So a text is written in place if it fits into the old file
+    and into one memory page. A power failure then leaves the old or the new text, on disks whose
+    sectors are that large. Empty lines pad the text. The size must not change, because it reaches
+    the disk separately and could cut off the last line, which holds the vote.
     """
 
     def __init__(self, path: str) -> None:
@@ -68,15 +67,16 @@ class NodesFile:
     def write(self, text: str, *, is_synced: bool = True) -> None:
         """Replace the file's contents. With ``is_synced`` they are durable on return.
 
-        Raises OSError, in which case the old contents remain.
+        Raises OSError, in which case the file has the old or the new contents.
         """
         data = text.encode("utf-8", "surrogateescape")
-        if not is_synced:
-            with suppress(FileNotFoundError), open(self.path, "r+b", buffering=0) as file:
-                size = os.fstat(file.fileno()).st_size
-                if len(data) <= size <= PAGE_BYTES:
-                    file.write(data.ljust(size, b"\n"))
-                    return
+        with suppress(FileNotFoundError), open(self.path, "r+b", buffering=0) as file:
+            size = os.fstat(file.fileno()).st_size
+            if len(data) <= size <= PAGE_BYTES:
+                file.write(data.ljust(size, b"\n"))
+                if is_synced:
+                    files.sync(file.fileno())
+                return
         try:
             self._replace(data)
         except OSError as error:

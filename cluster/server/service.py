@@ -201,7 +201,7 @@ class Service(StateMachineComponent):
 
     def _log_decision(self, decision: Decision) -> None:
         if isinstance(decision, ClusterDecision) and decision.log_level is not None:
-            self.engine.log(decision.log_level, decision.describe())
+            self.engine.log(decision.log_level, self.cluster.with_names(decision.describe()))
 
     def write_state(self, action: Persist[str]) -> None:
         """Write ``nodes.conf``. Raises OSError."""

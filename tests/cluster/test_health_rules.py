@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.base.interfaces.machine import Log
 from pyredis.cluster.model.messages import (
     FAIL,
     Failure,
@@ -36,6 +37,19 @@ def test_pfail_runs_the_rules_but_is_not_saved() -> None:
     health.set_health(rig.cluster, rig.primary_c, Health.PFAIL)
     assert rig.cluster.rules_are_due
     assert not rig.is_saved
+
+
+def test_the_log_has_the_human_names_of_nodes() -> None:
+    rig = Rig("primary_a")
+    voter, node = rig.primary_b, rig.replica_b
+    voter.human_name, node.human_name = "left", "right"
+    health.add_report(rig.cluster, node, voter)
+    health.remove_report(rig.cluster, node, voter)
+    report = f"Node {voter.id} (left) reported node {node.id} (right)"
+    assert rig.cluster.actions[-2:] == [
+        Log("verbose", f"{report} as not reachable."),
+        Log("verbose", f"{report} is back online."),
+    ]
 
 
 def test_fail_requires_our_own_pfail() -> None:

@@ -343,6 +343,19 @@ def test_nodes_conf_changes_its_size_only_with_a_sync(
     file.close()
 
 
+def test_moving_a_slot_costs_one_sync(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file = NodesFile(str(tmp_path / "nodes.conf"))
+    file.open()
+    file.write("0 [1-<-source]\n", is_synced=False)
+    syncs: list[object] = []
+    monkeypatch.setattr(files, "sync", syncs.append)
+    monkeypatch.setattr(files, "sync_directory", syncs.append)
+    file.write("1\n")
+    file.write("1 [2-<-source]\n", is_synced=False)
+    file.close()
+    assert len(syncs) == 1
+
+
 def test_a_temporary_file_left_by_a_crash_is_reused(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
