@@ -1,6 +1,6 @@
 """The state machine of a replica's link to its primary. It has no sockets, clock or dataset.
 
-    none ---follow---> connect ---at most one attempt per second---> connecting
+    none ---follow---> connect ---the next attempt is due---> connecting
     connecting --connected--> receive_ping_reply --> [receive_auth_reply] --> receive_port_reply
         --> [receive_ip_reply] --> receive_capa_reply --> receive_version_reply
         --> receive_psync_reply
@@ -19,9 +19,9 @@
 
 Both sides must detect a dead link. The replica sends REPLCONF ACK with its offset once a second, or
 a newline while it loads a snapshot (neither counts in the offset), and closes the link after
-``repl-timeout`` seconds without data. It reconnects automatically, at most once a second. The
-exception is a primary whose snapshot cannot be loaded here (see ``Replica.suspend``), because every
-attempt would cost that primary another snapshot.
+``repl-timeout`` seconds without data. It reconnects at once if it has lost the stream or a
+transfer, and otherwise once a second. It gives up only on a primary whose snapshot cannot be loaded
+here (see ``Replica.suspend``), because every attempt would cost that primary another snapshot.
 
 Source: redis.io, "Replication", and the behaviour of redis-server 7. Differs from Redis: a
 completely received snapshot is loaded even if the link is lost, and a partial resync follows;
@@ -307,7 +307,7 @@ class Replica:
 
     def drop(self, now_ms: int, reason: str, wait_ms: int = 0) -> list[Outcome]:
         """Close the link because its data cannot be used; reconnect after at least ``wait_ms``."""
-        if wait_ms > _SECOND_MS:
+        if wait_ms:
             self._next_attempt_ms = now_ms + wait_ms
         if self.state is State.CONNECTED:
             self._on_established_link_lost(now_ms, reason)
@@ -389,7 +389,7 @@ class Replica:
 
     def _establish(self, now_ms: int) -> None:
         self._set_state(State.CONNECTED)
-        self.up_since_ms = now_ms
+        self.up_since_ms = self._next_attempt_ms = now_ms
         if self.down_since_ms is not None:
             self.down_total_ms += now_ms - self.down_since_ms
 
@@ -405,6 +405,7 @@ class Replica:
             self._log("warning", f"Error condition on socket for SYNC: {reason}")
         elif state is State.TRANSFER:
             self._log("warning", "I/O error trying to sync with MASTER: connection lost")
+            self._next_attempt_ms = now_ms
         elif state is State.RECEIVE_PSYNC_REPLY:
             self._log("warning", "Master did not reply to PSYNC, will try later")
         else:

@@ -432,6 +432,9 @@ class Replication(StateMachineComponent):
     def _on_link_lost(self) -> None:
         """Clean up after the link is lost. The ID and offset are kept for a partial resync."""
         self.stream.close()
+        if self._snapshot is not None and self._snapshot.loading is not None:
+            # The line begins like that of Redis, for which its tests wait.
+            self.engine.log("warning", "Internal error in RDB reading: the transfer has ended early")
         self._close_snapshot()
         self._full_sync = None
 
