@@ -80,15 +80,6 @@ def python_environment(
     return python
 
 
-def wheels(name: str, packages: Sequence[str]) -> Path:
-    """Return a cached folder with wheels of these packages and of their dependencies."""
-    folder = cache() / name
-    if not is_installed(folder, packages):
-        run([sys.executable, "-m", "pip", "wheel", "--quiet", "-w", str(folder), *packages])
-        mark_installed(folder, packages)
-    return folder
-
-
 def source_distribution(name: str, version: str) -> Path:
     """Return the cached, unpacked source of a PyPI project. Raises CalledProcessError."""
     folder = cache() / f"{name}-{version}"

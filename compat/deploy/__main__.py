@@ -1,6 +1,7 @@
-"""``python -m compat.deploy``: run and validate the files in deploy/. It needs root on Linux.
+"""``python -m compat.deploy``: run and validate the files in deploy/.
 
-    python -m compat.deploy                     all parts
+    python -m compat.deploy                     the Compose files, and control-plane
+    python -m compat.deploy --context NAME      the manifests, in that context of kubectl
     python -m compat.deploy compose-host        one part, or several
     python -m compat.deploy --full-stops 20     stop and start a whole group 20 times
     python -m compat.deploy --defects           plant defects; each must make its part fail
@@ -15,8 +16,11 @@ files publish. They build the image pyredis, and remove their containers and vol
 without a running engine, set PYREDIS_DOCKER_WRAPPER to a command that provides one while it runs
 its arguments.
 
-Debian packages: dnsmasq-base haproxy iproute2 nutcracker openssl. The other programs are installed
-into the cache folder, with micromamba and pip.
+These parts and control-plane need root on Linux, and the Debian packages haproxy, iproute2 and
+nutcracker. Other programs are installed into the cache folder, with micromamba and pip.
+
+The parts kubernetes-* need kubectl, openssl, and a cluster with the image of kustomization.yaml.
+One host is enough. Each part uses six new volumes and a namespace of its own, which it deletes.
 """
 
 from __future__ import annotations
@@ -30,12 +34,11 @@ import subprocess
 import sys
 import tempfile
 import time
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Final
 
-from compat.deploy import compose, control_plane, docker, image, kubernetes, sandbox
+from compat.deploy import compose, control_plane, docker, kubernetes
 from compat.deploy.checks import LOG_LINES, Failed, passed, program
 from compat.deploy.defects import DEFECTS
 from compat.deploy.deployment import Deployment
@@ -43,6 +46,7 @@ from compat.environments import ROOT
 from pyredis.tools.console import exit_on_signals
 
 PART_S: Final = 900
+KUBERNETES_PART_S: Final = 2400
 _DOCKER_WRAPPER: Final = os.environ.get("PYREDIS_DOCKER_WRAPPER", "")
 _DOCTOR: Final = (
     'report=$(pyredis doctor ${SENTINEL:-$NODE} $CLIENT_OPTIONS); echo "$report"; '
@@ -60,10 +64,10 @@ COMPOSE_PARTS: Final = {
 KUBERNETES_PARTS: Final = {
     "kubernetes-group": kubernetes.check_group,
     "kubernetes-cluster": kubernetes.check_cluster,
-    "control-plane": lambda image, inspect: control_plane.check(),
 }
-PARTS: Final = (*COMPOSE_PARTS, *KUBERNETES_PARTS)
-_SYSTEM_PROGRAMS: Final = "dnsmasq haproxy ip nutcracker openssl micromamba".split()
+CONTROL_PLANE: Final = "control-plane"
+PARTS: Final = (*COMPOSE_PARTS, CONTROL_PLANE, *KUBERNETES_PARTS)
+_SYSTEM_PROGRAMS: Final = "haproxy ip nutcracker openssl micromamba".split()
 
 
 def _inspect(command: str, deployment: Deployment) -> None:
@@ -72,10 +76,11 @@ def _inspect(command: str, deployment: Deployment) -> None:
         return
     node = deployment.nodes[0]
     tls = node.env.get("PYREDIS_TLS_DIR")
+    sentinels = [f"{each.host}:{each.port}" for each in deployment.sentinels]
     variables = {
         "NODE_HOST": node.host,
-        "NODE": node.target.name,
-        "SENTINEL": deployment.sentinels[0].target.name if deployment.sentinels else "",
+        "NODE": f"{node.host}:{node.port}",
+        "SENTINEL": sentinels[0] if sentinels else "",
         "CLIENT_OPTIONS": f"--tls --cacert {tls}/ca.crt" if tls else "",
     }
     assignments = [f"{name}={value}" for name, value in variables.items()]
@@ -94,56 +99,58 @@ def _plant_defect(name: str) -> None:
         path.write_text(path.read_text().replace(defect.old, defect.new))
 
 
-def _check_under_docker(name: str, options: argparse.Namespace) -> None:
-    with tempfile.TemporaryDirectory(prefix="pyredis-compose-") as folder, contextlib.chdir(folder):
+def _uses_docker(name: str) -> bool:
+    return _part_of(name) in COMPOSE_PARTS or name.startswith(_FULL_STOPS)
+
+
+def _check(name: str, options: argparse.Namespace) -> None:
+    """Run a part or a defect, in an empty working directory. Raises Failed."""
+    part, inspect = _part_of(name), partial(_inspect, options.inspect)
+    if _uses_docker(name):
         docker.prepare()
-        _plant_defect(name)
-        COMPOSE_PARTS[_part_of(name)](partial(_inspect, options.inspect))
-
-
-def _check_in_sandbox(name: str, options: argparse.Namespace) -> None:
-    sandbox.prepare()
+    else:
+        shutil.copytree(ROOT / "deploy", "deploy")
     _plant_defect(name)
-    try:
-        if name == "image":
-            image.build(options.image)
-        elif name.startswith(_FULL_STOPS):
-            first = int(name.removeprefix(_FULL_STOPS))
-            seeds = range(first, min(first + _ROUNDS, options.full_stops))
-            kubernetes.check_full_stops(image.load(options.image), seeds)
-        else:
-            check = KUBERNETES_PARTS[_part_of(name)]
-            check(image.load(options.image), partial(_inspect, options.inspect))
-    except Exception:
-        for log in sorted(sandbox.LOGS.iterdir()):
-            lines = log.read_text(errors="replace").splitlines()[-LOG_LINES:]
-            print(f"--- {log.name}", *(line[:240] for line in lines), sep="\n")
-        raise
+    if part in COMPOSE_PARTS:
+        COMPOSE_PARTS[part](inspect)
+    elif part in KUBERNETES_PARTS:
+        KUBERNETES_PARTS[part](options.context, inspect)
+    elif part == CONTROL_PLANE:
+        control_plane.check()
+    else:
+        first = int(name.removeprefix(_FULL_STOPS))
+        compose.check_full_stops(range(first, min(first + _ROUNDS, options.full_stops)))
 
 
 def _inside(name: str, options: argparse.Namespace) -> int:
-    """Build the image, or run a part or a defect. This process has its own namespaces."""
-    check = _check_under_docker if _part_of(name) in COMPOSE_PARTS else _check_in_sandbox
-    try:
-        check(name, options)
-    except Failed as error:
-        print(f"  FAILED  {error}")
-        return 1
+    """Run a part or a defect, in the process that ``_isolated`` has started."""
+    # The programs of a control plane still write to the folder while it is removed.
+    scratch = tempfile.TemporaryDirectory(prefix="pyredis-deploy-", ignore_cleanup_errors=True)
+    with scratch as folder, contextlib.chdir(folder):
+        try:
+            _check(name, options)
+        except Failed as error:
+            for log in sorted(Path().glob("*.log")):
+                print(f"--- {log}", *log.read_text().splitlines()[-LOG_LINES:], sep="\n")
+            print(f"  FAILED  {error}")
+            return 1
     return 0
 
 
 def _isolated(name: str, options: argparse.Namespace) -> bool:
-    """Run ``_inside`` in new namespaces, print its output, and return whether it is as expected."""
+    """Run ``_inside`` in a new process, print its output, and return whether it is as expected."""
     started_s = time.monotonic()
-    if _part_of(name) in COMPOSE_PARTS:
-        # Not SIGKILL: containers outlive the check unless it removes them.
+    # SIGKILL is only for the control plane: containers outlive a check that cannot remove them.
+    if _uses_docker(name):
         prefix = f"{_DOCKER_WRAPPER} timeout --foreground {PART_S} unshare --mount"
+    elif _part_of(name) in KUBERNETES_PARTS:
+        prefix = f"timeout --foreground {KUBERNETES_PART_S}"
     else:
-        namespaces = "--mount --net --pid --kill-child --mount-proc"
-        prefix = f"timeout --signal=KILL {PART_S} unshare {namespaces}"
+        program("kubectl")  # It cannot be installed without a network.
+        prefix = f"timeout --signal=KILL {PART_S} unshare --net --pid --kill-child --mount-proc"
     command = [
         *shlex.split(prefix),
-        sys.executable, "-m", "compat.deploy", "--inside", "--image", str(options.image),
+        sys.executable, "-m", "compat.deploy", "--inside", "--context", options.context,
         "--inspect", options.inspect, "--full-stops", str(options.full_stops), name,
     ]  # fmt: skip
     done = subprocess.run(
@@ -173,19 +180,17 @@ def _run_compose_parts(names: list[str], options: argparse.Namespace) -> bool:
     return all(results)
 
 
-def _run_kubernetes_parts(names: list[str], options: argparse.Namespace) -> bool:
-    """Build the pods' image, and run parts side by side. Return whether all pass."""
-    if not names:
-        return True
-    image.download_wheels()
-    program("kubectl")
-    with tempfile.TemporaryDirectory(prefix="pyredis-image-") as folder:
-        options.image = (options.image or Path(folder)).absolute()
-        if not (options.image / "image.json").exists() and not _isolated("image", options):
-            return False
-        with ThreadPoolExecutor(options.jobs) as pool:
-            results = list(pool.map(partial(_isolated, options=options), names))
-    return all(results)
+def _missing_requirement(name: str, context: str) -> str:
+    """Return what a part or a defect needs and lacks, or ""."""
+    if _part_of(name) in KUBERNETES_PARTS:
+        if not context:
+            return "--context"
+        programs = ["kubectl", "openssl", "timeout"]
+    elif sys.platform != "linux" or os.geteuid():
+        return "root on Linux, to create namespaces"
+    else:
+        programs = _SYSTEM_PROGRAMS
+    return ", ".join(each for each in programs if not shutil.which(each))
 
 
 def main() -> int:
@@ -202,28 +207,26 @@ def main() -> int:
         help="only stop and restart a whole group, this many times",
     )
     parser.add_argument("--inspect", default=_DOCTOR, metavar="COMMAND")
-    parser.add_argument("--jobs", type=int, default=3, help="Kubernetes parts at a time")
-    parser.add_argument("--image", type=Path, help="keep and reuse the pods' image here")
+    parser.add_argument("--context", default="", help="the kubectl context for kubernetes-*")
     parser.add_argument("--inside", action="store_true", help=argparse.SUPPRESS)
     options = parser.parse_args()
     if options.inside:
         return _inside(options.names[0], options)
 
     known = DEFECTS if options.defects else PARTS
-    names = options.names or list(known)
+    names = options.names or [
+        name for name in known if (_part_of(name) in KUBERNETES_PARTS) == bool(options.context)
+    ]
     if unknown := set(names) - set(known):
         parser.error(f"unknown: {', '.join(sorted(unknown))}")
-    if sys.platform != "linux" or os.geteuid():
-        parser.error("this needs root on Linux, to create namespaces")
-    if missing := [name for name in _SYSTEM_PROGRAMS if not shutil.which(name)]:
-        parser.error(f"not installed: {', '.join(missing)}")
     if options.full_stops:
         names = [f"{_FULL_STOPS}{first}" for first in range(0, options.full_stops, _ROUNDS)]
-    under_docker = [name for name in names if _part_of(name) in COMPOSE_PARTS]
-    in_sandbox = [name for name in names if name not in under_docker]
-    compose_passed = _run_compose_parts(under_docker, options)
-    kubernetes_passed = _run_kubernetes_parts(in_sandbox, options)
-    return 0 if compose_passed and kubernetes_passed else 1
+    for name in names:
+        if missing := _missing_requirement(name, options.context):
+            parser.error(f"{name} needs {missing}")
+    results = [_run_compose_parts(list(filter(_uses_docker, names)), options)]
+    results += [_isolated(name, options) for name in names if not _uses_docker(name)]
+    return 0 if all(results) else 1
 
 
 if __name__ == "__main__":

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import socket
+from collections.abc import Iterable
 from ipaddress import IPv4Address
 
 import redis
 
-from compat.deploy import scenarios
+from compat.deploy import full_stops, scenarios
 from compat.deploy.checks import documented, passed, require, run_documented
 from compat.deploy.deployment import Deployment, Inspection, Service, eventually
 from compat.deploy.docker import Container, Project
@@ -82,8 +83,18 @@ def check_tls(inspect: Inspection) -> None:
         require(all(node.target.tls for node in cluster.nodes), "TLS=yes turns TLS on")
         scenarios.lose_and_stop_primaries(cluster)
         inspect(cluster)
+        scenarios.lose_cluster_volume(cluster)
     with Project("compose group", env).running() as group:
         scenarios.lose_primary_and_volume(group)
+        scenarios.restart_sentinels(group)
+        full_stops.stop_and_start(group, 0)
+
+
+def check_full_stops(seeds: Iterable[int]) -> None:
+    """Stop and start all services of sentinel.yaml, once for each seed."""
+    with Project("compose group", run_documented("password", env=os.environ)).running() as group:
+        for seed in seeds:
+            full_stops.stop_and_start(group, seed)
 
 
 def _sentinel_client(group: Deployment, host: str) -> redis.Sentinel:

@@ -3,20 +3,24 @@
 etcd, the API server, the controllers and the scheduler run; no kubelet does. So this checks the
 schema, the Pod Security level ``restricted``, the spread over hosts and zones, the disruption
 budgets and the autoscaler's minimum. It cannot check scaling by memory, or the network policies.
+
+This must run as root in new network and PID namespaces, with which the programs end.
 """
 
 from __future__ import annotations
 
 import json
 import os
+import subprocess
+from pathlib import Path
 from typing import Any, Final
 
 from compat.deploy.checks import Failed, passed, program, require, run, run_documented
 from compat.deploy.deployment import eventually
-from compat.deploy.kubernetes import NAMESPACE
-from compat.deploy.sandbox import GATEWAY, SCRATCH, Network, spawn
+from compat.deploy.kubectl import MANUAL_NAMESPACE as NAMESPACE
 
-_CONFIG: Final = SCRATCH / "kubeconfig"
+_ADDRESS: Final = "10.77.0.1"  # The API server refuses to advertise a loopback address.
+_CONFIG: Final = Path("kubeconfig")
 _CONTROLLERS: Final = "statefulset,job,disruption,horizontalpodautoscaling,serviceaccount"
 _ZONE: Final = "topology.kubernetes.io/zone"
 _ZONES: Final = {f"host-{number}": zone for number, zone in enumerate("ababac")}
@@ -24,7 +28,7 @@ _SIZES: Final = {"redis": 3, "sentinel": 3, "cluster": 6}
 
 
 def _kubectl(*words: str, body: object = None) -> str:
-    options = "--kubeconfig", _CONFIG, "--cache-dir", SCRATCH / "kube", "-n", NAMESPACE
+    options = "--kubeconfig", _CONFIG, "--cache-dir", "kube", "-n", NAMESPACE
     return run(program("kubectl"), *options, *words, text=json.dumps(body) if body else "")
 
 
@@ -32,9 +36,15 @@ def _items(kind: str, *options: str) -> list[dict[str, Any]]:
     return list(json.loads(_kubectl("get", kind, "-o", "json", *options))["items"])
 
 
+def _spawn(name: str, *arguments: str) -> None:
+    with Path(f"{name}.log").open("wb") as log:
+        subprocess.Popen([program(name), *arguments], stdout=log, stderr=log)
+
+
 def _start() -> None:
-    Network()
-    key, tokens = SCRATCH / "accounts.key", SCRATCH / "tokens.csv"
+    run("ip", "link", "set", "lo", "up")
+    run("ip", "address", "add", _ADDRESS, "dev", "lo")
+    key, tokens = Path("accounts.key"), Path("tokens.csv")
     run("openssl", "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", key)
     tokens.write_text("token,admin,1,system:masters\n")
     cluster = {"server": "https://127.0.0.1:6443", "insecure-skip-tls-verify": True}
@@ -45,20 +55,20 @@ def _start() -> None:
         "current-context": "it",
     }
     _CONFIG.write_text(json.dumps(config))
-    spawn("etcd", program("etcd"), "--data-dir", SCRATCH / "etcd")
-    spawn(
-        "apiserver", program("kube-apiserver"), "--etcd-servers=http://127.0.0.1:2379",
-        f"--cert-dir={SCRATCH}/certificates", f"--token-auth-file={tokens}",
+    _spawn("etcd", "--data-dir=etcd")
+    _spawn(
+        "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379",
+        "--cert-dir=certificates", f"--token-auth-file={tokens}",
         f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}",
-        "--service-account-issuer=https://localhost", f"--advertise-address={GATEWAY}",
+        "--service-account-issuer=https://localhost", f"--advertise-address={_ADDRESS}",
         "--service-cluster-ip-range=10.96.0.0/24",
         "--disable-admission-plugins=TaintNodesByCondition",  # no kubelet would lift the taint
     )  # fmt: skip
     eventually(lambda: _kubectl("get", "--raw", "/readyz"), "the API server is ready")
     common = f"--kubeconfig={_CONFIG}", "--leader-elect=false", "--secure-port=0"
-    spawn("scheduler", program("kube-scheduler"), *common)
-    spawn(
-        "controllers", program("kube-controller-manager"), *common,
+    _spawn("kube-scheduler", *common)
+    _spawn(
+        "kube-controller-manager", *common,
         f"--controllers={_CONTROLLERS},persistentvolume-binder",
         "--horizontal-pod-autoscaler-sync-period=1s", "--pvclaimbinder-sync-period=1s",
     )  # fmt: skip
@@ -107,7 +117,7 @@ def check() -> None:
     """Run the documented kubectl commands, and check what the control plane makes of them."""
     _start()
     path = f"{program('kubectl').parent}:{os.environ['PATH']}"
-    env = {"PATH": path, "KUBECONFIG": str(_CONFIG), "HOME": str(SCRATCH)}
+    env = {"PATH": path, "KUBECONFIG": str(_CONFIG), "HOME": os.getcwd()}
     titles = "password", "kubernetes secrets", "kubernetes group", "kubernetes cluster"
     run_documented(*titles, env=env)
     passed("the API server accepts the manifests, with strict validation")

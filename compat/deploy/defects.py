@@ -63,9 +63,9 @@ DEFECTS: Final = {
         _NODES,
         "command: [pyredis, service, start]",
         _STATIC_ROLE,
-        "empty primary",
+        "starts as a replica",
     ),
-    "no-pre-stop": Defect("kubernetes-group", _NODES, "preStop:", "postStart:", "have switched"),
+    "no-pre-stop": Defect("kubernetes-group", _NODES, "preStop:", "postStart:", "hands over"),
     "manifest-key": Defect("control-plane", _NODES, "minReadySeconds", "minReady", "unknown field"),
     "privileged": Defect(
         "control-plane", _NODES, "Escalation: false", "Escalation: true", "admitted"
@@ -74,7 +74,11 @@ DEFECTS: Final = {
         "control-plane", _NODES, "podAntiAffinity", "podAffinity", "only two pods"
     ),
     "no-peers": Defect(
-        "kubernetes-cluster", "kubernetes/cluster/nodes.yaml", "PYREDIS_PEERS", "PEERS", "is stable"
+        "kubernetes-cluster",
+        "kubernetes/cluster/nodes.yaml",
+        "PYREDIS_PEERS",
+        "PEERS",
+        "returns as a replica",
     ),
     "loose-budget": Defect(
         "control-plane", _NODES, "maxUnavailable: 1", "maxUnavailable: 2", "a second pod"

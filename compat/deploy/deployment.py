@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Final, Generic, TypeVar
 
 from redis import RedisError
 
@@ -19,7 +19,9 @@ from pyredis.protocol.client.replies import Reply
 WAIT_S: Final = 60
 
 
-def eventually(condition: Callable[[], object], what: str, timeout_s: float = WAIT_S) -> None:
+def eventually(
+    condition: Callable[[], object], what: str, timeout_s: float = WAIT_S, poll_s: float = 0.25
+) -> None:
     """Wait until ``condition`` returns a true value without an error. Raises Failed."""
     last = ""
 
@@ -33,17 +35,16 @@ def eventually(condition: Callable[[], object], what: str, timeout_s: float = WA
             return False
 
     try:
-        wait_until(attempt, timeout_s, what, poll_s=0.25)
+        wait_until(attempt, timeout_s, what, poll_s)
     except WaitTimeoutError as error:
         raise Failed(f"{error}{last}") from None
 
 
-class Service(ABC):
-    """A container or a pod."""
+class Server(ABC):
+    """A server in a container or a pod."""
 
     host: str  # the name that clients use
     env: Mapping[str, str]
-    probes: Sequence[Sequence[str]]  # commands that succeed while the service is healthy
 
     @property
     def role(self) -> str:
@@ -51,13 +52,31 @@ class Service(ABC):
         return self.env.get("PYREDIS_ROLE", "node")
 
     @property
+    def port(self) -> int:
+        """The port that clients use."""
+        return 26379 if self.role == "sentinel" else 6379
+
+    @abstractmethod
+    def call(self, *command: object) -> Reply:
+        """Send one command, and return its reply. Raises ClientError."""
+
+    @abstractmethod
+    def run(self, *command: str) -> str:
+        """Run a program inside the container, and return its output. Raises Failed."""
+
+
+class Service(Server):
+    """A container on this host, whose address, process and files the checks reach directly."""
+
+    probes: Sequence[Sequence[str]]  # commands that succeed while the service is healthy
+
+    @property
     def target(self) -> Target:
         """The address and the credentials, for a client in this process."""
         tls = self.env.get("PYREDIS_TLS_DIR", "")
         ca_file = tls and str(self.mounted(tls) / "ca.crt")
-        port = 26379 if self.role == "sentinel" else 6379
         return Target(
-            self.host, port, password=self.env["REDISCLI_AUTH"], tls=bool(tls), ca_file=ca_file
+            self.host, self.port, password=self.env["REDISCLI_AUTH"], tls=bool(tls), ca_file=ca_file
         )
 
     @property
@@ -85,10 +104,6 @@ class Service(ABC):
         """Return the place on this host of what is mounted at ``folder``."""
 
     @abstractmethod
-    def run(self, *command: str) -> str:
-        """Run a command inside the service, and return its output. Raises Failed."""
-
-    @abstractmethod
     def start(self) -> None:
         """Start the service, without waiting until it is ready."""
 
@@ -101,15 +116,18 @@ class Service(ABC):
         """Run the stop hooks, send SIGTERM, and wait. Raises Failed unless the exit is clean."""
 
 
+S = TypeVar("S", bound=Server)
+
+
 @dataclass
-class Deployment:
+class Deployment(Generic[S]):
     """The pyredis servers of one deployment. ``nodes[0]`` is a primary at first."""
 
-    nodes: list[Service]
-    sentinels: list[Service]
+    nodes: list[S]
+    sentinels: list[S]
 
     @classmethod
-    def of(cls, services: Sequence[Service]) -> Deployment:
+    def of(cls, services: Sequence[S]) -> Deployment[S]:
         """Sort services into nodes and Sentinels."""
         sentinels = [each for each in services if each.role == "sentinel"]
         return cls([each for each in services if each not in sentinels], sentinels)

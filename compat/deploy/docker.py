@@ -128,7 +128,7 @@ class Container(Service):
         return self._project.compose("exec", "-T", self.host, *command)
 
     def start(self) -> None:
-        self._project.compose("start", self.host)
+        run("docker", "start", self._id)  # Compose would also start what the service depends on.
         self._project.refresh()
 
     def kill(self) -> None:

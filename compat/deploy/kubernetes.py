@@ -1,212 +1,200 @@
-"""Runs the pods that the Kubernetes manifests describe, as a kubelet would.
+"""The checks of the Kubernetes manifests, under the kubelet of a cluster that the caller names.
 
-The commands, variables, mounts, user, probes and preStop hook come from the manifests, and the
-names from their headless services. ``control_plane.py`` checks what the control plane does.
+Each deployment suffers the same disruptions twice: before its first write, and during writes. One
+host is enough. ``control_plane.py`` checks what needs several.
 """
 
 from __future__ import annotations
 
-import json
-import os
+import contextlib
+import itertools
 import re
-import shutil
-import signal
-import subprocess
-from collections.abc import Iterable, Mapping
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, Final
+from threading import Event
+from typing import Final
 
-from compat.deploy import full_stops, scenarios
-from compat.deploy.checks import Failed, program, require, run, run_documented
-from compat.deploy.deployment import WAIT_S, Deployment, Inspection, Service
-from compat.deploy.image import Image
-from compat.deploy.sandbox import FILES, Context, Network, bind
+from compat.deploy import scenarios
+from compat.deploy.checks import passed, require
+from compat.deploy.deployment import Deployment, Inspection, eventually
+from compat.deploy.kubectl import SERVERS, TIMEOUT, WAIT_S, Namespace, Pod
+from pyredis.cluster.model.slots import tag_of
+from pyredis.local.cluster import is_converged
+from pyredis.protocol.client.blocking import ClientError
 
-NAMESPACE: Final = "cache"
-Manifest = dict[str, Any]
+_PODS: Final = 6
+_POLL_S: Final = 2
+_WRITE_INTERVAL_S: Final = 0.05
+_KEYS: Final = (tag_of(0), tag_of(8000))  # The third shard of a cluster stays empty.
+_ROLE_LETTER: Final = re.compile(r"(?m)^\d+:([MS]) ")  # at the start of each line of a node's log
 
-
-def manifests(folder: str) -> list[Manifest]:
-    """Return the objects that kustomize makes of a folder in ``deploy/kubernetes``."""
-    kubectl = program("kubectl")
-    text = run(kubectl, "kustomize", FILES / "kubernetes" / folder)
-    # An empty local patch converts YAML to JSON, without a server.
-    text = run(kubectl, *"patch --local -f - --type merge -p {} -o json".split(), text=text)
-    return json.loads("[" + text.replace("\n}\n{", "\n},\n{") + "]")  # type: ignore[no-any-return]
-
-
-class Pod(Service):
-    """A pod in the sandbox. It has an address and a DNS record only while it runs."""
-
-    process: subprocess.Popen[bytes]  # set by ``start``
-
-    def __init__(self, host: str, context: Context, container: Manifest, network: Network) -> None:
-        self.host = host
-        self.env = context.env
-        self.probes = [
-            probe["exec"]["command"] for key, probe in container.items() if key.endswith("Probe")
-        ]
-        self._context = context
-        self._container = container
-        self._network = network
-        self._dns_name = f"{host}.cluster.local"
-
-    @property
-    def pid(self) -> int:
-        return self.process.pid
-
-    def mounted(self, folder: str) -> Path:
-        return self._context.path(folder)
-
-    def run(self, *command: str) -> str:
-        return self._context.run(*command)
-
-    def start(self) -> None:
-        words = self._container["command"] + self._container.get("args", [])
-        command = [_expand(word, self.env) for word in words]
-        self._network.attach(self._context.namespace, self._dns_name)
-        self.process = self._context.spawn(f"{self.host}.{self.role}", *command)
-
-    def run_to_end(self) -> None:
-        """Start a job, and wait for its success."""
-        self.start()
-        require(self.process.wait(2 * WAIT_S) == 0, f"{self.host} succeeds")
-
-    def kill(self) -> None:
-        os.killpg(self.pid, signal.SIGKILL)
-        self._reap()
-
-    def stop(self) -> None:
-        if hook := self._container.get("lifecycle", {}).get("preStop"):
-            self.run(*hook["exec"]["command"])
-        self.process.terminate()
-        require(self._reap() == 0, f"{self.host} exits with status 0 on SIGTERM")
-
-    def _reap(self) -> int:
-        status = self.process.wait(WAIT_S)
-        self._network.detach(self._context.namespace, self._dns_name)
-        return status
+Writes = dict[bytes, list[int]]
+"""The numbers whose addition to each set has been acknowledged."""
 
 
-def _expand(text: str, env: Mapping[str, str]) -> str:
-    """Replace each $(NAME) by its variable. As in Kubernetes, an unknown name stays."""
-    return re.sub(r"\$\((\w+)\)", lambda found: env.get(found[1], found[0]), text)
+def check_group(context: str, inspect: Inspection) -> None:
+    """Run ``kubernetes/sentinel``."""
+    _check(Namespace(context), "one host, group", inspect)
 
 
-class _Kubelet:
-    """Creates pods from pod templates."""
-
-    def __init__(self, image: Image) -> None:
-        self._image = image
-        self._network = Network()
-        self._maps: dict[str, dict[str, str]] = {}
-        password = run_documented("password", env=os.environ)["REDISCLI_AUTH"]
-        self._secrets = {("pyredis", "password"): password}
-        names = [f"*.{name}.{NAMESPACE}.svc" for name in ("redis", "sentinel", "cluster")]
-        run("sh", "deploy/certificates.sh", "pyredis-tls", *names)
-
-    def start(self, objects: list[Manifest]) -> Deployment:
-        """Start the pods of all StatefulSets."""
-        by_name = {
-            (each["kind"], each["metadata"]["name"]): each.get("spec") or each["data"]
-            for each in objects
-        }
-        self._maps = {name: data for (kind, name), data in by_name.items() if kind == "ConfigMap"}
-        pods = []
-        for (kind, name), spec in by_name.items():
-            if kind == "StatefulSet":
-                service = by_name["Service", spec["serviceName"]]
-                require(
-                    service["clusterIP"] == "None"
-                    and service.get("publishNotReadyAddresses")
-                    and service["selector"] == spec["template"]["metadata"]["labels"],
-                    f"the pods of {name} have DNS names before they are ready",
-                )
-                count = spec.get("replicas")
-                for index in range(
-                    count or by_name["HorizontalPodAutoscaler", name]["minReplicas"]
-                ):
-                    pods.append(self.pod(f"{name}-{index}", spec["serviceName"], spec["template"]))
-        for pod in pods:
-            pod.start()
-        return Deployment.of(pods)
-
-    def pod(self, name: str, subdomain: str, template: Manifest) -> Pod:
-        """Return the pod of a template."""
-        spec = template["spec"]
-        (container,) = spec["containers"]
-        context = self._image.container(name)
-        context.namespace = self._network.add_namespace()
-        context.user = "{runAsUser}:{runAsGroup}".format_map(spec["securityContext"])
-
-        fields = {"metadata.name": name, "metadata.namespace": NAMESPACE}
-        for variable in container["env"]:
-            match variable:
-                case {"value": value}:
-                    value = _expand(value, context.env)
-                case {"valueFrom": {"fieldRef": {"fieldPath": path}}}:
-                    value = fields[path]
-                case _:
-                    secret = variable["valueFrom"]["secretKeyRef"]
-                    value = self._secrets[secret["name"], secret["key"]]
-            context.env[variable["name"]] = value
-
-        volumes = {each["name"]: each for each in spec["volumes"]}
-        for mount in container["volumeMounts"]:
-            target = context.path(mount["mountPath"])
-            volume = volumes.get(mount["name"], {})
-            if "configMap" in volume:
-                shutil.rmtree(target)  # the mount hides the image's files
-                target.mkdir()
-                for file_name, text in self._maps[volume["configMap"]["name"]].items():
-                    (target / file_name).write_text(text)
-            if secret := volume.get("secret"):
-                shutil.copytree(FILES.parent / secret["secretName"], target)
-                for file in target.iterdir():
-                    file.chmod(secret["defaultMode"])
-                    os.chown(file, 0, spec["securityContext"].get("fsGroup", 0))
-            bind(target, target, writable=not volume)
-        if container["securityContext"]["readOnlyRootFilesystem"]:
-            bind(context.root, context.root)
-
-        return Pod(f"{name}.{subdomain}.{NAMESPACE}.svc", context, container, self._network)
+def check_cluster(context: str, inspect: Inspection) -> None:
+    """Run ``kubernetes/cluster``."""
+    _check(Namespace(context), "one host, cluster", inspect)
 
 
-def check_group(image: Image, inspect: Inspection) -> None:
-    """Run the pods of ``kubernetes/sentinel``."""
-    with (FILES / "conf/node.conf").open("a") as file:
-        file.write("maxmemory 300mb\n")  # the image has the old value
-    group = _Kubelet(image).start(manifests("sentinel"))
-    _, limit = scenarios.stable_primary(group).call("CONFIG", "GET", "maxmemory")
-    require(int(limit) == 300 << 20, "the nodes read the ConfigMap")
-    scenarios.check_servers(group)
-    inspect(group)
-    scenarios.lose_primary_and_volume(group)
-    scenarios.restart_sentinels(group)
-    scenarios.stop_primary(group)
-    full_stops.stop_and_start(group, 0)
+def _check(namespace: Namespace, title: str, inspect: Inspection) -> None:
+    with namespace.created():
+        namespace.follow_manual(title)
+        _wait_until_ready(namespace)
+        namespace.add_client_pod()
+        with namespace.connected() as pods:
+            trial = _Trial(namespace, Deployment.of(pods))
+            trial.wait_until_stable()
+            inspect(trial.deployment)
+            trial.disrupt(writes={})
+            with _writing(namespace) as writes:
+                trial.disrupt(writes)
+            trial.lose_volume(writes)
 
 
-def check_full_stops(image: Image, seeds: Iterable[int]) -> None:
-    """Stop and start the pods of ``kubernetes/sentinel``, once for each seed."""
-    group = _Kubelet(image).start(manifests("sentinel"))
-    failures = 0
-    for seed in seeds:
+def _wait_until_ready(namespace: Namespace) -> None:
+    def are_ready() -> bool:
+        pods = namespace.items("pods", SERVERS)
+        staying = [each for each in pods if "deletionTimestamp" not in each["metadata"]]
+        states = [state for pod in staying for state in pod["status"].get("containerStatuses", ())]
+        return sum(state["ready"] for state in states) == _PODS
+
+    eventually(are_ready, "all pods are ready", WAIT_S, _POLL_S)
+
+
+@contextlib.contextmanager
+def _writing(namespace: Namespace) -> Iterator[Writes]:
+    """Add numbers to each key during a ``with`` block, on whichever node accepts them."""
+    writes: Writes = {key: [] for key in _KEYS}
+    done = Event()
+
+    def write(key: bytes) -> None:
+        numbers = itertools.count()
+        with namespace.connected() as pods:
+            for node in itertools.cycle(Deployment.of(pods).nodes):
+                with contextlib.suppress(ClientError):
+                    while not done.wait(_WRITE_INTERVAL_S):
+                        number = next(numbers)
+                        node.call("SADD", key, number)
+                        writes[key].append(number)
+                    return
+
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(write, key) for key in _KEYS]
         try:
-            full_stops.stop_and_start(group, seed)
-        except Failed as error:
-            print(f"  FAILED  {error}", flush=True)
-            failures += 1
-    require(not failures, f"all rounds succeed, but {failures} failed")
+            yield writes
+        finally:
+            done.set()
+            for writer in writers:
+                writer.result()
 
 
-def check_cluster(image: Image, inspect: Inspection) -> None:
-    """Run the pods and the job of ``kubernetes/cluster``."""
-    kubelet, objects = _Kubelet(image), manifests("cluster")
-    cluster = kubelet.start(objects)
-    (job,) = (each for each in objects if each["kind"] == "Job")
-    kubelet.pod("create", "job", job["spec"]["template"]).run_to_end()
-    scenarios.check_servers(cluster)
-    inspect(cluster)
-    scenarios.lose_and_stop_primaries(cluster)
-    scenarios.lose_cluster_volume(cluster)
+def _wait_for_more(writes: Writes) -> None:
+    counts = {key: len(numbers) for key, numbers in writes.items()}
+    eventually(lambda: all(len(writes[key]) > counts[key] for key in writes), "writes succeed")
+
+
+class _Trial:
+    """The disruptions of one deployment. Each method raises Failed."""
+
+    def __init__(self, namespace: Namespace, deployment: Deployment[Pod]) -> None:
+        self.deployment = deployment
+        self._namespace = namespace
+        self._maxmemory_mb = 300
+
+    def wait_until_stable(self) -> None:
+        """Wait until Kubernetes and the servers themselves see nothing amiss."""
+        _wait_until_ready(self._namespace)
+        if self.deployment.sentinels:
+            scenarios.stable_primary(self.deployment, WAIT_S)
+        else:
+            nodes = self.deployment.nodes
+            eventually(lambda: is_converged(nodes), "the cluster is stable", WAIT_S, _POLL_S)
+
+    def disrupt(self, writes: Writes) -> None:
+        """Cause each disruption in turn. ``writes`` must go on growing, and none may be lost."""
+        disruptions = {
+            "a primary's pod is deleted": self._delete_primary,
+            "a rolling update": self._update,
+            "all pods are deleted": self._delete_all,
+        }
+        _wait_for_more(writes)
+        for title, cause in disruptions.items():
+            started_s = time.monotonic()
+            cause()
+            self.wait_until_stable()
+            _wait_for_more(writes)
+            took_s = time.monotonic() - started_s
+            passed(f"{title}: stable after {took_s:.0f} s, with all {self._verify(writes)} writes")
+
+    def lose_volume(self, writes: Writes) -> None:
+        """Erase the files of a primary and end it, so that the kubelet restarts it at once."""
+        old = self._primary_of(_KEYS[0])
+        old.run("sh", "-c", "rm -r /data/appendonlydir && find /data -maxdepth 1 -type f -delete")
+        with contextlib.suppress(ClientError):  # The server exits without a reply.
+            old.call("SHUTDOWN", "NOSAVE", "NOW")
+        eventually(lambda: not scenarios.is_primary(old), "it returns as a replica", WAIT_S)
+        self.wait_until_stable()
+        passed(f"a primary loses its files: stable, with all {self._verify(writes)} writes")
+
+    def _delete_primary(self) -> None:
+        namespace, old = self._namespace, self._primary_of(_KEYS[0])
+        with namespace.spawn("logs", "--follow", "--tail=1", old.name) as follower:
+            first_line = follower.stdout.readline()
+            namespace.kubectl("delete", "pod", old.name, "--wait=false")
+            last_lines, _ = follower.communicate(timeout=WAIT_S)
+        last_role = _ROLE_LETTER.findall(first_line + last_lines)[-1]
+        require(last_role == "S", f"{old.name} hands over before it exits")
+        if self.deployment.sentinels:
+            _wait_until_ready(namespace)
+            roles = _ROLE_LETTER.findall(namespace.kubectl("logs", old.name))
+            require("M" not in roles, f"{old.name} starts as a replica")
+
+    def _update(self) -> None:
+        """Change the ConfigMaps, which replaces every pod."""
+        namespace, deployment = self._namespace, self.deployment
+        self._maxmemory_mb += 1
+        changes = {"node.conf": f"maxmemory {self._maxmemory_mb}mb", "sentinel.conf": "# changed"}
+        for name, line in changes.items():
+            with Path("deploy/conf", name).open("a") as file:
+                print(line, file=file)
+        namespace.follow_manual("one host, group" if deployment.sentinels else "one host, cluster")
+        for name in namespace.kubectl("get", "statefulsets", "--output=name").split():
+            namespace.kubectl("rollout", "status", name, TIMEOUT)
+        wanted = [b"maxmemory", b"%d" % (self._maxmemory_mb << 20)]
+        eventually(
+            lambda: all(n.call("CONFIG", "GET", "maxmemory") == wanted for n in deployment.nodes),
+            "the nodes have read the new ConfigMap",
+        )
+
+    def _delete_all(self) -> None:
+        # kubectl can miss the end of a pod whose name is in use again, and would then wait forever.
+        self._namespace.kubectl("delete", "pods", SERVERS, "--wait=false")
+
+    def _primary_of(self, key: bytes) -> Pod:
+        def serves(node: Pod) -> bool:
+            with contextlib.suppress(ClientError):  # MOVED
+                node.call("EXISTS", key)
+                return scenarios.is_primary(node)
+            return False
+
+        primaries = list(filter(serves, self.deployment.nodes))
+        require(len(primaries) == 1, f"one primary serves {key}")
+        return primaries[0]
+
+    def _verify(self, writes: Writes) -> int:
+        """Require that the primaries have every write so far, and return their number."""
+        count = 0
+        for key, numbers in writes.items():
+            acknowledged = set(numbers)
+            lost = acknowledged - set(map(int, self._primary_of(key).call("SMEMBERS", key)))
+            require(not lost, f"no acknowledged write is lost, but {len(lost)} are")
+            count += len(acknowledged)
+        return count

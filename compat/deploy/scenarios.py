@@ -10,7 +10,7 @@ from typing import Final
 from urllib.request import ProxyHandler, build_opener
 
 from compat.deploy.checks import Failed, documented, passed, require
-from compat.deploy.deployment import WAIT_S, Deployment, Service, eventually
+from compat.deploy.deployment import WAIT_S, Deployment, Server, Service, eventually
 from pyredis.cluster.model.slots import tag_of
 from pyredis.local.cluster import is_converged
 from pyredis.protocol.client.blocking import Client, ClientError, ResponseError
@@ -40,7 +40,8 @@ def _get(url: str) -> bytes:
         return bytes(response.read())
 
 
-def _is_primary(node: Service) -> bool:
+def is_primary(node: Server) -> bool:
+    """Return whether a node has the role of a primary."""
     return bool(node.call("ROLE")[0] == b"master")
 
 
@@ -59,7 +60,7 @@ def stable_primary(group: Deployment, timeout_s: float = WAIT_S) -> Service:
 
     def is_stable() -> bool:
         primary = reported_primary(group)
-        if primary is None or not _is_primary(primary):
+        if primary is None or not is_primary(primary):
             return False
         following = [b"slave", primary.host.encode(), 6379, b"connected"]
         for sentinel in group.sentinels:
@@ -70,7 +71,7 @@ def stable_primary(group: Deployment, timeout_s: float = WAIT_S) -> Service:
         return all(each is primary or each.call("ROLE")[:4] == following for each in group.nodes)
 
     eventually(is_stable, "the group is stable", timeout_s)
-    return next(filter(_is_primary, group.nodes))
+    return next(filter(is_primary, group.nodes))
 
 
 def lose_primary_and_volume(group: Deployment) -> None:
@@ -198,7 +199,7 @@ def lose_and_stop_primaries(cluster: Deployment, proxy: Service | None = None) -
         replies = client.pipeline([("SET", key, "kept"), ("WAITAOF", 0, 1, 20_000)])
         require(replies[1][1] == 1, "the replica's AOF is complete")
     second.stop()
-    require(_is_primary(first), "the replica has taken over before its primary exits")
+    require(is_primary(first), "the replica has taken over before its primary exits")
     require(owner([first]), "the key is still there")
     second.start()
     wait_for_cluster(cluster)
@@ -213,7 +214,7 @@ def lose_cluster_volume(cluster: Deployment) -> None:
     node.erase()
     node.start()
     wait_for_cluster(cluster)
-    require(not _is_primary(node) and node.call("DBSIZE"), f"{node.host} copies its old shard")
+    require(not is_primary(node) and node.call("DBSIZE"), f"{node.host} copies its old shard")
     for probe in node.probes:
         node.run(*probe)
     passed(f"{node.host}, killed and restarted without its files, rejoins as a replica")
