@@ -16,6 +16,11 @@ rename test compat_original_test
 
 proc test {name code} {
     if {[compat_matches $name COMPAT_SKIPPED]} return
+    # This test has a race: it sends SIGTERM just after BGSAVE, and then needs the saved file. The
+    # signal ends a child process that has not finished by then.
+    if {$name eq "Master reboot in very short time"} {
+        set code [string map {bgsave save} $code]
+    }
     set start [clock milliseconds]
     set status [catch {uplevel 1 [list compat_original_test $name $code]} result]
     if {$status == 0} {

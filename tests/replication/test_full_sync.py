@@ -438,3 +438,18 @@ def test_a_replica_without_psync2_is_not_told_the_id() -> None:
     primary, _ = Group().pair()
     replid, offset = primary.position
     assert primary.connect()("PSYNC", replid, offset + 1) == b"CONTINUE"
+
+
+def test_a_broken_transfer_or_stream_is_resumed_without_a_wait() -> None:
+    group = Group()
+    primary, replica = group.add("primary"), group.add("replica", repl_diskless_load="swapdb")
+    primary("DEBUG", "POPULATE", 100)
+    group.room = 500
+    replica.follow(primary)
+    group.wait_until(lambda: replica.replication.incoming_snapshot, 500)
+    group.room = None
+    group.cut(replica, primary)
+    assert replica.logged("Internal error in RDB")
+    group.wait_for_links(300)
+    group.cut(replica, primary)
+    assert replica.replication.link_up
