@@ -405,7 +405,8 @@ class Replica:
             self._log("warning", f"Error condition on socket for SYNC: {reason}")
         elif state is State.TRANSFER:
             self._log("warning", "I/O error trying to sync with MASTER: connection lost")
-            self._next_attempt_ms = now_ms
+            if self.transfer.received_bytes:  # Otherwise the primary may be unable to fork.
+                self._next_attempt_ms = now_ms
         elif state is State.RECEIVE_PSYNC_REPLY:
             self._log("warning", "Master did not reply to PSYNC, will try later")
         else:

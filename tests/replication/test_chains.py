@@ -115,9 +115,9 @@ def test_new_replication_id_propagates_down_the_chain() -> None:
 def test_sub_replicas_wait_until_the_middle_node_is_synchronized() -> None:
     group = Group()
     top, middle, bottom = chain(group)
-    group.cut(bottom, middle)
     group.refusing.add("top")
     group.cut(middle, top)
+    group.cut(bottom, middle)
     group.wait(3000)
     assert not bottom.replication.link_up
     assert bottom.logged("Can't SYNC while not connected with my master")

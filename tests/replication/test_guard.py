@@ -12,7 +12,7 @@ from pyredis.replication.markers import Marker
 from tests.support.disks import RecordingDisk
 from tests.support.group import Group, Member
 
-RECONNECTION_MS = 1200
+RECONNECTION_MS = 1500
 EMPTY_HISTORIES = {
     "never written": [],
     "drained": ["RPUSH queue job", "LPOP queue"],

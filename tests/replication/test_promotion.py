@@ -38,8 +38,8 @@ def test_old_primary_rejoins_as_a_replica() -> None:
     primary, first, second = trio(group)
     first("REPLICAOF", "NO", "ONE")
     first("SET", "a", "1")
-    primary.follow(first)
     second.follow(first)
+    primary.follow(first)
     group.wait_for_links()
     assert primary("GET", "a") == b"1"
     assert primary.digest() == second.digest() == first.digest()

@@ -58,7 +58,9 @@ def test_a_restarted_replica_continues_in_the_same_database(is_linked: bool) -> 
     group = Group()
     primary, replica = selected_pair(group)
     if not is_linked:
+        group.refusing.add(primary.name)
         group.cut(replica, primary)
+        group.refusing.clear()
     assert replica.replication.link_up is is_linked
     replica.restart(replicaof=(primary.host, primary.port))
     check_next_write(group, primary, replica)

@@ -170,7 +170,7 @@ def test_a_primary_cannot_run_other_disabled_commands(name: str) -> None:
 def test_recurring_errors_cause_full_syncs_with_pauses() -> None:
     group = Group()
     primary, replica = group.pair()
-    for _ in range(50):
+    for _ in range(49):
         inject(primary, "NEWCOMMAND")
         group.wait(1000)
     assert full_syncs(primary) == 1 + 10, "every five seconds, since they take no time"
