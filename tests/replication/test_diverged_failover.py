@@ -18,7 +18,9 @@ def diverge(primary: GroupNode, replica: GroupNode) -> None:
 
 
 def test_sentinels_pass_over_a_diverged_replica_with_the_best_priority() -> None:
-    with SentinelGroup(sentinels=1, down_after_milliseconds=1000) as group:
+    with SentinelGroup(
+        sentinels=1, down_after_milliseconds=1000, ha_extensions="best-copy"
+    ) as group:
         primary, (diverged, intact) = group.primary, group.replicas
         diverged.client().config_set("replica-priority", 1)
         primary.client().set("{key}old", "value")
