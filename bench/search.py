@@ -75,15 +75,16 @@ def documents() -> Iterator[str]:
         f"memory of the index for a document: {grown_bytes // MANY} bytes; "
         f"maxmemory counts {many.node.memory.index_bytes // MANY}"
     )
+    options = "DIALECT 2 TIMEOUT 0".split()
     for query in QUERIES:
-        runs = [partial(server, "FT.SEARCH items", query, "DIALECT", 2) for server in (few, many)]
+        runs = [partial(server, "FT.SEARCH items", query, *options) for server in (few, many)]
         few_ms, many_ms = medians_ms(*runs, repeats=200)
         assert few.reply[:10] == many.reply[:10] == b"*21\r\n:10\r\n", many.reply
         yield (
             f"{query}: {1000 * few_ms:.0f} µs among {FEW:,}, {1000 * many_ms:.0f} µs among "
             f"{MANY:,} ({many_ms / few_ms:.2f} times)"
         )
-    steps = "GROUPBY 1 @color REDUCE AVG 1 @price".split()
+    steps = "GROUPBY 1 @color REDUCE AVG 1 @price TIMEOUT 0".split()
     group_ms = many("FT.AGGREGATE items", "@price:[0 (10000]", *steps)
     assert many.reply.startswith(b"*22\r\n"), many.reply
     yield f"GROUPBY with AVG over 10,000 of them: {group_ms:.0f} ms"

@@ -39,6 +39,8 @@ _DEFAULT_STOP_WORDS: Final = frozenset(
 _STEMMED_LENGTH_MAX: Final = 64  # no language has longer words, and they would fill the cache
 
 _SEPARATORS: Final = re.escape(" \t" + string.punctuation.replace("_", "").replace("\\", ""))
+_PLAIN_WORD: Final = re.compile(f"[^{_SEPARATORS}]+")
+_SHORT_LENGTH_MAX: Final = 4096  # of a text that is split without a pause
 # A part of a word, and the separators after it. Both are bounded, so that no match takes long.
 _FRAGMENT: Final = re.compile(
     rf"((?:[^\\{_SEPARATORS}]{{1,64}}|\\.?){{0,64}})([{_SEPARATORS}]{{0,4096}})", re.DOTALL
@@ -71,10 +73,16 @@ def lowercase(text: str) -> str:
 
 
 def words_of(text: str) -> Iterator[str | None]:
-    """Yield the words of a text in lower case, including stop words.
+    """Iterate over the words of a text in lower case, including stop words.
 
     None is yielded for a stretch of text that completes no word, so that the caller can pause.
     """
+    if len(text) <= _SHORT_LENGTH_MAX and text.isprintable() and "\\" not in text:
+        return iter(_PLAIN_WORD.findall(lowercase(text)))
+    return _words_in_fragments(text)
+
+
+def _words_in_fragments(text: str) -> Iterator[str | None]:
     parts = []
     for fragment in _FRAGMENT.finditer(text):
         letters, separators = fragment.groups()

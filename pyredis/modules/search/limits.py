@@ -12,7 +12,7 @@ large value a million times in a moment. So the values that it collects have a t
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from math import inf
 from typing import Any, Final, TypeVar
 
@@ -65,6 +65,6 @@ class QueryLimits:
             raise Error(f"ERR a query can hold {HELD_BYTES_MAX} bytes of values; ask for fewer")
         self.check_time()
 
-    def hold_strings(self, strings: Iterable[bytes | None]) -> None:
+    def hold_strings(self, strings: Sequence[bytes | None]) -> None:
         """Like ``hold``, for the names or values of a reply."""
-        self.hold(sum([VALUE_BYTES + len(each) for each in strings if each is not None]))
+        self.hold(VALUE_BYTES * len(strings) + sum(map(len, filter(None, strings))))

@@ -8,6 +8,7 @@ from random import Random
 
 import pytest
 
+from pyredis.modules.search.analysis import words_of
 from tests.modules.search.library import found, send
 from tests.support import new_client
 
@@ -90,3 +91,10 @@ def test_the_shortest_word_with_a_stem_is_measured_in_bytes() -> None:
     send(client, "FT.CREATE books LANGUAGE russian SCHEMA t TEXT")
     client("HSET", "a", "t", "ямы")
     assert found(client, "ямами") == "a"
+
+
+def test_a_plain_text_has_the_same_words_as_one_with_a_line_break() -> None:
+    rng = Random(1)
+    for _ in range(300):
+        text = f"{some_word(rng)} {some_word(rng)}"
+        assert list(filter(None, words_of(text))) == list(filter(None, words_of(f"\n{text}")))

@@ -79,9 +79,9 @@ _ZONES: Final = {"z": re.compile(r"Z|[-+]\d\d(:?\d\d)?"), "Z": re.compile(r"\S*"
 """Redis reads a time zone, but takes the time as UTC."""
 
 PARTS: Final[dict[str, Callable[[datetime], float]]] = {
-    "minute": lambda time: time.replace(second=0).timestamp(),
-    "hour": lambda time: time.replace(minute=0, second=0).timestamp(),
-    "day": lambda time: time.replace(hour=0, minute=0, second=0).timestamp(),
+    "minute": lambda time: time.timestamp() // 60 * 60,
+    "hour": lambda time: time.timestamp() // 3600 * 3600,
+    "day": lambda time: time.timestamp() // 86_400 * 86_400,
     "month": lambda time: time.replace(day=1, hour=0, minute=0, second=0).timestamp(),
     "year": lambda time: time.year,
     "dayofweek": lambda time: time.isoweekday() % 7,

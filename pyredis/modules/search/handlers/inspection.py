@@ -100,8 +100,9 @@ def _documents(ctx: DataContext, name: bytes, keys: list[bytes]) -> list[Reply]:
         content = content_of(ctx.db, key, index.definition.source)
         assert content is not None, "the index has a document that does not exist"
         fields = [pair for pair in load_all(content).items() if pair[0] not in hidden]
-        limits.hold_strings(chain.from_iterable(fields))
-        found[key] = list(chain.from_iterable(fields))
+        strings = list(chain.from_iterable(fields))
+        limits.hold_strings(strings)
+        found[key] = strings
     return [found.get(key) for key in keys]
 
 

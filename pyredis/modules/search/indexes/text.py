@@ -76,17 +76,19 @@ class TextIndex:
             terms = yield from reader.read(field, texts.get(field.name, ()))
             if terms:
                 yield from self.by_field[field.name].add(document, terms)
+            word_weight = frequency_weight(field, "")
+            stem_weight = frequency_weight(field, STEM_MARK)
             for term, positions in terms.items():
-                frequency = frequency_weight(field, term) * len(positions)
-                if term not in frequencies:
-                    self.document_frequencies[term] += 1
-                frequencies[term] += frequency
-                if not term.startswith(STEM_MARK):
-                    length += frequency
+                if term.startswith(STEM_MARK):
+                    frequencies[term] += stem_weight * len(positions)
+                else:
+                    frequencies[term] += word_weight * len(positions)
+                    length += word_weight * len(positions)
                 yield
         if frequencies:
             self._sizes[document] = Size(length, max(frequencies.values()))
             self.total_length += length
+            self.document_frequencies.update(frequencies.keys())
 
     def discard(self, document: int) -> Work:
         """Remove a document if it is present."""
