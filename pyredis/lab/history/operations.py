@@ -85,6 +85,7 @@ class Verdict(NamedTuple):
     holds: bool | None  # None if the check has reached its limit
     culprits: tuple[Operation, ...] = ()
     text: str = ""  # the reason
+    order: tuple[Operation, ...] = ()  # of a linearizable history: a valid one, key after key
 
     def answer(self) -> str:
         """Return the shortest form of the verdict, such as "linearizable: no"."""

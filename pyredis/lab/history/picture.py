@@ -1,5 +1,6 @@
 """A history and its verdicts as plain values, which ``web/static/history.js`` draws."""
 
+from itertools import groupby
 from typing import Final, TypedDict
 
 from pyredis.lab.history.operations import NEVER, History, Operation, Verdict
@@ -32,6 +33,7 @@ class Bar(TypedDict):
     end_time: int | None
     instants: list[Instant]
     marked: bool  # whether it is one of the culprits of the first verdict
+    rank: int | None  # its place in the checker's order for its key, from 1; None if it has none
 
 
 class VerdictText(TypedDict):
@@ -67,8 +69,13 @@ def picture(history: History, verdicts: list[Verdict]) -> Picture:
     """Return the picture of a history, with the culprits of the first verdict marked."""
     culprits = set(verdicts[0].culprits)
     shown = _excerpt(history.operations, culprits)
+    ranks = {
+        op: rank
+        for _, on_key in groupby(verdicts[0].order, key=lambda op: op.key)
+        for rank, op in enumerate(on_key, 1)
+    }
     return {
-        "bars": [_bar(op, is_marked=op in culprits) for op in shown],
+        "bars": [_bar(op, ranks.get(op), is_marked=op in culprits) for op in shown],
         "total": len(history.operations),
         "holds": verdicts[0].holds,
         "verdicts": [
@@ -92,7 +99,7 @@ def _excerpt(operations: list[Operation], culprits: set[Operation]) -> list[Oper
     return earlier_culprits[-_BARS_MAX:] + operations[start : start + _BARS_MAX]
 
 
-def _bar(op: Operation, *, is_marked: bool) -> Bar:
+def _bar(op: Operation, rank: int | None, *, is_marked: bool) -> Bar:
     return {
         "client": op.process,
         "function": op.f,
@@ -107,4 +114,5 @@ def _bar(op: Operation, *, is_marked: bool) -> Bar:
         "end_time": op.end_us,
         "instants": [{"time": time_us, "node": node} for time_us, node in op.instants],
         "marked": is_marked,
+        "rank": rank,
     }

@@ -52,6 +52,13 @@ class Budget:
             raise TooHardError
 
 
+class Order(NamedTuple):
+    """A sequence of operations, as a linked list, so that prefixes can share their beginnings."""
+
+    earlier: Order | None
+    last: Operation
+
+
 class Prefix(NamedTuple):
     """The beginning of an order. Operations are numbered in the order of their replies."""
 
@@ -59,6 +66,7 @@ class Prefix(NamedTuple):
     state: Any  # of the object
     placed: frozenset[int]  # the required operations from ``first`` on that are placed too
     used: frozenset[int]  # the optional ones
+    order: Order | None = None  # all that are placed; the search itself does not depend on it
 
 
 class Search:
@@ -68,6 +76,7 @@ class Search:
         self.operations = sorted(operations, key=lambda op: (op.reply, op.call))
         self._model = model
         self._budget = budget
+        self._found: Order | None = None
         # For each reply, the operations that are in progress when it arrives.
         self._open: list[list[int]] = [[] for _ in self.operations]
         replies = [op.reply for op in self.operations if op.reply < NEVER]
@@ -94,6 +103,7 @@ class Search:
         while queue:
             _, _, prefix = heapq.heappop(queue)
             if prefix.first > last:
+                self._found = prefix.order
                 return None
             furthest = max(furthest, prefix.first)
             # Shortcut: an unused optional operation is never a burden. So skip a prefix that
@@ -109,6 +119,15 @@ class Search:
                 heapq.heappush(queue, (self._priority(each), next(arrivals), each))
         return furthest
 
+    def order(self) -> list[Operation]:
+        """Return the last order that ``obstacle`` has found, without the operations left out."""
+        backward = []
+        rest = self._found
+        while rest is not None:
+            backward.append(rest.last)
+            rest = rest.earlier
+        return backward[::-1]
+
     def _priority(self, prefix: Prefix) -> tuple[int, int]:
         """Put the prefixes with the fewest unanswered operations first, and of these the longest.
 
@@ -119,9 +138,9 @@ class Search:
 
     def _extensions(self, prefix: Prefix, required: Collection[int]) -> Iterator[Prefix]:
         """Yield the prefixes that are one step longer."""
-        first, state, placed, used = prefix
+        first, state, placed, used, order = prefix
         if first in placed or first in used:
-            yield Prefix(first + 1, state, placed - {first}, used - {first})
+            yield Prefix(first + 1, state, placed - {first}, used - {first}, order)
             return
         self._budget.spend(_OPERATION_STEPS * len(self._open[first]))
         choices = []
@@ -134,7 +153,7 @@ class Search:
             if after is IMPOSSIBLE:
                 continue
             if number in required:
-                longer = Prefix(first, after, placed | {number}, used)
+                longer = Prefix(first, after, placed | {number}, used, Order(order, op))
                 if op.f == "read" or op.status == "fail":
                     # Shortcut: it changes nothing, so placing it now cannot be a mistake.
                     yield longer
@@ -143,10 +162,10 @@ class Search:
             elif after != state and (kind := (op.f, op.value, op.result)) not in kinds:
                 # Shortcut: of equal optional operations, use the one whose time is up first.
                 kinds.add(kind)
-                choices.append(Prefix(first, after, placed, used | {number}))
+                choices.append(Prefix(first, after, placed, used | {number}, Order(order, op)))
         yield from choices
         if first not in required:
-            yield Prefix(first + 1, state, placed, used)  # leave it out
+            yield Prefix(first + 1, state, placed, used, order)  # leave it out
 
 
 def conflicts(search: Search) -> Iterator[list[Operation]]:

@@ -42,6 +42,7 @@ def linearizable(
         model = COUNTER  # also for a key that is only read, which could be taken for a register
     budget = Budget(steps)
     verdict = Verdict("linearizable", holds=True)
+    order: list[Operation] = []
     for on_key in _by_key(operations):
         culprits = []
         note = ""
@@ -49,6 +50,7 @@ def linearizable(
             search = Search(on_key, model or model_of(op.f for op in on_key), budget)
             for smaller in conflicts(search):  # The last set stands if the budget runs out.
                 culprits = smaller
+            order += search.order()
         except TooHardError:
             note = " (the search for a smaller set has reached its limit)"
             text = "The search has reached its limit: too many operations overlap, or have no reply"
@@ -58,7 +60,7 @@ def linearizable(
             text = f"No order explains {what}, whichever of the others took effect{note}"
             culprits.sort(key=_call)
             return Verdict("linearizable", holds=False, culprits=tuple(culprits), text=text)
-    return verdict
+    return verdict._replace(order=tuple(order)) if verdict.holds else verdict
 
 
 def read_your_writes(operations: Iterable[Operation]) -> Verdict:

@@ -11,8 +11,9 @@ import pytest
 
 from pyredis.lab.history.jsonl import parse_history
 from pyredis.lab.history.operations import History, Operation
+from pyredis.lab.history.picture import picture
 from pyredis.lab.history.verdicts import linearizable, monotonic_reads, read_your_writes
-from tests.lab.history.orders import FUNCTIONS, has_order, random_history
+from tests.lab.history.orders import FUNCTIONS, explains, has_order, random_history
 
 
 @pytest.mark.parametrize("count", [100, pytest.param(2000, marks=pytest.mark.slow)])
@@ -42,6 +43,23 @@ def test_a_correct_object_has_all_guarantees(kind: str) -> None:
         operations = random_history(Random(seed), kind, 60, values=values, silent=0.1, faulty=0)
         for check in (linearizable, read_your_writes, monotonic_reads):
             assert check(operations).holds, (seed, check)
+
+
+@pytest.mark.parametrize("kind", FUNCTIONS)
+def test_the_order_in_the_picture_explains_all_replies(kind: str) -> None:
+    for seed in range(40):
+        history = History()
+        history.operations += random_history(Random(seed), kind, 12, keys="kl", faulty=0.1)
+        verdict = linearizable(history.operations)
+        bars = zip(history.operations, picture(history, [verdict])["bars"], strict=True)
+        ranks = {op: bar["rank"] for op, bar in bars if bar["rank"]}
+        if not verdict.holds:
+            assert not ranks, seed
+            continue
+        assert all(op in ranks for op in history.operations if op.status != "info"), seed
+        order = sorted(ranks, key=ranks.__getitem__)
+        for key in "kl":
+            assert explains([op for op in order if op.key == key]), seed
 
 
 def has_versions(operations: list[Operation], informer: str) -> bool:

@@ -14,6 +14,8 @@ const NARROW = 400; // with less room, a fault is named by its verb alone
 const ROWS_Y = 46;
 const CLIENT_ROWS_MAX = 8;
 const NEIGHBORS = [Infinity, 4, 2, 1, 0]; // how many stay on each side of a marked operation
+const ORDINALS = new Intl.PluralRules("en", { type: "ordinal" });
+const ENDINGS = { one: "st", two: "nd", few: "rd", other: "th" };
 const OUTCOMES = {
   ok: "it took effect",
   fail: 'the answer was "no"',
@@ -199,17 +201,21 @@ export class Operations {
   }
 }
 
-/** Return a history as far as it is known at a time. It has its verdicts once they are certain. */
-export function historyUntil(history, time) {
+/**
+ * Return a history as far as it is known at a time. It has its verdicts once they are certain, and
+ * the checker's order only if `hasOrder`.
+ */
+export function historyUntil(history, time, hasOrder) {
   const isOpen = (bar) => (bar.end_time ?? bar.call_time) > time;
   const deciding = history.bars.filter((bar) => bar.marked || history.holds !== false);
   const verdicts = deciding.some(isOpen) ? [] : history.verdicts;
   const known = (bar) => {
     const marked = bar.marked && verdicts.length > 0;
     const instants = bar.instants.filter((instant) => instant.time <= time);
-    if (!isOpen(bar)) return { ...bar, marked, instants };
+    const rank = hasOrder ? bar.rank : null;
+    if (!isOpen(bar)) return { ...bar, marked, instants, rank };
     const label = `${bar.call_label} …`;
-    return { ...bar, marked, instants, label, status: "info", end: null, end_time: null };
+    return { ...bar, marked, instants, rank, label, status: "info", end: null, end_time: null };
   };
   const bars = history.bars.filter((bar) => bar.call_time <= time).map(known);
   return { ...history, verdicts, bars, total: bars.length };
@@ -218,6 +224,8 @@ export function historyUntil(history, time) {
 const namesWidth = (names) => Math.max(0, ...names.map((name) => textWidth(name, FONT, 600))) + 16;
 
 const rowY = (row) => ROWS_Y + row * PITCH;
+
+const ordinal = (number) => number + ENDINGS[ORDINALS.select(number)];
 
 const byName = (a, b) => a.localeCompare(b, "en", { numeric: true });
 
@@ -229,7 +237,9 @@ function arrange(bars, neighbors, faults) {
   const hasRows = clients.length <= CLIENT_ROWS_MAX;
   const shown = kept.map((bar) => {
     const client = `${bar.client.replace(/^process /, "p")}:`;
-    const words = [!hasRows && client, hasKeys && bar.key, bar.label, bar.node && `(${bar.node})`];
+    const rank = bar.rank && `${ordinal(bar.rank)}:`;
+    const server = bar.node && `(${bar.node})`;
+    const words = [rank, !hasRows && client, hasKeys && bar.key, bar.label, server];
     const text = fit(words.filter(Boolean).join(" ").replace("->", "→"), 320, FONT);
     return { ...bar, text, width: textWidth(text, FONT, bar.marked ? 600 : 400) + 12 };
   });
@@ -314,6 +324,7 @@ function legend({ bars }) {
     {},
     "Each bar goes from a call to its reply, in order but not to scale.",
     bars.some((bar) => bar.instants.length) && " A dot: the instant at which a server executed it.",
+    bars.some((bar) => bar.rank) && " 1st, 2nd, …: an order that explains all replies for a key.",
     bars.some((bar) => bar.marked) && " Filled: the operations of the verdict.",
     has("info") && " Dashed: no reply, so it may take effect at any later time, or never.",
   );

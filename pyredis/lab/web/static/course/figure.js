@@ -144,8 +144,10 @@ export class Figure {
   #addHistory({ time, hidesVerdict = false }) {
     const { history, events } = this.run.story;
     const known = hidesVerdict ? { ...history, verdicts: [] } : history;
+    // An order would give the verdict away, and that of a single client needs no numbers.
+    const hasOrder = !hidesVerdict && this.run.names("client").length > 1;
     const story = {
-      history: historyUntil(known, time),
+      history: historyUntil(known, time, hasOrder),
       events: events.filter((event) => event.time <= time),
     };
     const operations = new Operations({ story }, ignore, ignore);
