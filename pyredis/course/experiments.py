@@ -255,8 +255,10 @@ def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = PA
         scenario, runner = _prepare(document, task["experiment"], source)
     except CourseError as error:
         return _refused(error.problem)
-    outcome, story = record(scenario, seed, runner)
-    return {"is_solved": outcome.succeeded, "problem": describe_failure(outcome), "story": story}
+    runs: list[Simulation] = []
+    outcome, story = record(scenario, seed, runner, on_start=runs.append)
+    problem = describe_failure(outcome, runs[0].clients.values())
+    return {"is_solved": outcome.succeeded, "problem": problem, "story": story}
 
 
 def check_document(document: Document, seed: int = PAGE_SEED) -> Iterator[str]:

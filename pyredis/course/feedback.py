@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.clients.client import SimClient
 from pyredis.lab.scenario import conditions
 from pyredis.lab.scenario.comparison import Comparison, Unmet
 from pyredis.lab.scenario.model import Expectation
@@ -22,10 +24,18 @@ _RELATIONS: Final[dict[Operator, str]] = {
     ">": "be more than",
     ">=": "be at least",
 }
+# The counters whose names are not plural nouns.
+_COUNTED: Final = {
+    "acked": "acknowledged writes",
+    "confirmed": "confirmed writes",
+    "lost-confirmed": "lost confirmed writes",
+    "answered": "completed operations",
+    "unanswered": "unanswered operations",
+}
 
 
-def describe_failure(outcome: Outcome) -> str:
-    """Return why a run has failed; "" if it has not."""
+def describe_failure(outcome: Outcome, clients: Iterable[SimClient]) -> str:
+    """Return why a run with these clients has failed; "" if it has not."""
     if not outcome.violations:
         return ""
     violation = outcome.violations[0]
@@ -37,7 +47,15 @@ def describe_failure(outcome: Outcome) -> str:
     # An error reply, such as that to a mistyped command, is often the reason.
     if outcome.refusals:
         return f"{problem}. A command was {outcome.refusals[0]}"
-    return problem
+    return ". ".join([problem, *_wait_timeouts(clients)])
+
+
+def _wait_timeouts(clients: Iterable[SimClient]) -> Iterator[str]:
+    """Yield a sentence for each client whose WAIT has counted too few replicas."""
+    for client in clients:
+        waits = client.ledger.waits
+        if timeouts := len(waits) - client.ledger.confirmed(waits):
+            yield f"WAIT timed out for {timeouts} of {len(waits)} writes of {client.name}"
 
 
 def _missed_goal(goal: Expectation, unmet: Unmet) -> str:
@@ -70,9 +88,10 @@ def _subject(condition: conditions.Condition, comparison: Comparison) -> str:
             return f"{field} of {server}"
         case conditions.CommandReply(server):
             return f"reply of {server} to {_command(condition)}"
-        case conditions.Count("lost-writes" | "lost-confirmed" | "full-syncs" | "partial-syncs"):
-            return f"number of {left_side.replace('-', ' ')}"
-        case conditions.Count() | conditions.CheckCount() | conditions.EventCount():
+        case conditions.Count(counter):
+            noun = _COUNTED.get(counter, counter.replace("-", " "))
+            return f"number of {noun}{left_side.removeprefix(counter)}"
+        case conditions.CheckCount() | conditions.EventCount():
             return f"number of {left_side}"
         case _:
             return left_side

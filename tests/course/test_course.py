@@ -234,6 +234,16 @@ def test_a_question_for_a_number_must_reject_a_misconception(lines: str, problem
         ),
         ("empty-restart", "at 5s start n1", "+promoted-slave is 0, but should be 1"),
         ("quorum", "set down-after 9500ms", "but should be less than 9s"),
+        (
+            "linearizability",
+            "load w1 to n1 rate 1 from 3500ms register write wait 1 100ms",
+            "completed operations of w1 is 0, but should be more than 0. WAIT timed out for 4 of 4",
+        ),
+        (
+            "wait",
+            "load w1 to n1 rate 10 until 5s wait 3 200ms",
+            "confirmed writes is 0, but should be at least 10. WAIT timed out",
+        ),
         ("gossip", "at 8s a2: CLUSTER FAILOVER FORCE", "slot"),
         ("gossip", "at 8s b2: cluster failover takeover", ""),
     ],

@@ -220,8 +220,9 @@ class HistoryDriver(Driver):
         self._connection.handle_error(reply)
 
     def _on_wait_reply(self, wait: Wait, write_reply: Reply, reply: Reply) -> None:
-        if isinstance(reply, int) and reply >= wait.replicas:
+        if isinstance(reply, int):
             self._ledger.record_wait(reply)
+        if isinstance(reply, int) and reply >= wait.replicas:
             self.deliver(write_reply)
         else:
             self._give_up()
