@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import re
 from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree
@@ -74,6 +76,22 @@ def test_a_fork_from_the_wall_to_the_discarded_writes(show: Open) -> None:
     page.get_by_role("button", name="More…").click()
     page.get_by_role("button", name="Draw everything").click()
     assert "color = red" in shown(page, "n2")
+
+
+def test_the_legend_fits_the_cells_of_two_primaries_that_write_in_turns(show: Open) -> None:
+    text = """nodes n1 n2
+    config n2: replicaof {n1}
+    config *: repl-diskless-sync-delay 0
+    load w1 to n1 rate 40 mix none
+    load w2 to n2 rate 40 from 2100ms mix none
+    at 2s n2: REPLICAOF NO ONE
+    end 6s"""
+    page = show(recorded(text), inspector=False)
+    go(page, "t=5.9")
+    (size,) = re.findall(r"1 cell ≤ (\d+) writes", shown(page, "n1"))
+    (writes,) = re.findall(r"(\d+) acknowledged writes only here", shown(page, "n2"))
+    outline = card(page, "n2").locator(".cells.held.history-1").get_attribute("d")
+    assert outline.count("M") == math.ceil(int(writes) / int(size))
 
 
 def test_a_restart_from_the_aof_discards_nothing(show: Open) -> None:

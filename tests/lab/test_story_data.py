@@ -40,6 +40,26 @@ def test_runs_of_ones_are_those_of_the_bitmap() -> None:
     assert set_bits(b"\xff\xc1") == [[0, 9], [15, 15]]
 
 
+@pytest.mark.sample(1)
+@pytest.mark.parametrize(("needed", "lag_s"), [(2, 1), (1, 1), (2, 3)])
+def test_a_primary_stops_within_a_second_after_its_lease(needed: int, lag_s: int) -> None:
+    scenario = f"""nodes n1 n2 n3
+    config {{n2,n3}}: replicaof {{n1}}
+    config *: repl-diskless-sync-delay 0
+    config *: min-replicas-to-write {needed}
+    config *: min-replicas-max-lag {lag_s}
+    load w1 to n1 rate 10 mix none
+    at 2s partition n1 from n2
+    at 4s partition n1 from n3
+    end 8s"""
+    story = record(parse_scenario(scenario), 1).story
+    end_us = state(story, "n1", story["end"])["lease"]["at"]
+    last_write_us = story["acks"][-1]["times"][-1]
+    period_us = 100_000  # of the writes
+    assert end_us - period_us <= last_write_us <= end_us + 1_000_000
+    assert state(story, "n2", story["end"]).get("lease") is None
+
+
 def test_streams_agree_with_info_and_the_ledgers() -> None:
     moments = [(node, time_ms) for node in ("n1", "n2", "n3") for time_ms in (1550, 5550, 7550)]
     steps = "".join(

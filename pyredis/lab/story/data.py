@@ -19,11 +19,12 @@ from pyredis.lab.run.narrator import ID_DIGITS, State, stream_state
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.protocol.client.replies import text
 from pyredis.protocol.hash_slots import slot_of
+from pyredis.replication.attached_replica import Phase
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.server import SimDataNode
-    from pyredis.lab.story.format import Acks
+    from pyredis.lab.story.format import Acks, Deadline
     from pyredis.node.node import DataNode
 
 _KEYS_SHOWN: Final = 6
@@ -52,7 +53,7 @@ class DataSampler:
                 continue  # its writes are neither there nor lost
             if isinstance(parts, ClusterNode):
                 self._moved.update(parts.service.cluster.migrating)
-            streams = _streams(parts) if self._has_streams else {}
+            streams = _streams(node) if self._has_streams else {}
             version = node.position, parts.engine.ks.dirty, streams, len(self._moved)
             if self._versions.get(node.name) != version:
                 self._versions[node.name] = version
@@ -88,8 +89,9 @@ def _short_value(key: bytes, value: object) -> str:
     return shown if len(shown) <= _VALUE_BYTES and shown.isprintable() else ""
 
 
-def _streams(node: DataNode) -> State:
+def _streams(host: SimDataNode) -> State:
     """Return how much of its stream a server has in memory, in its backlog and on its disk."""
+    node = host.parts
     config = node.engine.config
     backlog = node.replication.primary.backlog
     return stream_state(node) | {
@@ -97,6 +99,30 @@ def _streams(node: DataNode) -> State:
         "synced": node.aof.feed.synced_offset if config.appendonly else None,
         "snapshots": bool(config.save),
         "unsaved": None if config.appendonly else node.saver.changes,
+        "lease": _lease(host),
+    }
+
+
+def _lease(host: SimDataNode) -> Deadline | None:
+    """Return how long a primary has enough good replicas, if none of them reports again.
+
+    Return None if it needs none, or has too few. It notices the end up to a second later.
+    """
+    engine = host.parts.engine
+    needed = engine.config.min_replicas_to_write
+    lag_max_s = engine.config.min_replicas_max_lag
+    if not needed or not lag_max_s or engine.role != "master":
+        return None
+    replicas = host.parts.replication.primary.replicas.values()
+    reports_ms = sorted(each.acked_ms for each in replicas if each.phase is Phase.ONLINE)
+    if len(reports_ms) < needed:
+        return None
+    since_ms = reports_ms[-needed]
+    end_s = since_ms // 1000 + lag_max_s + 1  # The lag is counted in whole seconds.
+    return {
+        "name": "min-replicas-max-lag",
+        "since": host.clock.until_us(since_ms),
+        "at": host.clock.until_us(end_s * 1000),
     }
 
 

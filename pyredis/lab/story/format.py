@@ -165,6 +165,7 @@ class State(TypedDict, total=False):
     synced: int | None  # with an AOF: the offset up to which that is fsynced
     unsaved: int | None  # without one: the changes since the last snapshot
     snapshots: bool  # whether it has save points
+    lease: Deadline | None  # with min-replicas-to-write: until its replicas' reports are too old
     # Sentinels, cluster nodes and members of a Raft group, whose epoch is their term
     epoch: int
     config_epoch: int

@@ -296,6 +296,13 @@ function offsetLine(run, { offset }) {
   return isShown && { text: `offset ${count(offset)}`, part: "offset", look: "quiet" };
 }
 
+/** Return a line with the time for which a primary's replicas still permit it to accept writes. */
+function writeLeaseLine({ lease }, time) {
+  if (!lease) return undefined;
+  const left = lease.at - time;
+  return left > 0 ? leaseLine({ left }) : named("lease", line("lease expired", true));
+}
+
 function dataCard(run, name, state, time) {
   const { role, primary, link, priority } = state;
   const slots = (state.slots ?? []).reduce((sum, [first, last]) => sum + last - first + 1, 0);
@@ -326,6 +333,7 @@ function dataCard(run, name, state, time) {
       openSlots("importing", state.importing),
       ...activity(run, name, state, time),
       state.refuses && { text: "refuses clients", short: "refuses", part: "status", alert: true },
+      writeLeaseLine(state, time),
       backlogLine(run, state, time),
       run.shows("priorities") &&
         primary &&

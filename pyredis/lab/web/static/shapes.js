@@ -233,7 +233,10 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
   const cellsOf = (writes) => new Set(writes.map((write) => cell.get(write)));
   const held = cellsOf(found.held);
   const gone = cellsOf(found.gone);
-  const span = (writes) => [cell.get(writes[0]) * pitch, (cell.get(writes.at(-1)) + 1) * pitch - 2];
+  const span = (writes) => {
+    const indexes = cellsOf(writes);
+    return [Math.min(...indexes) * pitch, (Math.max(...indexes) + 1) * pitch - 2];
+  };
   // A cell with writes of both kinds is split: what the server has is above what it has discarded.
   const lane = (index, isGone) => {
     const isSplit = held.has(index) && gone.has(index);
@@ -303,7 +306,7 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
       streams.groups.some((group) => group.names[0] === name) && {
         look: "quiet",
         span: [width, width],
-        texts: [`1 cell = ${counted(size, "write")}`],
+        texts: [`1 cell ${size > 1 ? "≤" : "="} ${counted(size, "write")}`],
       },
   ];
   const open = (event) => {

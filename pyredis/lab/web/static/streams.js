@@ -1,8 +1,9 @@
 // Each server's stream of writes: which of the acknowledged writes it has, lacks or has discarded.
 //
-// All servers of a group share one row of cells, in the order of acknowledgement, so equal columns
-// are equal writes. What a server has is read from its recorded ledgers. A story of real processes
-// has none; there a cell is a sample of the primary's offset, and no write is counted.
+// All servers of a group share one row of cells, so equal columns are equal writes. Each
+// replication ID has cells of its own, in the order of acknowledgement. What a server has is read
+// from its recorded ledgers. A story of real processes has none; there a cell is a sample of the
+// primary's offset, and no write is counted.
 
 const COLORS = 5;
 
@@ -156,7 +157,7 @@ export class Streams {
 
   /**
    * Distribute the writes of a server's group over at most `most` cells. Return the `cell` of each
-   * write, the number of `cells`, the writes in each (`size`), and the `forks` until `time`.
+   * write, the number of `cells`, the most writes in one (`size`), and the `forks` until `time`.
    */
   scale(name, time, most) {
     const { writes } = this.#group(name);
@@ -168,20 +169,22 @@ export class Streams {
         return { ...fork, last: shown.findLast(isShared) };
       })
       .filter((fork) => fork.last);
-    const size = Math.max(1, Math.ceil(shown.length / Math.max(most / 2, most - forks.length)));
+    // Two primaries can acknowledge writes in turns. A cell with those of both would count twice.
+    const series = [...Map.groupBy(shown, (write) => write.replid).values()];
+    const ends = new Set([...series.map((own) => own.at(-1)), ...forks.map((fork) => fork.last)]);
+    const size = Math.max(1, Math.ceil(shown.length / Math.max(most / 2, most - ends.size + 1)));
     const cell = new Map();
     let index = 0;
     let filled = 0;
-    for (const write of shown) {
+    for (const write of series.flat()) {
       cell.set(write, index);
-      // A fork point lies between two cells.
-      if (++filled === size || forks.some((fork) => fork.last === write)) {
+      if (++filled === size || ends.has(write)) {
         index += 1;
         filled = 0;
       }
     }
     const past = forks.filter((fork) => fork.time <= time);
-    return { cell, size, cells: index + Math.sign(filled), forks: past };
+    return { cell, size, cells: index, forks: past };
   }
 
   /**
