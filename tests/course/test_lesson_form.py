@@ -9,6 +9,7 @@ from itertools import pairwise
 
 import pytest
 
+from pyredis.course.captions import parse_moment
 from pyredis.course.document import Choice, Document
 from pyredis.course.experiments import captions_of
 from pyredis.course.library import installed
@@ -70,6 +71,18 @@ def test_the_recap_has_three_lines(document: Document) -> None:
     texts = (block["markdown"] for block in document["blocks"] if block["type"] == "text")
     (recap,) = (text for text in texts if text.startswith("## Recap"))
     assert len(re.findall(r"(?m)^[*-] ", recap)) == 3
+
+
+@pytest.mark.parametrize("document", DOCUMENTS, ids=name_of)
+def test_a_predicted_reply_is_judged_before_the_run_goes_on(document: Document) -> None:
+    for prediction, watch in pairwise(document["blocks"]):
+        if prediction["type"] != "predict" or watch["type"] != "watch":
+            continue
+        right = (each["condition"] for each in prediction["choices"] if is_right(each))
+        for label in re.findall(r"reply (\S+)", next(right, prediction["measure"])):
+            moments = [each["moment"] for each in watch["captions"]]
+            *earlier, _ = (each for each in moments if each != parse_moment("then"))
+            assert parse_moment(f"on reply {label}") not in earlier
 
 
 @pytest.mark.parametrize("pitfall", PITFALLS, ids=name_of)
