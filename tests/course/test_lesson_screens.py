@@ -74,6 +74,12 @@ def test_the_check_finds_a_damaged_screen(
     assert expected in layout_problems(five_logs, [{"node": "n5", "part": "entry", "item": "1"}])
 
 
+def test_the_check_finds_an_arrow_that_points_the_other_way(five_logs: Any) -> None:
+    assert layout_problems(five_logs, [{"node": "n1", "part": "link", "item": "n2"}]) == []
+    problems = layout_problems(five_logs, [{"node": "n2", "part": "link", "item": "n1"}])
+    assert problems == ["n2.link.n1 is marked, but not drawn"]
+
+
 def test_axe_finds_a_button_without_a_name(five_logs: Any) -> None:
     five_logs.eval_on_selector("button.main", "(button) => button.replaceChildren()")
     [problem] = accessibility_problems(five_logs)

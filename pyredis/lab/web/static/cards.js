@@ -8,7 +8,7 @@
 
 import { clock, count, counted, duration, namedSlots, shortId, wrap } from "./dom.js";
 import { HEADER, ROW, WIDE_CARD } from "./layout.js";
-import { lastIndex, termAt, termColor } from "./logs.js";
+import { lastIndex, termColor } from "./logs.js";
 import { appearance, lastAtMost, roleName } from "./run.js";
 import { PAD, TEXT } from "./shapes.js";
 
@@ -132,7 +132,8 @@ function actorCard(run, name, state, time) {
   const refusal = lease && "has the lock";
   const outcome = { ok: result, fail: refusal, info: `${call}: no reply` }[last?.status];
   const isUnknown = !isOpen && last?.status === "info";
-  const status = isOpen ? `${call} …` : (outcome ?? last?.label ?? "idle");
+  const isWaiting = !!run.outage(name, time);
+  const status = isOpen ? `${call} …` : (outcome ?? last?.label ?? (isWaiting ? "waits" : "idle"));
   return {
     look: "client",
     role: "client",
@@ -148,7 +149,7 @@ function actorCard(run, name, state, time) {
     ].filter(Boolean),
     lease,
     target: last && (isOpen ? (last.instants[0]?.node ?? state.server) : last.node || state.server),
-    broken: !!run.outage(name, time),
+    broken: isWaiting,
   };
 }
 
@@ -352,7 +353,7 @@ function sentinelCard(run, name, state, time) {
     const lines = [`primary: ${state.primary ?? "none"}`, ...state.notes].map((text) => line(text));
     return { look: "sentinel", role: "monitor", lines };
   }
-  const short = `primary: ${primariesOf(state).join(", ")}`;
+  const short = `primary: ${primariesOf(state).join(", ") || "none"}`;
   const hasEpoch = epochOf(run, state) && primariesOf(state).length === 1 && !run.isPlain;
   const pieces = hasEpoch ? [short, `config epoch ${state.config_epoch}`] : [short];
   const belief = { text: pieces.join(", "), short, pieces, part: "primary" };
@@ -383,7 +384,7 @@ function copiesLine(run, name, state) {
   const names = members.filter((each) => each === name || matches[each] > commit);
   const needed = Math.floor(members.length / 2) + 1;
   const entry = `entry ${commit + 1}`;
-  const text = `${names.length > 1 ? "have" : "has"} ${entry} of term ${termAt(state, commit + 1)}`;
+  const text = `known copies of ${entry}`;
   return (
     lastIndex(state) > commit && { text, part: "copies", short: entry, marks: { names, needed } }
   );

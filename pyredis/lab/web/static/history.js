@@ -38,6 +38,7 @@ export class Operations {
     this.showsAll = false;
     this.growth = 1; // by which the bars are enlarged
     this.points = [];
+    this.verdictX = 0; // where the marked operations begin, with their fault; else the right end
     this.cursor = svg("path.now");
     this.scroller = html("div.bars", { tabindex: 0, role: "group", "aria-label": "Operations" });
     this.element = html("div.operations");
@@ -72,6 +73,7 @@ export class Operations {
       if (marked.at(-1).until - start <= available - namesWidth(names)) break;
     }
     const width = this.points.at(-1).x + 60;
+    this.verdictX = start ?? width;
     this.bottom = ROWS_Y + names.length * PITCH;
     const box = (wide) => ({
       viewBox: `0 0 ${wide} ${this.bottom}`,
@@ -108,6 +110,12 @@ export class Operations {
     // At first the marked operations are in view, wherever the cursor is.
     if (time !== (this.time ?? time) && !isVisible) this.scroller.scrollLeft = this.#centered(x);
     this.time = time;
+  }
+
+  /** Scroll toward the latest operations, as far as the marked ones stay in view. */
+  showLatest() {
+    const { scroller } = this;
+    scroller.scrollLeft = Math.max(scroller.scrollLeft, (this.verdictX - GAP) * this.#scale);
   }
 
   #centered(x) {

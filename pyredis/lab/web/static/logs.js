@@ -13,8 +13,7 @@ const RULER = 5; // every index that is a multiple of this is labeled, if not al
 export const termColor = (term) => `history-${(term + COLORS - 1) % COLORS}`;
 
 export const lastIndex = ({ log, snapshot = 0 }) => log?.at(-1)?.[2] ?? snapshot;
-export const termAt = ({ log }, index) =>
-  log?.find((run) => run[1] <= index && index <= run[2])?.[0];
+const termAt = ({ log }, index) => log?.find((run) => run[1] <= index && index <= run[2])?.[0];
 
 /** Return the terms of the entries that a member has discarded until `time`, by index. */
 function discarded(run, name, time) {

@@ -260,7 +260,7 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
     const box = { x: round(from - grow), width: round(to - from + 2 * grow), rx: 4 };
     return svg(`rect.frame.${look}`, { ...box, y: -grow, height: CELL.height + 2 * grow });
   };
-  const { status, replid } = run.state(name, time);
+  const { status, replid, primary } = run.state(name, time);
   // One write is always on its way to the replicas at some instant; that is not worth a warning.
   const isAtRisk = found.alone.length > (status === "down" ? 0 : 1) && !found.isLast;
   const isUnsynced = run.shows("disk") && found.unsynced.length > 0;
@@ -283,10 +283,10 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
   const labels = [
     found.gone.length > 0 && about("alert", found.gone, ...Array(2).fill(fate ? "lost" : "gone")),
     isAtRisk && about("alert", found.alone, place, "only here"),
-    isUnsynced && about("alert", found.unsynced, "not yet on disk", "not on disk"),
+    isUnsynced && about("alert", found.unsynced, "not yet synced", "not synced"),
     streams.isCounted &&
       found.missing.length > 1 &&
-      about("quiet", found.missing, "behind", "behind"),
+      about("quiet", found.missing, `behind ${primary}`, "behind"),
     hasBacklog && { look: "strong", span: span(found.backlog), texts: ["backlog"] },
     ...(hasIds ? forks : []).map((fork) => ({
       look: "strong",
@@ -305,7 +305,8 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
     streams.isCounted &&
       streams.groups.some((group) => group.names[0] === name) && {
         look: "quiet",
-        span: [width, width],
+        span: [0, width],
+        isLoose: true,
         texts: [`1 cell ${size > 1 ? "≤" : "="} ${counted(size, "write")}`],
       },
   ];

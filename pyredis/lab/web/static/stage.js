@@ -209,7 +209,7 @@ export class Stage {
     return subjects
       .filter(({ part }) => part === "link")
       .map(({ node: from, item: to }) => {
-        if (joined.includes(`${from} ${to}`) || joined.includes(`${to} ${from}`)) return null;
+        if (joined.includes(`${from} ${to}`)) return null;
         if (blocked.some(([a, b]) => a === from && b === to)) {
           return this.#cutLink("", this.layout.route(from, to, MESSAGE_LENGTH, SHIFTS.fault));
         }
@@ -474,23 +474,24 @@ export class Stage {
     const width = this.layout.width - 28;
     const y = this.layout.height - SLOT_BAND + 6;
     const claims = this.run.names("data").flatMap((name) => {
-      const { slots = [], status, config_epoch: epoch } = this.run.state(name, time);
-      return slots.map(([first, last]) => ({ name, status, epoch, first, last }));
+      const { slots = [], status, refuses, config_epoch: epoch } = this.run.state(name, time);
+      const problem = status === "up" ? refuses && "refuses" : status;
+      return slots.map(([first, last]) => ({ name, problem, epoch, first, last }));
     });
     // As in the protocol, the claim with the highest config epoch wins: it is drawn last.
     claims.sort((a, b) => a.epoch - b.epoch);
-    return claims.map(({ name, status, first, last }, index) => {
+    return claims.map(({ name, problem, first, last }, index) => {
       const box = { x: 14 + (width * first) / SLOTS, y, height: 24, rx: 5 };
       box.width = clamp((width * (last - first + 1)) / SLOTS - 3, 6, width);
       const middle = (first + last) / 2;
       const isCovered = claims.slice(index + 1).some((c) => c.first <= middle && middle <= c.last);
-      const owner = status === "up" ? name : `${name} ${status}`;
+      const owner = problem ? `${name} ${problem}` : name;
       const range = slotRanges([[first, last]]);
       const all = slotRanges(this.run.state(name, time).slots);
       const texts = [`${owner}: slots ${all}`, `${owner}: ${all}`, `${owner}: ${range}`, owner];
       const label = !isCovered && texts.find((text) => textWidth(text, TEXT) < box.width - 8);
       return svg(
-        status === "up" ? "g.slots" : "g.slots.unserved",
+        problem ? "g.slots.unserved" : "g.slots",
         {},
         svg("title", {}, texts[2]),
         svg("rect", box),

@@ -19,7 +19,8 @@ export const partName = ({ part, item }) => (item ? `${part}.${item}` : part);
 export function elementsOf(drawing, subject) {
   const { node, part, item } = subject;
   const has = (name, word) => `[data-${name}~="${CSS.escape(word)}"]`;
-  if (part === "link") return [...drawing.querySelectorAll(has("ends", node) + has("ends", item))];
+  const ends = CSS.escape(`${node} ${item}`);
+  if (part === "link") return [...drawing.querySelectorAll(`[data-ends="${ends}"]`)];
   if (!node) return [...drawing.querySelectorAll(`${has("part", part)}:not([data-card] *)`)];
   const inner = part && has("part", partName(subject));
   return [...drawing.querySelectorAll(`${has("card", node)} ${inner}`)];

@@ -154,9 +154,7 @@ export class Figure {
     this.#addPanel("history", operations);
     operations.growth = clamp(this.element.clientWidth / zoom() / HISTORY.width, 1, HISTORY.growth);
     operations.resize();
-    if (!story.history.bars.some((bar) => bar.marked)) {
-      operations.scroller.scrollLeft = operations.scroller.scrollWidth;
-    }
+    operations.showLatest();
   }
 
   #addTimeline(time) {
