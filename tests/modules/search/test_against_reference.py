@@ -15,7 +15,7 @@ NEEDED = [
     "pyredis.data.keyspace.observers.Relay.removed",
     f"{SEARCH}.catalog.Catalog.database_swapped",
     f"{SEARCH}.catalog.Catalog._scan",
-    f"{SEARCH}.live_index.LiveIndex._watch_expiry",
+    f"{SEARCH}.live_index.LiveIndex._set_deadline",
 ]
 
 

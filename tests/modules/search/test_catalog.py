@@ -136,6 +136,16 @@ def test_a_new_ttl_indexes_only_a_document_that_was_hidden(expire: str, persist:
     assert as_dict(primary("FT.INFO", "items"))[b"max_doc_id"] == 1
 
 
+def test_an_index_follows_a_ttl_that_is_older_than_itself() -> None:
+    primary, replica = Group().pair()
+    primary("HSET", "item", "price", 1)
+    primary("PEXPIRE", "item", 10)
+    primary(*CREATE)
+    assert replica(*COUNT) == [1]
+    replica.clock.time_ms += 11
+    assert replica(*COUNT) == [0]
+
+
 def test_a_write_reaches_only_the_indexes_that_cover_its_key() -> None:
     client = new_client(maxmemory="1gb")
     for name in ("a", "ab", "b"):
