@@ -19,7 +19,7 @@ _NODES: Final = "kubernetes/sentinel/nodes.yaml"
 # The common mistake: the role follows from the pod's number.
 _STATIC_ROLE: Final = (
     "command: [sh, -c, 'test $POD = redis-0 && export PYREDIS_SENTINELS=; "
-    "exec pyredis service start --replica-announce-ip $PYREDIS_NAME']"
+    "exec pyredis service start --replica-announce-ip $PYREDIS_NAME --min-replicas-to-write 1']"
 )
 # Without capabilities, even root could not write to the volume.
 _AS_ROOT: Final = 'user: "0:0"\n    cap_add: [DAC_OVERRIDE]'

@@ -434,7 +434,7 @@ class Replication(StateMachineComponent):
         self.stream.close()
         if self._snapshot is not None and self._snapshot.loading is not None:
             # The line begins like that of Redis, for which its tests wait.
-            self.engine.log("warning", "Internal error in RDB reading: the transfer has ended early")
+            self.engine.log("warning", "Internal error in RDB reading: the transfer is incomplete")
         self._close_snapshot()
         self._full_sync = None
 
