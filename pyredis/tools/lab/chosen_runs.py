@@ -15,7 +15,6 @@ from pyredis.course.exercises.batch import read_submission
 from pyredis.course.exercises.clients import runs
 from pyredis.course.exercises.clients.exercise import Client, Trial
 from pyredis.course.exercises.clients.session import Session, loaded
-from pyredis.course.exercises.library import find_exercise
 from pyredis.course.exercises.marks import load_locally
 from pyredis.course.exercises.submission import Module
 from pyredis.lab.story.explanation import overview
@@ -23,6 +22,7 @@ from pyredis.lab.story.format import Story
 from pyredis.lab.web.page import render_page
 from pyredis.tools.lab.arguments import LabError
 from pyredis.tools.lab.files import write_file
+from pyredis.tools.lab.marking import chosen_exercise
 
 Load = Callable[[str], AbstractContextManager[Module]]
 """Loads the student's file, given the source of the module ``lab``."""
@@ -32,13 +32,11 @@ def run_seeds(options: argparse.Namespace) -> int:
     """Implement ``--seeds``. Raises LabError, ExerciseError or SubmissionError."""
     if (options.server and not options.real) or (options.html and options.real):
         raise LabError("--server requires --real, and --html a simulated run")
-    exercise = find_exercise(options.name)
+    exercise = chosen_exercise(options)
     if not isinstance(exercise, Client | Algorithm):
         raise LabError(f"--seeds: {options.name} is not an exercise on a client or an algorithm")
-    if (options.level or 0) > len(exercise.level):
-        raise LabError(f"--level: {options.name} has {len(exercise.level)} levels")
     load = partial(load_locally, read_submission(options.file), options.file.name)
-    levels = [options.level] if options.level else range(1, len(exercise.level) + 1)
+    levels = list(exercise.graded_levels())
     if isinstance(exercise, Algorithm):
         return _run_algorithm(exercise, load, levels, options)
     return _run_client(exercise, load, levels, options)

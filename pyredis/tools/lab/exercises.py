@@ -20,7 +20,15 @@ _NAME_HELP = "the name of an exercise, or its .toml file"
 
 # The options that each mode of ``grade`` takes
 _GRADER_OPTIONS = {"secret", "personal", "cpu", "memory"}
-_MARKING_OPTIONS = _GRADER_OPTIONS | {"json", "csv", "pages", "gradescope", "jobs", "unconfined"}
+_MARKING_OPTIONS = _GRADER_OPTIONS | {
+    "level",
+    "json",
+    "csv",
+    "pages",
+    "gradescope",
+    "jobs",
+    "unconfined",
+}
 _AUTOGRADER_OPTIONS = _GRADER_OPTIONS | {"autograder"}
 _SPECIFY_OPTIONS = {"specify"}
 _SEEDS_OPTIONS = {"seeds", "level", "verbose", "html", "real", "server"}
@@ -42,6 +50,7 @@ def add_commands(commands: Commands) -> None:
     grade.add_argument(
         "file", type=Path, nargs="?", help="a file, or a folder with a file for each student"
     )
+    grade.add_argument("--level", type=positive_int, help="grade only this level (default: all)")
     grade.add_argument("--json", type=Path, metavar="OUT", help="write the results as JSON")
     grade.add_argument("--csv", type=Path, metavar="OUT", help="write the results as CSV")
     grade.add_argument(
@@ -98,7 +107,6 @@ def _add_run_options(group: argparse._ArgumentGroup) -> None:
         metavar="N|A..B",
         help="run these seeds; the file then runs with all your rights",
     )
-    group.add_argument("--level", type=positive_int, help="run only this level (default: all)")
     group.add_argument("--verbose", action="store_true", help="print every call or event")
     group.add_argument(
         "--html", type=Path, metavar="OUT", help="write the page of the failure, or of the last run"

@@ -6,6 +6,7 @@ import argparse
 import shlex
 import sys
 import textwrap
+from dataclasses import replace
 from pathlib import Path
 
 from pyredis.base.printing import echo, escaped
@@ -49,9 +50,21 @@ def give_marks(options: argparse.Namespace) -> int:
     return 0 if grade["passed"] else 1
 
 
+def chosen_exercise(options: argparse.Namespace) -> Exercise:
+    """Return the named exercise, limited to ``--level``. Raises LabError or ExerciseError."""
+    exercise = find_exercise(options.name)
+    if not options.level:
+        return exercise
+    if not isinstance(exercise, Client | Algorithm):
+        raise LabError(f"--level: {options.name} has no levels")
+    if options.level > len(exercise.level):
+        raise LabError(f"--level: {options.name} has {len(exercise.level)} levels")
+    return replace(exercise, only_level=options.level)
+
+
 def make_grader(options: argparse.Namespace, *, explains: bool) -> FileGrader:
     """Return the grader that the options describe. Raises LabError or ExerciseError."""
-    exercise = find_exercise(options.name)
+    exercise = chosen_exercise(options)
     if options.personal and not _has_parameters(exercise):
         raise LabError(f"--personal: {exercise.name} has no parameters to draw")
     default = Limits()
@@ -143,7 +156,8 @@ def _print_verdict(grade: Grade) -> None:
 def _print_how_to_repeat(exercise: Exercise, grade: Grade, path: Path, pages: Path) -> None:
     """Print the command that repeats the failed run, and save the scenario if it needs one."""
     if grade["seed"] and isinstance(exercise, Client | Algorithm):
-        level = str(1 + [each["passed"] for each in grade["checks"]].index(False))
+        first_failed = [each["passed"] for each in grade["checks"]].index(False)
+        level = str(list(exercise.graded_levels())[first_failed])
         seeds = f"{grade['seed']}..{grade['seed']}"
         again = [exercise.name, str(path), "--level", level, "--seeds", seeds]
         print(f"Repeat the run:    pyredis lab grade {shlex.join(again)}")

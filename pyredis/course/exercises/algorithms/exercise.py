@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, ClassVar, Final, NamedTuple
 
 from pyredis.course.exercises.marks import Sheet, printable
 from pyredis.course.exercises.model import Exercise, Planned, level_seed
@@ -31,7 +31,6 @@ class Level:
     faults: tuple[str, ...]  # for a monitor, the names of episodes; for Raft, kinds of fault
     runs: int
     points: float = 1
-    hint: str
 
 
 class Harm(NamedTuple):
@@ -52,7 +51,7 @@ class Result(NamedTuple):
     # The names of rules, in an exercise that gives credit for each
     held: frozenset[str] = frozenset()  # rules that were exercised and obeyed
     broken: frozenset[str] = frozenset()
-    forfeited: frozenset[str] = frozenset()  # rules without credit, since others are broken
+    critical: str = ""  # a problem that also fails the overall check
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,15 +59,30 @@ class Algorithm(Exercise):
     """Write an algorithm, of which each node runs a copy. All methods can raise SubmissionError."""
 
     suffix = ".py"
+    overall_check: ClassVar[str] = ""
+    """The name of a last check, if there is one, which a critical problem in any level fails.
+
+    It is worth as much as all levels together. So a submission with a critical problem has less
+    than half of the points, and any other submission has at least half.
+    """
 
     level: tuple[Level, ...]  # singular, because each is a table [[level]] of the exercise's file
+    only_level: int = 0  # the number of the level to grade; 0 for all
+
+    def graded_levels(self) -> dict[int, Level]:
+        """Return the levels that a grade covers, by their numbers."""
+        numbered = enumerate(self.level, 1)
+        return {number: level for number, level in numbered if self.only_level in (0, number)}
 
     def plan(self, secret: str) -> list[Planned]:
-        """Return a check for each level, with the seed of its first run."""
-        return [
+        """Return a check for each level, with the seed of its first run, and the overall check."""
+        checks = [
             Planned(f"level {number}: {each.name}", self.seeds(each, secret)[0], each.points)
-            for number, each in enumerate(self.level, 1)
+            for number, each in self.graded_levels().items()
         ]
+        if self.overall_check:
+            checks.append(Planned(self.overall_check, 0, sum(each.points for each in checks)))
+        return checks
 
     def seeds(self, level: Level, secret: str) -> range:
         """Return the seeds of a level's runs."""
@@ -86,11 +100,11 @@ class Algorithm(Exercise):
         raise NotImplementedError
 
     def run(self, level: Level, seed: int, modules: Modules) -> Result:
-        """Judge one run."""
+        """Check one run."""
         raise NotImplementedError
 
     def explain(self, level: Level, seed: int, modules: Modules) -> tuple[Result, list[Story]]:
-        """Repeat a run, shrunk if it fails. Return its verdict, and the stories for its page."""
+        """Repeat a run. Return its verdict, and the stories for its page."""
         raise NotImplementedError
 
     def credited_rules(self, level: Level) -> list[str]:
@@ -152,10 +166,11 @@ def _enter_level(
     rules = exercise.credited_rules(level)
     held = {name for each in results.values() for name in each.held}
     broken = {name for each in results.values() for name in each.broken}
-    forfeited = {name for each in results.values() for name in each.forfeited}
-    earned = held.intersection(rules) - broken - forfeited
-    share = len(earned) / len(rules) if rules else 0
-    note = f"{len(earned)} of {len(rules)} rules" if len(rules) > 1 else ""
+    earned = held.intersection(rules) - broken
+    # A broken rule of an earlier level counts too, so a failed level never earns all its points.
+    count = len(broken.union(rules))
+    share = len(earned) / count if count else 0
+    note = f"{len(earned)} of {count} rules" if count > 1 else ""
     if broken:
         note = f"{note}; broken: {', '.join(sorted(broken))}".removeprefix("; ")
     for seed, result in results.items():
@@ -178,22 +193,25 @@ def mark_algorithm(exercise: Algorithm, text: str, sheet: Sheet) -> Iterator[Non
     """
     load = partial(sheet.load, text)
     failed: list[tuple[Level, int]] = []
-    for level in exercise.level:
+    critical = ""
+    for number, level in exercise.graded_levels().items():
         results = {}
         # Loading anew gives each level its own limits of time and memory.
         with exercise.loaded(load) as modules:
             for seed in exercise.seeds(level, sheet.secret):
                 result = results[seed] = exercise.run(level, seed, modules)
+                if result.critical and not critical:
+                    critical = f"Level {number}, seed {seed}: {result.critical}"
                 if result.problem:
                     failed.append((level, seed))
-                    if result.forfeited.issuperset(exercise.credited_rules(level)):
+                    if not exercise.credited_rules(level):
                         break  # There is nothing left to earn.
                 yield
         _enter_level(exercise, level, results, sheet)
         yield
-    if not sheet.failed_checks:
-        sheet.conclude(f"All {len(exercise.level)} levels.")
-    elif failed and sheet.explains:
+    if exercise.overall_check:
+        sheet.add(critical, note=critical)
+    if failed and sheet.explains:
         level, seed = failed[0]
         # The marks are final. If the code exceeds a limit now, only the explanation is lost.
         with suppress(SubmissionError), exercise.loaded(load) as modules:

@@ -124,12 +124,18 @@ class Client(Exercise):
     setup: str  # a scenario without steps
     servers: tuple[str, ...]  # the nodes in ``lab.servers``
     level: tuple[Level, ...]
+    only_level: int = 0  # the number of the level to grade; 0 for all
+
+    def graded_levels(self) -> dict[int, Level]:
+        """Return the levels that a grade covers, by their numbers."""
+        numbered = enumerate(self.level, 1)
+        return {number: level for number, level in numbered if self.only_level in (0, number)}
 
     def plan(self, secret: str) -> list[Planned]:
         """Return a check for each level, with the seed of its first run."""
         return [
             Planned(f"level {number}: {level.name}", self.first_seed(level, secret), level.points)
-            for number, level in enumerate(self.level, 1)
+            for number, level in self.graded_levels().items()
         ]
 
     def first_seed(self, level: Level, secret: str) -> int:

@@ -220,7 +220,7 @@ def mark_client(exercise: Client, text: str, sheet: Sheet) -> Iterator[None]:
     failed: list[Session] = []
     with load() as modules:
         search = FaultSearch(exercise, modules)
-        for level in exercise.level:
+        for level in exercise.graded_levels().values():
             scores = []
             for seed in search.seeds(level, exercise.first_seed(level, sheet.secret)):
                 session = simulate(search.trial(level, seed), modules)
@@ -241,7 +241,10 @@ def mark_client(exercise: Client, text: str, sheet: Sheet) -> Iterator[None]:
             "round trips": round(score.round_trips, 2),
             "outage s": round(score.outage_s, 2),
         }
-        sheet.conclude(f"All {len(totals)} levels: {score}.")
+        scope = (
+            f"Level {exercise.only_level}" if exercise.only_level else f"All {len(totals)} levels"
+        )
+        sheet.conclude(f"{scope}: {score}.")
     elif sheet.explains:
         # Loading anew gives the explanation limits of its own, so it cannot change a mark.
         with suppress(SubmissionError), load() as modules:

@@ -1,7 +1,7 @@
 """A simulated process that runs a student's monitor, and carries out what it asks for.
 
 To the client it looks like a Sentinel. Monitors talk to each other on the same port. A connection
-carries one request at a time, and is used again only for messages and queries.
+carries one request at a time, and is used again after its reply.
 
 The requests of the student's code are those that ``clients/library.py`` lists, and also
 ``("ask", peer, message, timeout_s)``. That one travels as the command ``MESSAGE json``, and its
@@ -15,7 +15,6 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from copy import deepcopy
 from dataclasses import dataclass, field
-from enum import Enum, auto
 from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -42,34 +41,15 @@ CODE_FAILURE: Final = "student-code"
 """The kind of a violation that the student's code has caused, and not a server."""
 
 _REQUESTS_PER_S_MAX: Final = 2000  # of one monitor; a good one makes about 30
-# These calls take time, so that a fault can strike during them. A message leaves later than the
-# disk is written, so there is a moment at which only its sender knows of a decision.
-STORE_US: Final = US_PER_MS
-ASK_DELAY_US: Final = 2 * US_PER_MS
-_COLD_DISK_US: Final = 20 * US_PER_MS  # after a start; a peer's message can arrive in that time
+# A message leaves later than the disk is written, so that a fault can be injected at a moment at
+# which only a candidate knows of its election.
+_STORE_US: Final = US_PER_MS
+_ASK_DELAY_US: Final = 2 * US_PER_MS
 _CARD_LINES: Final = 4  # that the page shows for a monitor
 _CARD_WIDTH: Final = 60
 _END_SHOWN: Final = 100  # characters at each end of a long value in a report
 _REPLICATION_ID: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{32}\b")
-_COMMANDS: Final = "PING INFO ROLE REPLICAOF CONFIG CLIENT FAILOVER MULTI EXEC".split()
-_QUERIES: Final = (b"PING", b"INFO", b"ROLE")
-
-
-class CallKind(Enum):
-    """The calls that show, in any design, that a monitor is taking a step of its protocol."""
-
-    ASK = auto()
-    ANSWER = auto()  # the return of ``on_message``
-    STORE = auto()
-    REPLICAOF = auto()
-
-
-class Call(NamedTuple):
-    """A call that a monitor has begun. A fault in the next microsecond can still stop it."""
-
-    monitor: str
-    kind: CallKind
-    time_us: int
+_COMMANDS: Final = ("PING", "INFO", "ROLE", "REPLICAOF")
 
 
 class RoleChange(NamedTuple):
@@ -78,7 +58,6 @@ class RoleChange(NamedTuple):
     monitor: str
     server: str
     primary: str | None  # the host to follow; None for NO ONE
-    decided_us: int  # when the code called ``lab.send``
 
     def __str__(self) -> str:
         return f"{self.monitor} sent REPLICAOF {self.primary or 'NO ONE'} to {self.server}"
@@ -101,12 +80,9 @@ class MonitorNode(SimNode):
         self.peers = [each for each in run.scenario.sentinels if each != name]
         self.saved: dict[str, object] = {}
         self.announced: str | None = None  # a server's name
-        self.announced_us = 0  # when that last changed
-        self.turns_us: list[int] = []  # the times at which the code has made requests
         self.on_code_failure: Callable[[str], None] = lambda text: run.checkers.fail(
             CODE_FAILURE, text
         )
-        self.on_call: Callable[[Call], None] = lambda call: None
         self.on_answer: Callable[[str], None] = lambda text: None
         self.on_note: Callable[[str], None] = lambda text: None
         self.on_store: Callable[[str], None] = lambda text: None
@@ -126,11 +102,6 @@ class _Request(NamedTuple):
     def is_message(self) -> bool:
         """Whether it is for a peer."""
         return self.port == SENTINEL_PORT
-
-    @property
-    def can_share_connection(self) -> bool:
-        """Whether it neither changes the state of its connection, nor depends on that."""
-        return self.is_message or all(name.upper() in _QUERIES for name, *_ in self.commands)
 
     def encoded(self) -> bytes:
         """Return the commands in RESP."""
@@ -172,7 +143,6 @@ class Monitor:
         self._module = node.free_modules.popleft()
         self._stored = dict(node.saved)  # including the writes that have not reached the disk
         self._origin_us = node.rng.randrange(1000 * US_PER_S)  # of its clock
-        self._readable_us = node.world.now_us + _COLD_DISK_US
         self._recent_requests = 0  # since the last ``cron``
         self._readers: dict[Endpoint, ReplyReader] = {}
         self._exchanges: dict[Endpoint, _Exchange] = {}
@@ -227,14 +197,10 @@ class Monitor:
                 self._carry_out(task, request)
         except (ValueError, TypeError, LookupError) as error:
             node.on_code_failure(f"the code of {node.name} has asked for {error}")
-            return
-        if requests:
-            node.turns_us.append(now_us)
 
     def _announce(self, server: str | None) -> None:
         if server != self._node.announced:
             self._node.announced = server
-            self._node.announced_us = self._node.world.now_us
             self._node.on_announcement()
 
     def _resume(self, task: int, result: tuple[Status, object]) -> None:
@@ -260,23 +226,19 @@ class Monitor:
         match request:
             case ("answer", int(connection), str(answer)):
                 check_size(answer.encode())
-                self._report_call(CallKind.ANSWER)
                 if asker := self._askers.pop(connection, None):
                     _reply(asker, [answer.encode()])
             case ("sleep", float(wait_s)):
                 self._after(duration_us(wait_s), self._resume, task, ("ok", None))
             case ("load", str(key)):
-                wait_us = max(0, self._readable_us - node.world.now_us)
-                self._after(wait_us, self._resume, task, ("ok", deepcopy(self._stored.get(key))))
+                self._after(0, self._resume, task, ("ok", deepcopy(self._stored.get(key))))
             case ("store", str(key), value):
                 self._stored[key] = value
-                self._report_call(CallKind.STORE)
-                self._after(STORE_US, self._finish_store, task, key, value)
+                self._after(_STORE_US, self._finish_store, task, key, value)
             case ("ask", str(peer), str(message), float(timeout_s)) if peer in node.peers:
-                self._report_call(CallKind.ASK)
                 command = [b"MESSAGE", message.encode()]
                 question = _Request(peer, SENTINEL_PORT, [command], duration_us(timeout_s))
-                self._after(ASK_DELAY_US, self._send, task, question.checked())
+                self._after(_ASK_DELAY_US, self._send, task, question.checked())
             case ("send", str(server), list(commands), float(timeout_s)):
                 if server not in _addresses(node):
                     raise ValueError(f"the server {server[:40]!r}, which is not in lab.servers")
@@ -294,19 +256,16 @@ class Monitor:
         node.saved[key] = value
         self._resume(task, ("ok", None))
 
-    def _report_call(self, kind: CallKind) -> None:
-        self._node.on_call(Call(self._node.name, kind, self._node.world.now_us))
-
     def _role_changes(self, server: str, commands: list[list[bytes]]) -> Iterator[RoleChange]:
         node = self._node
         for command in commands:
             match [text(word).lower() for word in command]:
                 case ["replicaof", "no", "one"]:
-                    yield RoleChange(node.name, server, None, node.world.now_us)
+                    yield RoleChange(node.name, server, None)
                 case ["replicaof", address, _]:
                     host = node.network.find(address)
                     primary = host.name if host else address
-                    yield RoleChange(node.name, server, primary, node.world.now_us)
+                    yield RoleChange(node.name, server, primary)
 
     # Connections
 
@@ -314,10 +273,8 @@ class Monitor:
         node = self._node
         host, port, commands, timeout_us = request
         role_changes = list(self._role_changes(host, commands))
-        if role_changes:
-            self._report_call(CallKind.REPLICAOF)
         exchange = _Exchange(task, request, node.world.now_us + timeout_us, role_changes)
-        reused = self._take_unused(host) if request.can_share_connection else None
+        reused = self._take_unused(host)
         endpoint = reused or node.network.connect(node, node.host, host, port)
         self._exchanges[endpoint] = exchange
         self._after(timeout_us, self._time_out, endpoint, exchange)
@@ -335,13 +292,7 @@ class Monitor:
         return None
 
     def _time_out(self, endpoint: Endpoint, exchange: _Exchange) -> None:
-        if self._exchanges.get(endpoint) is not exchange:
-            return
-        if exchange.request.is_message and self._node.resumed_us == self._node.world.now_us:
-            # After a pause, the messages that have been waiting come first, as in asyncio. So a
-            # candidate can hear of its successor while it is still counting its own votes.
-            self._after(1, self._time_out, endpoint, exchange)
-        else:
+        if self._exchanges.get(endpoint) is exchange:
             self._end(endpoint, "timeout", f"{exchange.request.host}: no reply in time")
 
     def _end(self, endpoint: Endpoint, status: Status, value: object) -> None:
@@ -353,7 +304,7 @@ class Monitor:
             self._readers.pop(endpoint, None)
             # A reset drops what a partition holds back, so no command arrives after its timeout.
             endpoint.reset()
-        elif exchange.request.can_share_connection and exchange.request.host not in self._unused:
+        elif exchange.request.host not in self._unused:
             self._unused[exchange.request.host] = endpoint
         else:
             del self._readers[endpoint]
@@ -420,11 +371,8 @@ def abridged(value: str) -> str:
 
 def _check_allowed(command: list[bytes]) -> None:
     """Raise ValueError, with a phrase, if a monitor may not send a command."""
-    words = [text(word).upper() for word in command]
-    if not words or words[0] not in _COMMANDS:
+    if not command or text(command[0]).upper() not in _COMMANDS:
         raise ValueError(f"a command other than {', '.join(_COMMANDS)}")
-    if words[:2] == ["CONFIG", "REWRITE"]:
-        raise ValueError("CONFIG REWRITE, but a server must restart in its first role")
 
 
 def _reply(endpoint: Endpoint, words: Reply) -> None:

@@ -1,6 +1,6 @@
 """What the module ``lab`` offers to a monitor, in addition to ``clients/library.py``.
 
-This file is not imported: its text follows that file's, beside the student's file. A monitor can
+This file is not imported: its text follows that file's, in the student's process. A monitor can
 have several *tasks*, each a coroutine. They take turns only where one of them has an ``await``.
 A call from the host may cross to another process, so each one runs all tasks that are ready.
 """
@@ -60,7 +60,7 @@ def show(**values: object) -> None:
 
 
 def start(coroutine: Coroutine[Any, Any, Any]) -> None:
-    """Run a coroutine beside the others, as ``asyncio.create_task`` would."""
+    """Run a coroutine as a new task, as ``asyncio.create_task`` would."""
     if not isinstance(coroutine, Coroutine):
         raise TypeError("lab.start takes the result of calling an 'async def' function")
     _ready.append((len(_tasks), None))
@@ -68,7 +68,7 @@ def start(coroutine: Coroutine[Any, Any, Any]) -> None:
 
 
 async def gather(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
-    """Run coroutines side by side. Return the result of each, or the OSError that it raised."""
+    """Run coroutines concurrently. Return the result of each, or the OSError that it raised."""
     results: dict[int, Any] = {}
     caller = _current
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.course.exercises.algorithms.failover.hosts import CODE_FAILURE, Monitor, MonitorNode
@@ -19,9 +19,6 @@ if TYPE_CHECKING:
     from pyredis.course.exercises.submission import Module
     from pyredis.lab.checks.outcome import Violation
     from pyredis.lab.scenario.model import Scenario
-
-Code = Callable[["MonitorRun"], Iterable["Module"]]
-"""Returns the loaded files for the monitors of a run, at least one for each."""
 
 _MESSAGE_SHOWN: Final = 200  # characters
 
@@ -69,7 +66,7 @@ class _MonitorKind(DeploymentKind):
 
 
 class LenientRun(Simulation):
-    """A simulation without the checks that know Sentinel's rules, so that any design may pass."""
+    """A simulation without the checks that read the internal state of a Sentinel."""
 
     def report(self, violation: Violation) -> None:
         """Stop only for a rule of the task, or for a failure of the student's code."""
@@ -82,19 +79,12 @@ class LenientRun(Simulation):
 
 
 class MonitorRun(LenientRun):
-    """A run of a student's monitors, which have ``limit_us`` to respond to a fault."""
+    """A run of a student's monitors. ``modules`` has a loaded file for each, and a spare one."""
 
-    def __init__(self, scenario: Scenario, seed: int, code: Code, limit_us: int) -> None:
-        modules: deque[Module] = deque()
-        super().__init__(scenario, seed, kind=_MonitorKind(modules))
-        modules.extend(code(self))
+    def __init__(self, scenario: Scenario, seed: int, modules: Iterable[Module]) -> None:
+        super().__init__(scenario, seed, kind=_MonitorKind(deque(modules)))
         for node in self.nodes.values():
             # These observers serve the checks of the servers, which cost time and do not count.
             node.on_batch = None
             node.on_request = None
-        self.rules = RuleChecker(self, limit_us)
-        self._code = code
-
-    def repetition(self, scenario: Scenario) -> MonitorRun:
-        """Return a new run with the same seed and code. With the same steps, it is the same run."""
-        return MonitorRun(scenario, self.world.seed, self._code, self.rules.limit_us)
+        self.rules = RuleChecker(self)

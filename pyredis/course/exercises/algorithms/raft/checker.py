@@ -6,7 +6,14 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple, NoReturn
 
 from pyredis.course.exercises.algorithms.raft import elections, replication
-from pyredis.course.exercises.algorithms.raft.rule import HOLDS, PROGRESS, UNTESTED, Rule, Topic
+from pyredis.course.exercises.algorithms.raft.rule import (
+    HOLDS,
+    PROGRESS,
+    UNTESTED,
+    Critical,
+    Rule,
+    Topic,
+)
 from pyredis.course.exercises.algorithms.raft.step import Evidence, Step
 
 CHECKS: Final = (replication.restart, *elections.CHECKS, *replication.CHECKS)
@@ -48,7 +55,7 @@ class Moment(NamedTuple):
 
 
 class Problem(NamedTuple):
-    """The first broken rule of a run."""
+    """A broken rule."""
 
     rule: Rule
     reason: str
@@ -69,7 +76,8 @@ class RunChecker:
         self.clock: Callable[[], int] = lambda: 0  # in microseconds; the run sets it
         self.held: set[str] = set()  # the names of the rules that have held at least once
         self.broken: set[str] = set()
-        self.problem: Problem | None = None
+        self.problem: Problem | None = None  # the first one
+        self.critical: Problem | None = None  # the first one that is unsafe, or prevents progress
         self.record: list[Moment] = []  # the events up to the first broken rule
         self.steps = 0
         self._requests = 0
@@ -87,6 +95,8 @@ class RunChecker:
             verdict = function(step, evidence)
             if verdict is HOLDS:
                 self.held.add(rule.name)
+            elif isinstance(verdict, Critical):
+                self.fail_critically(rule, f"{step.me} {verdict.reason}", step)
             elif verdict is not UNTESTED:
                 self.fail(rule, f"{step.me} {verdict}", step)
         self.steps += 1
@@ -101,9 +111,24 @@ class RunChecker:
         if self.problem is None:
             self.problem = Problem(rule, reason, self.clock(), step)
 
-    def stop(self, rule: Rule, reason: str, step: Step | None = None) -> NoReturn:
-        """Record that a rule is broken, and raise RunStopped."""
+    def fail_critically(self, rule: Rule, reason: str, step: Step | None = None) -> None:
+        """Record that a rule is broken in a way that is unsafe, or that prevents progress."""
+        if self.critical is None:
+            self.critical = Problem(rule, reason, self.clock(), step)
         self.fail(rule, reason, step)
+
+    def stop(self, rule: Rule, reason: str, step: Step | None = None) -> NoReturn:
+        """Record a critical problem after which the run cannot go on, and raise RunStopped."""
+        self.fail_critically(rule, reason, step)
+        raise RunStopped
+
+
+class CriticalRunChecker(RunChecker):
+    """A checker that stops the run at the first critical problem."""
+
+    def fail_critically(self, rule: Rule, reason: str, step: Step | None = None) -> NoReturn:
+        """Record the problem, and raise RunStopped."""
+        super().fail_critically(rule, reason, step)
         raise RunStopped
 
 

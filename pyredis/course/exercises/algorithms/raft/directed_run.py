@@ -511,17 +511,18 @@ class DirectedRun:
                 response = self._answer(send, rng)
                 first_rounds.setdefault(response, number)
                 self._deliver(response)
-            flaws = [flaw for peer in peers if (flaw := self._why_behind(peer, rng))]
-            if not sends or not flaws:
+            lags = [lag for peer in peers if (lag := self._why_behind(peer, rng))]
+            if not sends or not lags:
                 self.heartbeat(rng)
-            flaws = flaws or self._needless_requests(peers)
+            flaws = lags or self._needless_requests(peers)
             if not flaws:
                 if self._subject.commit_index:
                     self._checker.held.add(CATCH_UP.name)
                 return
             if number - max(first_rounds.values(), default=0) >= _STALLED_ROUNDS:
                 stall = f"{_STALLED_ROUNDS} rounds of messages have changed nothing"
-                self._checker.fail(CATCH_UP, f"{flaws[0]}, and {stall}")
+                fail = self._checker.fail_critically if lags else self._checker.fail
+                fail(CATCH_UP, f"{flaws[0]}, and {stall}")
 
     def _take_requests(self, peers: list[str]) -> list[Send]:
         """Remove the open AppendEntries to these peers, and return the first few to each."""

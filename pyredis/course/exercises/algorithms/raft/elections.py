@@ -11,6 +11,7 @@ from typing import Final
 from pyredis.course.exercises.algorithms.raft.rule import (
     HOLDS,
     UNTESTED,
+    Critical,
     Topic,
     Verdict,
     holds_if,
@@ -40,6 +41,11 @@ def _may_resign(step: Step, evidence: Evidence) -> bool:
     return step.before.role is Role.LEADER and is_occasion and 1 + answers < step.majority
 
 
+def _agrees(step: Step) -> bool:
+    """Return whether the member grants a vote or acknowledges entries, in whatever term."""
+    return bool(step.granted) or (isinstance(step.reply, AppendEntriesReply) and step.reply.success)
+
+
 def _is_up_to_date(request: RequestVote, step: Step) -> bool:
     log = step.log_before
     return (request.last_log_term, request.last_log_index) >= (log.last_term, log.last_index)
@@ -61,12 +67,17 @@ def later_term(step: Step, evidence: Evidence) -> Verdict:
         return UNTESTED
     seen = step.seen_term
     old, new = step.before.current_term, step.after.current_term
+    if new < old:
+        return Critical(f"goes back from term {old} to term {new}")
+    if new > old and step.after.role is not Role.FOLLOWER:
+        return Critical(f"enters term {new} as a {step.after.role.value}, and not as a follower")
     if seen is None or seen <= old:
         return UNTESTED if new == old else f"goes from term {old} to term {new} without a reason"
     if new == old and not step.granted and _may_ignore_candidate(step, evidence):
         return UNTESTED
-    if new != seen or step.after.role is not Role.FOLLOWER:
-        return f"sees the later term {seen}, but is then a {step.after.role.value} in term {new}"
+    if new != seen:
+        reason = f"sees the later term {seen}, but is then a {step.after.role.value} in term {new}"
+        return Critical(reason) if _agrees(step) else reason
     return HOLDS
 
 
@@ -76,13 +87,12 @@ def earlier_term(step: Step, evidence: Evidence) -> Verdict:
     if step.request is None or step.reply is None:
         return UNTESTED
     term = step.after.current_term
+    is_earlier = step.request.term < step.before.current_term
+    if is_earlier and _agrees(step):
+        return Critical(f"is in term {term}, but accepts a request of term {step.request.term}")
     if step.reply.term != term:
         return f"is in term {term}, but replies with term {step.reply.term}"
-    if step.request.term >= step.before.current_term:
-        return UNTESTED
-    if step.granted or (isinstance(step.reply, AppendEntriesReply) and step.reply.success):
-        return f"is in term {term}, but accepts a request of term {step.request.term}"
-    return HOLDS
+    return holds_if(is_earlier)
 
 
 @rule(Topic.LATE_MESSAGES, "5.1")
@@ -95,7 +105,7 @@ def late_reply(step: Step, evidence: Evidence) -> Verdict:
         step.stays_leader and step.after.match_index != step.before.match_index
     ):
         request = f"its request of term {response.request.term}"
-        return f"is in term {step.after.current_term}, but counts the reply to {request}"
+        return Critical(f"is in term {step.after.current_term}, but counts the reply to {request}")
     return holds_if(step.before.role is not Role.FOLLOWER)
 
 
@@ -113,14 +123,18 @@ def one_vote(step: Step, evidence: Evidence) -> Verdict:
     earlier = step.before.voted_for if step.keeps_term else None
     if request := step.granted:
         if earlier not in (None, request.candidate_id):
-            return f"votes for {request.candidate_id} in term {term}, after its vote for {earlier}"
+            return Critical(
+                f"votes for {request.candidate_id} in term {term}, after its vote for {earlier}"
+            )
         if vote != request.candidate_id:
-            return f"grants its vote to {request.candidate_id}, but voted_for is {vote}"
+            return Critical(f"grants its vote to {request.candidate_id}, but voted_for is {vote}")
         return HOLDS
     if vote == earlier:
         return UNTESTED
     if earlier is not None:
-        return f"has voted for {earlier} in term {term}, but sets voted_for to {vote} in that term"
+        return Critical(
+            f"has voted for {earlier} in term {term}, but sets voted_for to {vote} in that term"
+        )
     if step.from_leader and vote == step.from_leader.leader_id:
         return UNTESTED  # An unused vote may go to the winner.
     return f"has granted no vote in term {term}, but voted_for is {vote}"
@@ -135,7 +149,9 @@ def election_restriction(step: Step, evidence: Evidence) -> Verdict:
     if request and not _is_up_to_date(request, step):
         theirs = f"entry {request.last_log_index} of term {request.last_log_term}"
         own = f"entry {step.log_before.last_index} of term {step.log_before.last_term}"
-        return f"votes for a log that ends with {theirs}, although its own ends with {own}"
+        return Critical(
+            f"votes for a log that ends with {theirs}, although its own ends with {own}"
+        )
     return holds_if(request and step.log.last_index)
 
 
@@ -173,13 +189,17 @@ def start_election(step: Step, evidence: Evidence) -> Verdict:
         return UNTESTED
     after, term = step.after, step.before.current_term + 1
     if after.role is Role.LEADER and after.current_term == term:
-        return f"leads term {term} at once, although no peer can have voted in that term yet"
+        return Critical(
+            f"leads term {term} at once, although no peer can have voted in that term yet"
+        )
+    if after.role is not Role.FOLLOWER and after.current_term < term:
+        return Critical(f"stands in term {after.current_term}, and not in the new term {term}")
     if after.role is not Role.CANDIDATE or after.current_term != term:
         return (
             f"is a {after.role.value} in term {after.current_term}, not a candidate in term {term}"
         )
     if after.voted_for != step.me:
-        return f"starts an election, but voted_for is {after.voted_for}"
+        return Critical(f"starts an election, but voted_for is {after.voted_for}")
     asked = [send.peer for send in step.sends if isinstance(send.request, RequestVote)]
     if missing := [peer for peer in step.peers if peer not in asked]:
         return f"sends no RequestVote to {', '.join(missing)}"
@@ -198,8 +218,16 @@ def vote_request(step: Step, evidence: Evidence) -> Verdict:
         )
         for name, sent, expected in zip(RequestVote._fields, request, true, strict=True):
             if sent != expected:
-                return f"sends RequestVote with {name}={sent} instead of {expected}"
+                reason = f"sends RequestVote with {name}={sent} instead of {expected}"
+                return Critical(reason) if _claims_too_much(request, true) else reason
     return holds_if(requests)
+
+
+def _claims_too_much(sent: RequestVote, true: RequestVote) -> bool:
+    """Return whether a request could win a vote that the true request would not win."""
+    if sent.term != true.term or sent.candidate_id != true.candidate_id:
+        return True
+    return (sent.last_log_term, sent.last_log_index) > (true.last_log_term, true.last_log_index)
 
 
 @rule(Topic.ELECTIONS, "Figure 2, Candidates; 5.2")
@@ -209,11 +237,11 @@ def win_election(step: Step, evidence: Evidence) -> Verdict:
     """
     has_majority = len(step.votes) >= step.majority
     if step.becomes_leader and step.before.role is Role.FOLLOWER:
-        return "becomes the leader, although it was a follower and not a candidate"
+        return Critical("becomes the leader, although it was a follower and not a candidate")
     if step.becomes_leader and not has_majority:
-        return f"becomes the leader with only {_tally(step)}"
+        return Critical(f"becomes the leader with only {_tally(step)}")
     if step.after.role is Role.CANDIDATE and step.response and has_majority:
-        return f"stays a candidate with {_tally(step)}"
+        return Critical(f"stays a candidate with {_tally(step)}")
     return holds_if(step.becomes_leader)
 
 
@@ -290,7 +318,7 @@ def append_request(step: Step, evidence: Evidence) -> Verdict:
     requests = [send.request for send in step.sends if isinstance(send.request, AppendEntries)]
     for request in requests:
         if flaw := _flaw_of(request, step):
-            return f"sends AppendEntries {flaw}"
+            return Critical(f"sends AppendEntries {flaw}")
     return holds_if(requests)
 
 

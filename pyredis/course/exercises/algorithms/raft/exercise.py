@@ -1,7 +1,8 @@
 """The exercise in which a student writes the module ``pyredis/raft/rules.py``.
 
 A seed of a level stands for several runs: a directed run for each opening, and then, if these have
-broken no rule, a run of a group or of servers.
+found no critical problem, a run of a group or of servers. A problem is *critical* if it is unsafe
+or prevents progress.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from pyredis.course.exercises.algorithms.exercise import Algorithm, Level, Modul
 from pyredis.course.exercises.algorithms.raft import directed_run, group_run, report, server_run
 from pyredis.course.exercises.algorithms.raft.checker import (
     CHECKS,
+    CriticalRunChecker,
     RunChecker,
     RunStopped,
     StrictRunChecker,
@@ -89,6 +91,7 @@ class RaftLevel(Level):
     """A level whose ``faults`` are values of ``FaultKind``, for the runs of a group."""
 
     topic: int  # a value of ``Topic``
+    hint: str  # for a broken rule that is not about a single call
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -96,6 +99,7 @@ class OwnRaft(Algorithm):
     """Write Raft's rules."""
 
     kind = "raft"
+    overall_check = "safety and progress"
 
     head: str  # the start of the file that a student fills in
     methods: str  # the end of that file
@@ -142,27 +146,26 @@ class OwnRaft(Algorithm):
         topic, module = _topic(level), modules[_MODULE]
         *directed, last = _trials(level, seed)
         checkers = []
-        # After a failure, the last level has no other rules that could earn credit.
-        checker_class = StrictRunChecker if topic is Topic.SERVER else RunChecker
+        # After a critical problem, the last level has no other rules that could earn credit.
+        checker_class = CriticalRunChecker if topic is Topic.SERVER else RunChecker
         for trial in directed:
             checkers.append(trial.check(module, checker_class(topic)))
-            if topic is Topic.SERVER and checkers[-1].problem:
+            if topic is Topic.SERVER and checkers[-1].critical:
                 break
-        if not any(checker.problem for checker in checkers):
-            checkers.append(last.check(module, StrictRunChecker(topic)))
+        if not any(checker.critical for checker in checkers):
+            checkers.append(last.check(module, CriticalRunChecker(topic)))
         held = frozenset({CONTRACT.name}).union(*(checker.held for checker in checkers))
         broken = frozenset[str]().union(*(checker.broken for checker in checkers))
         failed = next((checker for checker in checkers if checker.problem), None)
         if failed is None:
             return Result(held=held)
-        # If a Figure 2 rule fails, give no credit for Figure 3: it may have held by luck.
-        forfeited = frozenset(rule.name for rule in _last_run_rules(topic))
-        return _result(level, failed)._replace(held=held, broken=broken, forfeited=forfeited)
+        critical = next((report.summary(each.critical) for each in checkers if each.critical), "")
+        return _result(level, failed)._replace(held=held, broken=broken, critical=critical)
 
     def quick_check(self, secret: str, modules: Modules) -> str:
         """Make a few of the grade's directed runs, and return the first broken rule, or ""."""
-        for number, level in enumerate(self.level, 1):
-            if level.topic == Topic.SERVER:
+        for number, level in self.graded_levels().items():
+            if _topic(level) is Topic.SERVER:
                 continue  # This level adds no rule of Figure 2.
             *directed, _ = _trials(level, self.seeds(level, secret)[0])
             for trial in directed:
@@ -213,6 +216,7 @@ def _trials(level: Level, seed: int) -> Iterator[_Trial]:
 
 
 def _result(level: Level, checker: RunChecker) -> Result:
+    assert isinstance(level, RaftLevel)
     problem = checker.problem
     if problem is None:
         return Result()

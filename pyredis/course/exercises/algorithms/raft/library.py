@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.raft.actions import Save, Send
-from pyredis.raft.contract import Call, Contract, Effects, Variables, checked_entries
+from pyredis.raft.contract import Call, Contract, ContractError, Effects, Variables, checked_entries
 from pyredis.raft.log import Log
 from pyredis.raft.messages import (
     AppendEntries,
@@ -50,8 +50,14 @@ class Report(NamedTuple):
     next_index: str  # only to be shown to the student
 
 
+class Breach(NamedTuple):
+    """Takes the place of a report if a call has broken the contract."""
+
+    reason: str
+
+
 _MESSAGES: Final = (RequestVote, RequestVoteReply, AppendEntries, AppendEntriesReply)
-_RECORDS: Final = (*_MESSAGES, Save, Send, Call, Variables, Effects, Start, Report)
+_RECORDS: Final = (*_MESSAGES, Save, Send, Call, Variables, Effects, Start, Report, Breach)
 _RECORD_BY_NAME: Final[dict[str, Any]] = {record.__name__: record for record in _RECORDS}
 _JSON_TYPES: Final = frozenset((int, str, bool, dict, type(None)))
 _SHOWN_MAX: Final = 200  # characters of next_index
@@ -84,7 +90,7 @@ _ENCODER: Final = json.JSONEncoder(separators=(",", ":"), check_circular=False)
 _DECODER: Final = json.JSONDecoder(object_hook=_untagged)
 
 
-def encode(record: Start | Call | Report) -> str:
+def encode(record: Start | Call | Report | Breach) -> str:
     """Return a record as text."""
     return _ENCODER.encode(_tagged(record))
 
@@ -170,5 +176,8 @@ def compact(member: str, index: int, term: int) -> None:
 
 
 def step(member: str, call: str) -> str:
-    """Make an encoded ``Call``, and return its encoded ``Report``."""
-    return encode(_processes[member].perform(decode(call)))
+    """Make an encoded ``Call``, and return its encoded ``Report`` or ``Breach``."""
+    try:
+        return encode(_processes[member].perform(decode(call)))
+    except ContractError as error:
+        return encode(Breach(str(error)))

@@ -10,10 +10,10 @@ from random import Random
 from typing import Any, Final, NamedTuple
 
 from pyredis.course.exercises.algorithms.raft.checker import Printed, RunChecker
-from pyredis.course.exercises.algorithms.raft.library import Report, Start, decode, encode
+from pyredis.course.exercises.algorithms.raft.library import Breach, Report, Start, decode, encode
 from pyredis.course.exercises.algorithms.raft.rule import CONTRACT
 from pyredis.course.exercises.algorithms.raft.step import Disk, Evidence, FrozenLog, Response, Step
-from pyredis.course.exercises.submission import Module, SubmissionError
+from pyredis.course.exercises.submission import TEXT_MAX, Module, SubmissionError
 from pyredis.raft.actions import Save, Send
 from pyredis.raft.adapter import Adapter
 from pyredis.raft.contract import Call, ContractError, Effects, checked_entries
@@ -126,6 +126,8 @@ class Member(Adapter):
         """Decode a report, and carry out its saves. Raises ContractError or SubmissionError."""
         try:
             report = decode(text)
+            if isinstance(report, Breach):
+                raise SubmissionError(str(report.reason)[:TEXT_MAX])
             effects = self.contract.checked(call, report.effects)
             new_entries = checked_entries("self.log", report.new_entries)
             kept = range(len(self.frozen_log.entries) + 1).index(report.kept_entries)

@@ -11,6 +11,7 @@ from pyredis.course.exercises.algorithms.raft.library import common_length
 from pyredis.course.exercises.algorithms.raft.rule import (
     HOLDS,
     UNTESTED,
+    Critical,
     Topic,
     Verdict,
     holds_if,
@@ -34,7 +35,7 @@ def consistency_check(step: Step, evidence: Evidence) -> Verdict:
     is_match = step.log_before.has(request.prev_log_index, request.prev_log_term)
     entry = f"entry {request.prev_log_index} of term {request.prev_log_term}"
     if step.accepted and not is_match:
-        return f"replies with success, although its log has no {entry}"
+        return Critical(f"replies with success, although its log has no {entry}")
     if is_match and not step.accepted:
         return f"refuses its leader's request, although its log matches at {entry}"
     return holds_if(not is_match)
@@ -58,7 +59,7 @@ def store_entries(step: Step, evidence: Evidence) -> Verdict:
         return UNTESTED
     missing = request.entries[index - request.prev_log_index - 1 :]
     if step.log != step.log_before.replaced_from(index, missing):
-        return (
+        return Critical(
             f"should keep its log before index {index}, and from there on have only the request's "
             f"entries, up to index {last_new_index(request)}"
         )
@@ -83,13 +84,17 @@ def keep_entries(step: Step, evidence: Evidence) -> Verdict:
         return UNTESTED  # The entry at prev_log_index conflicts too, and may be deleted.
     index = old.base_index + common_length(old.entries, new.entries) + 1
     if index <= old.last_index:
-        return f"deletes its entry {index}, which conflicts with no entry that it has accepted"
+        return Critical(
+            f"deletes its entry {index}, which conflicts with no entry that it has accepted"
+        )
     term = step.after.current_term
     if step.after.role is Role.LEADER and old.last_term != term:
         if new.entries == (*old.entries, Entry(term, b"")):
             return UNTESTED
-        return f'begins its term with something other than one Entry({term}, b"")'
-    return f"appends an entry at index {index}, where neither a leader nor a client has put one"
+        return Critical(f'begins its term with something other than one Entry({term}, b"")')
+    return Critical(
+        f"appends an entry at index {index}, where neither a leader nor a client has put one"
+    )
 
 
 @rule(Topic.REPLICATION, "Figure 2, State, commitIndex")
@@ -118,14 +123,16 @@ def follower_commit(step: Step, evidence: Evidence) -> Verdict:
     if index <= step.before.commit_index:
         return UNTESTED
     if index > term.leader_commit:
-        return (
+        return Critical(
             f"commits entry {index}, but the leader of its term has announced {term.leader_commit}"
         )
     # Earlier requests of this term prove a match too, and so does an entry of this term.
     has_own_term = step.log.last_term == step.after.current_term
     matched = step.log.last_index if has_own_term else term.accepted_index
     if index > matched:
-        return f"commits entry {index}, but its log is known to match only up to index {matched}"
+        return Critical(
+            f"commits entry {index}, but its log is known to match only up to index {matched}"
+        )
     return HOLDS
 
 
@@ -140,7 +147,9 @@ def append_command(step: Step, evidence: Evidence) -> Verdict:
     entry = Entry(step.before.current_term, step.call.arguments[0])
     if step.log.entries != (*step.log_before.entries, entry):
         index = step.log_before.last_index + 1
-        return f"should add only entry {index} to its log, with term {entry.term} and this command"
+        return Critical(
+            f"should add only entry {index} to its log, with term {entry.term} and this command"
+        )
     return HOLDS
 
 
@@ -153,7 +162,7 @@ def new_leader(step: Step, evidence: Evidence) -> Verdict:
         return UNTESTED
     for peer, index in step.after.match_index.items():
         if index:
-            return f"begins to lead with a match_index of {index} for {peer}"
+            return Critical(f"begins to lead with a match_index of {index} for {peer}")
     last_index = step.log_before.last_index
     allowed = (last_index, step.log.last_index)  # They differ if it has added an empty entry.
     for peer, request in step.sends:
@@ -174,7 +183,7 @@ def record_match(step: Step, evidence: Evidence) -> Verdict:
     for peer, index in step.after.match_index.items():
         proven = evidence.term.acknowledged[peer]
         if index > proven and index > step.before.match_index[peer]:
-            return (
+            return Critical(
                 f"sets match_index to {index} for {peer}, which has confirmed {proven} in this term"
             )
     # A leader may ignore replies that are out of order, and replies to mere heartbeats.
@@ -223,7 +232,9 @@ def leader_commit(step: Step, evidence: Evidence) -> Verdict:
     index, size = step.after.commit_index, len(step.peers) + 1
     has_advanced = index > step.before.commit_index
     if has_advanced and (copies := len(_holders(index, step, evidence))) < step.majority:
-        return f"commits entry {index}, which only {copies} of {size} members are known to have"
+        return Critical(
+            f"commits entry {index}, which only {copies} of {size} members are known to have"
+        )
     if step.call.method == "on_heartbeat_timeout":
         due = _majority_index(step)
         if index < due and step.log.term_at(due) == step.after.current_term:
@@ -244,7 +255,9 @@ def own_term(step: Step, evidence: Evidence) -> Verdict:
         return holds_if(step.log.term_at(step.before.commit_index + 1) != term)
     if len(_holders(index, step, evidence)) == len(step.peers) + 1:
         return UNTESTED  # Section 5.4.2 notes that an entry on every member is safe.
-    return f"leads term {term}, and commits up to entry {index} of term {step.log.term_at(index)}"
+    return Critical(
+        f"leads term {term}, and commits up to entry {index} of term {step.log.term_at(index)}"
+    )
 
 
 # Saving
@@ -268,7 +281,9 @@ def save_term(step: Step, evidence: Evidence) -> Verdict:
     """A call that replies, sends or saves ends with ``current_term`` saved."""
     action, term = _reason_to_save(step), step.after.current_term
     if action and step.disk.current_term != term:
-        return f"{action} in term {term}, but persist has last saved term {step.disk.current_term}"
+        return Critical(
+            f"{action} in term {term}, but persist has last saved term {step.disk.current_term}"
+        )
     return holds_if(action and not step.keeps_term)
 
 
@@ -277,7 +292,9 @@ def save_vote(step: Step, evidence: Evidence) -> Verdict:
     """A call that replies, sends or saves ends with ``voted_for`` saved."""
     action, vote = _reason_to_save(step), step.after.voted_for
     if action and step.disk.voted_for != vote:
-        return f"{action} with voted_for={vote}, but persist has last saved {step.disk.voted_for}"
+        return Critical(
+            f"{action} with voted_for={vote}, but persist has last saved {step.disk.voted_for}"
+        )
     return holds_if(step.granted)
 
 
@@ -287,7 +304,9 @@ def save_log(step: Step, evidence: Evidence) -> Verdict:
     action = _reason_to_save(step)
     if action and step.disk.log != step.log:
         index = step.log.base_index + common_length(step.disk.log.entries, step.log.entries) + 1
-        return f"{action}, but has not called persist since its log changed at index {index}"
+        return Critical(
+            f"{action}, but has not called persist since its log changed at index {index}"
+        )
     return holds_if(action and step.log != step.log_before)
 
 
@@ -299,9 +318,9 @@ def restart(step: Step, evidence: Evidence) -> Verdict:
     for name in ("role", "current_term", "voted_for", "commit_index"):
         expected, found = getattr(step.before, name), getattr(step.after, name)
         if found != expected:
-            return f"leaves __init__ with {name}={found} instead of {expected}"
+            return Critical(f"leaves __init__ with {name}={found} instead of {expected}")
     if step.log != step.log_before:
-        return "changes its log as it starts"
+        return Critical("changes its log as it starts")
     return holds_if(step.before.voted_for == step.me)
 
 

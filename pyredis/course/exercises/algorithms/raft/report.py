@@ -23,16 +23,18 @@ _ENTRIES_MAX: Final = 10  # Longer lists of entries are shown as ranges.
 _NOTATION: Final = "An entry is shown as index:term."
 
 
-def headline(problem: Problem) -> str:
-    """Return sentences that say what has happened, and what the rule demands."""
-    rule = problem.rule
+def summary(problem: Problem) -> str:
+    """Return sentences that name the broken rule, and say what has happened."""
     where = f"In {problem.step.call.method}," if problem.step else f"At {_time(problem.time_us)},"
+    return f"The rule '{problem.rule.name}' is broken. {where} {problem.reason}."
+
+
+def headline(problem: Problem) -> str:
+    """Return the summary, followed by what the rule demands."""
+    rule = problem.rule
     if rule is CONTRACT:
-        return f"The rule 'contract' is broken. {where} {problem.reason}."
-    return (
-        f"The rule '{rule.name}' is broken. {where} {problem.reason}. "
-        f"The rule ({rule.place}): {rule.sentence}"
-    )
+        return summary(problem)
+    return f"{summary(problem)} The rule ({rule.place}): {rule.sentence}"
 
 
 def details(problem: Problem, record: Sequence[Moment]) -> Iterator[str]:

@@ -42,7 +42,17 @@ class Passed(Enum):
 HOLDS: Final = Passed.HOLDS
 UNTESTED: Final = Passed.UNTESTED
 
-Verdict = Passed | str
+
+class Critical(NamedTuple):
+    """A violation that can elect two leaders, corrupt the committed log, or stall the group.
+
+    Many rules also have minor violations: a second vote is critical, and a needless refusal is not.
+    """
+
+    reason: str
+
+
+Verdict = Passed | Critical | str
 """A string says how the rule is broken. It continues a sentence after the member's name."""
 
 CheckFunction = Callable[[Step, Evidence], Verdict]

@@ -1,7 +1,4 @@
-"""Four right monitors, and wrong ones that lack what a level teaches.
-
-The right ones were written independently of each other, and three of them from the task alone.
-"""
+"""Right monitors with the design of the lessons, and wrong ones that lack a part of it."""
 
 from __future__ import annotations
 
@@ -17,10 +14,13 @@ from pyredis.course.exercises.marks import load_locally
 _FOLDER = Path(__file__).parent
 SOLUTIONS = {
     "model": (_FOLDER / "model.txt").read_text("utf-8"),
-    "lease": (_FOLDER / "lease.txt").read_text("utf-8"),
-    "paxos": (_FOLDER / "paxos.txt").read_text("utf-8"),
-    "views": (_FOLDER / "views.txt").read_text("utf-8"),
+    "single loop": (_FOLDER / "single_loop.txt").read_text("utf-8"),
 }
+TIMINGS = {
+    "hasty": "DOWN_AFTER = 0.7; HELLO_PERIOD = 0.5; VOTE_PAUSE = 1; CORRECTION_DELAY = 1",
+    "patient": "PERIOD = 1; DOWN_AFTER = 3; HELLO_PERIOD = 2; VOTE_PAUSE = 4; CORRECTION_DELAY = 8",
+}
+SOLUTIONS |= {name: SOLUTIONS["model"] + timing for name, timing in TIMINGS.items()}
 LONER = (_FOLDER / "loner.txt").read_text("utf-8")
 LEVELS = range(1, 6)
 
@@ -40,88 +40,56 @@ class Mistake(NamedTuple):
         return SOLUTIONS[self.solution].replace(self.old, self.new, 1)
 
 
+_LOAD = 'state.update(await lab.load("state") or {})'
+_IS_NEWER = 'config_epoch > state["config_epoch"]'
+
 MISTAKES = {
     "it promotes the first replica": Mistake(1, "max(offsets, key=offsets.get)", "min(offsets)"),
-    "it compares offsets as strings": Mistake(1, "server: int(", "server: str("),
+    "it promotes the last replica": Mistake(
+        1, "replicas.sort(", "sorted(replicas, ", "single loop"
+    ),
+    "it compares offsets as strings": Mistake(1, "each: int(", "each: str("),
+    "it waits for both replicas": Mistake(1, "not offsets", "len(offsets) < 2"),
     "it leaves a primary that returns alone": Mistake(
         1, "source(infos[server]) != primary", "source(infos[server]) not in (None, primary)"
     ),
-    "it announces only the first primary": Mistake(
-        1, 'announce(own["primary"])', "announce(lab.servers[0])"
+    "it announces only the first primary": Mistake(1, "lab.announce(primary)", "pass"),
+    "it has no quorum": Mistake(2, "min(2, MONITORS)", "1"),
+    "it ignores the reports of its peers": Mistake(2, " and reports >= NEEDED", "", "single loop"),
+    "it believes replicas whose links are down": Mistake(
+        2, "< QUORUM:", """< QUORUM and str(await survey()).count("'down'") < 2:"""
     ),
-    "it believes any replica whose link is down": Mistake(
-        2, "alive_at + SILENCE:", "alive_at + SILENCE or \"'down'\" in str(infos):"
+    "each monitor acts alone": Mistake(2, "import lab\n", "import lab\nlab.peers.clear()\n"),
+    "it leads without votes": Mistake(3, "MONITORS // 2 + 1", "1"),
+    "it takes the quorum for a majority": Mistake(3, "MONITORS // 2 + 1", "QUORUM"),
+    "it counts only the voters that reply": Mistake(3, "< MAJORITY", "<= (1 + len(votes)) // 2"),
+    "it needs all votes": Mistake(3, "MONITORS // 2 + 1", "MONITORS"),
+    "it needs all reports": Mistake(3, "min(2, MONITORS)", "MONITORS"),
+    "it gives up after a lost election": Mistake(
+        3, "VOTE_PAUSE + random.random()", "1000 * len(lab.peers)"
     ),
-    "it trusts only its own view of the primary": Mistake(2, " or offsets != earlier", ""),
-    "it promotes the only server in sight": Mistake(2, "len(infos) < 2", "not infos"),
-    "it compares offsets of different histories": Mistake(2, 'own["history"] is None', "True"),
-    "it announces a primary before it has stored its history": Mistake(
-        2, "is_safe and is_fresh and is_alive", "is_fresh", "lease"
+    "it relies on a large quorum instead of votes": Mistake(
+        4, "1 + sum(votes) < NEEDED or ", "", "single loop"
     ),
-    "it learns a history only from a replica": Mistake(2, "leads or follows", "follows", "lease"),
-    "each monitor acts alone": Mistake(3, "import lab\n", "import lab\nlab.peers.clear()\n"),
-    "a leader that does not see the primary stays": Mistake(
-        3, "else:\n            # If", "elif started_at > alive_at + SILENCE:\n            # If"
+    "it believes the last hello": Mistake(4, _IS_NEWER, 'primary != state["primary"]'),
+    "it adopts a configuration of any epoch": Mistake(
+        4, 'message["config"][0] > config[0]', "True", "single loop"
     ),
-    "it needs all votes": Mistake(3, "2 * len(plans) <", "len(plans) <"),
-    "it does not ask who sees the primary": Mistake(
-        3, 'await ask_majority(type="suspect", epoch=epoch)', "pass"
+    "it counts configurations instead of elections": Mistake(
+        4, "adopt(best, epoch)", 'adopt(best, state["config_epoch"] + 1)'
     ),
-    "it waits ever longer between elections": Mistake(
-        3, "uniform(0.5, 1.5))", "uniform(0.5, 1.5) + (lab.now() - heard_at) / 2)"
+    "it sends its hello only once": Mistake(4, "lab.start(send_hellos())", "pass"),
+    "it corrects servers without waiting": Mistake(4, "DELAY = 2", "DELAY = 0"),
+    "it corrects servers while its primary is down": Mistake(4, "not is_sound or ", ""),
+    "it keeps nothing on its disk": Mistake(5, _LOAD, "pass"),
+    "it does not save its configuration": Mistake(
+        5, "(primary)\n        await save()", "(primary)"
     ),
-    "it leads without votes": Mistake(3, 'await ask_majority(type="vote", epoch=wanted)', "[]"),
-    "it decides without votes": Mistake(
-        3,
-        "primary = await agree(view, deadline)",
-        "primary = successor(view, decided[1]) if suspects() else decided[1]; "
-        "await learn([[decided[0][0] + 1, lab.name], primary])",
-        "paxos",
-    ),
-    "it ignores the epochs of plans": Mistake(3, "max([plan, *plans],", "max([plan],"),
-    "it adopts a decision of any epoch": Mistake(
-        3, "decision[0] > decided[0]", "decision != decided", "paxos"
-    ),
-    "a leader ignores a later epoch": Mistake(4, "own_epoch != epoch", "False"),
-    "it does not check its lease after a pause": Mistake(
-        4, "lab.now() + TIMEOUT > deadline", "False"
-    ),
-    "it checks only its variables after a pause": Mistake(
-        4, "lab.now() > deadline or decided", "decided", "paxos"
-    ),
-    "it takes another leader's heartbeat for its own lease": Mistake(
-        4, "started_at + LEASE", "heard_at + LEASE"
-    ),
-    "its commands outlive the lease": Mistake(4, "*target, timeout=TIMEOUT", "*target, timeout=60"),
-    "a late write makes a voter forget its version": Mistake(
-        4, "< self.version:\n", "< self.version:\n                self.version = [0]\n", "lease"
-    ),
-    "it announces a plan that only a minority has": Mistake(5, " and not is_disputed", "", "lease"),
-    "it takes its own pause for silence": Mistake(4, "polled_at -", "lab.now() -", "paxos"),
-    "it votes on what it saw before a pause": Mistake(
-        4, " and lab.now() - misses[server][0] < 2", "", "views"
-    ),
-    "it votes for an old ballot once its lease has ended": Mistake(
-        4, "self.promised or lab.now()", "self.promised and lab.now()", "lease"
-    ),
-    "it keeps nothing on its disk": Mistake(5, 'await lab.load("state") or ', ""),
-    "only the leader saves the plan": Mistake(
-        5, 'message["plan"]\n            await save()', 'message["plan"]'
-    ),
-    "it answers before it has saved the plan": Mistake(
-        5, 'message["plan"]\n            await save()', 'message["plan"]; lab.start(save())'
-    ),
-    "it does not save its vote": Mistake(5, "(None)\n        await save()", "(None)"),
-    "it does not save its promise": Mistake(
-        5, "LEASE\n            await self.save()", "LEASE", "lease"
-    ),
-    "it votes twice in an epoch": Mistake(5, 'message["epoch"] == epoch or ', ""),
-    "a vote does not bind the voter": Mistake(5, 'message["type"] == "vote"', "False"),
-    "its epoch can decrease": Mistake(5, "epoch = max(", "epoch = min("),
-    "it counts refusals as votes": Mistake(5, ' if answer["ok"]]', "]", "paxos"),
-    "it forgets its promise in a restart": Mistake(
-        5, "promised, accepted, decided = state", "_, accepted, decided = state", "paxos"
-    ),
+    "it does not save when it votes": Mistake(5, "await save()\n    return True", "return True"),
+    "it keeps its epoch but not its vote": Mistake(5, _LOAD, f'{_LOAD}; state["vote"] = None'),
+    "it does not load its vote": Mistake(5, 'await lab.load("vote") or ', "", "single loop"),
+    "it votes twice in an epoch": Mistake(5, ' or state["vote"] is not None', ""),
+    "it counts refusals as votes": Mistake(5, "sum(votes)", "len(votes)"),
 }
 
 
@@ -140,9 +108,7 @@ def first_failure(source: str, levels: Iterable[int] = LEVELS, secret: str = "")
         for number in levels:
             level = exercise.level[number - 1]
             for seed in exercise.seeds(level, secret):
-                trial = exercise.counted_trial(level, seed, modules)
-                assert trial, f"the model solution fails each draw of level {number}, seed {seed}"
-                if trial.violation:
-                    names = [episode.name for episode in trial.episodes]
-                    return f"level {number}, seed {seed}, {names}: {trial.violation}"
+                if violation := exercise.trial(level, seed, modules).violation:
+                    episode, _ = level.case(seed)
+                    return f"level {number}, seed {seed}, {episode}: {violation}"
     return ""

@@ -70,6 +70,9 @@ MISTAKES = {
     "a second vote in a term": Mistake(
         "one-vote", "if self.voted_for not in (None, request.candidate_id):", "if False:"
     ),
+    "a repeated request for a vote is refused": Mistake(
+        "grant-vote", "not in (None, request.candidate_id):", "is not None:"
+    ),
     "a candidate does not record its own vote": Mistake(
         "start-election",
         "self.vote_for(self.me)",
@@ -148,6 +151,8 @@ MISTAKES = {
     "a leader commits what it alone has": Mistake(
         "leader-commit", "stored[self.majority - 1]", "stored[0]"
     ),
+    "a leader never commits": Mistake("leader-commit", "self.commit_index = index", "pass"),
+    "a follower never commits": Mistake("follower-commit", _LEARN, "self.commit_index"),
     "a leader waits for all followers": Mistake(
         "leader-commit", "stored[self.majority - 1]", "stored[-1]"
     ),
@@ -160,6 +165,7 @@ MISTAKES = {
         "catch-up", "min(reply.retry_index, self.next_index[peer])", "self.next_index[peer]"
     ),
     # Persistence
+    "nothing is saved": Mistake("save-term", "self.actions.append(Save(", "(Save("),
     "the vote is not saved": Mistake(
         "save-vote", "self.persist()  # Otherwise", "pass  # Otherwise"
     ),
@@ -447,3 +453,32 @@ MISTAKES = {
         solution=SOLUTIONS["pipelined"],
     ),
 }
+
+MINOR = (
+    "a repeated request for a vote is refused",
+    "a candidate ignores the leader of its term",
+    "a refused candidate resets the timer",
+    "the commit index can go back",
+    "a vote does not reset the timer",
+    "a former leader resets the timer",
+    "the term of a vote's reply is ignored",
+    "step 5 is taken literally",
+    "a late reply lowers match_index",
+    "a new leader is silent",
+    "a candidate still names its old leader",
+    "the timeout is one of two values",
+    "a follower's timeout is not random",
+    "next_index never goes forward",
+    "a leader that checks its quorum ignores the term of a reply",
+    "a late refusal clears match_index",
+    "a late vote elects the leader again",
+    "a follower sticks to a former leader",
+)
+"""The mistakes with which a Raft is still safe, and still makes progress."""
+
+FRAGILE = (
+    "a deposed leader does not start its timer",
+    "a candidate describes only its committed entries",
+    "a leader resigns unless all but one answer",
+)
+"""Safe mistakes that stall a group only in some runs. Those in neither list are always critical."""

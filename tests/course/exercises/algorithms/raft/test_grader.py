@@ -17,7 +17,7 @@ from pyredis.course.exercises.marks import load_locally
 from pyredis.lab.history.verdicts import linearizable
 from pyredis.lab.story import format as story_format
 from tests.course.exercises.algorithms.raft.grading import EXERCISE, first_failure
-from tests.course.exercises.algorithms.raft.mistakes import MISTAKES
+from tests.course.exercises.algorithms.raft.mistakes import FRAGILE, MINOR, MISTAKES
 from tests.course.exercises.algorithms.raft.solutions import MODEL, SOLUTIONS, VARIANTS, changed
 
 TOPICS = {rule.name: rule.topic for rule in RULES}
@@ -31,7 +31,7 @@ def one_level(number: int) -> OwnRaft:
 @pytest.mark.parametrize("level", [1, 2, 3, 4])
 def test_the_model_earns_every_rule(level: int) -> None:
     result = grade(one_level(level), MODEL)
-    assert result["points"] == 1, result["message"]
+    assert result["points"] == 2, result["message"]
 
 
 @pytest.mark.slow
@@ -63,6 +63,28 @@ def test_a_mistake_breaks_its_rule(title: str) -> None:
     failure = first_failure(mistake.source, level=mistake.level or TOPICS[mistake.rule])
     assert failure is not None
     assert mistake.rule in failure.result.broken, failure
+    if title not in FRAGILE:
+        assert bool(failure.result.critical) == (title not in MINOR), failure.result.critical
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("title", MINOR)
+def test_safe_and_working_code_gets_more_than_half_but_not_all(title: str) -> None:
+    result = grade(EXERCISE, MISTAKES[title].source, explain=False)
+    assert 5 < result["points"] < 10, result["checks"][-1]["message"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "title",
+    [
+        "a second vote in a term",
+        "copies of an earlier term's entry are counted",
+        "a leader never commits",
+    ],
+)
+def test_a_critical_problem_in_any_level_leaves_less_than_half(title: str) -> None:
+    assert 0 < grade(EXERCISE, MISTAKES[title].source, explain=False)["points"] < 5
 
 
 def test_each_rule_on_calls_has_a_mistake_and_is_in_the_task() -> None:
@@ -96,7 +118,7 @@ def test_whole_runs_notice_harm_without_the_rules_on_calls(
 def test_a_rule_that_was_never_exercised_earns_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(exercise, "draw_scripts", lambda topic, rng: [])
     result = grade(one_level(2), MODEL)
-    assert 0 < result["points"] < 1
+    assert 0 < result["checks"][0]["points"] < 1
     assert "never reached the situation" in result["message"]
     assert "catch-up" in result["message"]
 
@@ -127,8 +149,8 @@ def test_a_report_has_the_rule_the_call_and_the_state_and_the_other_rules_earn_c
         {"return self.refuse_entries(": "print('no'); return self.refuse_entries("}, source
     )
     result = grade(one_level(1), source)
-    assert result["checks"][0]["note"] == "14 of 17 rules; broken: keep-timer"
-    assert result["points"] == 0.82
+    assert result["checks"][0]["note"] == "16 of 17 rules; broken: keep-timer"
+    assert result["points"] == 1.94
     assert "The rule (Figure 2, Followers; 5.2): No other message" in result["message"]
     report = "\n".join(result["last_calls"])
     assert "printed: no" in report
@@ -176,4 +198,6 @@ def test_the_quick_check_finds_a_mistake_of_a_late_level() -> None:
 )
 def test_a_wild_value_gets_a_plain_message(statement: str, expected: str) -> None:
     source = changed({"self.count_vote(self.me)": f"self.count_vote(self.me)\n        {statement}"})
-    assert expected in grade(one_level(1), source)["message"]
+    message = grade(one_level(1), source)["message"]
+    assert expected in message
+    assert "ContractError" not in message
