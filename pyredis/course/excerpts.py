@@ -51,7 +51,7 @@ class Excerpt(TypedDict):
     """A function as one node has run it at one instant."""
 
     node: str
-    name: str
+    time: int  # in microseconds; it can be before the moment of the caption
     file: str  # its path in the repository
     lines: list[Line]  # without the docstring
     result: str  # "" if the function is not meant to return anything
@@ -147,7 +147,7 @@ class Tracer:
         has_result = any(isinstance(each, ast.Return) and each.value for each in parts)
         return {
             "node": self._request["node"],
-            "name": self._name,
+            "time": first.time_us,
             "file": repository_path(self._path),
             "lines": list(_abridged(lines.values())),
             "result": _in_turn(call.result for call in calls) if has_result else "",

@@ -10,7 +10,8 @@ reads it before it accepts writes. And a server whose state predates the last fa
 without Redis' wait. That wait covers a configuration of ours that is stale, so it is skipped only
 while we are in contact with a majority, who would have told us of a later election.
 
-**The price:** a SLAVEOF that a partition has delayed can arrive after a switch back.
+**The price:** a SLAVEOF that a partition has delayed can arrive after a switch back. And if the new
+primary fails during Redis' wait, the old one has already discarded writes that Redis might keep.
 """
 
 from typing import Final

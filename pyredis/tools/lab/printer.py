@@ -203,7 +203,8 @@ class Printer:
                 rows.add_row("", Padding(Text(f"^ {values}", "cyan"), margin))
         if excerpt["result"]:
             rows.add_row("", Text(f"It returns {excerpt['result']}.", "cyan"))
-        head = f"{excerpt['node']} has run the lines with '>' in {excerpt['file']}:"
+        when = seconds(excerpt["time"])
+        head = f"At {when}, {excerpt['node']} ran the lines with '>' in {excerpt['file']}:"
         self._print(Text(head, "bold"), rows, indent=2)
 
     def _reveal(self) -> None:

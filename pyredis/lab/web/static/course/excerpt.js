@@ -1,19 +1,19 @@
 // The function that has made a decision, with the values of the run (see excerpts.py).
 
-import { html } from "../dom.js";
+import { clock, html } from "../dom.js";
 import { colorPython } from "./parts.js";
 
 /** Return the elements that show an excerpt. There is none if the server's code has been changed. */
 export function decidingCode(excerpt) {
   if (!excerpt) return html("p.note", {}, "This run has not made the decision of the lesson.");
-  const { node, file, lines, result } = excerpt;
+  const { node, time, file, lines, result } = excerpt;
   const hasSkipped = lines.some((line) => !line.has_run);
   return [
     html("p.eyebrow", {}, "The code that decides"),
     html(
       "figure.excerpt",
       {},
-      html("figcaption", {}, html("strong", {}, file), `, as ${node} has run it`),
+      html("figcaption", {}, html("strong", {}, file), `, on ${node} at ${clock(time)}`),
       html("pre", {}, lines.map(row)),
       result && html("div.result", {}, "It returns ", html("mark", {}, result)),
     ),
