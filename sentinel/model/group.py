@@ -131,13 +131,6 @@ class Group:
         """
         return node_name(host, port) not in self.replicas and self.primary.is_at(host, port)
 
-    @property
-    def followed_primary(self) -> MonitoredNode | None:
-        """The replica that our primary now follows, if it reports the primary role; else None."""
-        report = self.primary.report
-        found = None if report.is_primary else self.find(*report.primary)
-        return found if found is not None and found.report.is_primary else None
-
     def add_replica(self, now_ms: int, host: str, port: int) -> MonitoredNode | None:
         """Start monitoring a replica and return it, or return None if the address is already known.
 

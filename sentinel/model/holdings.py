@@ -2,7 +2,7 @@
 
 The first line that applies to a server gives its ``Holding``:
 
-    It is the primary, or has taken over                     HISTORY
+    It has taken over                                        HISTORY
     It has no keys, and has not synced with a primary        EMPTY
     It has one of the group's replication IDs                HISTORY
     It has keys, but has not synced with a primary           OLD_DATA
@@ -48,7 +48,7 @@ def has_data(group: Group, node: MonitoredNode) -> bool:
 def holding(group: Group, node: MonitoredNode) -> Holding:
     """Classify a server by the replication IDs, the link and the keys in its last INFO."""
     # The snapshot of a first full sync has the group's replication ID, and often no keys.
-    if _is_unconnected(node) and node.report.is_empty and node is not group.followed_primary:
+    if _is_unconnected(node) and node.report.is_empty:
         return Holding.EMPTY
     if shares_history(group, node):
         return Holding.HISTORY
@@ -150,8 +150,6 @@ def has_taken_over(group: Group, node: MonitoredNode) -> bool:
     """Return whether a replica was promoted by an operator, or by a leader that has died since."""
     if not node.report.is_primary or node is group.primary:
         return False
-    if node is group.followed_primary:
-        return True
     if _was_promoted_during_failure(group, node):
         return shares_history(group, node) or not group.replids
     return _was_ahead_of_all(group, node)  # We may have missed its promotion.

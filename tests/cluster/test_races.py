@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.cluster.scenes import run
+from tests.soak import harm
 
 WRITERS = """
 load x to slot 0 rate 20 from 2s until 7s mix none
@@ -282,16 +283,31 @@ def test_with_the_plain_rules_a_late_claim_of_the_source_deletes_moved_keys() ->
     """The checks must explain this loss, which is that of Redis."""
     text = """
         config *: ha-extensions none
+        config *: cluster-ping-interval 50   # Only heartbeats spread the new epochs.
+        config *: cluster-node-timeout 2000
         load x to slot 0 rate 20 from 2s until 3s mix none
         at 3100ms reshard 0 to b1 steps 4
         at 3200ms partition b1 -> {a1,a2,b2,c1,c2}
         at 3210ms b1: CLUSTER SETSLOT 0 NODE {b1.id}
         at 3220ms a1: CLUSTER BUMPEPOCH
-        at 3230ms c1: CLUSTER BUMPEPOCH
-        at 3240ms a1: CLUSTER BUMPEPOCH
-        at 3300ms heal
+        at 3420ms c1: CLUSTER BUMPEPOCH
+        at 3620ms a1: CLUSTER BUMPEPOCH
+        at 3820ms heal
         expect b1: DBSIZE == 0
         expect lost-writes == 20
-        end 4s
+        end 5s
     """
     run(text)
+
+
+@pytest.mark.slow
+def test_the_report_of_a_voter_that_is_replaced_in_the_same_batch_is_no_false_alarm() -> None:
+    """Two voters stall on their disks, and flag the third. One of them has a successor by then."""
+    seed = 910_003
+    assert not harm.run(harm.draw("cluster", seed), seed, "all").violation
+
+
+@pytest.mark.slow
+def test_wait_counts_a_replica_that_has_deleted_the_key_with_its_lost_slot() -> None:
+    seed = 910_011
+    assert not harm.run(harm.draw("cluster", seed), seed, "none").violation

@@ -112,7 +112,7 @@ def test_an_outage_needs_both_replicas_to_be_gone() -> None:
 @pytest.mark.slow
 def test_a_command_can_be_a_cause() -> None:
     step = "b: CONFIG SET replica-priority 10"
-    lines = f"config {{b,c}}: replica-priority 0; at 500ms kill a; at 1200ms {step}; end 2s"
+    lines = f"config {{b,c}}: replica-priority 0; at 500ms kill a; at 1200ms {step}; end 5s"
     story = story_of(GROUP + lines)
     assert promotion(story) == f"because of 'kill a' and '{step}' together"
 

@@ -40,7 +40,8 @@ at 5002ms s: SENTINEL FAILOVER mymaster COORDINATED
 at 5050ms t: SENTINEL FAILOVER mymaster COORDINATED
 at 5600ms resume c
 at 5600ms resume b
-expect log t contains "the primary replied: ERR FAILOVER already in progress"
+expect events -failover-abort-master-timeout <= 1
+expect events +promoted-slave == 1
 expect at 5590ms a: INFO commandstats lacks unpause
 eventually from 6s within 1s primary mymaster != a
 eventually from 6s within 10s agree mymaster

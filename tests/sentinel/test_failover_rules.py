@@ -75,10 +75,11 @@ def test_the_evidence_for_a_replicas_data(rig: Rig, facts: Any, expected: Holdin
     assert holdings.holding(rig.group, rig.replica1) is expected
 
 
-def test_the_server_that_the_primary_follows_has_taken_over(rig: Rig) -> None:
-    rig.report(rig.replica2, is_primary=True)
+def test_the_server_that_the_primary_follows_is_not_preferred(rig: Rig) -> None:
+    """The primary may have restarted with its original ``replicaof``."""
+    rig.report(rig.replica2, is_primary=True, **EMPTY)
     rig.report(rig.primary, is_primary=False, primary=address(rig.replica2))
-    assert candidates(rig) == [rig.replica2, rig.replica1]
+    assert candidates(rig) == [rig.replica1, rig.replica2]
 
 
 def test_only_replication_ids_of_a_working_primary_are_remembered(rig: Rig) -> None:

@@ -191,17 +191,6 @@ def test_a_primary_with_data_of_its_own_is_the_last_choice(is_alone: bool) -> No
     assert world.run(12_000, lambda: world.primary() is (old if is_alone else other))
 
 
-def test_a_failover_command_on_the_primary_is_accepted() -> None:
-    """An operator sends FAILOVER to the primary directly, and the Sentinels adopt its result."""
-    world = ready()
-    old, new, other = world.data
-    other.priority = 1
-    other.offset = 1_000_000  # it would be the first choice
-    old.hand_over(new)
-    other.follow(new.address)
-    assert world.run(35_000, lambda: world.primary() is new and world.has_converged())
-
-
 # Elections
 
 

@@ -87,7 +87,7 @@ def test_an_empty_replica_is_promoted_when_the_wait_for_the_data_ends(
     play(f"""
 config sentinels: ha-data-wait {wait}
 at 2s a: SET k v
-at 3s kill c
+at 3900ms kill c
 at 4s kill b
 at 4s kill a
 at 4100ms start c
@@ -101,13 +101,14 @@ end {at_ms + 200}ms
 def test_only_the_first_return_after_a_full_stop_renews_the_wait() -> None:
     restarts = "\n".join(f"at {at}s kill b\nat {at}100ms start b" for at in (8, 10))
     steps = f"""
+config sentinels: sentinel failover-timeout m 1000   # The first attempt finds no replica.
 at 2s a: SET k v
 at 3s kill {{a,b}}
 at 6s start b
 {restarts}
 expect at 9900ms primary m == a
-expect at 11500ms primary m == b
-end 11500ms
+expect at 13500ms primary m == b
+end 13500ms
 """
     play(steps, nodes="a b", replicas="b", sentinels="s")
 
@@ -141,8 +142,8 @@ end 23s
 @pytest.mark.slow
 def test_an_operator_can_promote_an_empty_replica_while_the_others_are_silent() -> None:
     play("""
-at 3s kill c
-at 4s power-off b
+at 3s power-off b
+at 3900ms kill c
 at 4s power-off a
 at 4100ms start c
 expect at 6s primary m == a
@@ -397,6 +398,7 @@ def test_after_a_long_full_stop_the_first_node_waits_and_the_newest_files_win(
     play(f"""
 config {{a,b,c}}: appendonly yes
 config {{a,b,c}}: aof-position-enabled yes
+config sentinels: sentinel failover-timeout m 1000   # The first attempt finds no replica.
 at 2s a: SET k old
 at 3s kill {old}
 at 3500ms a: SET k new

@@ -23,10 +23,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from enum import Enum
 from functools import partial
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from pyredis.config import ha_extensions
+from pyredis.lab.checks.losses import ledgers, seconds
 from pyredis.lab.clients.client import SimClient
+from pyredis.lab.clients.ledger import missing_writes
 from pyredis.lab.clients.load import Wait
 from pyredis.lab.clients.outages import outages
 from pyredis.lab.run.simulation import Simulation
@@ -42,9 +45,10 @@ from pyredis.tools.lab.arguments import positive_int, seed_range
 from tests.lab.campaigns import GENERATORS
 
 EXTENSIONS: Final = {"sentinels": ha_extensions.SENTINEL, "cluster": ha_extensions.CLUSTER}
+_FORMED_US: Final = 2 * US_PER_S  # Earlier steps only set a group up.
 _WAIT_MS: Final = 100
 _PATIENCE_S: Final = 60  # how long after its scenario a group may still recover
-_SHIFTS_MS: Final = (2000, 1000, -1000, 4000, 300, -300, 12_000)
+_SHIFTS_MS: Final = (2000, -1000, 12_000, 1000, 4000, -300, 300)
 # The table ignores smaller differences, which any change of timing causes.
 _WRITES_MIN: Final = 3
 _OUTAGE_MIN_US: Final = 500 * US_PER_MS
@@ -119,12 +123,13 @@ def run(scenario: Scenario, seed: int, extensions: str) -> Result:
     for client in simulation.clients.values():
         losses = simulation.checkers.findings_of(client).lost
         lost_numbers = {number for loss in losses for number in loss.numbers}
+        stranded = _stranded(simulation, client)
         for number, reply in client.ledger.acknowledged.items():
             tick = (reply.time_us - client.load.start_us) // client.load.interval_us
             write = Write(client.name, tick)
             if number in lost_numbers:
                 lost.add(write)
-            else:
+            elif number not in stranded:
                 kept.add(write)
             if client.ledger.confirmed([number]):
                 confirmed.add(write)
@@ -134,6 +139,17 @@ def run(scenario: Scenario, seed: int, extensions: str) -> Result:
     unserved = before_repair.unserved or _unserved(simulation)
     violation = "" if outcome.succeeded else f"with {extensions}, at {outcome.violations[0]}"
     return Result(kept, lost, confirmed, unserved, max(outages_us), violation)
+
+
+def _stranded(simulation: Simulation, client: SimClient) -> set[int]:
+    """Return the writes that no running server has, if the group goes on without them."""
+    if not _is_served(simulation, client):
+        return set()
+    missing = list(client.ledger.acknowledged)
+    for name in filter(simulation.is_up, simulation.nodes):
+        ledger = ledgers(simulation.nodes[name].engine).get(client.name, b"")
+        missing = missing_writes(ledger, missing)
+    return set(missing)
 
 
 def _unserved(simulation: Simulation) -> set[str]:
@@ -191,17 +207,16 @@ def judge(scenario: Scenario, seed: int) -> tuple[Verdict, str]:
 
 def _moves(scenario: Scenario) -> Iterator[tuple[str, Scenario]]:
     """Yield the scenario with one interval between steps changed, and a clause that says how."""
+    times_us = [
+        step.time_us for step in scenario.steps if _FORMED_US < step.time_us < scenario.end_us
+    ]
     for shift_ms in _SHIFTS_MS:
-        shift_us = shift_ms * US_PER_MS
-        previous_us = 0
-        for step in scenario.steps:
-            interval_us = step.time_us - previous_us
-            previous_us = step.time_us
-            # Steps within a millisecond are parts of one fault.
-            if interval_us > max(US_PER_MS, -shift_us) and step.time_us <= scenario.end_us:
-                at_s = step.time_us / US_PER_S
-                change = f"the steps from '{step.action}' at {at_s:g} s move by {shift_ms} ms"
-                yield change, _shifted(scenario, step.time_us, shift_us)
+        for previous_us, time_us in pairwise([_FORMED_US, *times_us]):
+            room_us = time_us - previous_us - US_PER_MS
+            if room_us > 0:  # Steps within a millisecond are parts of one fault.
+                shift_us = max(shift_ms * US_PER_MS, -room_us)
+                change = f"the steps from {seconds(time_us)} on move by {seconds(shift_us)}"
+                yield change, _shifted(scenario, time_us, shift_us)
 
 
 def _shifted(scenario: Scenario, from_us: int, shift_us: int) -> Scenario:

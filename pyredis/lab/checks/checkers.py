@@ -127,7 +127,7 @@ class Checkers(CommonCheckers):
         """Check a WAIT reply, which claims that ``count`` replicas have the client's last write.
 
         A replica that has lost the write in a power cut still counts, as long as the primary cannot
-        know that.
+        know that. If the primary has deleted the write since, only the offsets can tell.
         """
         if count > 0:  # a count of 0 cannot be too high
             self.checks_made["wait"] += 1
@@ -141,12 +141,25 @@ class Checkers(CommonCheckers):
                 or (name in lost and self._held_before(each, client, number))
             )
         ]
+        was_held = node in self._copies.ever_on(client.name, number)
+        if was_held and not self._holds(self._nodes[node], client, number):
+            holding = self._replicas_beyond(client.ledger.acknowledged[number])
         if count > len(holding):
             self.fail(
                 "wait",
                 f"{node} replied to {client.name} that {count} replicas have write {number}; "
                 f"replicas that have it: {', '.join(holding) or 'none'}",
             )
+
+    def _replicas_beyond(self, reply: ReplyPosition) -> list[str]:
+        """Return the other servers that have applied a primary's stream up to one reply."""
+        names = []
+        for name, node in self._nodes.items():
+            if name != reply.node and node.incarnation > 0:
+                replid, offset = node.position
+                if replid == reply.replid and offset >= reply.offset:
+                    names.append(name)
+        return names
 
     def _holds(self, node: SimDataNode, client: SimClient, number: int) -> bool:
         if node.incarnation == 0:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyredis.base.quorum import majority
+from pyredis.cluster.model.events import ClaimWon
 from pyredis.lab.cluster.checked_cluster import (
     SLACK_US,
     CheckedCluster,
@@ -86,8 +87,22 @@ class FalseAlarmCheck:
         )
         voters = [self._run.node_of(voter) for voter in observer.cluster.voters()]
         reached = sum(
-            voter is not None and self._run.faults.fault_free_since_us(voter, [node]) <= since_us
+            self._run.faults.fault_free_since_us(voter, [node]) <= since_us
             for voter in voters
+            if voter is not None and not _has_just_become_voter(voter, observer)
         )
         is_undisturbed = max(fault_free_us, node.last_command_us) <= since_us
         return is_undisturbed and reached >= majority(len(voters))
+
+
+def _has_just_become_voter(voter: SimClusterNode, observer: SimClusterNode) -> bool:
+    """Return whether ``observer`` has accepted a claim of ``voter`` in its last batch.
+
+    Decisions are checked after their batch. Until that claim, the report of the voter's predecessor
+    counted.
+    """
+    return any(
+        isinstance(decision, ClaimWon) and decision.claimant_id == voter.cluster.myself.id
+        for time_us, decision in observer.decisions
+        if time_us == observer.world.now_us
+    )

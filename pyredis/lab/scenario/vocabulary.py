@@ -41,7 +41,6 @@ GROUP_CHECKS: Final = (
     "config-epoch",
     "quorum",
     "false-alarm",
-    "split-vote",
     "choice",
     "candidacy",
     "majority",

@@ -146,6 +146,7 @@ def test_sentinels_report_failovers_and_a_lost_quorum() -> None:
         old = group.primary()
         old.kill()
         new = group.wait_for_failover(old)
+        group.wait_until_stable()  # The leader counts a failover when it has ended.
         servers = {"old_primary": old.node.endpoint, "new_primary": new.node.endpoint}
         found = [scrape(each) for each in group.sentinels]
         assert [each.value("pyredis_last_failover_info", **servers) for each in found] == [1] * 3
@@ -158,9 +159,9 @@ def test_sentinels_report_failovers_and_a_lost_quorum() -> None:
         for each in witnesses:
             assert 1 <= (each.value("pyredis_last_failover_duration_seconds") or 0) < 60
 
-        group.wait_until_stable()
         first.call("SENTINEL", "FAILOVER", local.GROUP_NAME)
         group.wait_for_failover(new)
+        local.wait_until(lambda: "failover-state" not in group.primary_state(first))
         assert scrape(first).value("pyredis_failovers_total") == 2
         assert scrape(first).value("pyredis_last_failover_info", reason="forced") == 1
 
