@@ -126,23 +126,24 @@ class Checkers(CommonCheckers):
     def on_wait(self, client: SimClient, node: str, number: int, count: int) -> None:
         """Check a WAIT reply, which claims that ``count`` replicas have the client's last write.
 
-        A replica that has lost the write in a power cut still counts, as long as the primary cannot
-        know that. If the primary has deleted the write since, only the offsets can tell.
+        A replica that has lost the write in a power cut or a CLUSTER RESET still counts, as long as
+        the primary cannot know that. If the primary has deleted the write since, only the offsets
+        can tell.
         """
         if count > 0:  # a count of 0 cannot be too high
             self.checks_made["wait"] += 1
         lost = self._lost_replicas(self._nodes[node])
+        ever_on = self._copies.ever_on(client.name, number)
         holding = [
             name
             for name, each in self._nodes.items()
             if name != node
             and (
                 self._holds(each, client, number)
-                or (name in lost and self._held_before(each, client, number))
+                or (name in lost and (name in ever_on or self._held_before(each, client, number)))
             )
         ]
-        was_held = node in self._copies.ever_on(client.name, number)
-        if was_held and not self._holds(self._nodes[node], client, number):
+        if node in ever_on and not self._holds(self._nodes[node], client, number):
             holding = self._replicas_beyond(client.ledger.acknowledged[number])
         if count > len(holding):
             self.fail(

@@ -124,6 +124,15 @@ class TestWait:
     def test_a_restarted_replica_that_never_had_the_write(self, run: StubRun) -> None:
         assert reply_to_wait(run, count=2, c_had=(2,), is_open=False) == overcounted(2, "b")
 
+    @pytest.mark.parametrize("is_open", [False, True])
+    def test_a_replica_that_was_reset(self, run: StubRun, is_open: bool) -> None:
+        run.c.replication.history.offset = 1
+        run.c.hold(3)
+        run.c.on_batch(run.c)
+        run.c.on_request(run.c, [b"CLUSTER", b"RESET"])
+        expected = overcounted(2, "b") if is_open else PASSED
+        assert reply_to_wait(run, count=2, is_open=is_open) == expected
+
 
 class TestWhoseOffsetDeterminesItsData:
     def test_a_primary_and_its_replica(self, run: StubRun) -> None:
