@@ -61,8 +61,8 @@ class Indexer(Protocol):
     def apply_changes(self) -> None:
         """Index the keys that were noted."""
 
-    def key_removed(self, key: bytes) -> None:
-        """Remove a key from all indexes."""
+    def remove_now(self, key: bytes) -> bool:
+        """Remove a key from all indexes, unless a command deletes it. Return whether it did."""
 
     def database_cleared(self) -> None:
         """Drop all indexes, because the data is flushed, or is replaced by that of a file."""
@@ -98,8 +98,9 @@ class Relay(Observer):
             self._index_later(key)
             return
         self._account.removed(key, old)
-        # This is not put off, because eviction must see at once how much memory it has freed.
-        self._indexer.key_removed(key)
+        # Eviction must see at once how much memory it has freed.
+        if not self._indexer.remove_now(key):
+            self._index_later(key)
 
     def measure_changed(self) -> None:
         self._indexer.apply_changes()

@@ -257,14 +257,20 @@ class Catalog:
             if live.is_busy:
                 self._run_timed(live.advance)
             else:
-                self._run_timed(live.refresh, keys.popleft())
+                self._run_timed(live.refresh_in_turn, keys.popleft())
 
-    def key_removed(self, key: bytes) -> None:
-        """Remove a key from all indexes: at once, unless it has thousands of terms."""
+    def remove_now(self, key: bytes) -> bool:
+        """Remove a key from all indexes: at once, unless it has thousands of terms.
+
+        Return False instead if a command deletes the key, since that may delete any number of them.
+        """
+        if self._engine.running is not None:
+            return False
         for live in self._coverage.indexes_of(key):
             live.refresh(key)
             if live.is_busy:
                 self._schedule()
+        return True
 
     def database_cleared(self) -> None:
         """Drop all indexes."""

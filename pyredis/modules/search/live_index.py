@@ -109,6 +109,14 @@ class LiveIndex:
             if key not in self._unfinished:
                 self._continue(key, self._refreshing(key))
 
+    def refresh_in_turn(self, key: bytes) -> None:
+        """Refresh a key that was written, or queue it behind the backlog and refresh the oldest.
+
+        Thus documents get their IDs, which order equal hits, in the same order at any speed.
+        """
+        self._backlog.append(key)
+        self.refresh(self._backlog.popleft())
+
     def follow_expiry(self, key: bytes) -> bool:
         """Take note of a changed TTL. Return False if the key also needs a refresh."""
         if key in self._hidden:
@@ -140,7 +148,8 @@ class LiveIndex:
         self._backlog.extend(keys)
         if len(self._backlog) > 2 * (len(self._db.data) + len(self.index)):
             # Writes come faster than they are indexed, so the backlog would grow without end.
-            self._backlog = deque(filter(self._is_known, dict.fromkeys(self._backlog)))
+            latest_first = dict.fromkeys(reversed(self._backlog))
+            self._backlog = deque(filter(self._is_known, reversed(latest_first)))
         self._backlog_peak = max(self._backlog_peak, len(self._backlog))
 
     def is_current(self) -> bool:

@@ -89,7 +89,24 @@ def test_the_keys_of_a_long_script_are_indexed_in_slices() -> None:
     assert client.replies() == [[KEYS]]
 
 
-def test_many_deleted_keys_leave_the_index_in_slices(indexing: EngineClient) -> None:
+@pytest.mark.parametrize("rounds", [1, 5])
+def test_the_order_of_equal_hits_does_not_depend_on_the_speed_of_indexing(rounds: int) -> None:
+    def hits(client: EngineClient) -> Any:
+        client(*CREATE)
+        for count in range(60, 60 - rounds, -1):
+            client("EVAL", FILL, 0, count)
+        client("HSET", "last", "price", 1)
+        finish_work(client)
+        return client(*"FT.SEARCH items * NOCONTENT LIMIT 0 100 TIMEOUT 0".split())
+
+    assert hits(slow_client()) == hits(new_client())
+
+
+@pytest.mark.parametrize("maxmemory", ["0", "1gb"])
+def test_many_deleted_keys_leave_the_index_in_slices(
+    indexing: EngineClient, maxmemory: str
+) -> None:
+    indexing("CONFIG", "SET", "maxmemory", maxmemory)
     finish_work(indexing)
     assert indexing("DEL", *indexing("KEYS", "*")) == KEYS
     indexing.send(*COUNT)

@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 
 from pyredis.modules.search.analysis import words_of
+from pyredis.modules.search.indexes.text import TextIndex
+from pyredis.modules.search.schema_syntax import parse_definition
 from pyredis.server.inmemory.disk import SimDisk
 from tests.modules.search.library import as_dict, send
 from tests.support import EngineClient, new_client
@@ -85,7 +87,7 @@ def test_a_large_document_is_removed_in_the_background(
 def test_writes_during_pauses_leave_the_same_index_as_without_any(
     client: EngineClient, maxmemory: str
 ) -> None:
-    client("CONFIG", "SET", "maxmemory", maxmemory)  # Under a limit, a removal begins at once.
+    client("CONFIG", "SET", "maxmemory", maxmemory)
     rng = Random(1)
     unhurried = new_client()  # Its clock stands still, so it finishes each document at once.
     send(unhurried, CREATE)
@@ -103,6 +105,21 @@ def test_writes_during_pauses_leave_the_same_index_as_without_any(
 @pytest.mark.parametrize("part", ["\n ", "\n", "\\.", "\\", ",", "a", "the "])
 def test_the_analysis_of_any_long_text_can_pause(part: str) -> None:
     assert len(list(words_of(part * 50_000))) > 10
+
+
+@pytest.mark.parametrize("text", ["", " ,"])
+def test_the_analysis_of_many_texts_without_words_can_pause(text: str) -> None:
+    index = TextIndex(parse_definition(b"items", b"SCHEMA text TEXT".split()))
+    assert len(list(index.add(1, {b"text": [text] * LARGE}, "english"))) >= LARGE
+
+
+def test_a_large_document_is_evicted_in_the_background(client: EngineClient) -> None:
+    empty_bytes = client.node.memory.index_bytes
+    client("JSON.SET", "large", "$", json.dumps(document(LARGE)))
+    finish_work(client)
+    client("CONFIG", "SET", "maxmemory", 100_000, "maxmemory-policy", "allkeys-random")
+    finish_work(client)
+    assert client.node.memory.index_bytes == empty_bytes
 
 
 def test_an_index_that_is_dropped_during_a_pause_is_freed(client: EngineClient) -> None:

@@ -18,6 +18,7 @@ from pyredis.modules.search.aggregation.expressions import EXPRESSION_BYTES_MAX
 from pyredis.modules.search.aggregation.functions import FORMATTED_BYTES_MAX
 from pyredis.modules.search.aggregation.properties import FILTER_BYTES_MAX
 from pyredis.modules.search.limits import QueryLimits
+from pyredis.modules.search.query.parser import QUERY_BYTES_MAX
 from pyredis.modules.search.query.scope import PARAMETER_BYTES_MAX
 from pyredis.modules.search.query.terms import WILDCARD_LENGTH_MAX
 from pyredis.protocol.resp import Error
@@ -68,6 +69,13 @@ def test_each_page_of_a_cursor_has_its_own_deadline() -> None:
     clock.step_us = 6000
     assert is_error(send(library, f"FT.CURSOR READ books {cursor}"), TIMEOUT)
     assert is_error(send(library, f"FT.CURSOR READ books {cursor}"), "Cursor not found")
+
+
+@pytest.mark.slow
+def test_the_longest_run_of_escaped_quotes_is_skipped() -> None:
+    # No word may follow a field's name, so these are separators. In quadratic time, the test hangs.
+    query = "@title " + r"\'" * (QUERY_BYTES_MAX // 2 - 10)
+    assert is_error(new_library()("FT.SEARCH", "books", query, "DIALECT", 2), "Syntax error")
 
 
 def test_loading_a_library_is_not_timed() -> None:

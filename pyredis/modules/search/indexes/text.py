@@ -132,4 +132,5 @@ class _Reader:
                 position += 1
                 self._next_position = position
             position += _ELEMENT_GAP - 1
+            yield  # An array may have any number of strings without words.
         return positions

@@ -40,7 +40,8 @@ PARAMETER.2: "$" TERM
 FIELDS.2: "@" TERM (/ *\| */ TERM)*
 _OPEN_ATTRIBUTES.2: /=>\s*\{/
 
-SEPARATOR.-1: /([\x00- #&+,\/?^`\x7f]|\.(?![0-9]))++|[!.<=>\\]/ | APOSTROPHE
+// An escaped quote goes with its backslash, or each would search the whole query for its partner.
+SEPARATOR.-1: /([\x00- #&+,\/?^`\x7f]|\.(?![0-9]))++|[!.<=>]|\\'?/ | APOSTROPHE
 %ignore SEPARATOR
 """
 
