@@ -72,7 +72,6 @@ ALONE = [
     "COUNTKEYSINSLOT 1",
     "RESET x",
     "RESET HARD x",
-    "SAVECONFIG",
     "KEYSLOT {foo}bar",
     "FLUSHSLOTS",
     "NODES",

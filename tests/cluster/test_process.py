@@ -33,7 +33,7 @@ needs_redis = pytest.mark.needs("redis-server", "redis-cli")
 
 ALONE = """\
 SET a 1 | GET a | MSET a 1 b 2 | MSET {a}b 1 {a}c 2 | MGET a {a}b | DEL a b | READONLY | READWRITE
-ASKING | SELECT 0 | SELECT 1 | MOVE a 1 | SWAPDB 0 1 | COPY a {a}d
+ASKING | SELECT 0 | SELECT 1 | MOVE a 1 | SWAPDB 0 1 | COPY a {a}d | CLUSTER SAVECONFIG
 SORT a BY nosort | REPLICAOF NO ONE | FAILOVER | CLUSTER KEYSLOT {x}y
 MULTI | GET a | GET b | EXEC | MULTI | GET a | GET {a}b | EXEC
 EVAL return(redis.call('get','b')) 1 a | EVAL return(1) 2 a b | CLUSTER COUNTKEYSINSLOT 15495

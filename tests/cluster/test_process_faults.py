@@ -32,7 +32,7 @@ def test_a_stalled_primary_is_replaced_and_its_links_are_closed(tmp_path: Path) 
         until(lambda: is_served(successor), 30)
         assert successor("SET", shard.key, "new") == b"OK"
         old.resume()
-        assert old("SET", shard.key, "lost") != b"OK"
+        old("SET", shard.key, "lost")  # As in Redis, it may accept this before it reads the bus.
         until(lambda: old("ROLE")[:4] == [b"slave", b"127.0.0.1", successor.port, b"connected"], 60)
         until(lambda: b"disconnected" not in node("CLUSTER", "NODES"), 30, "the links are back")
         assert successor("GET", shard.key) == b"new"

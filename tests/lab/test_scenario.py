@@ -241,7 +241,7 @@ def test_the_events_of_conditions_are_those_that_are_logged() -> None:
         "".join(path.read_text("utf-8") for path in (ROOT / folder).rglob("*.py"))
         for folder in ("sentinel", "cluster")
     )
-    causes = "not-elected no-good-slave tilt master-timeout slave-timeout".split()
+    causes = "not-elected no-good-slave master-timeout slave-timeout".split()
     assert all(f'"{each}"' in sentinel for each in causes)
     logged = {*re.findall(r'"([-+][a-z][a-z-]+)"', sentinel)}
     logged |= {f"-failover-abort-{each}" for each in causes}

@@ -263,6 +263,7 @@ class SentinelGroup(Deployment):
         yield f"sentinel monitor {NAME} {settings.host} {primary_port} 2"
         yield f"sentinel known-replica {NAME} {settings.host} {replica_port}"
         yield f"sentinel down-after-milliseconds {NAME} {PATIENT_MS}"
+        yield f"sentinel failover-timeout {NAME} 5000"  # A split vote costs twice this time.
         if "ACL" in settings:
             yield f"sentinel auth-user {NAME} sentinel"
             yield f"sentinel auth-pass {NAME} {SECRET}-s"
@@ -353,6 +354,14 @@ class Cluster(Deployment):
 
     def request_switch(self, replica: Server) -> None:
         replica.ok("CLUSTER", "FAILOVER")
+
+    def failover(self) -> None:
+        super().failover()
+        # For two node timeouts, a voter refuses to replace the same primary again. That would
+        # prevent the next planned switch, but a restart makes the voter forget it.
+        for voter in self.servers[1:-1]:
+            assert voter.stop() == 0
+            voter.start()
 
     def wait_until_stable(self) -> None:
         settle(self.servers)
