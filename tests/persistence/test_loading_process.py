@@ -81,6 +81,9 @@ def test_replies_while_loading_match_redis(folder: Path, reference_server: str) 
     results = []
     for _, client in both(folder, reference_server):
         loading(client)
+        # Otherwise SLOWLOG LEN would depend on the speed of the machine.
+        assert client("CONFIG", "SET", "slowlog-log-slower-than", -1) == b"OK"
+        assert client("SLOWLOG", "RESET") == b"OK"
         results.append(replies(client))
     assert results[0]["0 PING"] == LOADING
     assert results[1] == results[0]
