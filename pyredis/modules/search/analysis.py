@@ -43,7 +43,7 @@ _PLAIN_WORD: Final = re.compile(f"[^{_SEPARATORS}]+")
 _SHORT_LENGTH_MAX: Final = 4096  # of a text that is split without a pause
 # A part of a word, and the separators after it. Both are bounded, so that no match takes long.
 _FRAGMENT: Final = re.compile(
-    rf"((?:[^\\{_SEPARATORS}]{{1,64}}|\\.?){{0,64}})([{_SEPARATORS}]{{0,4096}})", re.DOTALL
+    rf"((?:[^\\{_SEPARATORS}]{{1,64}}+|\\.?+){{0,64}})([{_SEPARATORS}]{{0,4096}})", re.DOTALL
 )
 _ESCAPE: Final = re.compile(rf"\\([{re.escape(string.punctuation + string.whitespace)}])")
 _ESCAPE_OR_CONTROL: Final = re.compile(r"\\([^\x00-\x08\x0a-\x1f\x7f]?)|[\x00-\x1f\x7f]")
