@@ -150,7 +150,8 @@ class Writer:
 def test_a_cluster_survives_a_reshard_a_crash_and_a_manual_failover(
     tmp_path: Path, kinds: list[str]
 ) -> None:
-    with nodes(tmp_path, kinds) as group:
+    # A client's first COMMAND keeps a node busy, which must not cause a failover on a slow machine.
+    with nodes(tmp_path, kinds, "cluster-node-timeout 5000") as group:
         places = [f"{HOST}:{each.port}" for each in group]
         create(group, replicas=1)
         settle(group)
@@ -169,6 +170,8 @@ def test_a_cluster_survives_a_reshard_a_crash_and_a_manual_failover(
                 lambda: int(successor.info("replication")["slave_repl_offset"]) >= int(synced), 20
             )
             first.kill()
+            for each in group[1:]:
+                assert each("CONFIG", "SET", "cluster-node-timeout", 1500) == b"OK"
             until(lambda: successor("ROLE")[0] == b"master", 20, "its replica takes over")
             until(lambda: is_served(second), 20)
             writer.wait_for_writes()
