@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from pyredis.course.exercises.clients.library import (
+        ReplyError,
         _advance,
         _request,
         _submission,
@@ -68,14 +69,14 @@ def start(coroutine: Coroutine[Any, Any, Any]) -> None:
 
 
 async def gather(*coroutines: Coroutine[Any, Any, Any]) -> list[Any]:
-    """Run coroutines concurrently. Return the result of each, or the OSError that it raised."""
+    """Run coroutines concurrently. Return the result of each, or its OSError or ReplyError."""
     results: dict[int, Any] = {}
     caller = _current
 
     async def run(number: int, coroutine: Coroutine[Any, Any, Any]) -> None:
         try:
             results[number] = await coroutine
-        except OSError as error:
+        except (OSError, ReplyError) as error:
             results[number] = error
         if len(results) == len(coroutines):
             _ready.append((caller, ("ok", None)))
