@@ -7,7 +7,6 @@ from typing import Final
 
 from pyredis.cluster.extensions.addresses import Addresses
 from pyredis.cluster.extensions.fast_detection import FastDetection
-from pyredis.cluster.extensions.fast_election import FastElection
 from pyredis.cluster.extensions.full_disk import FullDisk
 from pyredis.cluster.extensions.keep_keys import KeepKeys
 from pyredis.cluster.extensions.open_slots import OpenSlots
@@ -21,6 +20,5 @@ EXTENSIONS: Final[tuple[type[Extension], ...]] = (
     KeepKeys,
     OpenSlots,
     FastDetection,
-    FastElection,
 )
 ha_extensions.check_registered("cluster", ha_extensions.CLUSTER, [each.name for each in EXTENSIONS])

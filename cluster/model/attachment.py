@@ -48,10 +48,6 @@ class Extension:
         """Return the gossip and the ping extensions to send to ``receiver``."""
         return body
 
-    def waives_vote_interval(self, candidate: KnownNode) -> bool:
-        """Return whether ``candidate`` may get a vote despite a recent one for its shard."""
-        return False
-
     def on_promotion(self, old: KnownNode) -> None:
         """Act after this node has replaced its primary ``old``."""
 

@@ -152,19 +152,6 @@ class VoteReceived(ClusterDecision):
 
 
 @dataclass(frozen=True, slots=True)
-class ElectionTimedOut(ClusterDecision):
-    """The election in ``epoch`` found no majority in time. ``fast-election`` starts another."""
-
-    log_level = "warning"
-    epoch: int
-    votes: int
-    needed: int
-
-    def describe(self) -> str:
-        return f"Failover election for epoch {self.epoch} was not won"
-
-
-@dataclass(frozen=True, slots=True)
 class ElectionWon(ClusterDecision):
     """This replica has the votes of a majority. ``epoch`` becomes its config epoch."""
 

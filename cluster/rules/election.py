@@ -86,11 +86,11 @@ def why_ineligible(cluster: Cluster) -> Ineligibility | None:
     return None
 
 
-def is_data_too_old(cluster: Cluster, after_ms: int = 0) -> bool:
-    """Return whether this replica's last contact with its primary is too old, now or later."""
+def is_data_too_old(cluster: Cluster) -> bool:
+    """Return whether this replica's last contact with its primary is too old."""
     max_age_ms = max_data_age_ms(cluster)
     age_ms = cluster.server.silence_ms()  # None if there has been no contact since the start
-    return max_age_ms is not None and (age_ms is None or age_ms + after_ms > max_age_ms)
+    return max_age_ms is not None and (age_ms is None or age_ms > max_age_ms)
 
 
 def max_data_age_ms(cluster: Cluster) -> int | None:
@@ -110,12 +110,10 @@ def siblings(cluster: Cluster) -> list[KnownNode]:
     return [node for node in others if node is not cluster.myself and not node.no_failover]
 
 
-def rank(cluster: Cluster, rivals: list[KnownNode] | None = None) -> int:
-    """Return how many ``rivals``, by default the siblings, have a larger replication offset."""
-    if rivals is None:
-        rivals = siblings(cluster)
+def rank(cluster: Cluster) -> int:
+    """Return how many siblings have a larger replication offset."""
     own_offset = cluster.server.offset()
-    return sum(node.offset > own_offset for node in rivals)
+    return sum(node.offset > own_offset for node in siblings(cluster))
 
 
 def _update_rank(cluster: Cluster, election: Election) -> None:

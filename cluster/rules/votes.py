@@ -54,7 +54,7 @@ def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> Vot
     # Rule 4. The winner needs time to announce itself, or another replica could replace it.
     if primary.voted_ms is not None:
         wait_ms = primary.voted_ms + 2 * cluster.node_timeout_ms - cluster.now_ms
-        if wait_ms > 0 and not _is_interval_waived(cluster, candidate):
+        if wait_ms > 0:
             return refuse(Refusal.VOTED_FOR_SIBLING, wait_ms=wait_ms)
     # Rule 5. The winner gets the largest config epoch. If its list of slots is outdated, it would
     # take slots back from their newer owner.
@@ -62,10 +62,6 @@ def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> Vot
         if owner.outranks(request.header.config_epoch, request.header.slots):
             return refuse(Refusal.OUTDATED_CLAIM, owner_id=owner.id)
     return None
-
-
-def _is_interval_waived(cluster: Cluster, candidate: KnownNode) -> bool:
-    return any(each.waives_vote_interval(candidate) for each in cluster.extensions)
 
 
 def on_vote_request(cluster: Cluster, candidate: KnownNode, request: Message) -> None:

@@ -124,8 +124,6 @@ def first_unmet(cluster: Cluster) -> tuple[Ineligibility | Wait, str]:
     text = f"this node has {count} of the {needed} votes needed in epoch {attempt.epoch}"
     if not health.has_majority(cluster):
         text += f", and only {_no_majority(cluster)}"
-    elif "fast-election" in cluster.settings.ha_extensions:
-        return Wait.VOTES, text
     wait = seconds(max(0, election.retry_ms(cluster, attempt) - cluster.now_ms))
     return Wait.VOTES, f"{text}. It may try again in {wait}. {_TAKEOVER}"
 

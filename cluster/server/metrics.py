@@ -45,8 +45,6 @@ class ClusterMetrics:
                     self._promoted(event.primary_id)
             case events.ElectionWon():
                 self._promoted(event.primary_id)
-            case events.ElectionTimedOut():
-                self._stats.aborts["not_elected"] += 1
             case events.ManualFailoverTimedOut() if self._onset is not None:
                 self._stats.aborts["manual_timeout"] += 1
                 self._onset = None

@@ -20,7 +20,6 @@ SENTINEL: Final[tuple[str, ...]] = (
 
 CLUSTER: Final[tuple[str, ...]] = (
     "fast-detection",
-    "fast-election",
     "open-slots",
     "keep-keys",
     "addresses",

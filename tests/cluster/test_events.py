@@ -29,13 +29,13 @@ def world() -> World:
 def test_a_failover_is_explained_by_its_events(world: World) -> None:
     old, voter, other, new, *_ = world.members
     world.kill(old)
-    assert world.run(3000, world.is_settled)
+    assert world.run(4000, world.is_settled)
     for member in (voter, other, new):
         assert member.decided(events.MarkedPfail) == [events.MarkedPfail(old.id, 2000, 2000)]
         assert len(member.decided(events.MarkedFail, events.FailReceived)) == 1
     assert events.MarkedFail(old.id, 2, 2) in voter.decisions + other.decisions
     assert new.decided(events.ElectionScheduled, events.ElectionStarted, events.ElectionWon) == [
-        events.ElectionScheduled(old.id, offset=0, rank=0, delay_ms=0),
+        events.ElectionScheduled(old.id, offset=0, rank=0, delay_ms=767),
         events.ElectionStarted(old.id, epoch=7, needed=2),
         events.ElectionWon(old.id, 7, tuple(sorted((voter.id, other.id))), needed=2),
     ]
@@ -51,7 +51,7 @@ def test_a_failover_is_explained_by_its_events(world: World) -> None:
     ]
 
     old.start()
-    assert world.run(3000, world.is_settled)
+    assert world.run(4000, world.is_settled)
     demotion = events.RoleChanged(new.id, RoleReason.LOST_LAST_SLOT)
     assert old.decided(events.RoleChanged) == [demotion]
     assert [each.node_id for each in voter.decided(events.FailCleared)] == [old.id]

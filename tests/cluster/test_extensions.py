@@ -12,27 +12,19 @@ from pyredis.base.timers import NEVER
 from pyredis.cluster.extensions import fast_detection
 from pyredis.cluster.extensions.addresses import Addresses
 from pyredis.cluster.extensions.fast_detection import FastDetection
-from pyredis.cluster.extensions.fast_election import NO_DATA_MS, FastElection
-from pyredis.cluster.model import events
 from pyredis.cluster.model.actions import AWAIT_ADDRESS, ReplicateFrom
 from pyredis.cluster.model.events import Ineligibility
 from pyredis.cluster.model.messages import (
-    AUTH_ACK,
-    AUTH_REQUEST,
     PING,
     PONG,
     Heartbeat,
 )
 from pyredis.cluster.model.nodes import Health
-from pyredis.cluster.rules import election
 from pyredis.cluster.server import explain
 from pyredis.config import ha_extensions
 from tests.cluster.rig import (
-    CANDIDATE_OFFSET,
     DATA_AGE_MAX_MS,
-    NEXT_EPOCH,
     NODE_TIMEOUT_MS,
-    SLOTS_A,
     UNKNOWN_ID,
     Rig,
     candidate,
@@ -105,99 +97,7 @@ def test_a_replica_of_another_shard_pings_the_voters_later() -> None:
     assert rig.sent_to(PING) == [rig.primary_b, rig.primary_c]
 
 
-# fast-election
-
-
-def delay_ms(rig: Rig) -> int:
-    """Let the extension act, and return the time until it requests votes."""
-    rig.extension(FastElection).advance()
-    assert rig.cluster.election is not None
-    return rig.cluster.election.start_ms - rig.now
-
-
-@pytest.mark.parametrize("change", ["no-failover", "PFAIL"])
-def test_only_siblings_that_can_win_delay_a_candidate(change: str) -> None:
-    rig = candidate("fast-election")
-    rig.replica_a2.offset = CANDIDATE_OFFSET + 1
-    assert delay_ms(rig) >= 3 * (NODE_TIMEOUT_MS // 30)
-    assert rig.sent_to(PING) == [rig.replica_a2]
-    assert not rig.sent_to(AUTH_REQUEST)
-    if change == "PFAIL":
-        fail(rig, rig.replica_a2, how=Health.PFAIL)
-    else:
-        rig.replica_a2.no_failover = True
-    assert delay_ms(rig) == 0
-    assert rig.sent_to(AUTH_REQUEST) == rig.others
-    assert rig.cluster.last_vote_epoch == NEXT_EPOCH
-    assert rig.cluster.voted_for == rig.replica_a1.id
-
-
-def test_a_candidate_waits_for_fresh_offsets_and_longer_without_data() -> None:
-    rig = candidate("fast-election")
-    rig.wait(1)
-    first_ms = delay_ms(rig)
-    assert 0 < first_ms < NO_DATA_MS
-    rig.server.written = 0
-    assert delay_ms(rig) == first_ms + NO_DATA_MS
-    rig.receive(rig.replica_b, AUTH_ACK)
-    assert not rig.cluster.rules_are_due
-    rig.receive(rig.replica_a2, AUTH_ACK)
-    assert rig.cluster.rules_are_due
-    assert delay_ms(rig) == 0
-
-
-def test_a_silent_shard_with_a_smaller_id_and_a_live_replica_goes_first() -> None:
-    rig = Rig("replica_b", "fast-election")
-    fail(rig, rig.primary_b)
-    rig.primary_a.ping_pending_since_ms = rig.now - 1000
-    assert delay_ms(rig) > 0
-    fail(rig, rig.replica_a1, rig.replica_a2)
-    assert delay_ms(rig) == 0
-
-
-def test_a_lost_election_is_repeated_soon_and_late_votes_still_win_it() -> None:
-    rig = candidate("fast-election")
-    rig.extension(FastElection).advance()
-    rig.receive(rig.primary_b, AUTH_ACK)
-    rig.clear()
-    rig.wait(199)  # The first attempt lasts from 200 to 400 ms.
-    rig.extension(FastElection).advance()
-    assert rig.cluster.current_epoch == NEXT_EPOCH
-    assert rig.sent_to(AUTH_REQUEST) == [rig.primary_a, rig.primary_c]
-    rig.wait(201)
-    rig.extension(FastElection).advance()
-    assert rig.actions_of(events.ElectionTimedOut) == [
-        events.ElectionTimedOut(NEXT_EPOCH, votes=1, needed=2)
-    ]
-    rig.receive(rig.primary_c, AUTH_ACK, epoch=NEXT_EPOCH)
-    assert rig.replica_a1.slots == SLOTS_A
-    assert rig.replica_a1.config_epoch == NEXT_EPOCH
-    assert rig.cluster.current_epoch == NEXT_EPOCH + 1
-
-
-@pytest.mark.parametrize(
-    ("extension", "requests", "granted"),
-    [
-        pytest.param("none", ["replica_a1", "replica_a1", "replica_a2"], 1, id="plain rules"),
-        pytest.param("fast-election", ["replica_a1", "replica_a2"], 1, id="a sibling must wait"),
-        pytest.param(
-            "fast-election",
-            ["replica_a1", "replica_a1", "replica_a2", "replica_a1"],
-            3,
-            id="a second vote exempts a sibling, once",
-        ),
-    ],
-)
-def test_a_candidate_that_asks_again_gets_another_vote(
-    extension: str, requests: list[str], granted: int
-) -> None:
-    rig = Rig("primary_b", extension)
-    fail(rig, rig.primary_a)
-    candidates = [rig.node(name) for name in requests]
-    for epoch, node in enumerate(candidates, NEXT_EPOCH):
-        rig.receive(node, AUTH_REQUEST, epoch=epoch)
-    votes = [each.candidate_id for each in rig.actions_of(events.VoteGranted)]
-    assert votes == [node.id for node in candidates[:granted]]
+# All extensions
 
 
 @pytest.mark.parametrize("has_restarted", [False, True])
@@ -210,12 +110,6 @@ def test_a_replica_that_redis_bars_is_never_elected(has_restarted: bool) -> None
         assert reason is Ineligibility.DATA_TOO_OLD
         assert text.endswith("CLUSTER FAILOVER FORCE promotes it anyway.")
         rig.wait(60_000)
-
-
-def test_haste_elects_no_replica_whose_data_is_about_to_be_too_old() -> None:
-    rig = candidate("fast-election")
-    rig.server.last_contact_ms = rig.now - DATA_AGE_MAX_MS + 1
-    assert delay_ms(rig) == election.FIXED_DELAY_MS + election.RANDOM_DELAY_MS
 
 
 # addresses

@@ -70,8 +70,8 @@ def test_clients_find_the_new_primary_and_follow_a_slot() -> None:
         """\
 load w to cluster rate 50 from 2s until 9s
 at 4s kill a1
-at 5500ms reshard 5461 to c1
-at 6s start a1
+at 6500ms reshard 5461 to c1
+at 7s start a1
 expect owner 0 == a2
 expect owner 5461 == c1
 expect agree

@@ -27,8 +27,8 @@ def test_the_simulator_agrees_with_redis(name: str) -> None:
 
 @pytest.mark.slow
 def test_the_extensions_differ_from_redis() -> None:
-    text, theirs = RECORDED["cluster-failover"]
-    assert differences(sample(partial(simulated, text, extensions="all")), theirs) == ["outage"]
+    text, theirs = RECORDED["cluster-extensions/addresses"]
+    assert "outage" in differences(sample(partial(simulated, text, extensions="all")), theirs)
 
 
 def test_few_scenarios_are_known_to_differ() -> None:

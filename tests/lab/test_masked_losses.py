@@ -113,14 +113,14 @@ def test_a_cluster_must_not_elect_the_replica_that_is_behind(
         assert isinstance(node, SimClusterNode)
         monkeypatch.setattr(
             "pyredis.cluster.rules.election.rank",
-            lambda cluster, rivals=None: 5 if cluster is node.cluster else 0,
+            lambda cluster: 5 if cluster is node.cluster else 0,
         )
 
     text = f"""cluster {{a1,a2,a3}} {{b1}} {{c1}} {{d1}} {{e1}}
 config *: cluster-node-timeout 1000
 config *: cluster-require-full-coverage no
 load w to slot 0 from 2500ms until 6s mix none
-at 5500ms delay a1 -> a2 2s\nat 6100ms power-off a1\nat 6100ms cut a1 a2\n{mask}\nend 10s"""
+at 5500ms delay a1 -> a2 9s\nat 6100ms power-off a1\nat 6100ms cut a1 a2\n{mask}\nend 10s"""
     assert not causes(run(text))
     assert "although a3 had them" in violation(run(text, (6, rank_last)))
 

@@ -10,8 +10,7 @@
                    a healthy primary requests votes.
     choice         No replica with ``cluster-replica-no-failover`` is elected, and none requests
                    votes with data older than ``cluster-replica-validity-factor`` allows.
-    failover-time  A primary that dies in a healthy cluster is replaced right after T; without the
-                   extensions, after Redis' further delays.
+    failover-time  A primary that dies in a healthy cluster is replaced after T and Redis' delays.
     agreement      Two primaries that reach each other have different config epochs in 2 T + 2 s.
     moved-write    A replica that takes over during a migration redirects clients to the keys that
                    have left (with ``open-slots``).

@@ -6,8 +6,8 @@
     T/2              after a power cut           No link closes, so only the next PING shows it.
     T                without ``fast-detection``  The first PING waits for up to T/2, and so do those
                                                  that carry the failure reports.
-    (1 + rank) s     without ``fast-election``   The replica delays its election.
-    4 max(T, 1 s)    without ``fast-election``   It waits this long between two elections. Only the
+    (1 + rank) s     always                      The replica delays its election.
+    4 max(T, 1 s)    always                      It waits this long between two elections. Only the
                                                  part after the primary's failure counts.
 """
 
@@ -84,9 +84,7 @@ def _limit_us(old: SimClusterNode, new: SimClusterNode, survivors: list[SimClust
         limit_us += ping_interval_us(new)
     if not uses("fast-detection", *survivors):
         limit_us += 2 * ping_interval_us(new)
-    if not uses("fast-election", *survivors):
-        limit_us += _election_delay_ms(new) * US_PER_MS + _retry_wait_us(new, old.ended_us)
-    return limit_us
+    return limit_us + _election_delay_ms(new) * US_PER_MS + _retry_wait_us(new, old.ended_us)
 
 
 def _election_delay_ms(node: SimClusterNode) -> int:

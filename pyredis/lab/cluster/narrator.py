@@ -67,9 +67,6 @@ _SENTENCES: Final = {
         "started an election in epoch {epoch} to replace {primary_id} (votes needed: {needed})"
     ),
     "VoteReceived": Sentence("got the vote of {voter_id}: {votes} of {needed} in epoch {epoch}"),
-    "ElectionTimedOut": Sentence(
-        "lost the election in epoch {epoch}: {votes} of {needed} votes", is_major=True
-    ),
     "ElectionWon": Sentence(
         "won the election in epoch {epoch} with the votes of {voter_ids:list}, "
         "and replaced {primary_id}",

@@ -38,7 +38,6 @@ _DECISIONS: Final = {
     "VoteGranted": ("candidate_id", "gets a vote in epoch {epoch}"),
     "VoteRefused": ("candidate_id", "gets no vote: {why}"),
     "ElectionWon": ("", "is elected to replace {primary_id}"),
-    "ElectionTimedOut": ("", "is not elected: {votes} of {needed} votes"),
     "ManualFailoverPaused": ("", "pauses writes for {replica_id}"),
     "ManualFailoverTimedOut": ("", "gives up the manual failover"),
     "EpochCollisionResolved": ("", "takes config epoch {new_epoch}"),

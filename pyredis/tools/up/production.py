@@ -59,7 +59,7 @@ _SERVER_DIRECTIVES: Final = (
 )
 EXTENSIONS: Final = {
     "sentinel": "addresses,best-copy,early-demotion",
-    "cluster": "addresses,fast-election,full-disk,keep-keys,open-slots",
+    "cluster": "addresses,full-disk,keep-keys,open-slots",
 }
 """The value of ``ha-extensions`` for each kind of group, as in ``deploy/conf/``."""
 _LIBRARIES: Final = {"trustme": "trustme", "prometheus_client": "prometheus-client"}

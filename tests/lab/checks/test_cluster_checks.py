@@ -442,7 +442,7 @@ def fail_a_at_90_s(run: ClusterRun) -> None:
     run.liveness.last_healthy_since_us = 0
 
 
-def elect_d(run: ClusterRun, spent_us: int = 2600 * MS) -> None:
+def elect_d(run: ClusterRun, spent_us: int = 3600 * MS) -> None:
     """Let d win at this time after the failure of a."""
     run.world.now_us = run.a.ended_us + spent_us
     run.win(run.d, epoch=6)
@@ -458,18 +458,18 @@ class TestFailoverTime:
         assert run.result("failover-time") == PASSED
 
     def test_beyond_the_limit(self, run: ClusterRun) -> None:
-        elect_d(run, spent_us=2600 * MS + 1)
-        assert run.result("failover-time") == slow("2.600")
+        elect_d(run, spent_us=3600 * MS + 1)
+        assert run.result("failover-time") == slow("3.600")
 
     def test_at_the_limit_after_a_power_cut(self, run: ClusterRun) -> None:
         run.a.end = "power off"
-        elect_d(run, spent_us=3600 * MS)
+        elect_d(run, spent_us=4600 * MS)
         assert run.result("failover-time") == PASSED
 
     def test_beyond_the_limit_after_a_power_cut(self, run: ClusterRun) -> None:
         run.a.end = "power off"
-        elect_d(run, spent_us=3600 * MS + 1)
-        assert run.result("failover-time") == slow("3.600")
+        elect_d(run, spent_us=4600 * MS + 1)
+        assert run.result("failover-time") == slow("4.600")
 
     def test_a_paused_primary(self, run: ClusterRun) -> None:
         run.a.state = PAUSED

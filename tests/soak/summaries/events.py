@@ -27,7 +27,6 @@ _DECISIONS = (
     (r"suspected \w+ \(PFAIL\)", "MarkedPfail", ""),
     (r"marked (\w+) as failed", "MarkedFail", r"Marking node {} "),
     (r"won the election", "ElectionWon", r"Failover election won"),
-    (r"lost the election", "ElectionTimedOut", ""),
     (r"became a (?:replica|primary)", "RoleChanged", ""),
     (r"left \w+ for", "ReplicaMigrated", r"Migrating to orphaned"),
     (r"gave up the manual failover", "ManualFailoverTimedOut", r"Manual failover timed out"),
