@@ -116,11 +116,10 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Load the fault search if a test needs it."""
     marked = [item for item in items if item.get_closest_marker("pyredis_fault_search")]
-    if config.getoption("pyredis_url") is not None:
-        for item in marked:
-            item.user_properties.append(("pyredis_fault_search", "no cases with --pyredis-url"))
-    elif marked:
-        config.pluginmanager.register(load("pyredis.testing.fault_search.plugin").FaultSearch())
+    if marked:
+        plugins = load("pyredis.testing.fault_search.plugin")
+        is_ours = config.getoption("pyredis_url") is None
+        config.pluginmanager.register(plugins.FaultSearch() if is_ours else plugins.NoFaultSearch())
     elif config.getoption("pyredis_fault") is not None:
         raise pytest.UsageError("--pyredis-fault needs a test that is marked pyredis_fault_search.")
 

@@ -214,6 +214,16 @@ def test_a_marked_test_runs_once_on_another_server(
 
 
 @pytest.mark.slow
+def test_a_strict_test_fails_on_another_server(
+    run_pytest: RunPytest, pyredis_server: Server
+) -> None:
+    source = source_of(COUNTER, strict=True)
+    output = run_pytest(source, f"--pyredis-url={pyredis_server.url}").stdout
+    assert "--pyredis-url allows no faults" in output
+    assert "= 1 failed in " in output
+
+
+@pytest.mark.slow
 def test_a_failover_is_not_tried_if_the_client_has_not_waited(run_pytest_here: RunPytest) -> None:
     source = """
         @fault_search(faults="failover")

@@ -36,6 +36,23 @@ _ATTEMPTS_MAX: Final = 3  # how often to try a case whose fault does not fire
 _RECOVERY_RUNS_MAX: Final = 10  # each may replace only one of the closed connections
 
 
+class NoFaultSearch:
+    """The plugin for ``--pyredis-url``, into whose server no fault can be injected."""
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> None:
+        """Let a marked test run once, or fail it if it demands a search."""
+        if (marker := item.get_closest_marker("pyredis_fault_search")) is None:
+            return
+        item.user_properties.append(("pyredis_fault_search", "no cases with --pyredis-url"))
+        if Options.of(marker).strict:
+            pytest.fail(
+                "With strict, every case must be tried, but --pyredis-url allows no faults. "
+                "Remove that option, or deselect the searches: -m 'not pyredis_fault_search'",
+                pytrace=False,
+            )
+
+
 class FaultSearch:
     """The hooks of the fault search. ``pyredis.testing.plugin`` registers them when needed."""
 
