@@ -289,8 +289,8 @@ def test_screen_shows_events() -> None:
 @pytest.mark.parametrize(
     ("words", "sentence"),
     [
-        ("kill node-1", "No group is running. To start one: pyredis up sentinel"),
-        ("status", "No group is running. To start one: pyredis up sentinel"),
+        ("kill node-1", "No group is running. To start one: pyredis up [KIND] [--keep DIR]"),
+        ("status", "No group is running. To start one: pyredis up [KIND] [--keep DIR]"),
         ("status node-1", "pyredis up status shows all nodes: remove node-1"),
         ("kill", "pyredis up kill: name a node, as in: pyredis up kill node-1"),
         ("--server nowhere", "Program not found: nowhere"),
@@ -317,7 +317,8 @@ def test_screen_shows_events() -> None:
         ("sentinel --quorum 0",
          "pyredis up sentinel: argument --quorum: '0' is not a number from 1 to 50"),
         ("sentinel --quorum 4", "A quorum of 4 needs --sentinels 4 or more"),
-        pytest.param("--port PORT --keep /dev/null", "Cannot keep files in /dev/null: File exists",
+        pytest.param("--port PORT --keep /dev/null",
+                     "/dev/null is a file; give --keep the directory of the data",
                      marks=pytest.mark.unix("/dev/null")),
     ],
 )  # fmt: skip

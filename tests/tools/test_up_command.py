@@ -193,18 +193,28 @@ def test_two_runs_never_share_a_port(up: Wrapper) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("rest", "status"), [("", 1), ("exit 5", 5)])
-def test_death_of_the_server_fails_the_run(up: Wrapper, rest: str, status: int) -> None:
-    ended = up.run("--pidfile", "pid", "--", "sh", "-c", f"kill -9 $(cat pid); {rest}")
+@pytest.mark.parametrize(
+    ("script", "ending", "status"),
+    [
+        ("kill -9 $(cat pid)", "died (SIGKILL)", 1),
+        ("kill -9 $(cat pid); exit 5", "died (SIGKILL)", 5),
+        ("kill $(cat pid); while redis-cli ping; do :; done", "was shut down", 1),
+        ("redis-cli shutdown", "was shut down", 1),
+    ],
+)
+def test_death_of_the_server_fails_the_run(
+    up: Wrapper, script: str, ending: str, status: int
+) -> None:
+    ended = up.run("--pidfile", "pid", "--", "sh", "-c", script)
     (log,) = up.folder.glob("pyredis-node-1-*.log")
     assert "Ready to accept" in log.read_text()
     log.unlink()
-    assert all(text in ended.errors for text in ("died (SIGKILL)", "Ready to accept", str(log)))
+    assert all(text in ended.errors for text in (ending, "Ready to accept", str(log)))
     assert ended.status == status
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("command", ["redis-cli shutdown", "pyredis up kill primary"])
+@pytest.mark.parametrize("command", ["pyredis up stop node-1", "pyredis up kill primary"])
 def test_requested_end_of_the_server_is_no_failure(up: Wrapper, command: str) -> None:
     assert up.run("--", *command.split()).status == 0
 

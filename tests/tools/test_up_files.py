@@ -12,6 +12,7 @@ import pytest
 from pyredis import local
 from pyredis.tools import cli
 from pyredis.tools.console import ToolError
+from pyredis.tools.up import group as watched
 from pyredis.tools.up import kept, options
 from pyredis.tools.up.layout import Layout
 from tests.tools.up import HOSTS, LIMIT_S, Start, homes
@@ -99,10 +100,24 @@ def test_a_snapshot_never_replaces_the_aof(
     is_newer: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
     create(f"{AOF} dump.rdb")
-    os.utime("dump.rdb", (0, os.stat("dump.rdb").st_mtime + (60 if is_newer else -60)))
+    os.utime("dump.rdb" if is_newer else "appendonlydir", (0, os.stat("dump.rdb").st_mtime + 60))
     prepared("--keep .")
     assert not Path("appendonly.aof").exists()
-    assert ("the newer dump.rdb" in capsys.readouterr().err) == is_newer
+    assert ("not from dump.rdb" in capsys.readouterr().err) == is_newer
+
+
+@pytest.mark.unix("the time of a file's last change of status")
+def test_an_old_snapshot_that_was_moved_in_is_named(capsys: pytest.CaptureFixture[str]) -> None:
+    create(f"{AOF} dump.rdb")
+    created_s = os.stat("dump.rdb").st_ctime
+
+    def is_backdated_later() -> bool:  # The clock of a file system is coarse.
+        os.utime("dump.rdb", (0, 0))
+        return os.stat("dump.rdb").st_ctime > created_s
+
+    local.wait_until(is_backdated_later)
+    prepared("--keep .")
+    assert "not from dump.rdb" in capsys.readouterr().err
 
 
 def test_a_directory_has_one_user_at_a_time() -> None:
@@ -159,3 +174,41 @@ def test_a_group_keeps_its_roles_and_takes_new_options(start: Start, tmp_path: P
     for line in (f"monitor mymaster {HOSTS[1]}", "config-epoch mymaster 1", "mymaster 7000"):
         assert line in text
     assert "auth-pass" not in text
+
+
+@pytest.mark.slow
+def test_stop_keeps_a_server_that_cannot_save(
+    start: Start, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    server = start(f"--keep={tmp_path / 'a'}", "--appendonly", "no")
+    server.ask("SET", "unsaved", "1")
+    os.mkdir("a/dump.rdb")
+    assert cli.main(["up", "stop"], "pyredis") == 1
+    assert "node-1 could not save" in capsys.readouterr().err
+    os.rmdir("a/dump.rdb")
+    assert cli.main(["up", "stop"], "pyredis") == 0
+    assert b"unsaved" in Path("a/dump.rdb").read_bytes()
+
+
+@pytest.mark.slow
+def test_the_last_save_has_no_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watched, "STOP_S", 0)
+    directives = ("save 3600 1", "rdb-key-save-delay 500000")
+    node = local.NodeSpec(local.PYREDIS, local.free_port(), directives=directives)
+    with local.Member(node) as server:
+        server.call("SET", "unsaved", "1")
+        server.terminate()
+        local.wait_until(lambda: "Saving the final" in server.read_log())
+        watched.await_shutdown(server)
+        assert b"unsaved" in (server.folder / "dump.rdb").read_bytes()
+
+
+@pytest.mark.slow
+@pytest.mark.unix("renames a directory that is in use")
+def test_stop_notices_that_the_directory_has_moved(
+    start: Start, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    start(f"--keep={tmp_path / 'a'}")
+    os.rename("a", "b")
+    assert cli.main(["up", "stop"], "pyredis") == 0
+    assert "give --keep its new path" in capsys.readouterr().out

@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from queue import SimpleQueue
-from typing import Final
+from typing import Any, Final, TypeVar
 
 from pyredis.lab.clients.load import Load
 from pyredis.lab.scenario.actions import Action, parse_actions
@@ -30,13 +30,14 @@ from pyredis.protocol.client import replies
 from pyredis.protocol.client.blocking import Client
 from pyredis.testbed.actions import POLL_S, Operator
 from pyredis.tools.console import ToolError
-from pyredis.tools.up.group import WatchedGroup
+from pyredis.tools.up.group import WatchedGroup, await_shutdown
 from pyredis.tools.up.options import LOAD
 from pyredis.tools.up.watch import ServerStatus
 
 SWITCH_S: Final = 15.0
 _PRIMARY: Final = re.compile(rf"\bprimary\b(?: of slot (\w+)| of {GROUP_NAME}\b)?")
 _ADDRESS: Final = re.compile(r"\b[\d.]+:\d+\b")
+_Result = TypeVar("_Result")
 
 
 class Actions:
@@ -46,7 +47,7 @@ class Actions:
         self._group = group
         self._failures: list[str] = []
         self._operator = Operator(group, lambda _, why: self._failures.append(why))
-        self._queue: SimpleQueue[tuple[Callable[[], str], Future[str]]] = SimpleQueue()
+        self._queue: SimpleQueue[tuple[Callable[[], Any], Future[Any]]] = SimpleQueue()
 
     def serve(self) -> None:
         """Carry out the actions that other threads have asked for so far."""
@@ -63,6 +64,16 @@ class Actions:
             return self._command(self.node_named(verb[:-1]), arguments)
         return self._in_turn(lambda: self._act(verb, " ".join(arguments)))
 
+    def stop_all(self) -> None:
+        """Shut down all nodes. A server that cannot save goes on running."""
+        try:
+            self._in_turn(self._group.stop)
+        except ToolError as error:
+            raise ToolError(
+                f"{error}\nThe group has not ended. Remove the cause, and repeat: pyredis up stop\n"
+                "To give up the unsaved writes, first run: pyredis up kill NODE"
+            ) from error
+
     def node_named(self, text: str) -> Member:
         """Return the process of the node with this name or address, or of the primary."""
         processes = self._group.processes
@@ -71,11 +82,11 @@ class Actions:
             raise ToolError(f"Unknown node {text}; choose from {', '.join(processes)}")
         return processes[name]
 
-    def _in_turn(self, function: Callable[[], str]) -> str:
+    def _in_turn(self, function: Callable[[], _Result]) -> _Result:
         """Call a function on the main thread, after the earlier ones."""
         if not self._group.is_ready:
             raise ToolError("The group is still starting")
-        result = Future[str]()
+        result = Future[_Result]()
         self._queue.put((function, result))
         return result.result()
 
@@ -222,7 +233,8 @@ class Actions:
 
         if self._operator.wait_for(obstacle, STOP_S):
             process.terminate()  # SHUTDOWN may not have arrived, as after a change of the port
-            if self._operator.wait_for(obstacle, STOP_S):
+            await_shutdown(process)
+            if process.is_up:
                 self._group.kill(process.name)
                 raise ToolError(f"{process.name} did not shut down, and was killed without saving.")
 

@@ -210,12 +210,15 @@ def _stop(home: Path) -> None:
         raise ToolError("This group ends with its command. To stop a node: pyredis up stop NODE")
     folder = control.describe(home)["keep"]
     with contextlib.suppress(control.StoppedError):  # it may exit before it has replied
-        control.request(home, "stop")
+        control.request(home, "stop", limit_s=control.COMMAND_S)
     try:
         wait_until(lambda: not home.exists(), control.COMMAND_S, "the group has stopped")
     except WaitTimeoutError as error:
         raise ToolError(str(error)) from error
-    print(f"The group has stopped; its files are {f'in {folder}' if folder else 'deleted'}")
+    if folder and not Path(folder).exists():
+        print(f"The group has stopped; {folder} is gone. If it was moved, give --keep its new path")
+    else:
+        print(f"The group has stopped; its files are {f'in {folder}' if folder else 'deleted'}")
 
 
 # Starting a group

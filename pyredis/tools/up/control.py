@@ -147,7 +147,7 @@ def running() -> list[Path]:
             private_socket.connect(path).close()
             found.append(path.parent)
     if not found:
-        raise ToolError("No group is running. To start one: pyredis up sentinel")
+        raise ToolError("No group is running. To start one: pyredis up [KIND] [--keep DIR]")
     return found
 
 

@@ -21,6 +21,8 @@ from pyredis.lab.scenario.actions.network import RouteChange
 from pyredis.lab.wording import counted, duration
 from pyredis.lab.world.world import US_PER_S
 from pyredis.local import Member, NodeSpec, State
+from pyredis.local.process import STOP_S
+from pyredis.protocol.client.blocking import Client, TransportError
 from pyredis.protocol.client.replies import NO_ANSWER
 from pyredis.testbed.group import ObservedGroup, exit_reason
 from pyredis.testbed.hub import RULES_VARIABLE, Report
@@ -63,7 +65,7 @@ class WatchedGroup(ObservedGroup):
         self.layout = layout
         self.on_poll: Callable[[], object] = lambda: None  # called a few times a second
         self.on_unexpected_exit: Callable[[Member], None] = lambda process: None
-        self.has_failed = False  # whether a node has crashed, or was killed by another program
+        self.has_failed = False  # whether a node has ended without an action of the user
         self._poll_s = 0.0  # when the next poll is due
         self.writers = new_writers(layout, self.hub)
         self._faults: list[tuple[str, RouteChange]] = []  # each with the user's own text
@@ -166,21 +168,25 @@ class WatchedGroup(ObservedGroup):
         """Notice the nodes that have ended, including one that was killed an instant ago."""
         for name, process in self.processes.items():
             if process.can_answer and self.ask(name, ["PING"]) == NO_ANSWER:
-                with contextlib.suppress(subprocess.TimeoutExpired):
-                    process.popen.wait(_EXIT_S)
+                _exits_within(process, _EXIT_S)
         self._notice_exits()
 
     def stop(self) -> None:
-        """Shut down all nodes, so that their files are complete. Raises ToolError if one fails."""
+        """Shut down all nodes, so that their files are complete.
+
+        Raises ToolError if one fails. A server that cannot save is left running, with its data.
+        """
         running = [process for process in self.processes.values() if process.is_up]
         for process in running:
             process.terminate()
         for process in running:
-            process.wait()
+            await_shutdown(process)
+            process.resume()  # If it has refused, it counts as running again.
         for process in running:
-            if process.state is State.KILLED:
+            # A node that is just starting has no handler for the signal yet.
+            if process.is_up or (self.is_ready and process.popen.returncode):
                 raise ToolError(
-                    f"{process.name} did not shut down, and was killed. Its files have what it "
+                    f"{process.name} could not save and shut down. Its files have what it "
                     f"had saved before. The end of its log:\n{process.log_tail(LOG_LINES)}"
                 )
 
@@ -303,7 +309,7 @@ class WatchedGroup(ObservedGroup):
         if not self.is_ready:
             raise process.start_error()
         if process.state is State.EXITED:
-            self.has_failed = self.has_failed or process.has_failed
+            self.has_failed = True
             self.on_unexpected_exit(process)
             hint = f"To start it again: pyredis up start {name}"
             details = (*process.log_tail(LOG_LINES).splitlines(), hint)
@@ -424,6 +430,24 @@ class WatchedGroup(ObservedGroup):
         if abs(origin_s - self._origin_s) > CLOCK_STEP_S:
             self._origin_s = origin_s
         return self._origin_s + time_us / US_PER_S
+
+
+def await_shutdown(process: Member) -> None:
+    """Wait until a node that was told to shut down has exited, or has refused to."""
+    if _exits_within(process, STOP_S):
+        return
+    try:
+        # A server is silent during its last save, which takes as long as the data needs.
+        with Client(process.target._replace(password=""), timeout_s=None) as client:
+            client.request("PING")
+    except TransportError:
+        _exits_within(process, STOP_S)
+
+
+def _exits_within(process: Member, seconds: float) -> bool:
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        process.popen.wait(seconds)
+    return not process.is_up
 
 
 def _lacks_link(seen: Observation) -> bool:

@@ -49,6 +49,8 @@ def reserved(folder: Path, group: Description) -> Iterator[None]:
             f"Another pyredis up uses {folder}. To see it: pyredis up status; "
             "to end it: pyredis up stop"
         ) from None
+    except FileExistsError:
+        raise ToolError(f"{folder} is a file; give --keep the directory of the data") from None
     except OSError as error:
         raise ToolError(f"Cannot keep files in {folder}: {reason(error)}") from error
     with contextlib.closing(lock):
@@ -137,12 +139,19 @@ def _check_aof(aof: Path, snapshot: Path, group: Description) -> None:
             f"With appendonly no, the server would ignore the data in {aof}. Add --appendonly yes. "
             f"To change to snapshots, then send SAVE, stop, and move {aof.name} out of {aof.parent}"
         )
-    written_s = max(each.stat().st_mtime for each in (aof, *aof.glob("*")))
-    if snapshot.exists() and snapshot.stat().st_mtime > written_s:
+    written_s = max(_changed_s(each) for each in (aof, *aof.glob("*")))
+    if snapshot.exists() and _changed_s(snapshot) > written_s:
         _note(
-            f"the data comes from {aof}. To load the newer {snapshot.name} instead, "
-            f"stop, and move {aof.name} out of {aof.parent}."
+            f"the data comes from {aof}, not from {snapshot.name}, which the next save replaces. "
+            f"To load that instead, copy it now, stop, put it back, and move {aof.name} "
+            f"out of {aof.parent}."
         )
+
+
+def _changed_s(path: Path) -> float:
+    """Return when a file was written or put here. ``mv`` keeps its time of modification."""
+    status = path.stat()
+    return max(status.st_mtime, status.st_ctime)
 
 
 def _unread(path: Path, *options: str) -> ToolError:

@@ -72,9 +72,8 @@ def open_session(plan: Plan) -> Iterator[Session]:
 
                 companions = Companions(group, plan.home, plan.applications)
                 stack.callback(companions.close)
-            session = Session(
-                group, plan.keep, _serve_page(group) if plan.has_page else "", companions
-            )
+            url = _serve_page(group) if plan.has_page else ""
+            session = Session(group, plan.keep, url, companions, has_command=bool(plan.command))
             nodes = [control.NodeEntry(each.name, each.host, each.port) for each in layout.nodes]
             control.serve(plan.home, nodes, session.answer)
         except OSError as error:
@@ -100,10 +99,17 @@ class Session:
     """A group as its user sees it. ``stopping`` is set when another terminal asks for its end."""
 
     def __init__(
-        self, group: WatchedGroup, keep: Path | None, url: str, companions: Companions | None = None
+        self,
+        group: WatchedGroup,
+        keep: Path | None,
+        url: str,
+        companions: Companions | None = None,
+        *,
+        has_command: bool = False,
     ) -> None:
         self.group = group
         self._keep = keep
+        self._has_command = has_command  # which needs the servers until it has ended
         self.url = url
         self._companions = companions
         self._actions = Actions(group)
@@ -117,7 +123,7 @@ class Session:
             "env": self.variables,
             "log": self._log,
             "act": self._actions.run,
-            "stop": self.stopping.set,
+            "stop": self._stop,
         }
 
     def start(self, rate: int | None) -> None:
@@ -171,6 +177,12 @@ class Session:
         if self.url:
             parts.append([f"In a browser: {self.url}"])
         return "".join("\n" + "\n".join(lines) + "\n" for lines in parts)
+
+    def _stop(self) -> None:
+        # The servers save before the reply, so that a failure reaches the user who has asked.
+        if self._keep and self.group.is_ready and not self._has_command:
+            self._actions.stop_all()
+        self.stopping.set()
 
     def _describe(self) -> control.Description:
         layout = self.group.layout

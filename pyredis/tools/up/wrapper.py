@@ -1,7 +1,8 @@
 """``pyredis up -- COMMAND``: runs a command against a fresh group, which ends with it.
 
 The command has the terminal, and its exit status becomes ours. Standard output is left to it.
-If a server has died, the status is not 0, since a test may have passed without that server.
+If a server ends without an action of ``pyredis up``, the status is not 0, since a test may have
+passed without that server. That includes SHUTDOWN, whose exit looks the same as that of SIGTERM.
 """
 
 from __future__ import annotations
@@ -65,8 +66,8 @@ def _report_exit(process: Member) -> None:
     ending = f"has died ({exit_reason(process)})" if process.has_failed else "was shut down"
     lines = [f"pyredis up: {process.name} at {process.target.name} {ending}. The end of its log:"]
     lines += (f"    {line}" for line in process.log_tail(LOG_LINES).splitlines())
-    if process.has_failed:
-        lines.append(_save_log(process))
+    lines.append(_save_log(process))
+    lines.append(f"This fails the run. To end a server on purpose: pyredis up stop {process.name}")
     with contextlib.suppress(OSError):  # The terminal may be closed, and the command must go on.
         print(*lines, sep="\n", file=sys.stderr)
 
