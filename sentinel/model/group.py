@@ -153,7 +153,11 @@ class Group:
 
     def may_reconfigure(self, node: MonitoredNode) -> bool:
         """Return whether a server may be made a replica: it is ours, and not the primary itself."""
-        return not node.is_same(self.announced_primary) and self.extensions.admits(node)
+        primary = self.announced_primary
+        # Its name may lead elsewhere by now, but until the next tick the connection is the old one.
+        if node.run_id and node.run_id == primary.run_id:
+            return False
+        return not node.is_same(primary) and self.extensions.admits(node)
 
     def follows_another(self, node: MonitoredNode) -> bool:
         """Return whether a replica follows a server that is known not to be the primary."""

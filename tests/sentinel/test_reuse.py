@@ -26,9 +26,9 @@ class Pods(World):
         """Skip the check of the saved epochs, which supports only a single group."""
 
 
-def pods(count: int, *, by_name: bool = True) -> World:
+def pods(count: int, *, by_name: bool = True, extensions: str = "all") -> World:
     """Return one Sentinel with servers ``db0``, ``db1``, ... on one port; db0 is primary."""
-    world = Pods(sentinels=0)
+    world = Pods(sentinels=0, extensions=extensions)
     world.data = [NodeWithReplid(world, f"10.0.1.{number}", 7000) for number in range(count)]
     world.names = {f"db{number}": (data.host,) for number, data in enumerate(world.data)}
     for name, data in zip(world.names, world.data, strict=True):
@@ -101,8 +101,9 @@ def test_two_groups_may_monitor_the_same_servers() -> None:
     assert primary.is_at(replica.primary)
 
 
-def test_a_replica_that_gets_the_address_of_the_dead_primary_is_promoted() -> None:
-    world = pods(2)
+@pytest.mark.parametrize("extensions", ["all", "addresses,best-copy,early-demotion"])
+def test_a_replica_that_gets_the_address_of_the_dead_primary_is_promoted(extensions: str) -> None:
+    world = pods(2, extensions=extensions)
     primary, replica = world.data
     for data in world.data:
         world.kill(data)
