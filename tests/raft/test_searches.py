@@ -29,7 +29,7 @@ IN_THE_SERVER = {
     "full-disk": ("leader-completeness", 397),
     "snapshot-order": ("defect", 91),
     "committed-snapshot": ("log-matching", 4),
-    "opening-entry": ("messages", 4),
+    "opening-entry": ("messages", 112),
     "held-output": ("linearizable", 4),
     "read-index": ("linearizable", 88),
     "unknown-outcome": ("linearizable", 16),
