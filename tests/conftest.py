@@ -48,7 +48,10 @@ def _require(config: pytest.Config, program: str) -> str:
     return shutil.which(program) or _unavailable(config, f"{program} is not installed")
 
 
-def pytest_configure() -> None:
+def pytest_configure(config: pytest.Config) -> None:
+    # pyredis.testing would draw a seed for each test, and with it the delays of every election.
+    if config.getoption("pyredis_seed", default=None) is None:
+        config.option.pyredis_seed = 1
     if sys.platform == "win32" and not sys.flags.utf8_mode:
         raise pytest.UsageError("On Windows, the tests need the environment variable PYTHONUTF8=1.")
     if sys.platform == "darwin":

@@ -40,5 +40,6 @@ def test_a_diverged_cluster_node_is_ranked_by_its_offset() -> None:
         diverge(primary, replica)
         cluster.time.advance(seconds=1)
         primary.kill()
-        cluster.time.advance(seconds=2)
+        # The detection takes up to two node timeouts, and the first election up to a second more.
+        cluster.time.advance(seconds=4)
         assert (replica.role, stale.role) == ("primary", "replica")
