@@ -35,7 +35,6 @@ _DIFFERS_IN_RAFT = re.compile(
 """A Raft group refuses this setting. The others may give the score -0, which it stores as 0."""
 _TRANSIENT_SHARE = 0.0005
 """The tolerated fraction of sequences with a non-reproducible (timing) difference."""
-_SHOWN = 10
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -193,7 +192,7 @@ class Run:
             print(f"  {count:>8,}  {title}")
         if self.transient:
             print(f"differences that could not be reproduced: {len(self.transient)}")
-            for origin in self.transient[:_SHOWN]:
+            for origin in self.transient:
                 print(f"  {origin}")
         print("unexplained differences:" if self.failures else "no unexplained differences")
         for signature, count in sorted(self.failures.items()):

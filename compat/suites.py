@@ -280,6 +280,9 @@ def main(arguments: list[str] | None = None) -> int:
             print(f"{title} ...", flush=True)
             counts[title] = judge(suite, protocol, kind, tests, options.fresh)
     print(f"\nredis-py {VERSION} on Redis {REFERENCE} and on pyredis\n\n{table(counts)}")
+    total = sum(counts.values(), Counter[str]())
+    passed = total[BOTH] + total[FLAKY]
+    print(f"\n{passed:,} of the {passed + total[BROKEN]:,} cases that pass on Redis pass")
     return 1 if any(each[BROKEN] or not each[BOTH] for each in counts.values()) else 0
 
 

@@ -24,7 +24,7 @@ JOBS: Final = {
     "celery": programs.Program("celery_failover.py"),
     "ioredis": programs.Program("ioredis_failover.js", "programs-node", programs.NODE),
 }
-_DIFFERENT: Final = {
+DIFFERENCES: Final = {
     "test_replicaof": "REPLICAOF is refused",
     "test_readonly_invalid_cluster_state": "READONLY is accepted, for reads from a follower",
 }
@@ -43,7 +43,7 @@ def run_suite() -> bool:
     wanted = [test for test, (outcome, _) in reference.items() if outcome == "passed"]
     results = {test: ours.get(test, ("failed", "did not run")) for test in wanted}
     failed = {test: text for test, (outcome, text) in results.items() if outcome != "passed"}
-    reasons = {test: _DIFFERENT.get(test.rpartition("::")[2]) for test in failed}
+    reasons = {test: DIFFERENCES.get(test.rpartition("::")[2]) for test in failed}
     for test, text in failed.items():
         print(f"  {test}: {reasons[test] or 'FAILS: ' + text}")
     print(f"suite: {len(wanted) - len(failed)} of the {len(wanted)} that pass on Redis pass")

@@ -6,7 +6,8 @@
     make test-long ARGS=--resume        only the jobs that have not passed on this working tree
 
 Each job leaves its output in build/long/NAME.log, and its result in build/long/NAME.json.
-The exit status is 0 only if every selected job has passed.
+The exit status is 0 only if every selected job has passed. A run changes no tracked file;
+`make evidence` publishes its results.
 """
 
 from __future__ import annotations
@@ -20,11 +21,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from tests.long.jobs import TABLE, Job, load_jobs
-from tests.long.records import Record, Result, current_tree, load_record
+from tests.long.records import OUTPUT, Record, Result, current_tree, load_record, reference_versions
 from tests.long.supervisor import Supervisor
 
 ROOT = Path(__file__).parents[2]
-OUTPUT = Path("build", "long")
 
 
 def run_job(job: Job, supervisor: Supervisor, root: Path, *, resume: bool) -> Record:
@@ -55,9 +55,10 @@ def run_job(job: Job, supervisor: Supervisor, root: Path, *, resume: bool) -> Re
         duration_s=round(time.monotonic() - started_s, 1),
         tree=tree,
         has_tree_changed=current_tree(root) != tree,
-    )
+        references=reference_versions(job),
+    ).with_log(job, log_path)
     record.save(record_path)
-    print(f"{job.name}: {result}", flush=True)
+    print(f"{job.name}: {record.result}", flush=True)
     return record
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import sys
 import tomllib
@@ -22,14 +23,23 @@ class Job:
     command: str
     minutes: float
     variables: Sequence[str] = ()
+    references: Sequence[str] = ()
+    summary: Sequence[str] = ()
+    retries: Sequence[str] = ()
+    failures: Sequence[str] = ()
 
     def __post_init__(self) -> None:
         if not isinstance(self.command, str) or not shlex.split(self.command):
             raise ValueError("command must be a command line")
         if not isinstance(self.minutes, (int, float)) or self.minutes <= 0:
             raise ValueError("minutes must be a positive number")
-        if not isinstance(self.variables, (list, tuple)):
-            raise ValueError("variables must be a list of names")
+        for field in ("variables", "references", "summary", "retries", "failures"):
+            if not isinstance(getattr(self, field), (list, tuple)):
+                raise ValueError(f"{field} must be a list")
+        if not set(self.references) <= {"pinned", "system"}:
+            raise ValueError("a reference is either pinned or system")
+        for pattern in (*self.summary, *self.retries, *self.failures):
+            re.compile(pattern)
 
     def missing_variables(self) -> list[str]:
         """Return the environment variables that the job needs, and that are unset or empty."""
@@ -50,6 +60,6 @@ def load_jobs(table: Path = TABLE) -> list[Job]:
     for name, fields in tomllib.loads(table.read_text("utf-8")).items():
         try:
             jobs.append(Job(name, **fields))
-        except (TypeError, ValueError) as error:
+        except (TypeError, ValueError, re.error) as error:
             raise ValueError(f"job {name}: {error}") from None
     return jobs

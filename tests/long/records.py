@@ -5,10 +5,21 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
+import shutil
 import subprocess
-from dataclasses import asdict, dataclass
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, replace
 from enum import StrEnum
 from pathlib import Path
+from typing import Any
+
+from tests.long.jobs import Job
+
+OUTPUT = Path("build", "long")
+"""The folder of a checkout in which the runner leaves each job's record and log."""
+
+_PATH_OR_URL = re.compile(r"\w+://\S+|(?<![\w.])/[\w.]\S*")
 
 
 class Result(StrEnum):
@@ -16,6 +27,7 @@ class Result(StrEnum):
 
     PASSED = "passed"
     FAILED = "failed"
+    NO_SUMMARY = "no summary"  # The exit status is 0, but the output lacks the job's figures.
     TIMED_OUT = "timed out"
     INTERRUPTED = "interrupted"
     NOT_RUN = "not run"
@@ -48,6 +60,24 @@ def current_tree(root: Path) -> Tree:
     return Tree(commit, hashlib.sha256(changes).hexdigest() if changes else "")
 
 
+def reference_versions(job: Job) -> list[str]:
+    """Return the version of each redis-server that a job uses."""
+    versions = []
+    for reference in job.references:
+        if reference == "pinned":
+            from compat.environments import installed_reference  # This needs installed packages.
+
+            program = installed_reference()
+        else:
+            program = shutil.which("redis-server")
+        if program is None:
+            versions.append("missing")
+            continue
+        banner = subprocess.check_output([program, "--version"], text=True, start_new_session=True)
+        versions.append(banner.partition(" v=")[2].partition(" ")[0])
+    return versions
+
+
 @dataclass(frozen=True)
 class Record:
     """The latest run of a job."""
@@ -59,6 +89,32 @@ class Record:
     duration_s: float
     tree: Tree  # at the start
     has_tree_changed: bool  # while the job was running
+    references: Sequence[str]  # the versions of Redis
+    # The parts of the log that the job's patterns of the same names have matched.
+    summary: Sequence[str] = ()
+    retries: Sequence[str] = ()
+    failures: Sequence[str] = ()
+
+    @classmethod
+    def from_json(cls, fields: dict[str, Any]) -> Record:
+        """Return the record with these fields. Raises KeyError, TypeError or ValueError."""
+        return cls(**fields | {"result": Result(fields["result"]), "tree": Tree(**fields["tree"])})
+
+    def with_log(self, job: Job, log_path: Path) -> Record:
+        """Return the record with the figures in a log. A job without its summary has not passed."""
+        log = log_path.read_text("utf-8", errors="replace")
+        result = self.result
+        if result in (Result.PASSED, Result.NO_SUMMARY):
+            is_complete = all(re.search(pattern, log, re.MULTILINE) for pattern in job.summary)
+            result = Result.PASSED if is_complete else Result.NO_SUMMARY
+        return replace(
+            self,
+            result=result,
+            detail=_without_locations(self.detail),
+            summary=_excerpts(job.summary, log),
+            retries=_excerpts(job.retries, log),
+            failures=_excerpts(job.failures, log),
+        )
 
     def has_passed_on(self, tree: Tree) -> bool:
         """Return whether the job has passed, with exactly this tree at its start and its end."""
@@ -69,12 +125,21 @@ class Record:
         path.write_text(json.dumps(asdict(self), indent=2) + "\n", "utf-8")
 
 
+def _excerpts(patterns: Sequence[str], log: str) -> list[str]:
+    """Return the texts that the patterns match, in the order of the log."""
+    matches = [match for pattern in patterns for match in re.finditer(pattern, log, re.MULTILINE)]
+    matches.sort(key=lambda match: match.start())
+    return [_without_locations(match[0].strip()) for match in matches]
+
+
+def _without_locations(text: str) -> str:
+    """Remove absolute paths and URLs, since they describe the machine and records are published."""
+    return _PATH_OR_URL.sub("...", text)
+
+
 def load_record(path: Path) -> Record | None:
     """Return the record in a file, or None if the file is missing or damaged."""
     try:
-        fields = json.loads(path.read_text("utf-8"))
-        fields["result"] = Result(fields["result"])
-        fields["tree"] = Tree(**fields["tree"])
-        return Record(**fields)
+        return Record.from_json(json.loads(path.read_text("utf-8")))
     except (FileNotFoundError, KeyError, TypeError, ValueError):
         return None

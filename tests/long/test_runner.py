@@ -89,6 +89,24 @@ def test_each_result_is_recorded_and_no_failure_stops_the_later_jobs(checkout: C
     assert checkout.record("good")["tree"]["commit"] == checkout.shell("git rev-parse HEAD").strip()
 
 
+def test_a_job_passes_only_with_its_whole_summary(checkout: Checkout) -> None:
+    checkout.add("full", "echo 3 runs; echo 0 failed", summary=[r"\d+ runs", r"\d+ failed"])
+    checkout.add("half", "echo 3 runs", summary=[r"\d+ runs", r"\d+ failed"])
+    assert checkout.run().returncode == 1
+    assert checkout.record("full")["result"] == "passed"
+    assert checkout.record("full")["summary"] == ["3 runs", "0 failed"]
+    assert checkout.record("half")["result"] == "no summary"
+
+
+def test_the_version_of_the_reference_is_recorded(checkout: Checkout) -> None:
+    checkout.add("compare", references=["system"])
+    program = checkout.root / "redis-server"
+    program.write_text("#!/bin/sh\necho Redis server v=1.2.3 sha=0\n")
+    program.chmod(0o755)
+    checkout.run(PATH=f"{checkout.root}:{os.environ['PATH']}")
+    assert checkout.record("compare")["references"] == ["1.2.3"]
+
+
 def test_jobs_can_be_listed_and_selected(checkout: Checkout) -> None:
     checkout.add("bad", "exit 1")
     checkout.add("good")
@@ -172,6 +190,8 @@ def test_a_signal_stops_the_run_with_all_descendants(checkout: Checkout, stop: i
         ({}, "unknown job: other"),
         ({"minutes": "5"}, "job one: minutes must be a positive number"),
         ({"command": ""}, "job one: command must be a command line"),
+        ({"summary": "text"}, "job one: summary must be a list"),
+        ({"summary": ["("]}, "job one: missing )"),
         ({"limit": 5}, "'limit'"),
     ],
 )

@@ -1,0 +1,166 @@
+"""Writes the records of jobs into the documents, after each ``<!-- generated: NAME -->``."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import timedelta
+from pathlib import Path
+
+from compat import modules
+from compat.nemesis import clients
+from compat.scenarios import known as scenarios
+from compat.tcl import known as tcl
+from tests.long.jobs import Job
+from tests.long.records import Record, Result
+
+README_ROWS = {
+    "redis-py": "redis-py's own tests",
+    "tcl-replication": "Redis 7.0's Tcl tests of replication",
+    "tcl-sentinel": "Redis 7.0's Tcl tests of Sentinel",
+    "tcl-cluster": "Redis 7.0's Tcl tests of the cluster",
+    "differential": "replies to random commands",
+    "dropin": "other projects' tests, with pyredis in place of fakeredis",
+}
+OWN_PAGES = {"lost-writes": "docs/failover.md", "bench-results": "bench/RESULTS.md"}
+"""The jobs whose figures are on another page than the evidence."""
+
+
+def render_pages(root: Path, jobs: Sequence[Job], records: Mapping[str, Record]) -> dict[Path, str]:
+    """Return the text that each document should have."""
+    parts = [
+        ("README.md", "results", readme_table(jobs, records)),
+        ("docs/evidence.md", "jobs", job_table(jobs, records)),
+        ("docs/evidence.md", "figures", "\n\n".join(job_sections(jobs, records))),
+        ("docs/evidence.md", "expected failures", expected_failures()),
+    ]
+    for name, page in OWN_PAGES.items():
+        if name in records:
+            parts.append((page, name, measurement(name, records[name])))
+    pages: dict[Path, str] = {}
+    for page, name, content in parts:
+        path = root / page
+        pages[path] = with_part(pages.get(path) or path.read_text("utf-8"), name, content)
+    return pages
+
+
+def with_part(page: str, name: str, content: str) -> str:
+    """Return a page with new content in one generated part. Raises ValueError if it has none."""
+    marker = f"<!-- generated: {name} -->"
+    start = page.index(marker) + len(marker)
+    end = page.index("<!-- end -->", start)
+    return f"{page[:start]}\n\n{content}\n\n{page[end:]}"
+
+
+def readme_table(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
+    """Return the results of the main jobs, and the totals of all jobs."""
+    rows = []
+    for name, title in README_ROWS.items():
+        record = records.get(name)
+        if record is None:
+            rows.append([title, Result.NOT_RUN, "", "", ""])
+            continue
+        figures = "; ".join(each for each in record.summary if not _is_block(each))
+        result = ": ".join(filter(None, [_result(record), figures]))
+        redis = ", ".join(record.references)
+        rows.append([title, result, str(len(record.retries)), redis, _origin(record)])
+    header = ["what is checked", "result", "second attempts", "Redis", "commit"]
+    return f"{_table(header, rows)}\n\n{totals(jobs, records)}"
+
+
+def totals(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
+    """Return how many jobs have passed, and on how many commits."""
+    passed = sum(record.result is Result.PASSED for record in records.values())
+    missing = len(jobs) - len(records)
+    text = (
+        f"Of the {len(jobs)} jobs of `make test-long`, {passed} passed, "
+        f"{len(records) - passed} did not pass, and {missing} have no recorded run."
+    )
+    commits = {record.tree.commit for record in records.values()}
+    if len(commits) > 1:
+        text += f" The runs are of {len(commits)} different commits."
+    return text
+
+
+def job_table(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
+    """Return a row for each job."""
+    rows = []
+    for job in jobs:
+        record = records.get(job.name)
+        if record is None:
+            rows.append([job.name, job.protects, Result.NOT_RUN, "", "", ""])
+            continue
+        result = _result(record)
+        if job.name not in OWN_PAGES and _has_section(record):
+            result += f": [figures](#{job.name})"
+        elif job.name not in OWN_PAGES and record.summary:
+            result += f": {record.summary[0]}"
+        duration = str(timedelta(seconds=round(record.duration_s)))
+        redis = ", ".join(record.references)
+        rows.append([job.name, job.protects, result, duration, redis, _origin(record)])
+    header = ["job", "what it checks", "result", "duration", "Redis", "commit"]
+    return f"{totals(jobs, records)}\n\n{_table(header, rows)}"
+
+
+def job_sections(jobs: Sequence[Job], records: Mapping[str, Record]) -> Iterator[str]:
+    """Yield a section for each job whose figures do not fit into its row."""
+    for job in jobs:
+        record = records.get(job.name)
+        if record and job.name not in OWN_PAGES and _has_section(record):
+            yield f"### {job.name}\n\n{_figures(record)}"
+
+
+def measurement(name: str, record: Record) -> str:
+    """Return the figures of a job for its own page."""
+    return (
+        f"The job `{name}` measured this on commit {_origin(record)}, with `ha-extensions none` "
+        f"and Redis {', '.join(record.references)}. Its result: {_result(record)}.\n\n"
+        f"{_figures(record)}"
+    )
+
+
+def expected_failures() -> str:
+    """Return the tests that the jobs allow to fail. Tests with the same reason share a row."""
+    reasons_by_job = {
+        "tcl-*": {f"{each.file}: {each.test}": each.reason for each in tcl.KNOWN},
+        "modules": modules.DIFFERENCES | modules.DISPUTED,
+        "raft-clients": clients.DIFFERENCES,
+        "simulator": scenarios.KNOWN,
+    }
+    rows = []
+    for job, reasons in reasons_by_job.items():
+        for reason in dict.fromkeys(reasons.values()):
+            tests = ", ".join(f"`{test}`" for test in reasons if reasons[test] == reason)
+            rows.append([job, tests, reason])
+    return _table(["job", "test", "reason"], rows)
+
+
+def _is_block(excerpt: str) -> bool:
+    return "\n" in excerpt  # The programs print their tables in Markdown.
+
+
+def _has_section(record: Record) -> bool:
+    lines = "\n".join(record.summary).splitlines()
+    return len(lines) > 1 or bool(record.retries or record.failures)
+
+
+def _figures(record: Record) -> str:
+    parts = [f"\n{each}\n" if _is_block(each) else f"- {each}" for each in record.summary]
+    parts += [f"- Second attempt: `{each}`" for each in record.retries]
+    parts += [f"- Failure: `{each}`" for each in record.failures]
+    return re.sub(r"\n{3,}", "\n\n", "\n".join(parts)).strip()
+
+
+def _result(record: Record) -> str:
+    return record.result if record.result is Result.PASSED else f"**{record.result}**"
+
+
+def _origin(record: Record) -> str:
+    return f"{record.tree} ({record.date.partition('T')[0]})"
+
+
+def _table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    lines = []
+    for row in (header, ["---"] * len(header), *rows):
+        lines.append("| " + " | ".join(cell.replace("|", r"\|") for cell in row) + " |")
+    return "\n".join(lines)

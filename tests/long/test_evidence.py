@@ -1,0 +1,98 @@
+"""Which runs of jobs are published, and how the documents show them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.long.evidence import merged
+from tests.long.jobs import Job
+from tests.long.pages import job_sections, job_table, readme_table, with_part
+from tests.long.records import OUTPUT, Record, Result, Tree
+
+pytestmark = pytest.mark.gate
+
+JOB = Job("tcl-cluster", "a purpose", "run", 1, summary=[r"^\d+ of \d+.*"], retries=["^again .*"])
+RUN = Record(
+    command="run",
+    result=Result.PASSED,
+    detail="",
+    date="2026-01-02T03:04:05+00:00",
+    duration_s=61.0,
+    tree=Tree("0123456789", ""),
+    has_tree_changed=False,
+    references=["7.0.15"],
+)
+
+
+def publish(checkout: Path, run: Record, log: str, earlier: Record | None = None) -> Record | None:
+    """Leave a run in a checkout, and return the job's published record."""
+    folder = checkout / OUTPUT
+    folder.mkdir(parents=True)
+    run.save(folder / f"{JOB.name}.json")
+    (folder / f"{JOB.name}.log").write_text(log)
+    return merged({JOB.name: earlier} if earlier else {}, [JOB], checkout).get(JOB.name)
+
+
+def test_the_pages_show_figures_second_attempts_and_origin(tmp_path: Path) -> None:
+    record = publish(tmp_path, RUN, "noise\nagain unit/wait\n4 of 5\n")
+    assert record
+    records = {JOB.name: record}
+    assert "| passed: 4 of 5 | 1 | 7.0.15 | 01234567 (2026-01-02) |" in readme_table([JOB], records)
+    assert "| passed: [figures](#tcl-cluster) | 0:01:01 | 7.0.15 |" in job_table([JOB], records)
+    assert list(job_sections([JOB], records)) == [
+        "### tcl-cluster\n\n- 4 of 5\n- Second attempt: `again unit/wait`"
+    ]
+
+
+def test_a_job_without_a_record_is_shown_as_not_run() -> None:
+    assert "| tcl-cluster | a purpose | not run |" in job_table([JOB], {})
+    assert "of the cluster | not run |" in readme_table([JOB], {})
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"tree": Tree("0123456789", "a digest")},
+        {"has_tree_changed": True},
+        {"command": "run less"},
+        {"result": Result.INTERRUPTED},
+        {"result": Result.NOT_RUN},
+    ],
+)
+def test_a_run_that_says_nothing_about_its_commit_is_left_out(
+    tmp_path: Path, fields: dict[str, Any]
+) -> None:
+    assert publish(tmp_path, replace(RUN, **fields), "5 of 5\n") is None
+
+
+@pytest.mark.parametrize(("year", "result"), [(2025, Result.PASSED), (2027, Result.FAILED)])
+def test_the_later_run_counts(tmp_path: Path, year: int, result: Result) -> None:
+    failure = replace(RUN, result=Result.FAILED, date=f"{year}-01-01T00:00:00+00:00")
+    record = publish(tmp_path, failure, "4 of 5\n", earlier=RUN)
+    assert record
+    assert record.result is result
+
+
+def test_a_job_without_its_summary_is_not_shown_as_passed(tmp_path: Path) -> None:
+    record = publish(tmp_path, RUN, "noise\n")
+    assert record
+    table = job_table([JOB], {JOB.name: record})
+    assert "0 passed, 1 did not pass" in table
+    assert "| **no summary** |" in table
+
+
+def test_a_record_has_no_absolute_path_and_no_url(tmp_path: Path) -> None:
+    run = replace(RUN, result=Result.FAILED, detail="cannot start /opt/python")
+    record = publish(tmp_path, run, "4 of 5 in unit/wait, see /tmp/logs or https://example.com/a\n")
+    assert record
+    assert record.detail == "cannot start ..."
+    assert record.summary == ["4 of 5 in unit/wait, see ... or ..."]
+
+
+def test_only_the_named_part_of_a_page_is_replaced() -> None:
+    page = "<!-- generated: a -->old<!-- end --> text <!-- generated: b -->old<!-- end -->"
+    assert with_part(page, "a", "new") == page.replace("old", "\n\nnew\n\n", 1)
