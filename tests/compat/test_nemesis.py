@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import sys
 
 import pytest
@@ -11,7 +10,7 @@ from compat.nemesis.__main__ import parse
 from compat.nemesis.faults import FAULTS, HARMLESS, schedule
 from compat.nemesis.result import OUTSIDE, Period, Result, Tally, judge
 from compat.nemesis.workload import Key, Write
-from tests.support import ROOT
+from tests.long.jobs import load_jobs
 
 KEY = Key("a", "list")
 PERIODS = (Period(["kill-primary"], "x", 0, 2), Period(["halves"], "y", 2, 4))
@@ -74,11 +73,11 @@ def test_the_harmless_faults_exist() -> None:
     assert HARMLESS.issubset(name for faults in FAULTS.values() for name in faults)
 
 
-def test_the_options_in_the_manual_exist(
+def test_the_options_for_the_manuals_table_exist(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    text = (ROOT / "docs/failover.md").read_text("utf-8")
-    (options,) = re.findall(r"(?m)^    python -m compat.nemesis (.*)", text)
+    (command,) = (job.command for job in load_jobs() if job.name == "lost-writes")
+    options = command.removeprefix("python -m compat.nemesis ")
     monkeypatch.setattr(sys, "argv", ["nemesis", *options.split(), "--help"])
     with pytest.raises(SystemExit, match="0"):
         parse()
