@@ -110,7 +110,7 @@ jobs:
           init-shell: none
       - run: bash .ci/run
 
-  # The jobs of `make test-long`, without those that need the outside samples.
+  # The jobs of `make test-long`, without those that need the outside samples or Kubernetes.
   nightly-jobs:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
