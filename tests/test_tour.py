@@ -33,8 +33,8 @@ at 3s n1: SETRANGE old 3000000 x
 at 4s n1: EVAL "redis.call('SET', 'new', string.rep('x', 6000000))" 0
 end 5s
 """
-[(NAME, SETTING)] = re.findall(r"lab run (\S+) --set (\S+)", TOURS["One failover"])
-FAILOVER, _ = read_scenario(NAME, [SETTING])
+[NAME] = re.findall(r"lab run (\S+)", TOURS["One failover"])
+FAILOVER, _ = read_scenario(NAME)
 CLUSTER_FAILOVER, _ = read_scenario("cluster-failover")
 SLOT_MOVE = """
 cluster 3 x 1

@@ -65,7 +65,6 @@ nav:
       - testing.md
       - fault-search.md
       - frameworks.md
-      - fakeredis.md
   - How to study:
       - course.md
       - assignments.md

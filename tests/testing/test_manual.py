@@ -12,7 +12,7 @@ from tests.testing.conftest import RunPytest
 
 TEXTS = {
     section.partition("\n")[0]: section
-    for page in ("testing.md", "fakeredis.md", "frameworks.md")
+    for page in ("testing.md", "frameworks.md")
     for section in re.split(r"(?m)^## ", (ROOT / "docs" / page).read_text())
 }
 SECTIONS = {
