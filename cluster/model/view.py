@@ -54,7 +54,7 @@ SAVE_DELAY_MS = 500
 """The longest delay before saving a change that other nodes would resend."""
 
 SYNC_DELAY_MS = 500
-"""The delay between an unsynced write of ``nodes.conf`` and its fsync."""
+"""The delay between a write of ``nodes.conf`` that is not urgent and its durable repetition."""
 
 SAVE_RETRY_MS = 1000
 """When to try again after ``nodes.conf`` could not be written."""

@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from pyredis.server.process.process import Supervisor
 
 PORT_MAX = 65535
-PAGE_BYTES = 4096
 
 
 def is_exposed(bus: Listener) -> bool:
@@ -42,10 +41,9 @@ class NodesFile:
     Only the lock holder writes, so the temporary file has a fixed name, and one left by a crash is
     overwritten the next time.
 
-    Renaming over a file needs two syncs. So a text is written in place if it fits into the old file
-    and into one memory page. A power failure then leaves the old or the new text, on disks whose
-    sectors are that large. Empty lines pad the text. The size must not change, because it reaches
-    the disk separately and could cut off the last line, which holds the vote.
+    The temporary file is always synced before it is renamed, so a power failure leaves the old or
+    the new text, and never a damaged one without the last vote. A write that only has to survive a
+    crash of the process omits the sync of the directory.
     """
 
     def __init__(self, path: str) -> None:
@@ -70,18 +68,14 @@ class NodesFile:
         Raises OSError, in which case the file has the old or the new contents.
         """
         data = text.encode("utf-8", "surrogateescape")
-        with suppress(FileNotFoundError), open(self.path, "r+b", buffering=0) as file:
-            size = os.fstat(file.fileno()).st_size
-            if len(data) <= size <= PAGE_BYTES:
-                file.write(data.ljust(size, b"\n"))
-                if is_synced:
-                    files.sync(file.fileno())
-                return
         try:
             self._replace(data)
         except OSError as error:
             # A file that cannot be renamed over, such as a bind mount, is overwritten.
             overwrite_instead(error, self.path, data)
+        else:
+            if is_synced:
+                files.sync_directory(os.path.dirname(self.path))
 
     def _replace(self, data: bytes) -> None:
         temporary = f"{self.path}.tmp"
@@ -98,7 +92,6 @@ class NodesFile:
             with suppress(OSError):
                 os.unlink(temporary)
             raise
-        files.sync_directory(os.path.dirname(self.path))
 
 
 class ClusterServer(DataServer):

@@ -327,36 +327,24 @@ def test_nodes_conf_keeps_its_symbolic_link_and_its_mode(tmp_path: Path) -> None
     assert (real.read_text(), real.stat().st_mode & 0o777) == ("a\n", 0o600)
 
 
-def test_nodes_conf_changes_its_size_only_with_a_sync(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("is_synced", [False, True])
+def test_the_old_nodes_conf_is_untouched_until_the_new_one_is_synced(
+    is_synced: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A write that changes the size of ``nodes.conf`` is always synced.
-
-    Otherwise a power cut could leave the text of one version with the size of another, and cut off
-    the last line, which records the vote.
-    """
-    path, synced_sizes = tmp_path / "nodes.conf", [0]
-    monkeypatch.setattr(files, "sync_directory", lambda _: synced_sizes.append(path.stat().st_size))
+    path = tmp_path / "nodes.conf"
     file = NodesFile(str(path))
     file.open()
-    for text in ("a long text\n", "short\n", "medium\n", "the longest text\n"):
-        file.write(text, is_synced=False)
-        assert path.read_text().strip() == text.strip()
-        assert path.stat().st_size == synced_sizes[-1]
+    file.write("the old text\n")
+    syncs: list[tuple[str, str]] = []
+    monkeypatch.setattr(files, "sync", lambda _: syncs.append(("file", path.read_text())))
+    monkeypatch.setattr(
+        files, "sync_directory", lambda _: syncs.append(("directory", path.read_text()))
+    )
+    file.write("new\n", is_synced=is_synced)
     file.close()
-
-
-def test_moving_a_slot_costs_one_sync(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    file = NodesFile(str(tmp_path / "nodes.conf"))
-    file.open()
-    file.write("0 [1-<-source]\n", is_synced=False)
-    syncs: list[object] = []
-    monkeypatch.setattr(files, "sync", syncs.append)
-    monkeypatch.setattr(files, "sync_directory", syncs.append)
-    file.write("1\n")
-    file.write("1 [2-<-source]\n", is_synced=False)
-    file.close()
-    assert len(syncs) == 1
+    directory_syncs = [("directory", "new\n")] if is_synced else []
+    assert syncs == [("file", "the old text\n"), *directory_syncs]
+    assert path.read_text() == "new\n"
 
 
 def test_a_temporary_file_left_by_a_crash_is_reused(
@@ -378,9 +366,6 @@ def test_a_temporary_file_left_by_a_crash_is_reused(
     file.write("a\n")
     assert names_in(tmp_path) == ["nodes.conf"]
     assert Path(file.path).read_text() == "a\n"
-    for text in ("longer\n", "b\n", "long" * 5000, "c\n"):
-        file.write(text, is_synced=False)
-        assert Path(file.path).read_text().strip() == text.strip()
     file.close()
 
 
