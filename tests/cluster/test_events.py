@@ -29,7 +29,7 @@ def world() -> World:
 def test_a_failover_is_explained_by_its_events(world: World) -> None:
     old, voter, other, new, *_ = world.members
     world.kill(old)
-    assert world.run(4000, world.is_settled)
+    assert world.run(3300, world.is_settled)
     for member in (voter, other, new):
         assert member.decided(events.MarkedPfail) == [events.MarkedPfail(old.id, 2000, 2000)]
         assert len(member.decided(events.MarkedFail, events.FailReceived)) == 1
@@ -51,7 +51,7 @@ def test_a_failover_is_explained_by_its_events(world: World) -> None:
     ]
 
     old.start()
-    assert world.run(4000, world.is_settled)
+    assert world.run(3000, world.is_settled)
     demotion = events.RoleChanged(new.id, RoleReason.LOST_LAST_SLOT)
     assert old.decided(events.RoleChanged) == [demotion]
     assert [each.node_id for each in voter.decided(events.FailCleared)] == [old.id]

@@ -29,6 +29,8 @@ from pyredis.cluster.rules import (
 from pyredis.cluster.server import admin, status
 from tests.cluster.world import StubNode, World, formed
 
+SLACK_MS = 300  # for the messages of a failover, and the period of the timers
+
 
 def shard(world: World, primary: StubNode) -> list[StubNode]:
     """Return the running replicas of a primary."""
@@ -37,6 +39,22 @@ def shard(world: World, primary: StubNode) -> list[StubNode]:
         for member in world.running
         if member.cluster.myself.shard.id == primary.id and member is not primary
     ]
+
+
+def await_failover(world: World) -> None:
+    """Run until the cluster serves, and assert that only Redis' delays have passed.
+
+    These are the node timeout, up to a second before each election, and four node timeouts after
+    each split vote. Chance decides how many votes split; three would be suspicious.
+    """
+    failed_ms, timeout_ms = world.now_ms, world.members[0].cluster.node_timeout_ms
+
+    def limit_ms(splits: int) -> int:
+        return timeout_ms + SLACK_MS + 1000 + splits * (4 * timeout_ms + 1000)
+
+    assert world.run(limit_ms(splits=2), world.is_served)
+    elections = max(len(member.decided(ElectionStarted)) for member in world.members)
+    assert world.now_ms - failed_ms <= limit_ms(splits=elections - 1)
 
 
 @pytest.mark.parametrize("node_timeout_ms", [1000, 2000, 5000, 15000])
@@ -71,7 +89,7 @@ def test_four_of_nine_primaries_fail_at_once(seed: int) -> None:
     world = formed(seed=seed, primaries=9)
     for victim in world.rng.sample(world.members[:9], 4):
         world.kill(victim)
-    assert world.run(40_000, world.is_served)  # Each split vote costs four node timeouts.
+    await_failover(world)
     assert world.run(5000, world.is_settled)
     world.check_settled()
 
@@ -93,7 +111,7 @@ def test_a_shard_survives_until_its_last_replica() -> None:
     for _ in range(4):
         first = next(member for member in world.running if 0 in dict(owned(member)))
         world.kill(first)
-        assert world.run(30_000, world.is_served)
+        await_failover(world)
         assert world.run(5000, world.is_settled)
     world.check_settled()
 
@@ -254,7 +272,7 @@ def rivals(seed: int) -> World:
     world.partition([one], [other])
     world.run(3000)
     world.kill(victim)
-    assert world.run(30_000, world.is_served)
+    await_failover(world)
     return world
 
 

@@ -147,5 +147,5 @@ def test_only_a_node_with_the_secret_joins_and_a_failover_works(own: str, nodes:
         at 2500ms kill a1
         expect a2 INFO replication role == master
         expect b1: CLUSTER INFO contains cluster_known_nodes:{nodes}
-        end 6s
+        end 5s
     """)
