@@ -51,7 +51,7 @@ class AttachedReplica:
         "has_acked",
         "has_aof",
         "is_diskless",
-        "is_empty",
+        "is_protected",
         "last_unsent_bytes",
         "phase",
         "port",
@@ -69,7 +69,7 @@ class AttachedReplica:
         self.port = 0  # its listening port
         self.announced_host = ""
         self.capabilities: set[str] = set()
-        self.is_empty = False  # it had no keys at its handshake (see guard.py)
+        self.is_protected = False  # the startup guard has refused it, since it may have keys
         self.uses_sync = False  # it sent SYNC, so it has no offsets and never acknowledges
         self.rdb_only = False  # a tool that wants the snapshot and no more
         self.snapshot_parts = ALL  # the parts of the snapshot that it requested

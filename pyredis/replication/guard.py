@@ -9,22 +9,25 @@ that has keys. The replica keeps them and retries every second; meanwhile an ope
 can promote it. The guard ends with the first write, which is taken as the intent to start afresh,
 with a synchronization from another primary, or with ``CONFIG SET startup-guard no``.
 
-The first line that applies says whether a replica has keys to lose:
+PSYNC does not say whether a replica has keys. The first line that applies says whether it may:
 
-    It sends ``REPLCONF capa empty``, as an empty pyredis replica does    no
     Its offset is before that of the snapshot which this node has loaded  no: they were deleted
-    It sends a replication ID in PSYNC                                    yes
+    It sends a replication ID                                             yes
     Fewer replicas have attached than this node had before its start      yes: it has lost its ID
     Otherwise                                                             no: it is new
 
 The file ``replicas-known`` records the number of replicas.
+
+Only the replica knows for sure, so the refusal leaves the decision to it. If it closes the link, as
+Redis always does, it keeps its keys. If it sends ``PSYNC ? -1`` on the same link, as an empty
+pyredis replica does, it gets its full synchronization.
 
 The guard *holds* the group while it refuses a replica, and for ``HOLD_MS`` after the start, unless
 all replicas return sooner. During that first period it rejects writes, because clients reconnect
 sooner than replicas and Sentinels, and their first write would end the guard.
 
 With the guard off nothing is refused, but a warning is logged when a replica attaches while
-persistence is off, and when a replica with keys is about to be emptied.
+persistence is off, and when a replica that may have keys is about to be emptied.
 """
 
 from __future__ import annotations
@@ -99,14 +102,17 @@ class StartupGuard:
     @property
     def is_active(self) -> bool:
         """Whether this primary is still empty, and a replica may have keys. INFO shows this."""
-        if not self._config.startup_guard or self._engine.role != "master":
-            return False
-        return self._is_empty() and (self._lacks_replicas() or self._is_refusing())
+        return self._applies() and (self._lacks_replicas() or self.is_refusing)
 
     @property
     def is_holding(self) -> bool:
         """Whether the guard refuses writes or replicas at present."""
-        return self.is_active and (self._is_delaying() or self._is_refusing())
+        return self.is_active and (self._is_delaying() or self.is_refusing)
+
+    @property
+    def is_refusing(self) -> bool:
+        """Whether all replicas must wait, because one has recently kept its keys."""
+        return self._applies() and self._engine.monotonic_ms < self._refuses_until_ms
 
     def end(self) -> None:
         """End the guard, because this node has its primary's dataset, even if that is empty."""
@@ -126,32 +132,30 @@ class StartupGuard:
         self._replicas_seen = count
         self._mark()
 
-    def why_no_full_sync(self, *, loses_nothing: bool, has_history: bool) -> str | None:
-        """Return None if a full synchronization is allowed, otherwise the error to reply with.
+    def protects(self, *, loses_nothing: bool, has_history: bool) -> bool:
+        """Return whether a replica must be refused a full sync, because it may have keys.
 
         ``loses_nothing`` means that the replica is known to be empty or behind this node.
         ``has_history`` means that it has sent a replication ID.
         """
-        if not self._is_empty():
-            return None
-        has_keys = not loses_nothing and (has_history or self._lacks_replicas())
+        if loses_nothing or not self._is_empty() or not (has_history or self._lacks_replicas()):
+            return False
         if not self._config.startup_guard:
-            if has_keys:
-                self._warn_of_loss(
-                    "WARNING: a replica with data is synchronizing with this node, which started "
-                    "empty. The replica will lose its data. Set startup-guard to yes to prevent "
-                    "this."
-                )
-            return None
-        if has_keys:
-            self._refuses_until_ms = self._engine.monotonic_ms + HOLD_MS
+            self._warn_of_loss(
+                "WARNING: a replica that may have keys is synchronizing with this node, which "
+                "started empty. The replica will lose its data. Set startup-guard to yes to "
+                "prevent this."
+            )
+        return self._config.startup_guard
+
+    def on_protected_replica_left(self) -> None:
+        """Hold the group, because a refused replica has closed its link and so keeps its keys."""
+        self._refuses_until_ms = self._engine.monotonic_ms + HOLD_MS
+        if self.is_refusing:
             self._warn_of_loss(
                 "Full sync refused: this node started empty, and the replica would lose its "
                 "data. If that is intended, run CONFIG SET startup-guard no."
             )
-        # Empty replicas wait with the refused one. Otherwise they would satisfy
-        # min-replicas-to-write, and the next write would end the guard.
-        return REFUSAL if self._is_refusing() else None
 
     def _delay_write(
         self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
@@ -162,6 +166,9 @@ class StartupGuard:
         elif "write" in flags_of(engine, session, entry, argv):
             return Error(WRITE_REFUSAL)
         return None
+
+    def _applies(self) -> bool:
+        return self._config.startup_guard and self._engine.role == "master" and self._is_empty()
 
     def _is_empty(self) -> bool:
         ks = self._engine.ks
@@ -174,9 +181,6 @@ class StartupGuard:
 
     def _is_delaying(self) -> bool:
         return self._engine.monotonic_ms < self._delays_until_ms
-
-    def _is_refusing(self) -> bool:
-        return self._engine.monotonic_ms < self._refuses_until_ms
 
     def _warn_of_loss(self, text: str) -> None:
         """Log a warning about data loss only once, because replicas retry every second."""

@@ -27,6 +27,7 @@ from pyredis.replication import failover
 from pyredis.replication.attached_replica import AttachedReplica, Phase
 from pyredis.replication.backlog import Backlog
 from pyredis.replication.diskless import CHUNK_BYTES, Diskless
+from pyredis.replication.guard import REFUSAL
 from pyredis.replication.history import Refusal
 
 if TYPE_CHECKING:
@@ -191,17 +192,26 @@ class Primary:
 
     def _ask_guard(self, replica: AttachedReplica, replid: str, offset: int) -> str | None:
         """Return the error with which the startup guard refuses a full sync, or None."""
-        # A new cluster node of Redis sends a replication ID, but its offset shows that it is empty.
-        is_new_node = self.engine.config.cluster_enabled and offset == 1
+        config = self.engine.config
+        # A new node sends a replication ID too, with the offset 1. So does a standalone server with
+        # keys that it has never replicated, which the guard must therefore refuse.
+        is_new_node = offset == 1 and (config.cluster_enabled or not config.startup_guard)
         is_behind = replid == self.history.replid2 and 0 < offset <= self.history.second_offset
-        error = self._guard.why_no_full_sync(
-            loses_nothing=replica.is_empty or is_behind or replica.rdb_only,
+        asks_again = replica.is_protected and replid == "?"
+        replica.is_protected = self._guard.protects(
+            loses_nothing=asks_again or is_behind or replica.rdb_only,
             has_history=replid != "?" and not is_new_node,
         )
-        if error and self.replicas:  # Those that came earlier must wait for a full sync, too.
+        # Empty replicas wait with a protected one. Otherwise they would satisfy
+        # min-replicas-to-write, and the next write would end the guard.
+        return REFUSAL if replica.is_protected or self._guard.is_refusing else None
+
+    def _hold_replicas(self) -> None:
+        """Make all replicas wait, because a protected one has left instead of asking again."""
+        self._guard.on_protected_replica_left()
+        if self._guard.is_refusing and self.replicas:
             self.disconnect_all()
             self.drop_backlog()
-        return error
 
     def _log_refusal(self, refusal: Refusal, name: str, replid: str, offset: int) -> None:
         """Log why the replica ``name`` gets a full sync. Tools look for each line's first words."""
@@ -486,6 +496,8 @@ class Primary:
         """Remove a disconnected replica, and stop a snapshot that is no longer needed."""
         replica = self.replicas.pop(session, None)
         if replica is None:
+            if self.replica_state(session).is_protected:
+                self._hold_replicas()
             return
         session.refill = None
         replica.starts_on_ack = False

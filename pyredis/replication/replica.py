@@ -13,7 +13,8 @@
 2. AUTH and the REPLCONF commands (port, address, capabilities, version) are sent together. The
    states in brackets are skipped if their command is not needed. Only a rejected AUTH is fatal.
 3. PSYNC requests the stream from the replica's offset. A primary that does not know PSYNC is sent
-   the older SYNC, which has no offsets or acknowledgements.
+   the older SYNC, which has no offsets or acknowledgements. An empty replica that the startup guard
+   has refused (``guard.py``) gives up its history, and sends ``PSYNC ? -1`` on the same link.
 4. If the primary cannot continue at that offset, it sends a snapshot first (``transfer.py``). While
    the replica loads the snapshot it does not read the link, so the stream waits on the primary.
 
@@ -50,6 +51,7 @@ from pyredis.base.interfaces.machine import (
 from pyredis.base.version import VALKEY_REPLICA_VERSION
 from pyredis.config.config import encode
 from pyredis.protocol.resp import encode_command
+from pyredis.replication.guard import REFUSAL
 from pyredis.replication.history import NO_OFFSET
 from pyredis.replication.outcomes import (
     Continue,
@@ -207,6 +209,7 @@ class Replica:
         self._failover = False  # whether our PSYNC orders the server to become a primary
         self._has_offsets = True  # False after SYNC, which has no offsets
         self._announced_ip = b""  # the address that this handshake has announced, if any
+        self._has_asked_again = False  # whether this handshake has sent a second PSYNC
         self._line = b""  # an incomplete reply line
         self._early_stream: list[bytes] = []  # bytes of the stream that came before loading ended
         self._connect_message = _CONNECTING  # the log message of the next attempt
@@ -548,10 +551,7 @@ class Replica:
         if self._announced_ip:
             self._send(b"REPLCONF", b"ip-address", self._announced_ip)
         # Our capabilities: we accept a diskless snapshot (eof) and a new replication ID (psync2).
-        capabilities = [b"capa", b"eof", b"capa", b"psync2"]
-        if context.is_empty():  # for the primary's startup guard (guard.py); Redis ignores it
-            capabilities += [b"capa", b"empty"]
-        self._send(b"REPLCONF", *capabilities)
+        self._send(b"REPLCONF", b"capa", b"eof", b"capa", b"psync2")
         self._send(b"REPLCONF", b"version", VALKEY_REPLICA_VERSION.encode())
         self._set_state(State.RECEIVE_AUTH_REPLY if password else State.RECEIVE_PORT_REPLY)
 
@@ -570,6 +570,7 @@ class Replica:
         if self._failover:
             words.append(b"FAILOVER")
         self._send(*words)
+        self._has_asked_again = False
         self._set_state(State.RECEIVE_PSYNC_REPLY)
 
     def _on_psync_reply(self, now_ms: int, line: bytes) -> None:
@@ -577,6 +578,10 @@ class Replica:
             self._on_fullresync(line)
         elif line.startswith(b"+CONTINUE"):
             self._on_continue(now_ms, line)
+        elif self._is_protected_needlessly(line):
+            self._log("notice", "This replica has no keys to lose, so it requests a full sync.")
+            self._send(b"PSYNC", b"?", b"%d" % NO_OFFSET)
+            self._has_asked_again = True
         elif line.startswith(_TRANSIENT_ERRORS) or self._failover:
             if self._failover:
                 self._out.append(FailoverRefused(_text(line)))
@@ -586,6 +591,11 @@ class Replica:
             self._abort_attempt("notice", text)
         else:
             self._fall_back_to_sync(line)
+
+    def _is_protected_needlessly(self, line: bytes) -> bool:
+        """Return whether ``line`` is the startup guard's first refusal, and we have no keys."""
+        is_first_refusal = _text(line) == f"-{REFUSAL}" and not self._has_asked_again
+        return is_first_refusal and not self._failover and self.context.is_empty()
 
     def _on_continue(self, now_ms: int, line: bytes) -> None:
         """Handle ``+CONTINUE [replid]``: the stream follows, from the offset that we asked for."""

@@ -95,9 +95,10 @@ class StubServer:
     request: tuple[str, int] = ("?", -1)
     offset: int = 0
     fsynced: int | None = None
+    has_keys: bool = False
 
     def is_empty(self) -> bool:
-        return False
+        return not self.has_keys
 
     def psync_request(self) -> tuple[str, int]:
         return self.request

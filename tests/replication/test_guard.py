@@ -60,6 +60,7 @@ def test_a_group_without_keys_serves_once_its_replicas_are_back(
         member.boot()
     group.wait_for_links(RECONNECTION_MS)
     assert "startup_guard" not in primary.info()
+    assert not primary.logged("Full sync refused")
     assert primary("SET", "k", 1) == b"OK"
 
 
@@ -140,7 +141,7 @@ def test_a_node_that_has_copied_an_empty_primary_guards_nothing() -> None:
         (True, ["REPLCONF rdb-only 1", "PSYNC ? -1"], False),
     ],
 )
-def test_a_peer_that_does_not_say_whether_it_is_empty(
+def test_the_first_request_of_a_peer(
     had_replicas: bool, commands: list[str], is_refused: bool
 ) -> None:
     primary = Group().add("primary", startup_guard="yes")
@@ -151,6 +152,36 @@ def test_a_peer_that_does_not_say_whether_it_is_empty(
     for command in commands:
         peer.send(*command.split())
     assert (REFUSAL.encode() in peer.raw()) == is_refused
+
+
+@pytest.mark.parametrize(
+    ("request_line", "is_served"),
+    [("PSYNC ? -1", True), (f"PSYNC {'a' * 40} 8", False)],
+    ids=["a full sync", "its history"],
+)
+def test_the_second_request_of_a_refused_peer(request_line: str, is_served: bool) -> None:
+    primary = Group().add("primary", startup_guard="yes")
+    peer = primary.connect()
+    assert peer("PSYNC", "a" * 40, 8) == REFUSAL.encode()
+    peer.send(*request_line.split())
+    assert (REFUSAL.encode() not in peer.raw()) == is_served
+    assert primary.info("stats")["sync_full"] == str(int(is_served))
+
+
+def test_a_refused_peer_that_leaves_after_the_first_write_holds_nothing() -> None:
+    group = Group()
+    primary, _ = group.pair(startup_guard="yes")
+    peer = primary.connect()
+    assert peer("PSYNC", "a" * 40, 8) == REFUSAL.encode()
+    primary("SET", "k", 1)
+    peer("QUIT")
+    assert not primary.logged("Connection with replica")
+    assert not primary.logged("Full sync refused")
+
+
+def test_a_new_replica_causes_no_warning_with_the_guard_off() -> None:
+    primary, _ = Group().pair()
+    assert not primary.logged("will lose its data")
 
 
 def test_only_a_primary_warns_that_it_had_replicas() -> None:

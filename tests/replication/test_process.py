@@ -454,3 +454,21 @@ def test_output_to_a_replica_is_coalesced() -> None:
         enable_nagle(session)
         assert not sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
         sock.close()
+
+
+@pytest.mark.parametrize("kind", ["ours", "real"])
+def test_the_startup_guard_protects_a_replica_that_has_restarted_from_its_aof(
+    servers: Servers, kind: str
+) -> None:
+    primary = servers.start("ours", "--startup-guard", "yes")
+    primary("SET", "k", 1)
+    replica = servers.start(kind, "--appendonly", "yes", "--replicaof", f"{HOST} {primary.port}")
+    servers.wait_in_sync(primary, replica)
+    wait_until(lambda: replica.info("persistence")["aof_rewrite_in_progress"] == "0")
+    for each in (replica, primary):
+        each.stop()
+    for each in (primary, replica):
+        each.start()
+    wait_until(lambda: "Full sync refused" in primary.read_log(), 20, servers.describe_logs)
+    assert replica("GET", "k") == b"1"
+    assert primary.stat("sync_full") == 0

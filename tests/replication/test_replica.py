@@ -22,6 +22,7 @@ from pyredis.base.interfaces.machine import (
     Tick,
 )
 from pyredis.protocol.requests import RequestReader
+from pyredis.replication.guard import REFUSAL
 from pyredis.replication.outcomes import (
     Continue,
     Failed,
@@ -44,6 +45,7 @@ CAPA = ("REPLCONF", "capa", "eof", "capa", "psync2")
 VERSION = ("REPLCONF", "version", "10.0.0")
 PORT = ("REPLCONF", "listening-port", "6380")
 FRESH = ("PSYNC", "?", "-1")
+GUARD_REFUSAL = f"-{REFUSAL}\r\n".encode()
 
 
 class Harness:
@@ -279,6 +281,18 @@ def test_psync_is_retried_if_the_primary_cannot_sync_yet(reply: bytes) -> None:
     assert "this replica will retry: " + reply.decode() in harness.logs[-1]
     assert harness.machine.deadline() == START_MS + 1000
     assert harness.wait(700) == [Connect(2, "primary", 6379)]
+
+
+def test_an_empty_replica_asks_the_startup_guard_again_once_in_each_attempt() -> None:
+    harness = Harness(request=(REPLID, 8)).to_psync()
+    assert harness.deliver(GUARD_REFUSAL) == [FRESH]
+    assert [type(each) for each in harness.deliver(GUARD_REFUSAL)] == [Close, Failed]
+    assert harness.to_psync().deliver(GUARD_REFUSAL) == [FRESH]
+
+
+def test_a_replica_with_keys_accepts_the_refusal_of_the_startup_guard() -> None:
+    harness = Harness(has_keys=True).to_psync()
+    assert [type(each) for each in harness.deliver(GUARD_REFUSAL)] == [Close, Failed]
 
 
 @pytest.mark.parametrize(

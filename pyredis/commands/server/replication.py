@@ -192,8 +192,6 @@ def _describe_replica(replica: AttachedReplica, option: bytes, value: bytes) -> 
             replica.port = integer(value)
         case b"ip-address":
             replica.announced_host = _announced_host(value)
-        case b"capa" if value.lower() == b"empty":
-            replica.is_empty = True
         case b"capa":
             replica.capabilities |= {_text(value).lower()} & _CAPABILITIES
         case b"rdb-only":
