@@ -311,3 +311,33 @@ def test_the_report_of_a_voter_that_is_replaced_in_the_same_batch_is_no_false_al
 def test_wait_counts_a_replica_that_has_deleted_the_key_with_its_lost_slot() -> None:
     seed = 910_011
     assert not harm.run(harm.draw("cluster", seed), seed, "none").violation
+
+
+@pytest.mark.slow
+def test_wait_counts_a_replica_that_is_reset_while_its_acknowledgement_travels() -> None:
+    text = """
+        load x to slot 0 rate 10 from 2s until 4s mix none wait 1 1s
+        at 2900ms delay a2 -> a1 300ms
+        at 2900ms slow-disk a2 500ms
+        at 3150ms a2: CLUSTER RESET
+        expect checks of wait > 0
+        end 4s
+    """
+    run(text)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("extensions", ["none", "all"])
+def test_the_startup_guard_holds_no_empty_shard_after_a_full_stop(extensions: str) -> None:
+    names = ("a1", "a2", "b1", "b2", "c1", "c2")
+    text = f"""
+        config *: ha-extensions {extensions}
+        config *: startup-guard yes
+        config *: appendonly yes
+        load x to slot 0 rate 20 from 2s until 3s mix none
+        expect a2: DBSIZE == 1
+        expect b2 INFO replication master_link_status == up
+        expect c2 INFO replication master_link_status == up
+        end 7s
+    """
+    run(text + "".join(f"at 4s kill {name}\nat 4500ms start {name}\n" for name in names))

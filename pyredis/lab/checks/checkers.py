@@ -175,12 +175,17 @@ class Checkers(CommonCheckers):
         return not missing_writes(self._restarts.ledger_at_exit(node, client.name), [number])
 
     def _lost_replicas(self, node: SimDataNode) -> set[str]:
-        """Return the replicas whose connection is broken without the primary knowing yet."""
-        return {
-            session.wire.peer.host.name
-            for session in node.parts.replication.primary.replicas
-            if isinstance(session.wire, Endpoint) and not session.wire.peer.open
-        }
+        """Return the replicas that have left without the primary knowing yet.
+
+        One that has stopped replicating may still wait for its disk before it closes the link.
+        """
+        sessions = node.parts.replication.primary.replicas
+        peers = [each.wire.peer for each in sessions if isinstance(each.wire, Endpoint)]
+        return {peer.host.name for peer in peers if not peer.open or self._has_left(peer.host.name)}
+
+    def _has_left(self, name: str) -> bool:
+        """Return whether a host has a server that follows no primary."""
+        return name in self._nodes and self._nodes[name].parts.replication.address is None
 
     # Requests of the simulation
 

@@ -11,6 +11,7 @@ from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.checks.failover_model import ElectionRecord
 from pyredis.lab.checks.outcome import Violation
 from pyredis.lab.checks.replication_checks import comparable
+from pyredis.lab.clients.connection import ReplyPosition
 from pyredis.lab.nodes.server import SimDataNode
 from pyredis.replication.backlog import Backlog
 from tests.lab.checks.invariants import REPLID_A, REPLID_B, attach, checked_run
@@ -132,6 +133,32 @@ class TestWait:
         run.c.on_request(run.c, [b"CLUSTER", b"RESET"])
         expected = overcounted(2, "b") if is_open else PASSED
         assert reply_to_wait(run, count=2, is_open=is_open) == expected
+
+    def test_a_reset_replica_that_has_yet_to_close_its_link(self, run: StubRun) -> None:
+        run.c.replication.history.offset = 1
+        run.c.hold(3)
+        run.c.on_batch(run.c)
+        run.c.on_request(run.c, [b"CLUSTER", b"RESET"])
+        run.c.promote()
+        assert reply_to_wait(run, count=2) == PASSED
+
+    def test_a_reset_replica_that_never_had_the_write(self, run: StubRun) -> None:
+        run.c.promote()
+        assert reply_to_wait(run, count=2) == overcounted(2, "b")
+
+    @pytest.mark.parametrize(("offset", "expected"), [(6, overcounted(1, "none")), (7, PASSED)])
+    def test_a_write_that_the_primary_has_deleted(
+        self, run: StubRun, offset: int, expected: str
+    ) -> None:
+        run.a.replication.history.offset = 7
+        run.a.hold(3)
+        run.a.on_batch(run.a)
+        run.w.ledger.acknowledged[3] = ReplyPosition("a", NOW, REPLID_A, 7)
+        run.a.hold()
+        run.b.position = REPLID_A, offset
+        run.c.position = REPLID_B, 7
+        run.checkers.on_wait(run.w, "a", 3, 1)
+        assert run.result("wait") == expected
 
 
 class TestWhoseOffsetDeterminesItsData:
