@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 import trustme
 
+from pyredis import local
 from pyredis.base.interfaces.machine import Address
 from pyredis.server.net.connection import Connection
 from pyredis.server.net.server import enable_nagle
@@ -472,3 +473,23 @@ def test_the_startup_guard_protects_a_replica_that_has_restarted_from_its_aof(
     wait_until(lambda: "Full sync refused" in primary.read_log(), 20, servers.describe_logs)
     assert replica("GET", "k") == b"1"
     assert primary.stat("sync_full") == 0
+
+
+@pytest.mark.parametrize("extensions", ["", "all"])
+def test_the_startup_guard_lets_an_empty_group_serve_after_a_full_stop(extensions: str) -> None:
+    """The replica returns from its AOF without a replication ID, as one with keys would."""
+    lines = ["startup-guard yes", "appendonly yes", "min-replicas-to-write 1"]
+    with local.LocalSentinelGroup(
+        [local.PYREDIS] * 2, [local.PYREDIS_SENTINEL], down_after_ms=30_000, directives=lines
+    ) as group:
+        if extensions:
+            group.sentinels[0].call("SENTINEL", "CONFIG", "SET", "ha-extensions", extensions)
+        for each in reversed(group.members):
+            each.stop()
+        for each in group.members:
+            each.start()
+        group.wait_until_stable()
+        primary = group.primary()
+        wait_until(lambda: primary.info()["min_slaves_good_slaves"] == "1", 20)
+        primary.call("SET", "k", 1)
+        assert "so it requests a full sync" in group.servers[1].read_log()
