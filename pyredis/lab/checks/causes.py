@@ -21,6 +21,7 @@ A verdict says "them", because the writes with equal verdicts are reported toget
 
 from __future__ import annotations
 
+from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.checks.losses import Cause, Verdict, seconds
@@ -218,6 +219,9 @@ class LossAnalysis:
         was_replica = period.start.was_synced and period.parent is self._holder_replaced_by(period)
         if election.outranked.issuperset(passed_over) and (was_replica or election.ignores_data):
             return Verdict(Cause.PRIORITY, f"{why}: its replica-priority is better")
+        is_incomplete = all(period.start.peers[name].is_incomplete for name in passed_over)
+        if is_incomplete and not self._model.moves_keys:
+            return Verdict(Cause.PASSED_OVER, f"{why}, but lacked other writes")
         return Verdict.violation(why)
 
     def _holder_replaced_by(self, period: PrimaryPeriod) -> PrimaryPeriod:
@@ -303,8 +307,14 @@ class LossAnalysis:
         chosen = source.before_restarts().start
         if any(each.node == source.node for each in owner.lineage()):
             return True  # The source was a primary before the owner.
-        if chosen.time_us < self._acknowledgement.time_us:
+        written_us = self._acknowledgement.time_us
+        if chosen.time_us < written_us:
             return True  # The source was a primary before the write.
+        # The owner's server may have been a primary since before a FAILOVER command that failed.
+        *_, first = takewhile(lambda each: each.node == owner.node, owner.lineage())
+        rivals = (each.start for each in source.lineage() if each not in owner.lineage())
+        if any(it.is_failover and first.start.time_us < it.time_us < written_us for it in rivals):
+            return True  # A predecessor of the source had replaced it before the write.
 
         # One case is left: the owner started as a second primary, and then a failover replaced the
         # first one by the source.

@@ -236,7 +236,7 @@ class Copies:
         for name, peer in self.of.items():
             if peer is not copy and peer.node.incarnation > 0:
                 held = peer.held_before_sync() if peer is just_synced else peer.possibly_stored()
-                snapshots[name] = peers.snapshot(self._model, peer, held, election)
+                snapshots[name] = peers.snapshot(self._model, copy, peer, held, election)
         start = Start(
             kind=kind,
             time_us=self._world.now_us,

@@ -37,7 +37,8 @@ class Cause(enum.Enum):
     PRIORITY = "priority"
     """Sentinel preferred a replica with a better ``replica-priority`` to one with more data."""
     PASSED_OVER = "passed-over"
-    """A running replica had the write, but the failover did not reach it, or had an old offset."""
+    """A running replica had the write, but the failover did not reach it, had an old offset,
+    or had to choose between two histories."""
     INTERRUPTED_MOVE = "interrupted-move"
     """A failover or a restart during the move of a slot separated the slot from its keys."""
 

@@ -22,15 +22,23 @@ if TYPE_CHECKING:
 
 
 def snapshot(
-    model: FailoverModel, peer: DataCopy, held: Writes, election: ElectionRecord | None
+    model: FailoverModel,
+    winner: DataCopy,
+    peer: DataCopy,
+    held: Writes,
+    election: ElectionRecord | None,
 ) -> PeerSnapshot:
-    """Return the state of ``peer`` with ``held``, as another server starts or wins ``election``."""
+    """Return the state of ``peer`` with ``held``, as ``winner`` starts or wins ``election``."""
     electable: Writes = {}
+    rivaling: Writes = {}
     if election is not None and peer.node.name in election.candidates:
-        electable = _received_by(peer, held, election.candidates[peer.node.name])
+        time_us = election.candidates[peer.node.name]
+        electable = _received_by(peer, held, time_us)
+        rivaling = _received_by(winner, winner.memory.held, time_us)
     return PeerSnapshot(
         held=dict(held),
         electable=electable,
+        is_incomplete=any(writes & ~held.get(client, 0) for client, writes in rivaling.items()),
         period=peer.period,
         is_primary=peer.is_ready_primary,
         is_promotable=_is_promotable(model, peer),

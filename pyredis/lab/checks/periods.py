@@ -42,6 +42,7 @@ class PeerSnapshot(NamedTuple):
 
     held: Writes  # in its memory or, if it was down, possibly in its files
     electable: Writes  # what the failover could have kept by choosing it; empty for no candidate
+    is_incomplete: bool  # it was a candidate, and lacked writes that the winner had by then
     period: PrimaryPeriod | None  # the period that its data came from
     is_primary: bool  # it was running as a primary
     is_promotable: bool  # it was running as a replica, and its settings allow a promotion

@@ -4,6 +4,9 @@ The checker needs to know why a server was promoted, and which other replicas co
 replica could have been promoted if the leader knew it, its priority is not 0, and it was up and
 reachable from before the failover began. The model does not take the leader's word against a
 replica. But one that the leader itself found eligible counts too, whatever faults it has had.
+
+After a restart of a primary, its replicas can have different histories. Redis still takes the
+greater offset, so the other replica could not have been promoted.
 """
 
 from __future__ import annotations
@@ -45,7 +48,12 @@ class _Selection(NamedTuple):
     group: str
     old: str  # the primary that is replaced
     is_odown: bool  # that primary was ODOWN, so it could not hand over
-    eligible: frozenset[str]  # in the opinion of the leader
+    offsets: tuple[tuple[str, int], ...]  # of the servers that the leader found eligible
+
+    @property
+    def ignores_data(self) -> bool:
+        """Whether the leader chooses as Redis does, by priority and offset alone."""
+        return "best-copy" not in self.leader.sentinel.settings.ha_extensions
 
 
 class SentinelFailoverModel(FailoverModel):
@@ -119,7 +127,7 @@ class SentinelFailoverModel(FailoverModel):
             outranked=frozenset(
                 each.name for each in candidates if each.engine.config.replica_priority > priority
             ),
-            ignores_data="best-copy" not in selection.leader.sentinel.settings.ha_extensions,
+            ignores_data=selection.ignores_data,
         )
 
     def _candidates(self, node: SimDataNode, selection: _Selection) -> dict[SimDataNode, int]:
@@ -128,11 +136,15 @@ class SentinelFailoverModel(FailoverModel):
         Each has a time: the leader must have known of the writes that it had received by then.
         """
         info_age_us = _INFO_AGE_ODOWN_US if selection.is_odown else _INFO_AGE_US
-        eligible = [each for each in self.replicas() if each.name in selection.eligible]
+        eligible = [each for each in self.replicas() if each.name in dict(selection.offsets)]
         candidates = dict.fromkeys(eligible, selection.time_us - info_age_us)
         for each in self._healthy_replicas(node, selection):
             candidates[each] = selection.begun_us
-        return candidates
+        return {
+            each: time_us
+            for each, time_us in candidates.items()
+            if not _is_ahead_in_another_history(node, each, selection)
+        }
 
     def _healthy_replicas(self, node: SimDataNode, selection: _Selection) -> list[SimDataNode]:
         """Return the other replicas that the leader has had no reason to exclude."""
@@ -185,9 +197,9 @@ class SentinelFailoverModel(FailoverModel):
                 ):
                     group = event.group
                     old = self._name_of(event.primary)
-                    eligible = frozenset(self._name_of(member) for member, _ in event.ranking)
+                    offsets = tuple((self._name_of(each), it.offset) for each, it in event.ranking)
                     selection = _Selection(
-                        time_us, begun_us[group], sentinel, group, old, event.is_odown, eligible
+                        time_us, begun_us[group], sentinel, group, old, event.is_odown, offsets
                     )
                     found.append(selection)
         return max(found, key=lambda selection: selection.time_us, default=None)
@@ -211,3 +223,16 @@ class SentinelFailoverModel(FailoverModel):
     def _name_of(self, member: Member) -> str:
         """Return the name of the simulated node at a member's address."""
         return self.run.node_at(member.host, str(member.port))
+
+
+def _is_ahead_in_another_history(
+    node: SimDataNode, rival: SimDataNode, selection: _Selection
+) -> bool:
+    """Return whether Redis' rule prefers ``node`` by an offset that says nothing of ``rival``."""
+    offsets = dict(selection.offsets)
+    if not selection.ignores_data or not {node.name, rival.name} <= offsets.keys():
+        return False
+    if offsets[node.name] < offsets[rival.name]:
+        return False
+    history = node.parts.replication.history
+    return rival.parts.replication.history.replid not in (history.replid, history.replid2)

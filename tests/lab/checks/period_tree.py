@@ -33,6 +33,7 @@ def peer(held: Writes = HAS, electable: Writes = LACKS, **fields: Any) -> PeerSn
     failed = PeerSnapshot(
         held,
         electable,
+        is_incomplete=False,
         period=None,
         is_primary=False,
         is_promotable=False,

@@ -134,6 +134,10 @@ class TestPromotion:
         verdict = promote_b(run, peers)
         assert verdict == f"violation: {PASSED_OVER_C}"
 
+    def test_the_candidate_lacked_other_writes(self, run: PeriodTree) -> None:
+        peers = {"a": peer(), "c": peer(electable=HAS, is_incomplete=True)}
+        assert promote_b(run, peers) == f"passed-over: {PASSED_OVER_C}, but lacked other writes"
+
     def test_a_request_does_not_justify_a_wrong_choice(self, run: PeriodTree) -> None:
         peers = {"a": peer(), "c": peer(electable=HAS)}
         verdict = promote_b(run, peers, request=REQUEST)

@@ -269,6 +269,12 @@ class TestTwoPrimariesNeedAReason:
     def test_a_boot_deposes_nobody(self, run: PeriodTree) -> None:
         assert two_primaries(run, origin=PROMOTION, deposed_us=3 * S, deposer=BOOT) == UNCHOSEN
 
+    def test_deposed_before_the_write(self, run: PeriodTree) -> None:
+        assert two_primaries(run, owner=PROMOTION, deposed_us=5 * S - 1) == SECOND_PRIMARY
+
+    def test_deposed_with_the_write(self, run: PeriodTree) -> None:
+        assert two_primaries(run, owner=PROMOTION, deposed_us=5 * S) == UNCHOSEN
+
     # b was a primary before.
 
     def test_the_winner_began_with_the_write(self, run: PeriodTree) -> None:

@@ -97,6 +97,11 @@ class TestLagOfAReplica:
         write_again(run)
         assert run.violations == []
 
+    def test_its_writes_are_paused(self, run: CheckedGroup) -> None:
+        run.b.engine.pause.reasons = {"CLIENT PAUSE"}
+        write_again(run)
+        assert run.violations == []
+
     def test_its_link_is_too_new(self, run: CheckedGroup) -> None:
         run.copies.of["b"].replication.changed_us = 50 * S + 1
         write_again(run)

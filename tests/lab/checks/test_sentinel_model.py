@@ -17,7 +17,7 @@ from pyredis.sentinel.model.events import (
     ReplicaSelected,
 )
 from tests.lab.checks.sentinels import PRIMARY, SentinelRun, member
-from tests.lab.checks.stubs import DOWN, NOW, S, command, event
+from tests.lab.checks.stubs import DOWN, NOW, S, Stub, command, event
 
 BEGUN_US = 90 * S
 C_WAS_CANDIDATE = ElectionRecord({"c": BEGUN_US}, replaced="a", suspect=Suspect("a", 83 * S))
@@ -97,7 +97,7 @@ class TestPromotion:
         self, run: SentinelRun, is_odown: bool, info_age_s: int
     ) -> None:
         run.c.fault_free_us = BEGUN_US
-        selection = selects("b", ranking=[(member("c"), None)], is_odown=is_odown)
+        selection = selects("b", ranking=[(member("c"), Stub(offset=0))], is_odown=is_odown)
         assert election_of_b(run, selections=[selection]).candidates == {"c": (91 - info_age_s) * S}
 
     def test_a_worse_priority_is_outranked(self, run: SentinelRun) -> None:
