@@ -254,7 +254,5 @@ class Sentinel:
             else:
                 group.record_refusal(candidate, epoch, Refusal.EPOCH_TOO_LARGE)
             vote = group.vote
-        for extension in group.extensions.active:
-            extension.on_question(now_ms)
         self.run_rules(now_ms)
         return is_down, vote.leader, vote.epoch

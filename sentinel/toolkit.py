@@ -36,13 +36,9 @@ def poll(
     return _next_poll_ms(node, since_ms, longest_ms)
 
 
-def awaits_info(node: MonitoredNode) -> bool:
-    """Return whether our last INFO request to a server is unanswered."""
-    return node.info_asked_ms < node.info_requested_ms and bool(node.link.commands.pending)
-
-
 def _next_poll_ms(node: MonitoredNode, since_ms: int, longest_ms: int) -> int:
-    if awaits_info(node):
+    is_unanswered = node.info_asked_ms < node.info_requested_ms and node.link.commands.pending
+    if is_unanswered:
         # On a slow link, the replies to further requests would queue up before that to PING, and
         # a healthy server would become SDOWN.
         return node.info_requested_ms + longest_ms

@@ -11,7 +11,6 @@ from typing import Final
 from pyredis.config.kinds import ConfigError, Kind
 
 SENTINEL: Final[tuple[str, ...]] = (
-    "fast-failover",
     "best-copy",
     "early-demotion",
     "addresses",

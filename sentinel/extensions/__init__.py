@@ -11,7 +11,6 @@ from pyredis.sentinel.coordinated import CoordinatedFailover
 from pyredis.sentinel.extensions.addresses import Addresses
 from pyredis.sentinel.extensions.best_copy import BestCopy
 from pyredis.sentinel.extensions.early_demotion import EarlyDemotion
-from pyredis.sentinel.extensions.fast_failover import FastFailover
 from pyredis.sentinel.model.attachment import Extension
 from pyredis.sentinel.model.group import Group
 
@@ -20,7 +19,6 @@ EXTENSIONS: Final[tuple[type[Extension], ...]] = (
     BestCopy,
     Addresses,
     EarlyDemotion,
-    FastFailover,  # last: its election delay begins when no other wait is left
 )
 ha_extensions.check_registered(
     "sentinel", ha_extensions.SENTINEL, [each.name for each in EXTENSIONS]

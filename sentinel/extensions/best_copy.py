@@ -64,6 +64,9 @@ class BestCopy(Extension):
 
     def delay(self, now_ms: int) -> Delay | None:
         group = self.group
+        if group.failover.state is State.SELECT_SLAVE:
+            # A replica may have reconnected during the election, and a forced failover has none.
+            return toolkit.await_offsets(group, now_ms, group.failover.state_ms)
         if not toolkit.may_start(group, now_ms):
             return None
         if wait := self._wait(now_ms):

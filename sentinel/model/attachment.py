@@ -67,9 +67,6 @@ class Extension:
     def on_hello(self, now_ms: int, hello: Hello) -> None:
         """React to a hello message that the rules have processed."""
 
-    def on_question(self, now_ms: int) -> None:
-        """React to a peer's IS-MASTER-DOWN-BY-ADDR, which the rules have answered."""
-
 
 class Extensions:
     """A group's extensions, as the rules see them. The ``on_...`` points are outside the rules."""

@@ -143,14 +143,6 @@ class EpochAdvanced(GroupEvent):
 
 
 @dataclass(frozen=True, slots=True)
-class ElectionScheduled(GroupEvent):
-    """This Sentinel will become a candidate in ``delay_ms``, unless another asks for its vote."""
-
-    delay_ms: int
-    rank: int  # 0 starts first
-
-
-@dataclass(frozen=True, slots=True)
 class ElectionStarted(GroupEvent):
     """This Sentinel has become a candidate, in order to replace ``primary``."""
 

@@ -20,8 +20,9 @@ because it may be half-open.
 (``names.py``). The lookup is not part of a connection attempt, and silence counts from the end of
 the first lookup. A connection is closed when its name has moved to another address.
 
-**Identity.** A link to a Sentinel first sends SENTINEL MYID, and is closed if a different Sentinel
-answers. Otherwise that one's vote could be counted twice.
+**Identity.** A link to a Sentinel first sends SENTINEL MYID, and ignores all further replies if a
+different Sentinel answers. Otherwise that one's vote could be counted twice. The connection stays
+open, because a Sentinel that has lost its file may need our hello messages to find the group.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from functools import lru_cache
 from typing import Final
 
 from pyredis.base.interfaces.machine import Address
-from pyredis.base.timers import NEVER, next_retry_ms
+from pyredis.base.timers import NEVER
 from pyredis.config.config import decode, encode
 from pyredis.protocol.client.replies import Failure, Reply, ReplyReader, Status
 from pyredis.protocol.resp import encode_command
@@ -63,6 +64,7 @@ class Connection:
         self.is_open = False
         self.since_ms = 0  # when the attempt began; once open, when it was established
         self.received_ms = 0
+        self.is_ignored = False  # the wrong server answers
         self.pending: deque[OnReply | None] = deque()
         self._outbox = outbox
         self._number: int | None = None
@@ -81,6 +83,7 @@ class Connection:
         self._reader = ReplyReader()
         self._unread_bytes = 0
         self.since_ms = now_ms
+        self.is_ignored = False
 
     def close(self) -> None:
         """Close the connection, and discard the callbacks of pending requests."""
@@ -107,7 +110,7 @@ class Connection:
         for reply in self._reader.replies():
             self._unread_bytes = 0
             on_reply = self.pending.popleft() if self.pending else self._on_reply
-            if on_reply is not None:
+            if on_reply is not None and not self.is_ignored:
                 on_reply(now_ms, reply)
             if self._number is None:
                 return  # the callback has closed the connection
@@ -174,7 +177,6 @@ class Link:
         self._renamed = renamed if renamed is not None else {}
         self._on_message = on_message
         self._login_error = ""
-        self._lost_ms = now_ms
         self._tried_ms = now_ms - self._periods.ping_ms
         self._down_after_ms = NEVER  # the shortest down-after of its users
 
@@ -228,25 +230,20 @@ class Link:
             self.messages.close()
 
     def reconnect(self, now_ms: int) -> None:
-        """Close the connections and reconnect without backoff, as after a change of password."""
+        """Close the connections and reconnect at once, as after a change of password."""
         self.close()
-        self._lost_ms = now_ms
         self._tried_ms = now_ms - self._periods.ping_ms
         self._start_silence(now_ms)
 
     # Time
 
-    def maintain(self, now_ms: int, down_after_ms: int, *, is_eager: bool = False) -> int:
-        """Reopen closed connections and replace silent ones. Return the next deadline.
-
-        With ``is_eager``, a lost connection is reopened at once and then with backoff, at least ten
-        times in ``down_after_ms``.
-        """
+    def maintain(self, now_ms: int, down_after_ms: int) -> int:
+        """Reopen closed connections and replace silent ones. Return the next deadline."""
         if down_after_ms < self._down_after_ms:
             self._down_after_ms = down_after_ms
         if self._has_name and not self._apply_lookup(now_ms):
             return NEVER if self._awaits_lookup else now_ms + RETRY_MS
-        at_ms = self._maintain_commands(now_ms, down_after_ms, is_eager=is_eager)
+        at_ms = self._maintain_commands(now_ms, down_after_ms)
         return min(at_ms, self._maintain_messages(now_ms)) if self.messages is not None else at_ms
 
     def _apply_lookup(self, now_ms: int) -> bool:
@@ -258,7 +255,7 @@ class Link:
             return False
         if self._awaits_lookup:
             self._awaits_lookup = False
-            self.ping_pending_since_ms = self._lost_ms = now_ms
+            self.ping_pending_since_ms = now_ms
             self._schedule_rules()
         addresses = self.names.addresses(self.host)
         if not addresses and self.is_open and self.silence_ms(now_ms) < self._down_after_ms // 2:
@@ -270,7 +267,7 @@ class Link:
             self._schedule_rules()
         return bool(addresses)
 
-    def _maintain_commands(self, now_ms: int, down_after_ms: int, *, is_eager: bool) -> int:
+    def _maintain_commands(self, now_ms: int, down_after_ms: int) -> int:
         commands = self.commands
         if commands.is_open:
             if self.ping_pending_since_ms is None:
@@ -291,12 +288,7 @@ class Link:
             commands.close()
             self.is_refused = False
             self._connection_error = "the connection attempt timed out"
-        period_ms = self._periods.ping_ms
-        at_ms = self._tried_ms + period_ms
-        if is_eager:
-            if self.silence_ms(now_ms) < down_after_ms:  # do not miss a server that returns in time
-                period_ms = min(period_ms, down_after_ms // 10)
-            at_ms = next_retry_ms(self._lost_ms, self._tried_ms, period_ms)
+        at_ms = self._tried_ms + self._periods.ping_ms
         if now_ms < at_ms:
             return at_ms
         self._tried_ms = now_ms
@@ -366,13 +358,10 @@ class Link:
         self, now_ms: int, connection: Connection, *, is_refused: bool = False, reason: str = ""
     ) -> None:
         """Handle a closed connection or a failed attempt. ``is_refused``: the port is closed."""
-        was_stable = connection.is_open and now_ms - connection.since_ms >= self._periods.ping_ms
         connection.close()
         if connection is self.commands:
             self.is_refused = is_refused
             self._connection_error = reason[:ERROR_MAX] or "the connection was closed"
-            if was_stable:  # a short-lived connection does not reset the backoff
-                self._lost_ms = now_ms
             self._start_silence(now_ms)
         self._schedule_rules()
 
@@ -420,7 +409,9 @@ class Link:
         # An error proves nothing: Redis before 6.2 lacks the command, and an ACL may deny it.
         self.reported_id = decode(reply[:ERROR_MAX]) if isinstance(reply, bytes) else ""
         if self.reported_id not in ("", self._sentinel_id):
-            self.lost(now_ms, self.commands, reason="another Sentinel has answered")
+            self.commands.is_ignored = True
+            self._connection_error = "another Sentinel has answered"
+            self._schedule_rules()
 
     def _on_info_reply(self, now_ms: int, reply: Reply) -> None:
         self.is_pyredis = isinstance(reply, bytes) and b"\r\npyredis_version:" in reply

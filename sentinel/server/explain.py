@@ -171,7 +171,7 @@ def _start(group: Group, now_ms: int) -> tuple[Requirement, str]:
 def _progress(group: Group, now_ms: int) -> tuple[Requirement, str]:
     failover = group.failover
     state = f"{failover.state.value} for {seconds(now_ms - failover.state_ms)}"
-    if failover.state is State.WAIT_START:
+    if failover.state is State.WAIT_START and failover.mode is not Mode.FORCED:
         tally = election.tally(group)
         received = tally.votes.count(group.shared.settings.my_id)
         text = f"{state}: {received} of {tally.needed} required votes in epoch {failover.epoch}"

@@ -95,7 +95,7 @@ def test_each_group_has_its_own_loss_and_cause() -> None:
 
 @pytest.mark.slow
 def test_a_promotion_needs_the_fault_and_the_repair_but_not_what_delayed_it() -> None:
-    story = story_of(f"{GROUP}at 500ms kill {{t,u}}; at 600ms kill a; at 1200ms start u; end 2s")
+    story = story_of(f"{GROUP}at 500ms kill {{t,u}}; at 600ms kill a; at 1200ms start u; end 3s")
     assert promotion(story) == "because of 'kill a' and 'start u' together"
     short, whole = ([*explain(story, story["end"], is_complete=each)] for each in (False, True))
     assert short[-1].endswith("which --all lists")

@@ -183,7 +183,7 @@ def test_a_setting_changes_the_run(tmp_path: Path, capsys: pytest.CaptureFixture
 @pytest.mark.slow
 def test_compare_measures_each_value(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = tmp_path / "s.txt"
-    path.write_text(f"{GROUP}at 2s kill primary\nend 5s\nexpect at 4s outage < 1s")
+    path.write_text(f"{GROUP}at 2s kill primary\nend 7s\nexpect at 6500ms outage < 1s")
     assert (
         main(
             [
@@ -201,7 +201,7 @@ def test_compare_measures_each_value(tmp_path: Path, capsys: pytest.CaptureFixtu
     )
     rows = [line.split() for line in capsys.readouterr().out.splitlines()[1:4]]
     assert [row[0] for row in rows] == ["down-after=1s", "down-after=2s", "down-after=9s"]
-    assert [(int(float(row[3])), row[8]) for row in rows] == [(1, "0"), (2, "0"), (3, "2")]
+    assert [(int(float(row[3])), row[8]) for row in rows] == [(2, "0"), (3, "0"), (5, "2")]
 
 
 def test_servers_have_the_rules_of_redis_unless_the_scenario_asks_for_more() -> None:

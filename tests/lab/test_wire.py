@@ -17,8 +17,8 @@ sentinels s
 monitor g a quorum 1 down-after 200ms
 set ha-extensions all
 at 1s kill a
-at 1500ms s: SENTINEL WHY g -> why
-end 1600ms
+at 3s s: SENTINEL WHY g -> why
+end 3100ms
 """
 CLUSTER = (
     "cluster {a,b} {c}\nconfig *: cluster-node-timeout 500\nat 1s b: CLUSTER FAILOVER\nend 1100ms"
@@ -52,5 +52,5 @@ def test_reply_to_why_is_printed_in_full(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     run_verbosely(SENTINELS, tmp_path)
-    line = r"\n +last-attempt: .* promoted b\S*, 2\d\d ms after the primary stopped answering\n"
+    line = r"\n +last-attempt: .* promoted b\S*, 1\d\d\d ms after the primary stopped answering\n"
     assert re.search(line, capsys.readouterr().out)

@@ -39,7 +39,7 @@ def events(world: World, *names: str) -> list[str]:
     return [text for each in world.sentinels for _, name, text in each.events if name in names]
 
 
-def assert_fails_over(world: World, within_ms: int = 1500) -> StubNode:
+def assert_fails_over(world: World, within_ms: int = 4000) -> StubNode:
     """Kill the primary; another takes over in time, and is still the primary much later."""
     old = world.primary()
     world.kill(old)

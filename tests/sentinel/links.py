@@ -37,7 +37,7 @@ class LinkHarness:
 
     def run_rules(self, after_ms: int = 0) -> list[Any]:
         self.now_ms += after_ms
-        self.link.maintain(self.now_ms, 1000, is_eager=True)
+        self.link.maintain(self.now_ms, 1000)
         return self.take()
 
     def take(self) -> list[Any]:

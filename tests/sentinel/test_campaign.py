@@ -129,7 +129,7 @@ config *: repl-diskless-sync-delay 0
 sentinels s t
 config s: sentinel monitor mymaster {a.ip} {a.port} 2
 config t: sentinel monitor mymaster {a} 2
-config sentinels: sentinel down-after-milliseconds mymaster 1000
+config sentinels: sentinel down-after-milliseconds mymaster 3000
 at 3s new-address a
 expect primary mymaster == a
 expect config-epoch mymaster == 0
@@ -196,7 +196,7 @@ load y to b rate 10 mix none from 4500ms until 5s
 at 10ms b: REPLICAOF a
 at 2900ms delay b -> s 100ms
 at 3s s: SENTINEL FAILOVER mymaster
-at 3150ms kill s
+at 3500ms kill s
 at 3500ms heal
 expect at 3900ms b: ROLE contains master
 at 4s kill b

@@ -9,7 +9,6 @@ import pytest
 from pyredis.protocol.client.replies import Failure
 from pyredis.sentinel import scheduler, toolkit
 from pyredis.sentinel.extensions import best_copy
-from pyredis.sentinel.extensions.fast_failover import FastFailover
 from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.events import SwitchReason, VoteReceived
 from pyredis.sentinel.model.instances import MonitoredNode
@@ -53,7 +52,7 @@ def ask(rig: Rig, about: MonitoredNode, epoch: int = 0, candidate: str = "*") ->
 
 def test_a_sentinel_in_tilt_denies_that_the_primary_is_down(rig: Rig) -> None:
     rig.primary.link.ping_pending_since_ms = rig.now - 5000
-    rig.group.schedule_rules()
+    rig.primary.down_since_ms = rig.now
     assert ask(rig, rig.primary) == Answer(is_down=True)
     rig.shared.in_tilt = True
     rig.machine.tilt.since_ms = rig.now
@@ -63,6 +62,7 @@ def test_a_sentinel_in_tilt_denies_that_the_primary_is_down(rig: Rig) -> None:
 
 def test_a_reply_includes_an_sdown_that_is_due_now(rig: Rig) -> None:
     rig.primary.link.ping_pending_since_ms = rig.now - DOWN_AFTER_MS
+    rig.group.deadline_ms = rig.now
     rig.group.schedule_rules()
     assert ask(rig, rig.primary).is_down
     rig.clear()
@@ -251,19 +251,6 @@ def test_the_votes_of_our_epoch_can_elect_another_candidate() -> None:
     assert election.tally(rig.group).winner == "x"
 
 
-def test_a_peer_query_triggers_our_own_only_before_odown(rig: Rig) -> None:
-    rig.peer1.asked_ms = rig.now - 100
-    rig.peer2.asked_ms = rig.now
-    rig.extension(FastFailover).on_question(rig.now)
-    rig.primary.down_since_ms = rig.group.odown_since_ms = rig.now - 200
-    rig.extension(FastFailover).on_question(rig.now)
-    assert not rig.sent(rig.peer1)
-    rig.group.odown_since_ms = None
-    rig.extension(FastFailover).on_question(rig.now)
-    assert len(rig.sent(rig.peer1, ASK)) == 1
-    assert rig.sent(rig.peer2) == []
-
-
 def test_the_wait_after_an_attempt_is_logged_once(rig: Rig) -> None:
     rig.fail_primary()
     rig.group.last_attempt_ms = rig.now
@@ -409,13 +396,8 @@ def test_a_hello_with_our_id_from_another_address_is_reported_once(rig: Rig) -> 
 
 
 def test_a_query_without_an_id_requests_no_vote(rig: Rig) -> None:
-    rig.primary.link.ping_pending_since_ms = rig.primary.down_since_ms = rig.peer1.asked_ms = (
-        rig.now - 2000
-    )
-    rig.peer2.asked_ms = rig.now
+    rig.primary.link.ping_pending_since_ms = rig.primary.down_since_ms = rig.now - 2000
     assert ask(rig, rig.primary, epoch=5, candidate="*") == Answer(is_down=True)
-    assert len(rig.sent(rig.peer1, ASK)) == 1
-    assert rig.sent(rig.peer2, ASK) == []
     assert ask(rig, rig.primary, epoch=5, candidate="x") == Answer(is_down=True, vote=Vote("x", 5))
     for _ in range(2):
         election.vote(rig.group, rig.now, 5, "y")

@@ -33,11 +33,11 @@ def test_the_events_explain_a_whole_failover() -> None:
     for sentinel in world.sentinels:
         sentinel.decisions.clear()
     world.kill(primary)
-    world.run(3000)
+    world.run(5000)
     leader, *voters = sorted(world.sentinels, key=lambda each: not each.group.failover.outcome)
     decisions, leader_id = leader.decisions, leader.machine.settings.my_id
 
-    expected = """MarkedSdown MarkedOdown ElectionScheduled EpochAdvanced ElectionStarted
+    expected = """MarkedSdown MarkedOdown EpochAdvanced ElectionStarted
         VoteGranted Elected ReplicaIneligible ReplicaSelected ReplicaPromoted PrimarySwitched
         ReconfigurationSent""".split()
     names = dict.fromkeys(type(each).__name__ for each in decisions)

@@ -7,6 +7,7 @@ import pytest
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.failover import TRANSITIONS, State
 from pyredis.sentinel.server.admin import failover, remove, reset
+from pyredis.sentinel.toolkit import INFO_WAIT_MS
 from tests.sentinel.rig import RETRY_MS
 from tests.sentinel.world import NAME, StubNode, leader, names, ready
 from tests.support import ROOT
@@ -14,12 +15,12 @@ from tests.support import ROOT
 
 @pytest.mark.sample(2)
 @pytest.mark.parametrize("seed", range(10))
-def test_a_dead_primary_is_replaced_right_after_down_after(seed: int) -> None:
+def test_a_dead_primary_is_replaced_soon_after_down_after(seed: int) -> None:
     world = ready(seed=seed)
     old = world.primary()
     world.kill(old)
     killed_ms = world.now_ms
-    assert world.run(1100, world.has_converged)
+    assert world.run(3800, world.has_converged)
     assert world.now_ms - killed_ms >= 1000
     assert world.primary() is not old
     assert {sentinel.group.config_epoch for sentinel in world.sentinels} == {1}
@@ -28,7 +29,8 @@ def test_a_dead_primary_is_replaced_right_after_down_after(seed: int) -> None:
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(5))
 def test_a_primary_that_restarts_within_down_after_stays(seed: int) -> None:
-    world = ready(seed=seed)
+    """It must be back a second earlier, because a connection is attempted only once a second."""
+    world = ready(seed=seed, down_after_ms=2000)
     primary = world.primary()
     world.kill(primary)
     world.run(850)
@@ -41,7 +43,7 @@ def test_a_primary_that_restarts_within_down_after_stays(seed: int) -> None:
 def test_the_order_of_the_leaders_notifications() -> None:
     world = ready()
     world.kill(world.primary())
-    world.run(1500)
+    world.run(5000)
     published = [name for name in names(leader(world)) if name not in ("+slave", "+sentinel")]
     assert published == [
         "+monitor",
@@ -59,8 +61,8 @@ def test_the_order_of_the_leaders_notifications() -> None:
         "+promoted-slave",
         "+failover-state-reconf-slaves",
         "+switch-master",
-        "+sdown",
         "+slave-reconf-sent",
+        "+sdown",
         "+slave-reconf-inprog",
         "+slave-reconf-done",
         "+failover-end",
@@ -71,11 +73,9 @@ def test_a_frozen_primary_is_demoted_before_it_accepts_writes() -> None:
     world = ready(down_after_ms=1000)
     old = world.primary()
     world.freeze(old)
-    frozen_ms = world.now_ms
     assert world.run(
-        3000, lambda: old.address not in {one.primary_address for one in world.sentinels}
+        5000, lambda: old.address not in {one.primary_address for one in world.sentinels}
     )
-    assert world.now_ms - frozen_ms <= 2100
     world.run(1000)
     world.thaw(old)
     assert old.primary == world.primary().address
@@ -111,7 +111,7 @@ def test_the_best_replica_is_promoted() -> None:
         primary, one, two = world.data
         world.kill(primary)
         change(one, two)
-        world.run(1500)
+        assert world.run(4000, world.has_converged)
         assert world.primary() is (one, two)[expected]
 
 
@@ -120,9 +120,9 @@ def test_a_replica_that_died_with_its_primary_is_not_waited_for() -> None:
     old, gone, *_ = world.data
     world.kill(old)
     world.freeze(gone)
-    killed_ms = world.now_ms
-    assert world.run(1600, lambda: world.primary() is not old)
-    assert world.now_ms - killed_ms < 1050
+    assert world.run(4000, lambda: world.primary() is not old)
+    times_ms = {name: at_ms for at_ms, name, _ in leader(world).events}
+    assert times_ms["+selected-slave"] - times_ms["+elected-leader"] < INFO_WAIT_MS
 
 
 def test_no_failover_without_the_quorum() -> None:
@@ -201,7 +201,7 @@ def test_a_leader_that_crashes_is_replaced(when: str) -> None:
         setattr(sentinel.machine.shared, f"crash_after_{when}", True)
     old = world.primary()
     world.kill(old)
-    assert world.run(2000, lambda: any(sentinel.exit_status for sentinel in world.sentinels))
+    assert world.run(4000, lambda: any(sentinel.exit_status for sentinel in world.sentinels))
     crashed = next(sentinel for sentinel in world.sentinels if not sentinel.is_up)
     assert crashed.exit_status == 99
     for sentinel in world.sentinels:
@@ -330,7 +330,7 @@ def test_two_forced_failovers_at_once_make_one_primary(sentinels: int) -> None:
         for sentinel in world.sentinels[:2]:
             failover(sentinel.machine, world.now_ms, NAME)
             sentinel.serve()
-        assert world.run(1000, lambda: world.primary() is not world.data[0])  # noqa: B023
+        assert world.run(2000, lambda: world.primary() is not world.data[0])  # noqa: B023
         assert world.run(1000, world.has_converged)
 
 
@@ -341,7 +341,7 @@ def test_a_forced_failover_needs_no_majority() -> None:
     one = world.sentinels[0]
     failover(one.machine, world.now_ms, NAME)
     one.serve()
-    assert world.run(500, lambda: world.primary() is not world.data[0])
+    assert world.run(2000, lambda: world.primary() is not world.data[0])
     assert one.group.config_epoch == 1
 
 

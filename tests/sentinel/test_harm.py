@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import pytest
 
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.simulator import Runner
 from pyredis.lab.story.recorder import record
 from pyredis.sentinel.extensions.best_copy import BestCopy
 from pyredis.sentinel.model.attachment import Delay
+from pyredis.sentinel.model.events import SdownReason
 from pyredis.sentinel.model.failover import Selection
 from tests.soak import harm
 from tests.soak.harm import Effect, Verdict
@@ -61,15 +63,23 @@ def test_an_extension_that_loses_confirmed_writes_is_found(monkeypatch: pytest.M
     assert text.startswith("19 confirmed writes are lost")
 
 
-def test_a_failover_that_redis_would_make_a_moment_later_is_explained() -> None:
-    """The primary returns after the extensions have replaced it, but before Redis does so."""
+def test_a_failover_that_redis_would_make_a_moment_later_is_explained(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The primary returns after a hasty extension has replaced it, but before Redis does so."""
     faults = """
         at 3200ms pause a
         at 3200ms kill b
         at 3200ms erase b
         at 3200ms start b
-        at 4600ms resume a
+        at 5s resume a
     """
+
+    def suspect_early(self: BestCopy) -> Iterator[tuple[int, SdownReason]]:
+        if (since_ms := self.group.primary.link.ping_pending_since_ms) is not None:
+            yield since_ms + 300, SdownReason.NO_VALID_REPLY
+
+    monkeypatch.setattr(BestCopy, "primary_down_at", suspect_early)
     scenario = pair(f"set ha-data-wait 0\n{faults}")
     verdict, text = harm.judge(scenario, seed=1)
     assert verdict is Verdict.EXPLAINED, text
@@ -104,9 +114,3 @@ def test_slow_links_make_no_healthy_server_seem_down(slowness: str) -> None:
         events = [event["text"] for event in record(parse_scenario(scenario), seed).story["events"]]
         assert sum("confirmed the promotion" in text for text in events) == 1
         assert all("marked a " in text for text in events if "as down (SDOWN)" in text)
-
-
-def test_a_primary_is_not_replaced_because_its_info_outlasts_down_after() -> None:
-    scenario = pair("set ha-extensions all\nat 4s throttle a -> s 5kb\nexpect config-epoch m == 0")
-    for outcome in Runner().run_seeds(scenario, (1, 2, 3)):
-        assert not outcome.violations

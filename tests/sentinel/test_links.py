@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
-
 from pyredis.base.interfaces.machine import Close, Connect, Send
 from pyredis.sentinel.model.actions import Outbox
 from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS
@@ -80,7 +78,7 @@ def test_the_error_of_an_invalid_reply_is_kept() -> None:
     assert link.ping_error == ""
 
 
-def test_a_lost_link_reconnects_with_backoff() -> None:
+def test_a_lost_link_is_reopened_once_a_second() -> None:
     harness = LinkHarness(subscribes=False)
     harness.run_rules()
     harness.connect()
@@ -93,9 +91,7 @@ def test_a_lost_link_reconnects_with_backoff() -> None:
         if Connect in harness.run_rules():
             tries.append(harness.now_ms - lost_ms)
         harness.now_ms += 1
-    assert tries[:5] == [0, 10, 20, 30, 45]
-    assert max(later - one for one, later in itertools.pairwise(tries)) == 1000
-    assert len(tries) < 30
+    assert tries == list(range(0, 10_000, 1000))
     assert harness.link.ping_pending_since_ms == lost_ms
     assert harness.link.is_refused
 

@@ -7,8 +7,7 @@ import pytest
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.simulator import Runner
-from pyredis.sentinel.extensions import fast_failover
-from pyredis.sentinel.rules import reconfigure
+from pyredis.sentinel.rules import election, reconfigure
 from tests.support.scenarios import parse_demanding
 
 GROUP = """\
@@ -38,10 +37,10 @@ def test_all_three_checks_apply_to_a_primary_that_stays_down() -> None:
         assert outcome.checks_made[check] == 1, check
 
 
-def test_a_late_election_exceeds_the_failover_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fast_failover, "turn_ms", lambda rank: 4000)
+def test_a_missing_election_exceeds_the_failover_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(election, "start_if_needed", lambda group, now_ms: None)
     outcome = run("at 5500ms kill a\nend 6s", timeout="2s")
-    assert failure(outcome) == ("failover-time", 10.0)
+    assert failure(outcome) == ("failover-time", 12.0)
 
 
 @pytest.mark.slow

@@ -12,7 +12,6 @@ from pyredis.base.timers import NEVER
 from pyredis.protocol.client.replies import Failure, Status
 from pyredis.protocol.resp import Error
 from pyredis.sentinel import scheduler
-from pyredis.sentinel.extensions.fast_failover import FastFailover
 from pyredis.sentinel.model import identity, names
 from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.events import ReconfigurationReason, SwitchReason
@@ -60,13 +59,6 @@ def test_an_overloaded_link_gets_no_more_requests(rig: Rig) -> None:
     assert [text.split()[0] for text in rig.sent(rig.replica2)] == ["INFO", "PING", "PUBLISH"]
 
 
-def test_a_link_that_another_group_has_just_pinged_is_skipped(rig: Rig) -> None:
-    rig.peer1.link.ping_sent_ms = rig.now + 900
-    rig.extension(FastFailover).act(rig.now + 1000)
-    assert rig.sent(rig.peer1) == []
-    assert rig.sent(rig.peer2) == ["PING"]
-
-
 def test_no_hello_is_sent_where_paused_writes_could_block_it(rig: Rig) -> None:
     election.vote(rig.group, rig.now, 1, "x")
     rig.replica1.writes_paused = True
@@ -79,22 +71,11 @@ def test_no_hello_is_sent_where_paused_writes_could_block_it(rig: Rig) -> None:
     ]
 
 
-@pytest.mark.parametrize("is_down", [False, True])
-def test_redis_sentinels_learn_later_of_the_successor_of_a_dead_primary(
-    rig: Rig, is_down: bool
-) -> None:
-    rig.peer1.link.is_pyredis = False
-    rig.primary.link.commands.is_open = not is_down
+def test_a_switch_restarts_the_silence_of_the_new_primary_and_requests_info(rig: Rig) -> None:
     rig.replica1.link.ping_pending_since_ms = 1
     switch_primary(rig.group, rig.now, rig.replica1, 1, SwitchReason.NEWER_CONFIG)
     assert rig.replica1.link.ping_pending_since_ms == rig.now
     assert rig.replica2.info_requested_ms == 0
-    rig.step()
-    monitoring.send_periodic_commands(rig.group, rig.now)
-    assert bool(rig.sent(rig.peer1, "PUBLISH")) != is_down
-    assert rig.sent(rig.peer2, "PUBLISH")
-    monitoring.send_periodic_commands(rig.group, rig.now + 200)
-    assert rig.sent(rig.peer1, "PUBLISH")
 
 
 @pytest.mark.parametrize("period_ms", [0, 5000])
@@ -346,8 +327,8 @@ def test_only_the_last_attempt_shows_a_closed_port(rig: Rig) -> None:
     link.lost(rig.now, link.messages)
     assert link.is_refused
     assert rig.group.rules_are_due
-    for later_ms in (100, 100 + CONNECT_TIMEOUT_MS):
-        link.maintain(rig.now + later_ms, 1000, is_eager=True)
+    for later_ms in (1000, 1000 + CONNECT_TIMEOUT_MS):
+        link.maintain(rig.now + later_ms, 1000)
     assert not link.is_refused
     assert count(rig, Connect) == 2
     assert count(rig, Close) == 3
@@ -685,4 +666,5 @@ def test_a_link_to_a_peer_checks_its_id_and_implementation(rig: Rig, is_right: b
     own_field = b"pyredis_version:1" if is_right else b""
     rig.reply(rig.peer1, "INFO", b"redis_version:7\r\n" + own_field)
     rig.reply(rig.peer1, "SENTINEL MYID", (rig.peer1 if is_right else rig.peer2).run_id.encode())
-    assert link.is_open == link.is_pyredis == is_right
+    assert link.is_pyredis == is_right
+    assert link.commands.is_ignored != is_right

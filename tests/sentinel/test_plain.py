@@ -76,17 +76,17 @@ end 4s
 def test_switching_the_extensions_off_ends_the_wait_for_the_data() -> None:
     steps = """
 at 1s a: SET k v
-at 2s kill a
 at 2s kill b
-at 2100ms start b
-expect at 3s s: SENTINEL WHY m contains "waiting for up to 4.5 s: b:6379 is empty"
-at 3100ms s: SENTINEL CONFIG SET ha-extensions none
-at 3100ms s: SENTINEL CONFIG GET ha-* -> settings
-expect at 4500ms primary m == b
-expect at 4500ms reply settings == "ha-extensions none ha-data-wait -1"
-at 4600ms kill s
-at 4700ms start s
-expect at 4800ms s: SENTINEL CONFIG GET ha-extensions contains none
-end 4800ms
+at 2s kill a
+at 2010ms start b
+expect at 4s s: SENTINEL WHY m contains "b:6379 is empty, and a:6379 may come back"
+at 4100ms s: SENTINEL CONFIG SET ha-extensions none
+at 4100ms s: SENTINEL CONFIG GET ha-* -> settings
+expect at 5500ms primary m == b
+expect at 5500ms reply settings == "ha-extensions none ha-data-wait -1"
+at 5600ms kill s
+at 5700ms start s
+expect at 5800ms s: SENTINEL CONFIG GET ha-extensions contains none
+end 5800ms
 """
-    play(steps, nodes="a b", replicas="b", sentinels="s")
+    play(steps, nodes="a b", replicas="b", sentinels="s", down_after="1500ms")

@@ -101,7 +101,7 @@ def test_a_primary_that_follows_an_unknown_server_is_replaced() -> None:
 def test_answers_about_the_old_primary_do_not_count() -> None:
     world = ready()
     world.kill(world.primary())
-    world.run(1200)
+    assert world.run(4000, world.has_converged)
     assert all(
         not peer.reports_sdown for one in world.sentinels for peer in one.group.peers.values()
     )
@@ -178,7 +178,7 @@ def test_a_primary_with_data_of_its_own_is_the_last_choice(is_alone: bool) -> No
     world = ready()
     old, one, two = world.data
     world.kill(old)
-    assert world.run(1500, world.has_converged)
+    assert world.run(4000, world.has_converged)
     new, other = (one, two) if world.primary() is one else (two, one)
     old.offset = 1_000_000
     world.start(old)

@@ -1,4 +1,8 @@
-"""No failover replaces the group's data with older, foreign or no data."""
+"""No failover replaces the group's data with older, foreign or no data.
+
+A Sentinel tries to connect only once a second. Where it must find a server again before it acts, a
+test therefore sets ``down-after`` to more than that.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +15,7 @@ expect at 9s primary m == b
 expect at 9s b: GET k == new
 end 9s
 """
+PATIENT = "1500ms"
 AWAY = "at 4s kill t\nat 4s kill u\nat 7s start t\n"  # no majority, while s keeps monitoring
 
 
@@ -66,25 +71,32 @@ at 5s start c
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["pause b", "partition b from {s,t,u}"])
 def test_an_empty_replica_waits_for_a_silent_one_with_data(fault: str) -> None:
-    play(f"""
+    play(
+        f"""
 at 2s a: SET k new
 at 3s kill c
 at 4s {fault}
 at 4s kill a
 at 4100ms start c
-expect at 6s primary m == a
-expect at 6s s: SENTINEL WHY m contains "it is empty"
-at 6s resume b
-at 6s heal
-{B_WINS}""")
+expect at 7s primary m == a
+expect at 7s s: SENTINEL WHY m contains "it is empty"
+at 7s resume b
+at 7s heal
+expect at 11s primary m == b
+expect at 11s b: GET k == new
+end 11s
+""",
+        down_after=PATIENT,
+    )
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("wait", "at_ms"), [("1000", 5500), ("0", 4500), ("-1", 9500)])
+@pytest.mark.parametrize(("wait", "at_ms"), [("3000", 8500), ("0", 5500), ("-1", 20_500)])
 def test_an_empty_replica_is_promoted_when_the_wait_for_the_data_ends(
     wait: str, at_ms: int
 ) -> None:
-    play(f"""
+    play(
+        f"""
 config sentinels: ha-data-wait {wait}
 at 2s a: SET k v
 at 3900ms kill c
@@ -92,9 +104,11 @@ at 4s kill b
 at 4s kill a
 at 4100ms start c
 expect at {at_ms - 200}ms primary m == a
-expect at {at_ms + 200}ms primary m == c
-end {at_ms + 200}ms
-""")
+expect at {at_ms + 2500}ms primary m == c
+end {at_ms + 2500}ms
+""",
+        down_after=PATIENT,
+    )
 
 
 @pytest.mark.slow
@@ -141,17 +155,20 @@ end 23s
 
 @pytest.mark.slow
 def test_an_operator_can_promote_an_empty_replica_while_the_others_are_silent() -> None:
-    play("""
+    play(
+        """
 at 3s power-off b
 at 3900ms kill c
 at 4s power-off a
 at 4100ms start c
-expect at 6s primary m == a
-expect at 6s s: SENTINEL WHY m contains "SENTINEL FAILOVER m promotes now"
-at 6100ms s: SENTINEL FAILOVER m
-expect at 7s primary m == c
-end 7s
-""")
+expect at 8s primary m == a
+expect at 8s s: SENTINEL WHY m contains "SENTINEL FAILOVER m promotes now"
+at 8100ms s: SENTINEL FAILOVER m
+expect at 10s primary m == c
+end 10s
+""",
+        down_after=PATIENT,
+    )
 
 
 @pytest.mark.slow
@@ -214,10 +231,10 @@ at 4301ms a: SET other v -> plain
 at 4301ms a: EVAL "return redis.call('SET', 'other', 'v')" 0 -> script
 expect at 5s reply plain contains LOADING
 expect at 5s reply script contains LOADING
-expect at 5500ms primary m in "b|c"
-expect at 7s a: GET k == v
-expect at 7s agree m
-end 7s
+expect at 8s primary m in "b|c"
+expect at 10s a: GET k == v
+expect at 10s agree m
+end 10s
 """
     play(steps, down_after="5s")
 
@@ -284,7 +301,8 @@ at 5s start s
 @pytest.mark.slow
 @pytest.mark.parametrize("variant", ["", "config c: replica-priority 1"])
 def test_an_offset_from_before_a_restart_of_the_primary_does_not_count(variant: str) -> None:
-    play(f"""
+    play(
+        f"""
 config a: appendonly yes
 {variant}
 at 2s a: SET k {"x" * 9000}
@@ -293,28 +311,37 @@ at 3s kill a
 at 3100ms start a
 at 5s a: SET k new
 at 6s kill a
-{B_WINS}""")
+expect at 10s primary m == b
+expect at 10s b: GET k == new
+end 10s
+""",
+        down_after=PATIENT,
+    )
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("write", "winner"), [("", "c"), ("at 5s a: SET k new", "b")])
 def test_a_later_history_wins_only_if_it_has_keys(write: str, winner: str) -> None:
-    play(f"""
+    play(
+        f"""
 at 2s a: SET k {"x" * 9000}
 at 2500ms partition a from c
 at 3s kill a
 at 3100ms start a
 {write}
 at 6s kill a
-expect at 8s primary m == {winner}
-end 8s
-""")
+expect at 10s primary m == {winner}
+end 10s
+""",
+        down_after=PATIENT,
+    )
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("persistence", "winner"), [("no", "c"), ("yes", "b")])
 def test_a_later_history_does_not_replace_the_only_copy(persistence: str, winner: str) -> None:
-    play(f"""
+    play(
+        f"""
 config a: appendonly {persistence}
 at 2s a: MSET k {"x" * 9000} l 1 m 1 n 1 o 1
 at 12500ms partition a from c
@@ -322,10 +349,12 @@ at 13s kill a
 at 13100ms start a
 at 15s a: SET p new
 at 16s kill a
-expect at 18s primary m == {winner}
-expect at 18s {winner}: GET o == 1
-end 18s
-""")
+expect at 20s primary m == {winner}
+expect at 20s {winner}: GET o == 1
+end 20s
+""",
+        down_after=PATIENT,
+    )
 
 
 @pytest.mark.slow
@@ -360,9 +389,9 @@ at 3500ms a: SET k new
 at 4s start b
 at 4s partition a from s
 {fault}
-expect at 10s primary m == b
-expect at 10s b: GET k == {value}
-end 10s
+expect at 12s primary m == b
+expect at 12s b: GET k == {value}
+end 12s
 """
     play(steps, nodes="a b", replicas="b", sentinels="s")
 
@@ -381,9 +410,9 @@ at 2100ms a: SETRANGE pad 0 {}
 at 2200ms a: SET k new
 at 3s heal
 at 6s kill a
-expect at 7s primary m == b
-expect at 7s b: GET k == new
-end 7s
+expect at 9s primary m == b
+expect at 9s b: GET k == new
+end 9s
 """.format("x" * 60_000)
     )
 

@@ -175,9 +175,10 @@ def test_a_backlog_does_not_hide_a_refused_connection() -> None:
     sentinel = world.sentinels[0]
     sentinel.machine.on_loop_iteration(world.now_ms, 100, has_read_all=True)
     world.kill(world.data[0])
-    for _ in range(11):
+    for _ in range(13):
         world.run(100)
         sentinel.machine.on_loop_iteration(world.now_ms, 100, has_read_all=False)
+        sentinel.serve()
     assert sentinel.group.primary.is_down
 
 

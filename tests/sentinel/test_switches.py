@@ -36,9 +36,9 @@ expect at 3300ms s: SENTINEL WHY m contains "{cause}"
 at 3300ms a: SET k v -> write
 expect at 3350ms reply write == OK
 {leader}
-at 3600ms kill a
-expect at 6250ms events +promoted-slave == 1
-end 6250ms
+at 6s kill a
+expect at 9s events +promoted-slave == 1
+end 9s
 """)
 
 
@@ -63,9 +63,9 @@ config b: replica-priority 1
 at 2s a: SET k v
 {PLANNED}
 at {3000 + delay_ms}ms {victim}
-expect at 5s agree m
-expect at 5s c: GET k == v
-end 5s
+expect at 8s agree m
+expect at 8s c: GET k == v
+end 8s
 """)
 
 
@@ -83,10 +83,10 @@ at 3260ms release a -> b
 expect at 3350ms b: ROLE contains master
 at 3360ms kill b
 at 3400ms resume s
-expect at 4800ms agree m
-expect at 4800ms a: GET k == w
-expect at 4800ms events +promoted-slave > 0
-end 4800ms
+expect at 9s agree m
+expect at 9s a: GET k == w
+expect at 9s events +promoted-slave > 0
+end 9s
 """
     play(steps, nodes=nodes, replicas=replicas, down_after="1s")
 
@@ -111,7 +111,7 @@ at 2s pause b
 at 2500ms a: SET k v
 at 3s a: FAILOVER TO b
 expect at 3100ms a INFO replication master_failover_state == waiting-for-sync
-eventually from 3s within 3s primary m == c
+eventually from 3s within 5s primary m == c
 eventually from 3s within 15s a INFO replication role == slave
 expect at 18s a INFO replication master_failover_state == no-failover
 end 18s
@@ -129,17 +129,17 @@ config {a,b}: replica-priority 1
 at 3s partition s from a
 at 3s cut s a
 at 3100ms t: SENTINEL FAILOVER m
-expect at 4s primary m == b
-at 4s partition {s,b} from {a,c,t,u}
-expect at 7s a: ROLE contains master
-at 7s a: SET k new
-at 8s heal
-at 8s partition {s,b} from {c,t,u}
-expect at 13s a: ROLE contains master
-expect at 13s a: GET k == new
-expect at 13s log s lacks "+convert-to-slave slave a"
-expect at 13s config-epoch m == 2
-end 13s
+expect at 5s primary m == b
+at 5s partition {s,b} from {a,c,t,u}
+expect at 10s a: ROLE contains master
+at 10s a: SET k new
+at 11s heal
+at 11s partition {s,b} from {c,t,u}
+expect at 16s a: ROLE contains master
+expect at 16s a: GET k == new
+expect at 16s log s lacks "+convert-to-slave slave a"
+expect at 16s config-epoch m == 2
+end 16s
 """)
 
 

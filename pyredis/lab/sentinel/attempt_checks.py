@@ -1,6 +1,6 @@
 """The checks ``quorum`` and ``false-alarm``: each automatic attempt has a reason.
 
-All three are made when a Sentinel starts an election that no operator has asked for.
+Both are made when a Sentinel starts an election that no operator has asked for.
 """
 
 from __future__ import annotations

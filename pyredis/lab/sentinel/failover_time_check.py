@@ -3,12 +3,16 @@
 Each periodic check that finds a group healthy records a baseline. If the next one finds the primary
 down, it sets a deadline. The promotion or the deadline, whichever comes first, uses up the baseline
 and makes the check. ``liveness.py`` derives the limit.
+
+Only chance keeps two Sentinels from becoming candidates together, and a split vote costs twice
+``failover-timeout``. So the limit does not apply if several elections began and the group has no
+leader. The elections of other groups count, because they use the same epochs.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.nodes.node import ProcessState
@@ -18,9 +22,9 @@ from pyredis.lab.sentinel.group_view import (
     GroupRecord,
     GroupView,
     GroupViews,
-    extensions_of,
 )
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.sentinel.model.events import Elected, ElectionStarted
 from pyredis.sentinel.rules.election import next_attempt_ms
 
 if TYPE_CHECKING:
@@ -29,6 +33,9 @@ if TYPE_CHECKING:
     from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.simulation import Simulation
     from pyredis.sentinel.model.group import Group
+
+_NEXT_QUESTION_US: Final = US_PER_S
+_NEXT_INFO_US: Final = US_PER_S
 
 
 class _Baseline(NamedTuple):
@@ -71,8 +78,9 @@ class FailoverTimeCheck:
     def _check(self, record: GroupRecord, *, is_replaced: bool) -> None:
         baseline = self._baselines.pop(record.name)
         view = self._views.of_running(record)
-        is_fast = all("fast-failover" in extensions_of(each) for each in view.groups.values())
-        if not view.groups or not is_fast or not self._is_single_failure(view, baseline):
+        if not view.groups or not self._is_single_failure(view, baseline):
+            return
+        if not is_replaced and self._is_vote_split(record, baseline.time_us):
             return
         self._run.checkers.checks_made["failover-time"] += 1
         old = baseline.primary
@@ -96,6 +104,17 @@ class FailoverTimeCheck:
             and all(each.last_command_us < healthy_us for each in others)
             and view.record.tilt_us <= failed_us
         )
+
+    def _is_vote_split(self, record: GroupRecord, since_us: int) -> bool:
+        """Return whether several elections have begun, and none has given the group a leader."""
+        events = [
+            event
+            for sentinel in self._views.sentinels
+            for time_us, event in sentinel.decisions
+            if time_us >= since_us
+        ]
+        has_leader = any(isinstance(each, Elected) and each.group == record.name for each in events)
+        return not has_leader and sum(isinstance(each, ElectionStarted) for each in events) > 1
 
     def _last_fault_us(self, servers: Sequence[SimNode], detection_us: int) -> int:
         """Return the last time at which a fault affected these hosts.
@@ -134,4 +153,4 @@ def _waits_after_attempt(sentinel: SimNode, group: Group) -> bool:
 
 def _failover_limit_us(view: GroupView) -> int:
     next_ping_us = min(view.down_after_us, US_PER_S)
-    return next_ping_us + view.down_after_us + SLACK_US
+    return next_ping_us + view.down_after_us + _NEXT_QUESTION_US + _NEXT_INFO_US + SLACK_US

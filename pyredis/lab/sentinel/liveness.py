@@ -1,6 +1,6 @@
 """Liveness checks: a group recovers within a time that follows from its settings.
 
-    failover-time  A primary that fails in a healthy group is replaced right after down-after.
+    failover-time  A primary that fails in a healthy group is replaced soon after down-after.
     liveness       After the last fault, all Sentinels name one server, that server accepts writes,
                    and no other server of the group is a primary.
     agreement      After the last fault, all other servers replicate from that primary.
@@ -14,6 +14,8 @@ while servers stay down, provided that a replica can be promoted. Nothing has to
 
     failover-time  PING period (1 s)  a power failure shows only at the next PING
                    + down-after
+                   + 1 s              the peers may have been asked just before their own SDOWN
+                   + 1 s              the promotion shows only in the next INFO
                    + 1.5 s            the election, the promotion, and their disk writes
 
     liveness       INFO period (10 s)                   a primary is seen to report the wrong role
@@ -31,8 +33,7 @@ A second primary is demoted after an INFO period and four hello periods (18 s), 
 Only TILT postpones the start of a bound, and only on a Sentinel that the scenario has stalled or
 whose clock it has changed.
 
-**Extensions:** ``best-copy`` adds ``ha-data-wait`` to the last two bounds, and ``failover-time``
-applies only with ``fast-failover``.
+The extension ``best-copy`` adds ``ha-data-wait`` to the last two bounds.
 """
 
 from __future__ import annotations
@@ -219,15 +220,24 @@ class GroupLiveness:
         ):
             return False
         primary = view.latest_primary()
+        # One Sentinel may win every election, so each must be able to find the replica.
         replicas = [
             each
             for each in view.nodes
-            if each is not primary and each.engine.config.replica_priority
+            if each is not primary
+            and each.engine.config.replica_priority
+            and not any(self._has_lost_track(view, node, each) for node in view.groups)
         ]
         if primary in view.nodes:
             return primary.engine.role == "master" or self._can_replace_demoted(view, replicas)
         failed_us = since_us if primary is None else primary.fault_free_us
         return self._can_promote(view, replicas, failed_us)
+
+    def _has_lost_track(self, view: GroupView, node: SimSentinelNode, server: SimDataNode) -> bool:
+        """Return whether a Sentinel knows a server only at an address that it no longer has."""
+        seen = view.record.addresses.get(node.sentinel.settings.my_id, {})
+        has_moved = seen.get(server.name, server.host.address) != server.host.address
+        return has_moved and server not in self._views.known(view.groups[node])
 
     def _can_replace_demoted(self, view: GroupView, replicas: list[SimDataNode]) -> bool:
         """Return whether any replica may succeed a primary that reports the replica role.

@@ -66,7 +66,6 @@ _SENTENCES: Final = {
     ),
     "TiltExited": Sentence("left TILT mode", is_major=True),
     "EpochAdvanced": Sentence("advanced to epoch {epoch}"),
-    "ElectionScheduled": Sentence("scheduled an election in {delay_ms:ms} (rank {rank})"),
     "ElectionStarted": Sentence(
         "started an election in epoch {epoch} to replace {primary}, "
         "needing {needed} of {voters} votes"

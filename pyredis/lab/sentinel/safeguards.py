@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final
 from pyredis.lab.run.safeguards import Safeguard
 from pyredis.replication import copies
 from pyredis.sentinel import configuration, toolkit
-from pyredis.sentinel.extensions import fast_failover
 from pyredis.sentinel.model import holdings
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.instances import Instance
@@ -73,11 +72,6 @@ def reuse_epoch(group: Group) -> int:
 def restart_as_promotion(group: Group, node: MonitoredNode) -> bool:
     """Treat a replica that restarts as a primary as if it had been promoted."""
     return node.report.is_primary
-
-
-def no_election_delay(rank: int) -> int:
-    """Skip the election delay, so that all Sentinels become candidates at once."""
-    return 0
 
 
 def odown_without_quorum(group: Group, now_ms: int) -> None:
@@ -194,13 +188,6 @@ SAFEGUARDS: Final = (
         place=holdings,
         function="has_taken_over",
         unprotected=restart_as_promotion,
-    ),
-    Safeguard(
-        "turns",
-        "Candidates start one after the other, or each votes for itself and the vote is split.",
-        place=fast_failover,
-        function="turn_ms",
-        unprotected=no_election_delay,
     ),
     Safeguard(
         "quorum",

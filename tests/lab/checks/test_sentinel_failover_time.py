@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.nodes.node import ProcessState
-from pyredis.sentinel.model.events import ReplicaPromoted
+from pyredis.sentinel.model.events import Elected, ElectionStarted, ReplicaPromoted
 from tests.lab.checks.sentinels import SentinelRun
-from tests.lab.checks.stubs import DOWN, MS, NOW, PASSED, PAUSED, SKIPPED, UP, S
+from tests.lab.checks.stubs import DOWN, MS, NOW, PASSED, PAUSED, SKIPPED, UP, S, event
 
 TICK_US = NOW + S  # the first periodic check; the others follow every second
-LIMIT_US = 4500 * MS  # with down-after 2 s
-SLOW = "failover-time: g has no new primary 4.500 s after a failed"
+LIMIT_US = 6500 * MS  # with down-after 2 s
+SLOW = "failover-time: g has no new primary 6.500 s after a failed"
 
 
 @pytest.fixture
@@ -149,6 +149,21 @@ class TestOnlyAHealthyGroupMustBeFast:
         for node in run.sentinels:
             node.group.last_attempt_ms = NOW // 1000
         assert never_fail_over(run) == SKIPPED
+
+    @pytest.mark.parametrize(
+        ("events", "result"),
+        [
+            ([ElectionStarted], SLOW),
+            ([ElectionStarted, ElectionStarted], SKIPPED),
+            ([ElectionStarted, ElectionStarted, Elected], SLOW),
+        ],
+    )
+    def test_only_a_split_vote_excuses_an_election(
+        self, run: SentinelRun, events: list[type], result: str
+    ) -> None:
+        for node, kind in zip(run.sentinels, events, strict=False):
+            node.decisions.append((TICK_US + 3 * S, event(kind, group="g")))
+        assert never_fail_over(run) == result
 
     def test_one_sentinel_is_down(self, run: SentinelRun) -> None:
         run.u.state = DOWN
