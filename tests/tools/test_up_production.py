@@ -112,7 +112,7 @@ def test_sentinel_group(start: Start, node_project: Path, capsys: Capture) -> No
     until(lambda: reply(writes, "SET", "a", "3") == "OK", LIMIT_S)
     group.wait_for("RedisFailover fires")
     shown = blocks["text"].splitlines()[:-1]  # the last alert takes long; its rule has own tests
-    assert matches("...".join([*shown, ""]), run(capsys, *logs[1:-1]))
+    assert matches("\n".join([*shown, "...\n"]), run(capsys, *logs[1:-1]))
     assert "Alerts: " in run(capsys, "up", "status")
 
     replica = "node-2" if "slave" in run(capsys, "cli", "node-2", "ROLE") else "node-3"
