@@ -39,7 +39,7 @@ class SentinelGroup(NamedGroup):
             client = group.client()
             client.set("key", "value")
             group.primary.kill()
-            group.time.advance(seconds=35)  # or group.settle()
+            group.settle()  # 31 simulated seconds, or minutes after a split vote
             assert client.get("key") == b"value"
 
     The data nodes are named ``node-1`` (the first primary), ``node-2`` and so on, and the Sentinels
