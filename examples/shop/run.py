@@ -33,8 +33,7 @@ class Group:
 
     def __init__(self, stack, log_path, *options):
         """Start the group, and wait until it is ready. ``stack`` ends it."""
-        # Sentinels listen 20000 ports higher, and must stay below those of outgoing connections.
-        self.port = next(port for port in iter(local.free_port, 0) if port < 12_700)
+        self.port = local.free_group_port()
         self._stack, self._log_path = stack, log_path
         with log_path.open("w") as log:
             self._process = self.send("sentinel", "--production", *options, output=log)

@@ -40,7 +40,7 @@ from pyredis.local.layout import (
     NodeSpec,
     Program,
 )
-from pyredis.local.ports import HOST, free_cluster_port, free_port
+from pyredis.local.ports import HOST, free_cluster_port, free_group_port, free_port
 from pyredis.local.process import LocalServer, Member, Process, StartError, State
 from pyredis.local.waiting import WaitTimeoutError, wait_until
 from pyredis.protocol.client.blocking import ClientError
@@ -68,6 +68,7 @@ __all__ = [
     "State",
     "WaitTimeoutError",
     "free_cluster_port",
+    "free_group_port",
     "free_port",
     "wait_until",
 ]

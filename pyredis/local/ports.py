@@ -15,6 +15,8 @@ from typing import Final
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
 HOST: Final = "127.0.0.1"
+SENTINEL_PORT_OFFSET: Final = 20_000  # as between the default ports, 6379 and 26379
+EPHEMERAL_PORT_MIN: Final = 32_768
 _PORTS: Final = range(10_000, 32_000)
 _ATTEMPTS: Final = 200
 _random: Final = random.SystemRandom()  # processes with the same seed must not draw the same ports
@@ -43,6 +45,15 @@ def free_cluster_port(host: str = HOST) -> int:
         OSError: No such port was found.
     """
     return _draw((host,), (0, BUS_PORT_OFFSET))
+
+
+def free_group_port() -> int:
+    """Return a port for ``pyredis up --port``: those of its bus and its Sentinels are free as well.
+
+    Raises:
+        OSError: No such port was found.
+    """
+    return _draw((HOST,), (0, BUS_PORT_OFFSET, SENTINEL_PORT_OFFSET))
 
 
 def can_bind(host: str, port: int = 0) -> bool:

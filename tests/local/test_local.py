@@ -12,16 +12,20 @@ import pytest
 
 from pyredis import local
 from pyredis.local import NodeSpec, State, layout
+from pyredis.local.ports import EPHEMERAL_PORT_MIN, SENTINEL_PORT_OFFSET
 from pyredis.protocol.client.blocking import ResponseError, Target, TransportError, is_listening
 from pyredis.protocol.nodes import BUS_PORT_OFFSET, read_line
 
 
-def test_ports_are_not_handed_out_twice() -> None:
+def test_ports_are_not_ephemeral_and_not_handed_out_twice() -> None:
     ports = [local.free_port() for _ in range(500)]
     for _ in range(100):
         port = local.free_cluster_port()
         ports += [port, port + BUS_PORT_OFFSET]
+        port = local.free_group_port()
+        ports += [port, port + BUS_PORT_OFFSET, port + SENTINEL_PORT_OFFSET]
     assert len(set(ports)) == len(ports)
+    assert max(ports) < EPHEMERAL_PORT_MIN
 
 
 def test_a_timeout_names_its_condition() -> None:

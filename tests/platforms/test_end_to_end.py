@@ -22,7 +22,6 @@ import pytest
 from pyredis import local, testing
 from pyredis.base.system import UNAVAILABLE_DIRECTIVES, processes
 from pyredis.local import wait_until
-from pyredis.local.ports import can_bind
 from pyredis.protocol.client.blocking import Client, Target, TransportError
 from pyredis.protocol.client.replies import Failure
 
@@ -230,9 +229,7 @@ def up(folder: Path, port: int, *arguments: str) -> Iterator[subprocess.Popen[by
 
 
 def test_up_fails_over_and_stops(tmp_path: Path) -> None:
-    # Sentinel listens 20,000 higher, which must not be in the range of outgoing connections.
-    ports = iter(local.free_port, None)
-    port = next(each for each in ports if each < 12_000 and can_bind(local.HOST, each + 20_000))
+    port = local.free_group_port()
     with up(tmp_path, port, "sentinel", "--replicas", "1", "--sentinels", "1") as process:
         output("up", "kill", "node-1")
         log = tmp_path / "up.log"

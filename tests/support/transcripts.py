@@ -23,7 +23,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from pyredis.local import free_cluster_port
+from pyredis.local import free_group_port
 
 PATIENCE_S = 40
 _NUMBER = re.compile(r"[0-9a-f]{8,}|\d+(?:\.\d+)?")
@@ -117,7 +117,7 @@ def _kill_group(process: subprocess.Popen[bytes]) -> None:
 
 def run_page(text: str, folder: Path) -> int:
     """Run all blocks of a page in order, and return the number of commands."""
-    ports: defaultdict[str, int] = defaultdict(free_cluster_port)
+    ports: defaultdict[str, int] = defaultdict(free_group_port)
     count = 0
     with Shell(folder) as shell:
         for kind, block in code_blocks(_PORT.sub(lambda found: str(ports[found[0]]), text)):

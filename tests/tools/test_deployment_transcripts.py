@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.local import free_port, wait_until, waiting
+from pyredis.local import free_group_port, wait_until, waiting
 from pyredis.tools.cluster import reshard
 from pyredis.tools.console import ToolError
 from pyredis.tools.doctor import command as doctor
@@ -140,10 +140,7 @@ def test_up_with_processes(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> Non
         wait_until(lambda: f"> {last}" in log())
         print(*re.findall(r"(?m)^\S+  > (.*)", log()), sep="; ")
 
-    port = free_port()
-    while layout.address_in_use(layout.monitored(port, 1, 1, 1, 1)) or port >= 12_700:
-        port = free_port()  # its Sentinel must stay below the ephemeral ports
-    shell.aliases[str(port)] = "PORT"
+    shell.aliases[str(free_group_port())] = "PORT"
     shell.patch(command, "_print_status", print_status)
     monkeypatch.setenv("PYTHONPATH", str(Path(control.__file__).parents[3]))
     with tempfile.TemporaryDirectory() as folder:  # short enough for the path of a socket

@@ -18,11 +18,12 @@ from urllib.request import Request, urlopen
 
 import pytest
 
+from pyredis.local import free_group_port
 from pyredis.tools import cli
 from tests.sentinel.groups import until
 from tests.support import REDIS_SERVER, ROOT
 from tests.support.transcripts import code_blocks, commands, matches
-from tests.tools.up import LIMIT_S, Start, homes, new_port, pasted, processes_of
+from tests.tools.up import LIMIT_S, Start, homes, pasted, processes_of
 
 
 def pyredis_up(*words: str) -> int:
@@ -39,6 +40,7 @@ def test_sentinel_group_starts_fails_over_and_stops(
 
     assert pyredis_up("kill", "primary") == 0
     group.wait_for("is a primary now")
+    group.wait_for("+switch-master")  # Until then, SENTINEL MASTERS lists the old primary as down.
     assert client.set("a", "2")  # type: ignore[attr-defined]
     assert pyredis_up("restart", "node-1") == 0
     group.wait_for("node-1      follows")
@@ -205,7 +207,7 @@ def test_commands_of_the_manual(
     for command, expected in session:
         if command.startswith("up partition"):  # a reader is slower than the client's reconnection
             prints(capsys, "up node-1: CLIENT LIST", "...cmd=setbit")
-        prints(capsys, command.replace(" -d", f" -d --port {new_port()}"), expected)
+        prints(capsys, command.replace(" -d", f" -d --port {free_group_port()}"), expected)
     assert not homes(tmp_path)
     until(lambda: not processes_of(tmp_path), LIMIT_S)
 
@@ -213,7 +215,7 @@ def test_commands_of_the_manual(
 @pytest.mark.slow
 @pytest.mark.usefixtures("background")
 def test_actions_affect_replication(capsys: pytest.CaptureFixture[str]) -> None:
-    start = f"up sentinel -d --port {new_port()} --sentinels 1 --replicas 1 --down-after 1m"
+    start = f"up sentinel -d --port {free_group_port()} --sentinels 1 --replicas 1 --down-after 1m"
     for command, expected in [
         (f"{start} --requirepass secret", "...password='secret'"),
         ("up status", "...replica of node-1 ... up"),
@@ -252,10 +254,10 @@ def test_actions_affect_replication(capsys: pytest.CaptureFixture[str]) -> None:
 @pytest.mark.usefixtures("background")
 def test_a_node_that_shutdown_cannot_reach_still_saves(capsys: pytest.CaptureFixture[str]) -> None:
     for command, expected in [
-        (f"up -d --port {new_port()}", "..."),
+        (f"up -d --port {free_group_port()}", "..."),
         ("up node-1: CONFIG SET shutdown-on-sigterm save", "OK"),
         ("up node-1: SET k 1", "OK"),
-        (f"up node-1: CONFIG SET port {new_port()}", "OK"),
+        (f"up node-1: CONFIG SET port {free_group_port()}", "OK"),
         ("up restart node-1", "node-1 is running"),
         ("up node-1: GET k", "1"),
     ]:
@@ -267,7 +269,9 @@ def test_a_node_that_shutdown_cannot_reach_still_saves(capsys: pytest.CaptureFix
 def test_failure_to_start_in_the_background_is_reported(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    prints(capsys, f"up -d --port {new_port()} --aclfile missing.acl", "node-1 cannot start...")
+    prints(
+        capsys, f"up -d --port {free_group_port()} --aclfile missing.acl", "node-1 cannot start..."
+    )
     assert not homes(tmp_path)
 
 
@@ -275,7 +279,9 @@ def test_failure_to_start_in_the_background_is_reported(
 @pytest.mark.usefixtures("background")
 def test_page_follows_the_group(capsys: pytest.CaptureFixture[str]) -> None:
     api = pytest.importorskip("playwright.sync_api", reason="needs the extra 'browser'")
-    options = f"-d --web --load --port {new_port()} --sentinels 1 --replicas 1 --down-after 3s"
+    options = (
+        f"-d --web --load --port {free_group_port()} --sentinels 1 --replicas 1 --down-after 3s"
+    )
     assert pyredis_up("sentinel", *options.split()) == 0
     (url,) = re.findall(r"http://\S+", capsys.readouterr().out)
     problems: list[object] = []
@@ -303,7 +309,7 @@ def test_page_follows_the_group(capsys: pytest.CaptureFixture[str]) -> None:
 @pytest.mark.slow
 @pytest.mark.usefixtures("background")
 def test_the_page_cannot_change_the_group(capsys: pytest.CaptureFixture[str]) -> None:
-    assert pyredis_up("-d", "--web", f"--port={new_port()}") == 0
+    assert pyredis_up("-d", "--web", f"--port={free_group_port()}") == 0
     ((url, token),) = re.findall(r"(http://\S+/)\?token=(\S+)", capsys.readouterr().out)
     for request in (
         {"type": "run", "scenario": "nodes n1\nconfig n1: dir /"},

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import random
 import signal
 import subprocess
 import sys
@@ -12,6 +11,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
+from pyredis.local import free_group_port
 from pyredis.protocol.client.blocking import Client, Target
 from tests.sentinel.groups import until
 from tests.support import ROOT
@@ -20,15 +20,11 @@ HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 LIMIT_S = 60
 
 
-def new_port() -> int:
-    return random.randrange(10_000, 12_700)  # with its Sentinels, below the ephemeral ports
-
-
 class Up:
     """A ``pyredis up`` process with piped output and a private temporary directory."""
 
     def __init__(self, folder: Path, *arguments: str, port: int = 0) -> None:
-        self.port = port or new_port()
+        self.port = port or free_group_port()
         self.folder = folder
         self.output = Path(tempfile.mkstemp(dir=folder)[1])
         with self.output.open("wb") as output:

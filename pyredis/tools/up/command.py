@@ -22,14 +22,11 @@ from pyredis.lab.scenario.actions.base import NodeAction
 from pyredis.lab.scenario.actions.network import NetworkAction
 from pyredis.lab.scenario.actions.process import Start
 from pyredis.local import WaitTimeoutError, free_port, wait_until
+from pyredis.local.ports import EPHEMERAL_PORT_MIN
 from pyredis.tools.console import ToolError
 from pyredis.tools.up import control, kept, production
 from pyredis.tools.up.layout import PORT_MAX, Layout, address_in_use, ports_of
-from pyredis.tools.up.options import (
-    KINDS,
-    Description,
-    parse,
-)
+from pyredis.tools.up.options import KINDS, Description, parse
 
 _HELP_COLUMN: Final = 33
 _HELP_WIDTH: Final = 80
@@ -80,7 +77,6 @@ A node is a name (node-2, sentinel-1), an address (127.0.0.2:6379), "primary",
 or in a cluster "primary of slot 7". With several groups, add --port N.
 """
 PORTS_TRIED: Final = 1000
-_EPHEMERAL_PORT_MIN: Final = 32_768  # From here on, any outgoing connection may take a port.
 _FOLLOW_S: Final = 0.2
 
 
@@ -275,7 +271,7 @@ def _on_free_ports(group: Description) -> Description:
             moved = group.on_port(free_port())
             layout = moved.layout()
             highest = max(port for node in layout.nodes for port in ports_of(node))
-            if highest < _EPHEMERAL_PORT_MIN and not address_in_use(layout):
+            if highest < EPHEMERAL_PORT_MIN and not address_in_use(layout):
                 return moved
     raise ToolError("No free ports were found; choose one with --port")
 

@@ -1,7 +1,7 @@
 """The programs that ``--production`` runs alongside a group: Prometheus and HAProxy.
 
 Both are configured from the files in ``deploy/``. Their ports, and those of the metrics, move with
-the group's ``--port``; one that is in use is replaced by a free one.
+the group's ``--port``; one that is in use, or that an outgoing connection could take, is replaced.
 """
 
 from __future__ import annotations
@@ -22,11 +22,10 @@ from typing import Final, NamedTuple
 
 import pyredis
 from pyredis.local import HOST, Process, StartError, free_port
-from pyredis.local.ports import can_bind
+from pyredis.local.ports import EPHEMERAL_PORT_MIN, can_bind
 from pyredis.protocol.client.blocking import Connection, Target, is_listening
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.group import POLL_S, WatchedGroup
-from pyredis.tools.up.layout import PORT_MAX
 from pyredis.tools.up.watch import SentinelStatus
 
 _PROGRAMS: Final = {"prometheus": "Prometheus", "haproxy": "HAProxy"}
@@ -75,7 +74,7 @@ class Companions:
 
     def _port(self, usual: int, host: str = HOST) -> int:
         port = usual + self._group.layout.nodes[0].port - _USUAL_PORT
-        while port in self._taken or port > PORT_MAX or not can_bind(host, port):
+        while port in self._taken or port >= EPHEMERAL_PORT_MIN or not can_bind(host, port):
             port = free_port([host])
         self._taken.add(port)
         return port

@@ -16,14 +16,13 @@ from pyredis.base.system.sockets import allow_rebind
 from pyredis.cluster.server.secret import from_password
 from pyredis.config.kinds import encode, quoted
 from pyredis.local import GROUP_NAME, HOST, PYREDIS, PYREDIS_SENTINEL, NodeSpec, Program, layout
-from pyredis.local.ports import can_bind
+from pyredis.local.ports import SENTINEL_PORT_OFFSET, can_bind
 from pyredis.protocol.client.blocking import Target, is_listening
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.tools.console import ToolError, reason
 
 DEFAULT_PORT: Final = 6379
 LOCALHOST: Final = (HOST, "::1")
-SENTINEL_PORT_OFFSET: Final = 20_000
 PORT_MAX: Final = 65_535
 FAILOVER_TIMEOUT_MS: Final = 3000  # After a split vote, Sentinels wait for twice this time.
 _DIRECTIVES: Final = ("appendonly yes",)  # so that acknowledged writes survive ``kill``
