@@ -50,9 +50,7 @@ def test_the_check_rejects_other_verdicts() -> None:
 def test_the_check_of_the_search_rejects_wrong_verdicts(
     truth: Truth, claim: Truth | None, outcome: str, strict_outcome: str, is_right: bool
 ) -> None:
-    result = Result(
-        Program.draw(1), {truth}, Verdict(claim, outcome), Verdict(claim, strict_outcome)
-    )
+    result = Result(Program.draw(1), truth, Verdict(claim, outcome), Verdict(claim, strict_outcome))
     assert judge([result]) == is_right
 
 

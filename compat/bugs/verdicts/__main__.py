@@ -22,7 +22,7 @@ from typing import Final
 from compat.bugs.reference import RedisServer
 from compat.bugs.verdicts.programs import Program
 from compat.bugs.verdicts.searched import Verdict, verdicts_of
-from compat.bugs.verdicts.truth import Truth, truths_of
+from compat.bugs.verdicts.truth import Truth, truth_of
 
 _USUAL_FAULTS: Final = ("lost-reply", "dropped-connection", "restart", "script-flush")
 
@@ -32,21 +32,16 @@ class Result:
     """What Redis and the fault search say about a program."""
 
     program: Program
-    truths: set[Truth]  # one for each order of the steps; the search tries a case in only one
+    truth: Truth
     verdict: Verdict
     strict_verdict: Verdict
 
     @property
-    def truth(self) -> Truth:
-        """The worst result on Redis."""
-        return max(self.truths)
-
-    @property
     def is_wrong(self) -> bool:
         """Whether a verdict differs from what Redis has shown."""
-        if not {self.verdict.claim, self.strict_verdict.claim} <= self.truths:
+        if {self.verdict.claim, self.strict_verdict.claim} != {self.truth}:
             return True
-        outcome = "failed" if self.verdict.claim is Truth.BROKEN else "passed"
+        outcome = "failed" if self.truth is Truth.BROKEN else "passed"
         strict_outcome = "passed" if self.truth is Truth.UNHARMED else "failed"
         return self.verdict.outcome != outcome or self.strict_verdict.outcome != strict_outcome
 
@@ -76,17 +71,16 @@ def main() -> int:
     parser.add_argument("pytest_options", nargs="*")
     options = parser.parse_args()
     programs = [Program.draw(options.first + index) for index in range(options.programs)]
+    if "outage" in options.faults:
+        # An outage also hits the steps that follow, so its result depends on their order. The
+        # search tries a case in only one order.
+        programs = [fixed for each in programs for fixed in each.in_fixed_orders()]
     verdicts = verdicts_of(programs, options.faults, options.pytest_options, strict=False)
     if_strict = verdicts_of(programs, options.faults, options.pytest_options, strict=True)
     with contextlib.ExitStack() as cleanup:
         site = RedisServer(cleanup)
         results = [
-            Result(
-                each,
-                truths_of(each, options.faults, site),
-                verdicts[each.seed],
-                if_strict[each.seed],
-            )
+            Result(each, truth_of(each, options.faults, site), verdicts[each], if_strict[each])
             for each in programs
         ]
     return int(not judge(results))

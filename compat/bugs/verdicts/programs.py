@@ -8,7 +8,7 @@ import random
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Any
 
@@ -133,6 +133,10 @@ class Program:
     def orders(self) -> list[tuple[Step, ...]]:
         """The orders in which the steps can run."""
         return [self.steps] if self.has_fixed_order else [self.steps, self.steps[::-1]]
+
+    def in_fixed_orders(self) -> list[Program]:
+        """Return a program for each order of the steps."""
+        return [replace(self, steps=steps, has_fixed_order=True) for steps in self.orders]
 
 
 @dataclass(frozen=True)

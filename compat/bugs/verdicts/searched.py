@@ -26,8 +26,8 @@ class Verdict(NamedTuple):
 
 def verdicts_of(
     programs: Sequence[Program], faults: Sequence[str], options: Sequence[str], *, strict: bool
-) -> dict[int, Verdict]:
-    """Run pytest in this process, with further ``options``. Return the verdicts by seed."""
+) -> dict[Program, Verdict]:
+    """Run pytest in this process, with further ``options``. Return the verdicts."""
     collector = _Collector(programs, faults, strict=strict)
     os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
     command = [__file__, "-c", os.devnull, f"--rootdir={ROOT}", "-ppyredis.testing.plugin"]
@@ -44,7 +44,7 @@ class _Collector:
         self._faults = faults
         self._strict = strict
         self._programs = programs
-        self.verdicts: dict[int, Verdict] = {}
+        self.verdicts: dict[Program, Verdict] = {}
 
     @pytest.fixture
     def servers(self, request: pytest.FixtureRequest) -> Any:
@@ -54,15 +54,16 @@ class _Collector:
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
         marker = pytest.mark.pyredis_fault_search(faults=self._faults, strict=self._strict)
         tests = [
-            pytest.param(each, itertools.cycle(each.orders), id=str(each.seed), marks=marker)
-            for each in self._programs
+            pytest.param(each, itertools.cycle(each.orders), id=str(index), marks=marker)
+            for index, each in enumerate(self._programs)
         ]
         metafunc.parametrize(("program", "orders"), tests)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.when == "call" or report.failed:
-            seed = int(report.nodeid.partition("[")[2].removesuffix("]"))
-            self.verdicts[seed] = Verdict(_claim_of(dict(report.user_properties)), report.outcome)
+            index = int(report.nodeid.partition("[")[2].removesuffix("]"))
+            claim = _claim_of(dict(report.user_properties))
+            self.verdicts[self._programs[index]] = Verdict(claim, report.outcome)
 
 
 def _claim_of(properties: dict[str, object]) -> Truth | None:

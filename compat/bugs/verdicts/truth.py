@@ -35,12 +35,12 @@ class Truth(IntEnum):
     BROKEN = 2  # an assertion has failed, or there was another error
 
 
-def truths_of(program: Program, faults: Sequence[str], site: RedisServer) -> set[Truth]:
-    """Return the worst result for each order of the steps, with each fault at each command.
+def truth_of(program: Program, faults: Sequence[str], site: RedisServer) -> Truth:
+    """Return the worst result of each fault at each command, in each order of the steps.
 
     Raises RuntimeError if the program fails without a fault.
     """
-    return {_worst_result(program, steps, faults, site) for steps in program.orders}
+    return max(_worst_result(program, steps, faults, site) for steps in program.orders)
 
 
 def _worst_result(
