@@ -264,10 +264,12 @@ class Process:
 
     def start_error(self) -> StartError:
         """Return the error for a start that has failed."""
-        problem = f"{self.name} cannot start"
+        advice = "correct the setting or the file that its log names, and try again"
         if not self.is_up and is_listening(self.target):
-            problem += f": {self.target.name} is in use. Choose another port, or stop that server"
-        return StartError(f"{problem}. The end of its log:\n{self.log_tail()}")
+            advice = f"{self.target.name} is in use. Choose another port, or stop that server"
+        return StartError(
+            f"{self.name} cannot start: {advice}. The end of its log:\n{self.log_tail()}"
+        )
 
     def wait_until_ready(self, timeout_s: float = START_S, poll_s: float = 0.005) -> None:
         """Wait until the server answers and has loaded its data.

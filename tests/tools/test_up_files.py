@@ -95,29 +95,58 @@ def test_a_server_that_would_miss_its_data_is_refused(
     prepared(f"--keep . {arguments} {advice}")
 
 
-@pytest.mark.parametrize("is_newer", [False, True])
-def test_a_snapshot_never_replaces_the_aof(
-    is_newer: bool, capsys: pytest.CaptureFixture[str]
-) -> None:
-    create(f"{AOF} dump.rdb")
-    os.utime("dump.rdb" if is_newer else "appendonlydir", (0, os.stat("dump.rdb").st_mtime + 60))
+def test_a_snapshot_beside_an_aof_is_set_aside(capsys: pytest.CaptureFixture[str]) -> None:
+    create(f"{AOF} dump.rdb dump-1.rdb")
+    os.utime("dump.rdb", (0, 0))
     prepared("--keep .")
-    assert not Path("appendonly.aof").exists()
-    assert ("not from dump.rdb" in capsys.readouterr().err) == is_newer
+    assert "it is now dump-2.rdb" in capsys.readouterr().err
+    files = {path.name: path.read_text() for path in Path().glob("*.*[bf]")}
+    assert files == {"dump-1.rdb": "dump-1.rdb", "dump-2.rdb": "dump.rdb"}
 
 
-@pytest.mark.unix("the time of a file's last change of status")
-def test_an_old_snapshot_that_was_moved_in_is_named(capsys: pytest.CaptureFixture[str]) -> None:
-    create(f"{AOF} dump.rdb")
-    created_s = os.stat("dump.rdb").st_ctime
-
-    def is_backdated_later() -> bool:  # The clock of a file system is coarse.
-        os.utime("dump.rdb", (0, 0))
-        return os.stat("dump.rdb").st_ctime > created_s
-
-    local.wait_until(is_backdated_later)
+def test_a_snapshot_that_began_the_aof_stays_until_it_changes() -> None:
+    create("dump.rdb")
     prepared("--keep .")
-    assert "not from dump.rdb" in capsys.readouterr().err
+    prepared("--keep .")
+    assert Path("dump.rdb").read_text() == Path("appendonly.aof").read_text()
+    Path("dump.rdb").write_text("other data")
+    prepared("--keep .")
+    assert Path("dump-1.rdb").read_text() == "other data"
+
+
+@pytest.mark.slow
+def test_only_a_snapshot_with_other_data_is_set_aside(start: Start, tmp_path: Path) -> None:
+    folder = tmp_path / "a"
+    options = f"--keep={folder}", "--save", "3600 1"
+    assert start(*options).end() == 0
+    assert (folder / "dump.rdb").exists()
+    server = start(*options)
+    assert not (folder / "dump-1.rdb").exists()
+    server.ask("CONFIG", "SET", "appendonly", "no")
+    server.ask("SET", "saved", "1")
+    assert server.end() == 0
+    server = start(f"--keep={folder}")
+    assert b"saved" in (folder / "dump-1.rdb").read_bytes()
+    create("a/dump.rdb")  # while the server runs
+    assert server.end() == 0
+    prepared("--keep a")
+    assert (folder / "dump-2.rdb").read_text() == "dump.rdb"
+
+
+def test_a_wrong_directory_is_noticed(capsys: pytest.CaptureFixture[str]) -> None:
+    create(AOF)
+    with pytest.raises(ToolError) as raised:
+        prepared("--keep appendonlydir")
+    assert str(raised.value).endswith(f"Give --keep {Path.cwd()}")
+    prepared("--keep other")
+    assert "other is new" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+def test_a_damaged_file_gets_advice(start: Start, tmp_path: Path) -> None:
+    create("a/dump.rdb")
+    with pytest.raises(AssertionError, match="pyredis check-aof or check-rdb"):
+        start(f"--keep={tmp_path / 'a'}", "--appendonly", "no")
 
 
 def test_a_directory_has_one_user_at_a_time() -> None:

@@ -269,9 +269,8 @@ def test_a_node_that_shutdown_cannot_reach_still_saves(capsys: pytest.CaptureFix
 def test_failure_to_start_in_the_background_is_reported(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    prints(
-        capsys, f"up -d --port {free_group_port()} --aclfile missing.acl", "node-1 cannot start..."
-    )
+    command = f"up -d --port {free_group_port()} --aclfile missing.acl"
+    prints(capsys, command, "node-1 cannot start: correct the setting...missing.acl")
     assert not homes(tmp_path)
 
 

@@ -18,17 +18,18 @@ from typing import TYPE_CHECKING, Any, Final
 from pyredis.base.defects import reported_exceptions
 from pyredis.base.starting import importing
 from pyredis.lab.scenario.actions.network import RouteChange
+from pyredis.lab.scenario.groups import as_fields
 from pyredis.lab.wording import counted, duration
 from pyredis.lab.world.world import US_PER_S
 from pyredis.local import Member, NodeSpec, State
 from pyredis.local.process import STOP_S
-from pyredis.protocol.client.blocking import Client, TransportError
+from pyredis.protocol.client.blocking import Client, ClientError, TransportError
 from pyredis.protocol.client.replies import NO_ANSWER
 from pyredis.testbed.group import ObservedGroup, exit_reason
 from pyredis.testbed.hub import RULES_VARIABLE, Report
 from pyredis.testbed.routes import Routes
 from pyredis.tools.console import ToolError
-from pyredis.tools.up import events
+from pyredis.tools.up import events, kept
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.layout import Layout
 from pyredis.tools.up.load import new_writers
@@ -46,6 +47,7 @@ MERGE_S: Final = 0.3
 _RULES_READY_S: Final = 5.0
 _KEPT_READY_S: Final = 20.0
 _EXIT_S: Final = 1.0  # from the end of a process's sockets to that of the process
+_CONFIG_S: Final = 5.0  # A server that is busy for longer must still get its signal.
 _LINKS_S: Final = 3.0  # several polls; a link that is still down by then is shown as it is
 _REPORT_S: Final = 0.3  # the time that a probe's report needs to become an event
 _SCENARIO_KINDS: Final = {"node": "replication", "sentinel": "sentinels"}  # where the names differ
@@ -177,6 +179,7 @@ class WatchedGroup(ObservedGroup):
         Raises ToolError if one fails. A server that cannot save is left running, with its data.
         """
         running = [process for process in self.processes.values() if process.is_up]
+        snapshots = list(self._redundant_snapshots())
         for process in running:
             process.terminate()
         for process in running:
@@ -189,6 +192,21 @@ class WatchedGroup(ObservedGroup):
                     f"{process.name} could not save and shut down. Its files have what it "
                     f"had saved before. The end of its log:\n{process.log_tail(LOG_LINES)}"
                 )
+        for snapshot in snapshots:
+            kept.mark_redundant(snapshot)
+
+    def _redundant_snapshots(self) -> Iterator[Path]:
+        """Yield the snapshots that servers write by themselves, in addition to an AOF."""
+        is_group = self.layout.kind != "node"  # Each full synchronization leaves a snapshot.
+        for node in self.layout.servers:
+            if self.processes[node.name].state is not State.RUNNING:
+                continue
+            # Ctrl-C may have interrupted the event loop, so ``ask`` is not used.
+            with contextlib.suppress(ClientError), Client(node.target, _CONFIG_S) as client:
+                names = "appendonly", "save", "dir", "dbfilename"
+                settings = as_fields(client.call("CONFIG", "GET", *names))
+                if settings["appendonly"] == "yes" and (settings["save"] or is_group):
+                    yield Path(settings["dir"], settings["dbfilename"])
 
     # State
 

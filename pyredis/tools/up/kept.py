@@ -8,6 +8,7 @@ and size, and whether it has TLS. The file ``group`` records that.
 from __future__ import annotations
 
 import contextlib
+import itertools
 import shlex
 import shutil
 import sys
@@ -24,6 +25,7 @@ from pyredis.tools.up.layout import Layout
 from pyredis.tools.up.options import Description
 
 _LOCK_FILE: Final = ".pyredis-lock"
+_REDUNDANT_FILE: Final = ".pyredis-snapshot"
 _SHAPE_FILE: Final = "group"
 _SENTINEL_SETTINGS: Final = (
     ["down-after-milliseconds", GROUP_NAME],
@@ -41,6 +43,8 @@ def reserved(folder: Path, group: Description) -> Iterator[None]:
     Raises ToolError if it is in use, or if this group cannot continue from its files.
     """
     try:
+        if not folder.exists():  # The user may have renamed it, or be in another directory.
+            _note(f"{folder} is new, so there is no data yet.")
         folder.mkdir(0o700, parents=True, exist_ok=True)
         _check_shape(folder, group)
         lock = FileLock(str(folder / _LOCK_FILE))
@@ -70,6 +74,8 @@ def _check_shape(folder: Path, group: Description) -> None:
                 f"{folder} holds a group whose files contain its addresses. To start that group: "
                 f"pyredis up {shape} --keep {shlex.quote(str(folder))}"
             )
+    elif any(folder.glob("*.incr.aof")):
+        raise ToolError(f"{folder} is a part of the data. Give --keep {folder.parent}")
     elif group.kind and any(not each.name.startswith(".") for each in folder.iterdir()):
         raise ToolError(f"{folder} has files, but no group; a new group needs an empty directory")
 
@@ -95,8 +101,9 @@ def _resume_node(folder: Path, group: Description, node: NodeSpec) -> NodeSpec:
     if node.is_sentinel:
         lines = _with_sentinel_state(lines, folder / "sentinel.conf")
     elif group.kind != "raft":
-        _prepare_data(folder, group)
-        if not group.has_aof and group.value_of("save") is None:
+        has_aof = (group.value_of("appendonly") or "yes").lower() == "yes"
+        _prepare_data(folder, group, has_aof=has_aof)
+        if not has_aof and group.value_of("save") is None:
             lines.append(f"save {Config().show('save')}")
         if group.kind == "sentinel":
             lines = _with_role(lines, folder / "redis.conf")
@@ -106,7 +113,7 @@ def _resume_node(folder: Path, group: Description, node: NodeSpec) -> NodeSpec:
 # The data
 
 
-def _prepare_data(folder: Path, group: Description) -> None:
+def _prepare_data(folder: Path, group: Description, *, has_aof: bool) -> None:
     """Make sure that a server will load the data in its directory. Raises ToolError or OSError.
 
     A server reads either its append-only file (AOF) or its snapshot. If it lacks that one, it
@@ -120,7 +127,15 @@ def _prepare_data(folder: Path, group: Description) -> None:
     single_aof = folder / setting("appendfilename")  # The server moves it into the AOF's directory.
     manifest = folder / setting("appenddirname") / f"{single_aof.name}.manifest"
     if manifest.exists() or single_aof.exists():
-        _check_aof(manifest.parent if manifest.exists() else single_aof, snapshot, group)
+        aof = manifest.parent if manifest.exists() else single_aof
+        if not has_aof:
+            raise ToolError(
+                f"With appendonly no, the server would ignore the data in {aof}. "
+                "Add --appendonly yes. To change to snapshots, then send SAVE, stop, "
+                f"and move {aof.name} out of {folder}"
+            )
+        if snapshot.exists() and not _is_redundant(snapshot):
+            _set_aside(snapshot, aof)
     elif other := next(folder.glob("*/*.incr.aof"), None):
         name, *_ = other.name.rsplit(".", 3)
         raise _unread(other.parent, "--appenddirname", other.parent.name, "--appendfilename", name)
@@ -128,30 +143,46 @@ def _prepare_data(folder: Path, group: Description) -> None:
         for other in folder.glob("*.rdb"):
             if not other.match("temp-*"):  # A crash leaves such an incomplete file.
                 raise _unread(other, "--dbfilename", other.name)
-    elif group.has_aof:
+    elif has_aof:
         _copy(snapshot, single_aof)  # An AOF may begin with a snapshot.
+        mark_redundant(snapshot)
         _note(f"{snapshot} is copied to {manifest.parent.name}, which gets all further writes.")
 
 
-def _check_aof(aof: Path, snapshot: Path, group: Description) -> None:
-    if not group.has_aof:
-        raise ToolError(
-            f"With appendonly no, the server would ignore the data in {aof}. Add --appendonly yes. "
-            f"To change to snapshots, then send SAVE, stop, and move {aof.name} out of {aof.parent}"
-        )
-    written_s = max(_changed_s(each) for each in (aof, *aof.glob("*")))
-    if snapshot.exists() and _changed_s(snapshot) > written_s:
-        _note(
-            f"the data comes from {aof}, not from {snapshot.name}, which the next save replaces. "
-            f"To load that instead, copy it now, stop, put it back, and move {aof.name} "
-            f"out of {aof.parent}."
-        )
+def advice_on_damage(folder: Path) -> str:
+    """Return what to do if a server cannot load its data."""
+    return (
+        f"If a file in {folder} is damaged or missing, copy that directory first. Then examine the "
+        "file with pyredis check-aof or check-rdb, or give --keep a new directory with a backup."
+    )
 
 
-def _changed_s(path: Path) -> float:
-    """Return when a file was written or put here. ``mv`` keeps its time of modification."""
+def _set_aside(snapshot: Path, aof: Path) -> None:
+    """Rename a snapshot that the server does not load, since its next save would replace it."""
+    names = (f"{snapshot.stem}-{number}.rdb" for number in itertools.count(1))
+    new = next(path for path in map(snapshot.with_name, names) if not path.exists())
+    snapshot.rename(new)
+    _note(
+        f"the data comes from {aof}. So that no save replaces {snapshot.name}, it is now "
+        f"{new.name}. To load that instead: stop, rename it back, and move {aof.name} "
+        f"out of {aof.parent}."
+    )
+
+
+def mark_redundant(snapshot: Path) -> None:
+    """Record that the AOF has all data of this snapshot. Without a mark, it is only set aside."""
+    with contextlib.suppress(OSError):
+        snapshot.with_name(_REDUNDANT_FILE).write_bytes(_fingerprint(snapshot))
+
+
+def _is_redundant(snapshot: Path) -> bool:
+    mark = snapshot.with_name(_REDUNDANT_FILE)
+    return mark.exists() and mark.read_bytes() == _fingerprint(snapshot)
+
+
+def _fingerprint(path: Path) -> bytes:
     status = path.stat()
-    return max(status.st_mtime, status.st_ctime)
+    return b"%d %d\n" % (status.st_size, status.st_mtime_ns)
 
 
 def _unread(path: Path, *options: str) -> ToolError:

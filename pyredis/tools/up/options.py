@@ -110,6 +110,11 @@ KINDS: Final[dict[str, dict[str, Option]]] = {
     },
 }
 """The numeric options of each kind of group. The kind "" is a standalone node."""
+_KINDS_BY_OPTION: Final = {name: kind for kind in reversed(KINDS) for name in KINDS[kind]} | {
+    "production": "sentinel, cluster or raft",
+    "scrape": "sentinel, cluster or raft",
+    "rules": "raft",
+}
 
 
 class Arguments(argparse.ArgumentParser):
@@ -177,11 +182,6 @@ class Description(NamedTuple):
         return values[-1] if values else None
 
     @property
-    def has_aof(self) -> bool:
-        """Whether the data servers write an append-only file."""
-        return self.kind != "raft" and (self.value_of("appendonly") or "yes").lower() == "yes"
-
-    @property
     def shape(self) -> str:
         """The arguments that determine the nodes' addresses, and whether those have TLS."""
         words = [self.kind]
@@ -234,11 +234,9 @@ def _make_parser(program: str, kind: str, epilog: str) -> Arguments:
         epilog=epilog,
     )
     for name, option in KINDS[kind].items():
-        aliases = ["--primary-port"] if kind == "sentinel" and name == "port" else []
         default = "" if option.default is None else f" ({option.show(option.default)})"
         parser.add_argument(
             f"--{name}",
-            *aliases,
             metavar="TIME" if option.is_time else "N",
             type=option.parse,
             default=option.default,
@@ -408,12 +406,8 @@ def _check_directive(
 ) -> None:
     """Refuse a directive that cannot work. Those of other servers are not known here."""
     name, values, _ = directive
-    if name in ("production", "scrape"):
-        parser.error(f"--{name} is an option of: pyredis up sentinel, cluster or raft")
-    if name == "rules":
-        parser.error("--rules is an option of: pyredis up raft")
-    if owner := next((each for each in KINDS if name in KINDS[each]), None):
-        parser.error(f"--{name} is an option of: pyredis up {owner}")
+    if name in _KINDS_BY_OPTION:
+        parser.error(f"--{name} is an option of: pyredis up {_KINDS_BY_OPTION[name]}")
     if is_pyredis and name not in BY_NAME and name not in _UNCHECKED_DIRECTIVES:
         similar = difflib.get_close_matches(name, [*KINDS[kind], *BY_NAME], n=1, cutoff=0.8)
         hint = f"; did you mean --{similar[0]}?" if similar else ""

@@ -19,7 +19,7 @@ from pyredis.lab.scenario.scope import ScenarioError
 from pyredis.local import StartError, State, WaitTimeoutError
 from pyredis.protocol.client.blocking import ClientError
 from pyredis.tools.console import ToolError, reason
-from pyredis.tools.up import clients, control
+from pyredis.tools.up import clients, control, kept
 from pyredis.tools.up.actions import Actions
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.group import WatchedGroup
@@ -83,7 +83,8 @@ def open_session(plan: Plan) -> Iterator[Session]:
         try:
             yield session
         except StartError as error:
-            raise ToolError(str(error)) from error
+            advice = f"\n{kept.advice_on_damage(plan.keep)}" if plan.keep else ""
+            raise ToolError(f"{error}{advice}") from error
 
 
 def _serve_page(group: WatchedGroup) -> str:
