@@ -41,9 +41,8 @@ class NodesFile:
     Only the lock holder writes, so the temporary file has a fixed name, and one left by a crash is
     overwritten the next time.
 
-    The temporary file is always synced before it is renamed, so a power failure leaves the old or
-    the new text, and never a damaged one without the last vote. A write that only has to survive a
-    crash of the process omits the sync of the directory.
+    As in Redis, a durable write syncs the temporary file before the rename and the directory after
+    it. A write that only has to survive a crash of the process omits both syncs.
     """
 
     def __init__(self, path: str) -> None:
@@ -69,15 +68,12 @@ class NodesFile:
         """
         data = text.encode("utf-8", "surrogateescape")
         try:
-            self._replace(data)
+            self._replace(data, is_synced=is_synced)
         except OSError as error:
             # A file that cannot be renamed over, such as a bind mount, is overwritten.
             overwrite_instead(error, self.path, data)
-        else:
-            if is_synced:
-                files.sync_directory(os.path.dirname(self.path))
 
-    def _replace(self, data: bytes) -> None:
+    def _replace(self, data: bytes, *, is_synced: bool) -> None:
         temporary = f"{self.path}.tmp"
         fd = files.open_descriptor(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o644)
         try:
@@ -86,12 +82,15 @@ class NodesFile:
                     files.copy_mode(self.path, fd)
                 file.write(data)
                 file.flush()
-                files.sync(fd)
+                if is_synced:
+                    files.sync(fd)
             self._lock.replace_with(temporary)
         except BaseException:
             with suppress(OSError):
                 os.unlink(temporary)
             raise
+        if is_synced:
+            files.sync_directory(os.path.dirname(self.path))
 
 
 class ClusterServer(DataServer):

@@ -328,7 +328,7 @@ def test_nodes_conf_keeps_its_symbolic_link_and_its_mode(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("is_synced", [False, True])
-def test_the_old_nodes_conf_is_untouched_until_the_new_one_is_synced(
+def test_a_durable_nodes_conf_is_synced_before_and_after_its_rename(
     is_synced: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "nodes.conf"
@@ -342,8 +342,7 @@ def test_the_old_nodes_conf_is_untouched_until_the_new_one_is_synced(
     )
     file.write("new\n", is_synced=is_synced)
     file.close()
-    directory_syncs = [("directory", "new\n")] if is_synced else []
-    assert syncs == [("file", "the old text\n"), *directory_syncs]
+    assert syncs == ([("file", "the old text\n"), ("directory", "new\n")] if is_synced else [])
     assert path.read_text() == "new\n"
 
 
