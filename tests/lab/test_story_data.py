@@ -168,3 +168,20 @@ def test_a_story_has_the_facts_of_its_scenario_as_fields() -> None:
         {"name": "w", "type": "client", "wait_replicas": 0},
         {"name": "r", "type": "client", "process": "r", "functions": ["read", "write"]},
     ]
+
+
+def test_a_replica_is_syncing_when_its_primary_answers_psync() -> None:
+    scenario = """nodes n1 n2
+    config n2: replicaof {n1}
+    config *: repl-diskless-sync-delay 0
+    at 500ms n1: SET k v
+    at 600ms cut n1 n2
+    at 1500ms kill n1
+    end 2s"""
+    story: Any = record(parse_scenario(scenario), 1).story
+    replies = [each for each in story["events"] if each.get("name") in ("FULLRESYNC", "CONTINUE")]
+    assert [each["name"] for each in replies] == ["FULLRESYNC", "CONTINUE"]
+    assert all(state(story, "n2", each["time"])["syncing"] for each in replies)
+    for time_us, has_link in ((500_000, True), (2_000_000, False)):
+        replica = state(story, "n2", time_us)
+        assert (replica["link"], replica["syncing"]) == (has_link, False)

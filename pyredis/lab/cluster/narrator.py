@@ -10,6 +10,7 @@ from pyredis.base.quorum import majority
 from pyredis.cluster.model import messages as bus
 from pyredis.cluster.model import packets, slots
 from pyredis.cluster.model.events import DownReason, Ineligibility
+from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import election as rules
 from pyredis.cluster.rules import health
 from pyredis.cluster.rules.availability import why_down
@@ -267,7 +268,8 @@ def _timers(node: ClusterNode, clock: Clock, names: Names) -> Iterator[Timer]:
     overdue_ms = clock_ms(clock) - OVERDUE_MS
     for peer in cluster.nodes.values():
         since_ms = peer.silent_since_ms()
-        if since_ms is not None and since_ms < overdue_ms:
+        # A FAIL message can come before the timeout, which then decides nothing.
+        if peer.health is Health.OK and since_ms is not None and since_ms < overdue_ms:
             name = f"node timeout of {names.named(peer.id)}"
             yield Timer(since_ms + cluster.node_timeout_ms, since_ms, name)
     if (election := cluster.election) is not None and election.start_ms > cluster.now_ms:

@@ -14,6 +14,7 @@ from pyredis.base.timers import NEVER
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.node.node import DataNode
 from pyredis.protocol.client.replies import Reply, text
+from pyredis.replication.replica import State as Link
 
 if TYPE_CHECKING:
     from pyredis.node.node import Node
@@ -23,6 +24,7 @@ State = dict[str, Any]
 
 ID_DIGITS: Final = 8  # of a replication ID
 OVERDUE_MS: Final = 50  # every PING starts a timer; it is shown only if the reply is this late
+_SYNC_STATES: Final = (Link.RECEIVE_PSYNC_REPLY, Link.TRANSFER, Link.LOADING)
 
 
 class Sentence(NamedTuple):
@@ -131,7 +133,6 @@ class Narrator:
         return {
             "role": "replica" if followed else "primary",
             "primary": names.host(*followed) if followed else None,
-            "link": node.replication.link_up,
             "priority": node.engine.config.replica_priority,
             **stream_state(node),
         }
@@ -154,10 +155,12 @@ class Narrator:
 
 
 def stream_state(node: DataNode) -> State:
-    """Return a data node's position in its replication stream, and where that stream forked."""
+    """Return a data node's link, its position in its stream, and where that stream forked."""
     stream = node.replication.history
     fork = [stream.replid2[:ID_DIGITS], stream.second_offset - 1]
     return {
+        "link": node.replication.link_up,
+        "syncing": node.replication.replica.state in _SYNC_STATES,
         "offset": stream.offset,
         "replid": stream.replid[:ID_DIGITS],
         "fork": fork if stream.second_offset > 0 else None,

@@ -153,6 +153,7 @@ class State(TypedDict, total=False):
     # Data nodes
     offset: int  # the replication offset; sampled every 100 ms at most on an idle node
     link: bool  # whether a replica's link is up
+    syncing: bool  # whether it has sent PSYNC, and is waiting for the reply or for a snapshot
     priority: int  # its replica-priority
     replid: str  # the first digits of its replication ID
     fork: list[Any] | None  # its previous replication ID, and the last offset that it shares

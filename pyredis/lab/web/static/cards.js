@@ -304,8 +304,13 @@ function writeLeaseLine({ lease }, time) {
   return left > 0 ? leaseLine({ left }) : named("lease", line("lease expired", true));
 }
 
+function linkLine({ primary, link, syncing }) {
+  if (link) return line(`follows ${primary}`);
+  return syncing ? line(`syncs with ${primary}`) : line(`no link to ${primary}`, true);
+}
+
 function dataCard(run, name, state, time) {
-  const { role, primary, link, priority } = state;
+  const { role, primary, link, syncing, priority } = state;
   const slots = (state.slots ?? []).reduce((sum, [first, last]) => sum + last - first + 1, 0);
   const rivals = primary ? [] : run.rivals(name, time);
   const disputed = run.shows("keys") && run.disputedKey(name, time);
@@ -316,7 +321,7 @@ function dataCard(run, name, state, time) {
     look: role,
     role,
     target: primary,
-    broken: !link || run.state(primary, time).status === "down",
+    broken: !(link || syncing) || run.state(primary, time).status === "down",
     isWrong: !!tag,
     tag: tag || undefined,
     corner: epochOf(run, state),
@@ -339,7 +344,7 @@ function dataCard(run, name, state, time) {
       run.shows("priorities") &&
         primary &&
         priority >= 0 && { text: `priority ${priority}`, part: "priority", look: "strong" },
-      primary && named("primary", line(`${link ? "follows" : "no link to"} ${primary}`, !link)),
+      primary && named("primary", linkLine(state)),
       run.shows("disk") && named("disk", diskLine(state)),
       slots > 0 && run.shows("slots") && named("slots", line(counted(slots, "slot"))),
       idLine(run, name, state),

@@ -28,7 +28,10 @@ export class Streams {
       const states = names.flatMap((name) => run.history(name));
       const clients = new Set(states.flatMap((state) => Object.keys(state.writes ?? {})));
       const own = writes.filter((each) => names.includes(each.node) || clients.has(each.client));
-      return { names, writes: own, replids: [...new Set(own.map((each) => each.replid))] };
+      // A primary that has acknowledged nothing needs a color for its ID too.
+      const origins = [...own, ...states.filter((state) => state.role === "primary")];
+      const replids = new Set(origins.map((each) => each.replid).filter(Boolean));
+      return { names, writes: own, replids: [...replids] };
     });
   }
 

@@ -8,9 +8,10 @@ const TERMS = {
   primary: "The one server that accepts writes. It sends each of them on to its replicas.",
   replica: "A server that keeps a copy of the primary's data. It may be a little behind.",
   acknowledged: "The server has replied that it has made the write. It may have the only copy.",
-  write: "A command that changes data. Each cell under a server is one write that it has.",
-  follows: "This replica is connected to that primary, and receives its writes.",
-  "no link": "This replica has lost the connection to its primary, and keeps trying.",
+  write: "A command that changes data. The cells under a server show the writes that it has.",
+  follows: "This replica gets its writes from that primary, and has not noticed any failure.",
+  "syncs with": "This replica has asked its primary for the missing writes, or for all the data.",
+  "no link": "This replica has no working connection to its primary, and keeps trying.",
   waits: "The client has had no reply for this long: an outage.",
   idle: "The client has nothing to send at the moment.",
   offset: "How many bytes of the primary's stream of writes this server has.",
@@ -34,7 +35,7 @@ const TERMS = {
   AOF: "The append-only file: a log of all writes on disk.",
   snapshot: "A file with all data at one moment.",
   WAIT: "After each write, the client waits until this many replicas have it.",
-  lease: "A lock that ends by itself. The bar shows the time that is left.",
+  lease: "A lock or a permission that ends by itself, when the time shown has run out.",
 };
 const MARGIN = 8;
 
