@@ -89,8 +89,7 @@ def test_each_lesson_shows_code_and_tracing_leaves_its_runs_unchanged(document: 
         for block in document["blocks"]
         if any(caption["code"] for caption in block.get("captions", ()))
     }
-    # These two are about what clients can know, and no rule of the server decides them.
-    assert traced or document["name"] in ("timeouts", "linearizability")
+    assert traced
     for name in traced:
         plain = run_experiment({**document, "blocks": []}, name)
         assert run_experiment(document, name)["story"]["trace"] == plain["story"]["trace"]
