@@ -21,7 +21,6 @@ TRANSCRIPTS = {
     "tutorial-test.md": (),
     "tutorial-study.md": (),
     "algorithm-projects.md": (),
-    "client-exercises.md": (),
     "histories.md": (),
     "switch.md": (),
     "tools.md": (),

@@ -69,7 +69,6 @@ nav:
       - course.md
       - assignments.md
       - exercises.md
-      - client-exercises.md
       - algorithm-projects.md
       - lab.md
       - browser.md
