@@ -185,6 +185,10 @@ class LossAnalysis:
             return Verdict.violation(f"{replaced.node} handed over, but {promoted} without them")
         if not old.fault:
             command = election.request or old.replicaof
+            failed = start.peers.get(election.replaced)
+            if command is None and old.is_primary and failed is not None and failed.fault:
+                why = f"{failed.fault}; {promoted}, and {replaced.node} was a second primary"
+                return Verdict(Cause.TWO_PRIMARIES, why)
             if command is None:
                 return Verdict.violation(
                     f"{promoted} without them, although {replaced.node} was healthy"

@@ -138,6 +138,13 @@ class TestPromotion:
         peers = {"a": peer(), "c": peer(electable=HAS, is_incomplete=True)}
         assert promote_b(run, peers) == f"passed-over: {PASSED_OVER_C}, but lacked other writes"
 
+    @pytest.mark.parametrize(("fault", "cause"), [("fault", "two-primaries"), ("", "violation")])
+    def test_the_holder_was_not_the_primary_that_the_failover_replaced(
+        self, run: PeriodTree, fault: str, cause: str
+    ) -> None:
+        peers = {"a": peer(fault="", is_primary=True), "c": peer(LACKS, fault=fault)}
+        assert str(promote_b(run, peers, replaced="c")).startswith(f"{cause}: ")
+
     def test_a_request_does_not_justify_a_wrong_choice(self, run: PeriodTree) -> None:
         peers = {"a": peer(), "c": peer(electable=HAS)}
         verdict = promote_b(run, peers, request=REQUEST)
