@@ -189,6 +189,9 @@ class Group:
         self.primary = new
         self.replicas[old.name] = old
         self.switched_ms = now_ms
+        if not new.link.commands.is_in_use:
+            # The promotion has closed it, and the next attempt may come later than SDOWN.
+            new.link.reconnect(now_ms)
         for node in (old, new):
             if node.link.ping_pending_since_ms is not None:
                 node.link.ping_pending_since_ms = now_ms  # it gets a full down-after-milliseconds

@@ -71,6 +71,16 @@ def test_no_hello_is_sent_where_paused_writes_could_block_it(rig: Rig) -> None:
     ]
 
 
+def test_a_switch_reopens_the_link_that_the_promotion_has_closed(rig: Rig) -> None:
+    link = rig.replica1.link
+    link.reconnect(rig.now)
+    link.maintain(rig.now, 300)
+    link.lost(rig.now, link.commands)
+    switch_primary(rig.group, rig.now, rig.replica1, 1, SwitchReason.NEWER_CONFIG)
+    link.maintain(rig.now + 100, 300)
+    assert link.commands.is_in_use
+
+
 def test_a_switch_restarts_the_silence_of_the_new_primary_and_requests_info(rig: Rig) -> None:
     rig.replica1.link.ping_pending_since_ms = 1
     switch_primary(rig.group, rig.now, rig.replica1, 1, SwitchReason.NEWER_CONFIG)
