@@ -74,7 +74,8 @@ def test_an_unrelated_fault_does_not_justify_replacing_a_healthy_primary(old_fau
     text = GROUP.replace("until 5s", "until 9s") + f"{old_fault}\nend 10s"
     outcome = run(
         text,
-        (7.5, stops_replicating("a")),
+        # The promotion must come within a second, or the check of the replicas' lag fails first.
+        (8, stops_replicating("a")),
         (8, unobserved("s", "SENTINEL", "FAILOVER", "mymaster")),
     )
     assert "although a was healthy" in violation(outcome)
