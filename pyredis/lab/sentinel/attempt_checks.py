@@ -1,6 +1,7 @@
 """The checks ``quorum`` and ``false-alarm``: each automatic attempt has a reason.
 
-Both are made when a Sentinel starts an election that no operator has asked for.
+Both are made when a Sentinel starts an election that no operator has asked for. They count back
+from the time of its decision: a slow disk can keep that from becoming known for seconds.
 """
 
 from __future__ import annotations
@@ -54,10 +55,10 @@ class QuorumCheck:
             until_us[node.name] = self._world.now_us
             self._dropped_in_epoch[group.name][node.name] = group.config_epoch
 
-    def check(self, node: SimSentinelNode, group: Group, primary: str) -> None:
+    def check(self, node: SimSentinelNode, group: Group, primary: str, decided_us: int) -> None:
         """Check that a quorum agrees with a Sentinel that wants to replace ``primary``."""
         self._checkers.checks_made["quorum"] += 1
-        oldest_us = self._world.now_us - _SDOWN_VALIDITY_US
+        oldest_us = decided_us - _SDOWN_VALIDITY_US
         # A Sentinel that has missed a switch may still get a delayed report about the old primary.
         dropped_in_epoch = self._dropped_in_epoch[group.name]
         ahead = {name for name, epoch in dropped_in_epoch.items() if epoch > group.config_epoch}
@@ -78,12 +79,13 @@ class FalseAlarmCheck:
         self, run: Simulation, faults: FaultTimeline, sentinels: Sequence[SimSentinelNode]
     ) -> None:
         self._checkers = run.checkers
-        self._world = run.world
         self._faults = faults
         self._sentinels = sentinels
         self._servers = run.servers
 
-    def check(self, node: SimSentinelNode, group: Group, primary: SimDataNode) -> None:
+    def check(
+        self, node: SimSentinelNode, group: Group, primary: SimDataNode, decided_us: int
+    ) -> None:
         """Check that a recent fault or command explains an attempt against ``primary``."""
         if self._faults.is_lossy:
             return
@@ -91,7 +93,7 @@ class FalseAlarmCheck:
         if not serves(primary):
             return
         down_after_us = group.settings.down_after_ms * US_PER_MS
-        since_us = self._world.now_us - _HEALTHY_AFTER_PERIODS * down_after_us - SLACK_US
+        since_us = decided_us - _HEALTHY_AFTER_PERIODS * down_after_us - SLACK_US
         had_command = any(each.last_command_us > since_us for each in self._servers.values())
         if not had_command and self._reachable_since_us(primary, group) <= since_us:
             self._checkers.fail(

@@ -90,14 +90,14 @@ class GroupChecks:
         groups = node.sentinel.groups
         read = self._decisions_read.get(node.name, 0)
         self._decisions_read[node.name] = len(node.decisions)
-        events = [event for _, event in node.decisions[read:]]
-        self._votes.note_candidacies(node, events)
-        for event in events:
+        decisions = node.decisions[read:]
+        self._votes.note_candidacies(node, [event for _, event in decisions])
+        for time_us, event in decisions:
             if isinstance(event, VoteGranted):
                 self._majority.on_vote(node, event)
             if isinstance(event, GroupEvent) and event.group in groups:
                 self._liveness.on_event(node, event)
-                self._on_event(node, groups[event.group], event)
+                self._on_event(node, groups[event.group], event, time_us)
 
         for group in groups.values():
             self._majority.note_peers(node, group)
@@ -107,7 +107,9 @@ class GroupChecks:
                 self._epochs.check_primary(group, self._primary_name(group))
         self._epochs.forget_removed_groups(node)
 
-    def _on_event(self, node: SimSentinelNode, group: Group, event: GroupEvent) -> None:
+    def _on_event(
+        self, node: SimSentinelNode, group: Group, event: GroupEvent, time_us: int
+    ) -> None:
         match event:
             case MarkedSdown() if event.member.role is Role.PRIMARY:
                 self._quorum.on_sdown(node, group)
@@ -116,20 +118,22 @@ class GroupChecks:
             case PrimarySwitched() | GroupReset() | MonitoringStarted():
                 self._quorum.on_detection_restarted(node, group)
             case ElectionStarted():
-                self._on_attempt(node, group, event)
+                self._on_attempt(node, group, event, time_us)
             case Elected():
                 self._on_leader(node, group, event.epoch)
             case ReplicaSelected():
                 self._check_choice(node, event)
 
-    def _on_attempt(self, node: SimSentinelNode, group: Group, event: ElectionStarted) -> None:
+    def _on_attempt(
+        self, node: SimSentinelNode, group: Group, event: ElectionStarted, time_us: int
+    ) -> None:
         self._modes[node.name, group.name] = event.mode
         if event.mode is not Mode.AUTOMATIC:
             return
-        self._quorum.check(node, group, self._primary_name(group))
+        self._quorum.check(node, group, self._primary_name(group), time_us)
         primary = self._server(event.primary)
         if primary is not None:
-            self._false_alarms.check(node, group, primary)
+            self._false_alarms.check(node, group, primary, time_us)
 
     def _on_leader(self, node: SimSentinelNode, group: Group, epoch: int) -> None:
         is_forced = self._modes.get((node.name, group.name)) is Mode.FORCED

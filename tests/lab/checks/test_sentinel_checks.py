@@ -41,6 +41,14 @@ def start_election(run: SentinelRun, epoch: int = 1, mode: Mode = Mode.AUTOMATIC
     run.decide(run.s, ElectionStarted, epoch=epoch, mode=mode, primary=PRIMARY)
 
 
+def reveal_election(run: SentinelRun, decided_us: int) -> None:
+    """Report an election that s began earlier, and that has waited for its disk until now."""
+    run.s.record(
+        decided_us, ElectionStarted, group="g", epoch=1, mode=Mode.AUTOMATIC, primary=PRIMARY
+    )
+    run.s.on_change(run.s)
+
+
 def reach_quorum(run: SentinelRun) -> None:
     for node in (run.s, run.t):
         run.decide(node, MarkedSdown, member=PRIMARY)
@@ -354,6 +362,17 @@ class TestQuorumHasSeenSdown:
         start_election(run)
         assert run.result("quorum") == NO_QUORUM
 
+    @pytest.mark.parametrize(("age_us", "result"), [(6 * S, PASSED), (6 * S + 1, NO_QUORUM)])
+    def test_the_age_is_that_at_the_decision(
+        self, run: SentinelRun, age_us: int, result: str
+    ) -> None:
+        run.decide(run.t, MarkedSdown, member=PRIMARY)
+        run.world.now_us = NOW - 3 * S - age_us
+        run.decide(run.t, ClearedSdown, member=PRIMARY)
+        run.world.now_us = NOW
+        reveal_election(run, decided_us=NOW - 3 * S)
+        assert run.result("quorum") == result
+
     @pytest.mark.parametrize("kind", [PrimarySwitched, GroupReset, MonitoringStarted])
     def test_a_switch_reset_or_restart_ends_an_sdown(self, run: SentinelRun, kind: type) -> None:
         run.decide(run.t, MarkedSdown, member=PRIMARY)
@@ -429,6 +448,14 @@ class TestHealthyPrimaryIsNotReplaced:
         run.a.fault_free_us = QUIET_US + 1
         start_election(run)
         assert run.result("false-alarm") == PASSED
+
+    @pytest.mark.parametrize(("later_us", "result"), [(0, ALARM), (1, PASSED)])
+    def test_a_fault_is_recent_if_it_was_at_the_decision(
+        self, run: SentinelRun, later_us: int, result: str
+    ) -> None:
+        run.a.fault_free_us = QUIET_US - 3 * S + later_us
+        reveal_election(run, decided_us=NOW - 3 * S)
+        assert run.result("false-alarm") == result
 
     def test_a_recent_fault_of_a_route(self, run: SentinelRun) -> None:
         run.route(run.u, run.a).fault_free_us = QUIET_US + 1
