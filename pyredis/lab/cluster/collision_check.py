@@ -46,12 +46,16 @@ class CollisionCheck:
                 )
 
     def _collisions(self) -> Iterator[tuple[SimClusterNode, SimClusterNode]]:
-        """Yield pairs of running primaries with one config epoch; the first knows the second."""
+        """Yield pairs of running primaries with one config epoch; the first knows the second.
+
+        The first has the smaller ID. Only that one takes a new epoch, and it ignores a stranger.
+        """
+        running = [each for each in self._run.nodes.values() if each.state is ProcessState.UP]
         first_by_epoch: dict[int, SimClusterNode] = {}
-        for node in self._run.nodes.values():
-            if node.state is not ProcessState.UP or node.cluster.myself.is_replica:
-                continue
+        for node in sorted(running, key=lambda each: each.cluster.myself.id):
             myself = node.cluster.myself
+            if myself.is_replica:
+                continue
             first = first_by_epoch.setdefault(myself.config_epoch, node)
             if first is not node and myself.id in first.cluster.nodes:
                 yield first, node

@@ -465,9 +465,17 @@ class TestEqualConfigEpochs:
         run.a.state = PAUSED
         assert violations_after_6_s(run) == []
 
-    def test_one_does_not_know_the_other(self, run: ClusterRun) -> None:
+    def test_the_smaller_id_does_not_know_the_larger(self, run: ClusterRun) -> None:
         run.b.myself.id = "unknown"
         assert violations_after_6_s(run) == []
+
+    def test_the_same_with_the_names_exchanged(self, run: ClusterRun) -> None:
+        run.a.myself.id = "unknown"
+        assert violations_after_6_s(run) == []
+
+    def test_the_larger_id_need_not_know_the_smaller(self, run: ClusterRun) -> None:
+        run.b.myself.id = "0"
+        assert violations_after_6_s(run) == ["agreement: b and a keep the same config epoch"]
 
     def test_on_a_lossy_network(self, run: ClusterRun) -> None:
         run.network.settings.loss_ppm = 1
