@@ -81,7 +81,8 @@ class FalseAlarmCheck:
         If it was ever flagged FAIL, ``observer`` must reach it too: only its answer clears the
         flag.
         """
-        since_us = self._run.now_us - _HEALTHY_AFTER_TIMEOUTS * node_timeout_us(observer) - SLACK_US
+        informed_us = _informed_us(observer, self._run.now_us)
+        since_us = informed_us - _HEALTHY_AFTER_TIMEOUTS * node_timeout_us(observer) - SLACK_US
         fault_free_us = self._run.faults.fault_free_since_us(
             node, [observer] if node.name in self._flagged_us else []
         )
@@ -93,6 +94,21 @@ class FalseAlarmCheck:
         )
         is_undisturbed = max(fault_free_us, node.last_command_us) <= since_us
         return is_undisturbed and reached >= majority(len(voters))
+
+
+def _informed_us(observer: SimClusterNode, now_us: int) -> int:
+    """Return the present time, or the start of a stall whose reports a node still counts.
+
+    As in Redis, a report is valid for two node timeouts from when it is read, however long it has
+    waited in the socket of a process that was paused or blocked by its disk.
+    """
+    valid_us = now_us - 2 * node_timeout_us(observer)
+    stalls = [
+        (observer.paused_us, observer.resumed_us),
+        (observer.slow_sync_start_us, observer.slow_sync_end_us),
+    ]
+    starts_us = [start_us for start_us, end_us in stalls if end_us > max(start_us, valid_us)]
+    return min(starts_us, default=now_us)
 
 
 def _has_just_become_voter(voter: SimClusterNode, observer: SimClusterNode) -> bool:

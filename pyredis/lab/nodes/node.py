@@ -161,6 +161,7 @@ class SimNode:
         self.end = "never started"  # why the last incarnation ended
         self.last_command_us = -1  # when the scenario last gave it a command
         self.fault_free_us = 0  # the time from which no fault affects it; during a fault, its start
+        self.slow_sync_start_us = 0  # of the last slow syncs that had no gap between them
         self.slow_sync_end_us = 0  # a sync stays slow even if the disk is repaired meanwhile
         self.exited_unexpectedly = False  # no fault, command or signal has ended it
         self.lines: list[tuple[int, str, str]] = []  # time, level and text of the log
@@ -331,6 +332,8 @@ class SimNode:
         if action in _SYNCING and self.in_batch:
             self.hold(self.sync_us)
             if self.sync_us > SLOW_US:
+                if self.slow_sync_end_us < self.world.now_us:
+                    self.slow_sync_start_us = self.world.now_us
                 self.slow_sync_end_us = self.now_us
                 self.record_fault()
 

@@ -71,6 +71,7 @@ class StubHost:
         self.booted_us = self.ended_us = self.paused_us = self.resumed_us = self.fault_free_us = 0
         self.last_command_us = -1
         self.sync_us = 100
+        self.slow_sync_start_us = 0
         self.slow_sync_end_us = 0
         self.exited_unexpectedly = self.lost_power = self.saved_all = False
         self.decisions: list[tuple[int, Any]] = []

@@ -218,6 +218,25 @@ class TestFailFlag:
         run.decide(run.b, events.MarkedFail, node_id="A")
         assert run.result("false-alarm") == PASSED
 
+    @pytest.mark.parametrize(
+        "stall", [("paused_us", "resumed_us"), ("slow_sync_start_us", "slow_sync_end_us")]
+    )
+    @pytest.mark.parametrize(
+        ("fault_us", "end_us", "result"),
+        [
+            (QUIET_US - 5000 * MS + 1, NOW - 4000 * MS + 1, PASSED),
+            (QUIET_US - 5000 * MS, NOW - 4000 * MS + 1, FLAGGED),
+            (QUIET_US - 5000 * MS + 1, NOW - 4000 * MS, FLAGGED),
+        ],
+    )
+    def test_reports_have_waited_for_a_stalled_observer(
+        self, run: ClusterRun, stall: tuple[str, str], fault_us: int, end_us: int, result: str
+    ) -> None:
+        vars(run.b).update(zip(stall, (NOW - 5000 * MS, end_us), strict=True))
+        run.a.fault_free_us = fault_us
+        run.decide(run.b, events.MarkedFail, node_id="A")
+        assert run.result("false-alarm") == result
+
     def test_a_majority_has_reached_it(self, run: ClusterRun) -> None:
         run.route(run.a, run.b).blocked = True
         run.route(run.a, run.c).fault_free_us = QUIET_US
