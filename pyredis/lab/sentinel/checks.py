@@ -62,6 +62,7 @@ class GroupChecks:
         self._decisions_read: dict[str, int] = {}  # how many have been checked, by Sentinel
         self._modes: dict[tuple[str, str], Mode] = {}  # of the last attempt, by Sentinel and group
         self._servers_by_host: dict[str, str] = {}  # also by their former addresses
+        self._were_replicas: set[SimDataNode] = set()  # at any change of a Sentinel so far
 
         faults = FaultTimeline(run.servers, run.network)
         sentinels = [cast(SimSentinelNode, run.servers[name]) for name in run.monitors()]
@@ -88,6 +89,11 @@ class GroupChecks:
     def _on_change(self, node: SimSentinelNode) -> None:
         """Check a Sentinel's new events and its state, which is on disk by now."""
         groups = node.sentinel.groups
+        self._were_replicas.update(
+            each
+            for each in self._run.nodes.values()
+            if each.incarnation and each.engine.role == "slave"
+        )
         read = self._decisions_read.get(node.name, 0)
         self._decisions_read[node.name] = len(node.decisions)
         decisions = node.decisions[read:]
@@ -145,9 +151,9 @@ class GroupChecks:
         chosen = self._server(event.replica)
         _, rating = event.ranking[0]
         # The INFO of a server in the primary role does not show its priority, and a Sentinel
-        # forgets the last one in a restart or a reset.
+        # forgets the last one in a restart or a reset. The first primary has never shown one.
         may_not_know = rating.reports_primary_role and (
-            node.incarnation > 1 or node.last_command_us >= 0
+            node.incarnation > 1 or node.last_command_us >= 0 or chosen not in self._were_replicas
         )
         if chosen is not None and chosen.incarnation and not may_not_know:
             self._checkers.checks_made["choice"] += 1

@@ -550,8 +550,15 @@ class TestPriority0IsNeverPromoted:
         assert run.result("choice") == PRIORITY_0
 
     def test_the_priority_of_a_primary_is_remembered(self, run: SentinelRun) -> None:
+        run.s.on_change(run.s)
+        run.b.engine.role = "master"
         select(run, "b", is_primary=True)
         assert run.result("choice") == PRIORITY_0
+
+    def test_a_server_that_never_was_a_replica_has_shown_none(self, run: SentinelRun) -> None:
+        run.a.config.replica_priority = 0
+        select(run, "a", is_primary=True)
+        assert run.result("choice") == SKIPPED
 
     def test_a_restart_forgets_it(self, run: SentinelRun) -> None:
         run.s.incarnation = 2
