@@ -49,6 +49,8 @@ from tests.lab.campaigns.slowness import slow_period
 Episode = Callable[[int], Iterator[Step]]
 
 _START_US: Final = 3 * US_PER_S  # clients are served by then
+# A repair may give a slot to a node that has just started, and so refuses clients for two seconds.
+_WRITABLE_US: Final = 2100 * US_PER_MS
 _REPAIR_US: Final = 180 * US_PER_S  # never reached: the bounds of the liveness checks are shorter
 _SHUTDOWN_US: Final = 11 * US_PER_S  # a SHUTDOWN may wait for replicas for 10 s
 _NO_FILES: Final = ('save ""',)
@@ -124,7 +126,7 @@ class _ScenarioGenerator(Maintenance):
                 Expectation(
                     CheckCount("repair", Comparison(">", "0")), within_us=_REPAIR_US, line=1
                 ),
-                Expectation(SlotsServed(), line=2),
+                Expectation(SlotsServed(), within_us=_WRITABLE_US, line=2),
             ),
             end_us=self.end_us + US_PER_S // 2,
             is_cluster=True,
