@@ -48,7 +48,7 @@ EXTENSIONS: Final = {"sentinels": ha_extensions.SENTINEL, "cluster": ha_extensio
 _FORMED_US: Final = 2 * US_PER_S  # Earlier steps only set a group up.
 _WAIT_MS: Final = 100
 _PATIENCE_S: Final = 60  # how long after its scenario a group may still recover
-_SHIFTS_MS: Final = (2000, -1000, 12_000, 1000, 4000, -300, 300)
+_SHIFTS_MS: Final = (2000, -1000, 12_000, 1000, 4000, -300, 300, -3000, 22_000)
 # The table ignores smaller differences, which any change of timing causes.
 _WRITES_MIN: Final = 3
 _OUTAGE_MIN_US: Final = 500 * US_PER_MS
