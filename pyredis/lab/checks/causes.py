@@ -89,8 +89,10 @@ class LossAnalysis:
         fate = self._final_fate()
         if fate.verdict is not None:
             return fate.verdict
-        for copy in self._copies.of.values():
-            if copy.period is not None and (verdict := self.missing_on(copy.period)):
+        current = [copy.period for copy in self._copies.of.values()]
+        # The primary that overwrote the write may itself have been replaced, without an heir.
+        for period in (*current, fate.period.demotion.followed):
+            if period is not None and (verdict := self.missing_on(period)):
                 return verdict
         node = self._copies.of[fate.period.node].node
         if node.ended_us < fate.period.start.time_us or not node.ended_us:

@@ -401,6 +401,22 @@ class TestWriteThatNoServerHas:
         assert show(run.analysis.missing_everywhere()) == f"{ORDERED}; {SYNC}"
         assert show(run.analysis.deleted()) is None
 
+    @pytest.mark.parametrize(
+        ("command", "expected"),
+        [
+            (REQUEST, f"{ORDERED}; {SYNC}"),
+            (None, f"violation: {SYNC}, which no operator had requested"),
+        ],
+    )
+    def test_it_was_overwritten_by_data_that_are_gone_too(
+        self, run: PeriodTree, command: OperatorCommand | None, expected: str
+    ) -> None:
+        source = run.add_period("b", BOOT, 10 * S, None)
+        overwrite(run, source, command)
+        run.first.demotion.followed = source
+        detach_all_servers(run)
+        assert show(run.analysis.missing_everywhere()) == expected
+
     def test_it_was_deleted(self, run: PeriodTree) -> None:
         run.first.writes.deletions[WRITE] = Deletion(10 * S, None)
         detach_all_servers(run)
