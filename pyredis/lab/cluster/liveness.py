@@ -382,11 +382,20 @@ class _Survey:
             if self._needs_operator(node):
                 continue
             cluster = node.cluster
-            if not cluster.is_ok and not _ignored_slots(node):
+            if not cluster.is_ok and not self._has_missed_an_owner(node):
                 return f"{node.name} is not in the state ok"
             if cluster.myself.is_voter and _pause_ms(node):
                 return f"{node.name} pauses writes"
         return ""
+
+    def _has_missed_an_owner(self, node: SimClusterNode) -> bool:
+        """Return whether a node does not know the owner of a slot that it ignores."""
+        unknown = _ignored_slots(node)
+        for owner in self._primaries:
+            myself = owner.cluster.myself
+            if known := node.cluster.nodes.get(myself.id):
+                unknown &= ~(known.slots & myself.slots)
+        return bool(unknown)
 
     def _needs_operator(self, node: SimClusterNode) -> bool:
         """Return whether a node cannot serve until an operator assigns the exempt slots."""

@@ -201,6 +201,22 @@ class TestEachProblemMayLastForItsBound:
         check_at(run, NOW)
         assert_fails_after_bound(run, Problem("served", "d is not in the state ok"))
 
+    def test_an_importing_node_that_knows_the_owner(self, run: ClusterRun) -> None:
+        run.b.config.ha_extensions = frozenset()
+        run.b.cluster.importing = {SLOT: "A"}
+        run.b.cluster.is_ok = False
+        check_at(run, NOW)
+        assert not run.liveness.is_settled()  # Otherwise ``repair`` would begin.
+        assert_fails_after_bound(run, Problem("served", "b is not in the state ok", 1000))
+
+    def test_an_importing_node_that_has_missed_the_owner(self, run: ClusterRun) -> None:
+        run.b.config.ha_extensions = frozenset()
+        run.b.cluster.importing = {SLOT: "A"}
+        run.b.cluster.is_ok = False
+        run.b.sees.a.slots = 0
+        check_at(run, NOW)
+        assert_never_fails(run)
+
     def test_a_primary_that_pauses_writes(self, run: ClusterRun) -> None:
         run.b.engine.pause.pauses_writes = True
         check_at(run, NOW)
