@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, Final
 
-from compat.differential import differences, propagation, undefined, vectorsets
+from compat.differential import differences, propagation, undefined
 from compat.differential.recipes import CLEANUP, DEFAULTS, inside, survives_flush
 from compat.differential.sequences import CLIENTS_MAX, Argv, Step, line
 from compat.replies import is_error, parse_all, show
@@ -408,8 +408,6 @@ class DifferentialTester:
             seen.append(follower.listener.value())
         expected = [_event(message) for message in seen]
         got = [_event(message) for message in events]
-        if not follower.ours:
-            got = [event for event in got if _kind(event) not in vectorsets.EVENTS]
         if undefined.same_events(expected, got):
             return
         for one, other in zip(expected, got, strict=False):

@@ -16,9 +16,6 @@ from compat.differential.sequences import Argv
 from compat.differential.values import ALL_KEYS, JUNK, KEYS, LEX_BOUNDS, SMALL
 from compat.replies import is_error, items
 
-EVENTS: Final = (b"vadd", b"vrem", b"vsetattr")
-"""The keyspace events that only pyredis emits."""
-
 _NAMES: Final = (b"a", b"b", b"c", b"12", b"foobar", b"", b"\xff\x00")
 _COMPONENTS: Final = (0, 1, 1, -1, 2, 0.1, -0.37, 3.25, 12345.678, 1e-3, -7e5)
 _SETTINGS: Final[tuple[tuple[int, Argv, Argv], ...]] = (

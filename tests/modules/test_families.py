@@ -21,7 +21,7 @@ from pyredis.lab.run.simulation import Simulation
 from pyredis.persistence.rdb import payload, writer
 from pyredis.persistence.rdb.format import Key
 from pyredis.persistence.rdb.reader import Reader
-from pyredis.protocol.specs.families import FAMILIES, SEARCH, Family, wire_name
+from pyredis.protocol.specs.families import FAMILIES, SEARCH, VECTOR_SETS, Family, wire_name
 from pyredis.protocol.specs.registry import catalog_of
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.testing import Cluster, FakeRedis
@@ -68,6 +68,10 @@ def server(example: Example) -> EngineClient:
     return client
 
 
+def writes(family: Family) -> set[str]:
+    return {family.prefix + word for word in family.writes.split()}
+
+
 def digest(server: Any) -> bytes:
     return data_digest(server.engine.ks.dbs)
 
@@ -94,7 +98,8 @@ def test_the_index_agrees_with_the_specs(family: Family, example: Example) -> No
 
 def test_command_describes_the_commands(family: Family, example: Example) -> None:
     client, names = new_client(), {wire_name(name).encode() for name in family.commands()}
-    assert set(client("ACL", "CAT", family.name)) == names
+    if family is not VECTOR_SETS:
+        assert set(client("ACL", "CAT", family.name)) == names
     if family.module:
         assert set(client("COMMAND", "LIST", "FILTERBY", "MODULE", family.module)) >= names
         assert family.module.encode() in [module[1] for module in client("MODULE", "LIST")]
@@ -114,14 +119,21 @@ def test_command_describes_the_commands(family: Family, example: Example) -> Non
 
 def test_acl_rules_apply(family: Family, server: EngineClient, example: Example) -> None:
     read, change = example.read.split(), example.change.split()
-    for rules, allowed in {
-        f"~* +@{family.name}": [True, True],
-        f"~* +@all -@{family.name}": [False, False],
-        "~* +@read": [True, False],
-        f"~* +{change[0]}": [False, True],
-        "%R~* +@all": [True, False],
-        "~other +@all": [False, False],
-    }.items():
+    expected = {f"~* +{change[0]}": [False, True], "~other +@all": [False, False]}
+    if family is VECTOR_SETS:  # As in Redis, they have no category, and every key is written.
+        expected |= {
+            "~* +@read +@write": [False, False],
+            "~* +@all -@write": [True, True],
+            "%R~* +@all": [False, False],
+        }
+    else:
+        expected |= {
+            f"~* +@{family.name}": [True, True],
+            f"~* +@all -@{family.name}": [False, False],
+            "~* +@read": [True, False],
+            "%R~* +@all": [True, False],
+        }
+    for rules, allowed in expected.items():
         assert server("ACL", "SETUSER", "u", "reset", "on", "nopass", *rules.split()) == b"OK"
         user = server.another()
         user("AUTH", "u", "any")
@@ -142,8 +154,9 @@ def test_exactly_the_changed_keys_are_reported(family: Family, example: Example)
     for request in steps(client, example):
         after = dumps(client)
         changed = {key for key in {*before, *after} if before.get(key) != after.get(key)}
-        assert bool(changed) == (request[0] in family.categories()["write"]), request
-        assert {message[2].partition(b":")[2] for message in listener.replies()} == changed
+        assert bool(changed) == (request[0] in writes(family)), request
+        notified = set() if family is VECTOR_SETS else changed
+        assert {message[2].partition(b":")[2] for message in listener.replies()} == notified
         pushes: list[Push] = tracker.replies()
         assert {key for push in pushes for key in push[1]} == changed
         client.node.accounting.current_bytes()
@@ -331,7 +344,7 @@ def test_a_cluster_routes_replicates_and_migrates(server: EngineClient, example:
 def test_the_simulator_has_a_workload(family: Family) -> None:
     operations = workload.Workload(Random(1), workload.MODULE_MIX)
     names = {request[0].decode() for _ in range(200) for request in operations.next()}
-    assert names & set(family.categories()["write"])
+    assert names & writes(family)
 
 
 @pytest.mark.slow

@@ -70,7 +70,8 @@ _CLASSES: Final = {
     "n": "new",
     "o": "overwritten",
     "c": "type_changed",
-    "-": "pfcount mkstream trimslot preview relink populate",  # only for WATCH and tracking
+    # Redis publishes nothing for these changes, so they only inform WATCH and client tracking.
+    "-": "pfcount mkstream trimslot preview relink populate vadd vrem vsetattr",
 }
 EVENT_CLASS: Final = {event: kind for kind, events in _CLASSES.items() for event in events.split()}
 MODULE_CLASS: Final = "d"

@@ -32,7 +32,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from pyredis.protocol.glob import compile_glob, compile_union, ends_with_star
 from pyredis.protocol.quoting import quote
-from pyredis.protocol.specs.families import FAMILIES
+from pyredis.protocol.specs.families import ARRAYS, FAMILIES, VECTOR_SETS
 from pyredis.protocol.specs.keys import FINDERS, find_keys, has_keys, named_databases
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ CATEGORIES: Final = (
     "connection",
     "transaction",
     "scripting",
-    *(family.name for family in FAMILIES if family.name != "array"),
+    *(family.name for family in FAMILIES if family not in (ARRAYS, VECTOR_SETS)),
 )
 """All ACL categories, in the order in which ACL CAT lists them."""
 

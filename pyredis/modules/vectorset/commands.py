@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Sequence
+from functools import partial
 from heapq import nsmallest
 from itertools import islice
 from operator import itemgetter
@@ -28,8 +29,13 @@ from pyredis.modules.vectorset.vectors import (
 )
 from pyredis.protocol.doubles import parse_doubles
 from pyredis.protocol.resp import NULL_ARRAY, Error, Reply, Simple
+from pyredis.protocol.specs.registry import first
 
 command = FamilyCommands("vectorset", since="8.0.0")
+
+# Redis declares the key of every vector set command as written, so even a read needs both of the
+# ACL's permissions for it.
+_read = partial(command.read, keys=first("RW access update"))
 
 _QUANTIZATIONS: Final = {b"NOQUANT": FLOATS, b"Q8": BYTES, b"BIN": BITS}
 _INVALID_VECTOR: Final = "ERR invalid vector specification"
@@ -250,7 +256,7 @@ def _query(vectors: VectorSet, words: Sequence[bytes]) -> tuple[array[float], Se
     return vectors.projection.apply(values), rest
 
 
-@command.read(
+@_read(
     "VSIM",
     -4,
     "key format=<ELE | FP32 | VALUES> vector-or-element [WITHSCORES] [WITHATTRIBS] [COUNT count] "
@@ -280,7 +286,7 @@ def vsim(ctx: Context, key: bytes, *words: bytes) -> Reply:
 # Elements
 
 
-@command.read("VEMB", -3, "key element [RAW]", "O(D) for D dimensions", flags="fast")
+@_read("VEMB", -3, "key element [RAW]", "O(D) for D dimensions", flags="fast")
 def vemb(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
     """Returns the vector of an element, as far as its quantization preserves it."""
     if any(word.upper() != b"RAW" for word in options):
@@ -297,7 +303,7 @@ def vemb(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
     return raw
 
 
-@command.read("VGETATTR", 3, "key element", "O(1)", flags="fast")
+@_read("VGETATTR", 3, "key element", "O(1)", flags="fast")
 def vgetattr(ctx: Context, key: bytes, name: bytes) -> Reply:
     """Returns the JSON attributes of an element of a vector set."""
     found = _find(ctx, key, name)
@@ -307,13 +313,13 @@ def vgetattr(ctx: Context, key: bytes, name: bytes) -> Reply:
     return node.attributes or None
 
 
-@command.read("VISMEMBER", 3, "key element", "O(1)", since="8.2.0")
+@_read("VISMEMBER", 3, "key element", "O(1)", since="8.2.0")
 def vismember(ctx: Context, key: bytes, name: bytes) -> Reply:
     """Returns whether a vector set has an element."""
     return _find(ctx, key, name) is not None
 
 
-@command.read("VLINKS", -3, "key element [WITHSCORES]", "O(M * D) for M links", flags="fast")
+@_read("VLINKS", -3, "key element [WITHSCORES]", "O(M * D) for M links", flags="fast")
 def vlinks(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
     """Returns the neighbors of an element in each layer of the graph, from the top."""
     if options and [word.upper() for word in options] != [b"WITHSCORES"]:
@@ -336,7 +342,7 @@ def vlinks(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
     return layers
 
 
-@command.read("VRANDMEMBER", -2, "key [count]", "O(N) lookups by rank to draw N elements")
+@_read("VRANDMEMBER", -2, "key [count]", "O(N) lookups by rank to draw N elements")
 def vrandmember(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Returns random elements of a vector set. With a negative count they may repeat."""
     if len(words) > 1:
@@ -364,7 +370,7 @@ def _bound(word: bytes, side: str) -> bytes | None:
     return word[1:]
 
 
-@command.read(
+@_read(
     "VRANGE",
     -4,
     "key start:string end:string [count]",
@@ -389,14 +395,14 @@ def vrange(ctx: Context, key: bytes, start: bytes, end: bytes, *words: bytes) ->
 # The set
 
 
-@command.read("VCARD", 2, "key", "O(1)", flags="fast")
+@_read("VCARD", 2, "key", "O(1)", flags="fast")
 def vcard(ctx: Context, key: bytes) -> Reply:
     """Returns the number of elements of a vector set."""
     vectors = ctx.db.read_as(key, VectorSet)
     return 0 if vectors is None else len(vectors.uids)
 
 
-@command.read("VDIM", 2, "key", "O(1)", flags="fast")
+@_read("VDIM", 2, "key", "O(1)", flags="fast")
 def vdim(ctx: Context, key: bytes) -> Reply:
     """Returns the number of dimensions of the vectors in a vector set."""
     vectors = ctx.db.read_as(key, VectorSet)
@@ -405,7 +411,7 @@ def vdim(ctx: Context, key: bytes) -> Reply:
     return vectors.graph.dimensions
 
 
-@command.read("VINFO", 2, "key", "O(1)", flags="fast")
+@_read("VINFO", 2, "key", "O(1)", flags="fast")
 def vinfo(ctx: Context, key: bytes) -> Reply:
     """Returns the settings and the size of a vector set."""
     vectors = ctx.db.read_as(key, VectorSet)

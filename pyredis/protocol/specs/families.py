@@ -15,7 +15,7 @@ class Family(NamedTuple):
     """One family. Command names are separated by spaces, and are given without ``prefix``."""
 
     name: str
-    """The name of the package, and of the ACL category."""
+    """The name of the package, and of its ACL category if it has one."""
     module: str
     """The Redis module that has these commands, as MODULE LIST names it; "" for a core type."""
     stored_name: str
@@ -64,7 +64,6 @@ VECTOR_SETS: Final = Family(
     prefix="V",
     reads="SIM EMB GETATTR ISMEMBER LINKS RANDMEMBER RANGE CARD DIM INFO",
     writes="ADD REM SETATTR",
-    fast="EMB GETATTR LINKS CARD DIM INFO SETATTR",
 )
 
 UNSUPPORTED_SEARCH: Final = (
@@ -85,6 +84,7 @@ SEARCH: Final = Family(
 """The one family without a data type: its commands index the values of others."""
 
 IRREGULAR_CATEGORIES: Final[dict[str, tuple[str, ...]]] = {
+    **dict.fromkeys(VECTOR_SETS.commands(), ()),
     **dict.fromkeys(("FT.INFO", "FT.CREATE", "FT._CREATEIFNX"), ("search",)),
     **dict.fromkeys(
         ("FT.DROPINDEX", "FT.DROP", "FT._DROPINDEXIFX", "FT._DROPIFX"),
@@ -95,7 +95,8 @@ IRREGULAR_CATEGORIES: Final[dict[str, tuple[str, ...]]] = {
 }
 """The commands whose ACL categories do not follow from whether they read or write.
 
-Source: the manual and the tests of redisvl, which describe those of Redis 8.
+Sources: COMMAND INFO of Redis 8.8 for vector sets, whose commands are in no category; for search,
+the manual and the tests of redisvl.
 """
 
 FAMILIES: Final = (

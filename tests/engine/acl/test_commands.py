@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from pyredis.protocol.specs.families import FAMILIES
+from pyredis.protocol.specs.families import ARRAYS, FAMILIES, VECTOR_SETS, Family
 from tests.engine.acl.helpers import MemoryFiles
+from tests.modules.examples import EXAMPLES
 from tests.support import DifferentialClient, EngineClient, ReplyError, new_client
 
 NAME = "acl"
@@ -84,9 +85,21 @@ def test_each_single_rule_matches_redis(users: DifferentialClient, rule: str) ->
         same_user(users)
 
 
+@pytest.mark.parametrize("family", [ARRAYS, VECTOR_SETS], ids=lambda family: family.name)
+def test_the_families_that_redis_has_need_the_same_permissions(
+    users: DifferentialClient, family: Family
+) -> None:
+    rules = [[b"~*", b"+@" + category] for category in users.real("ACL", "CAT")]
+    rules += [[keys, b"+@all"] for keys in (b"~*", b"%R~*", b"%W~*")]
+    for rule in rules:
+        users("ACL", "SETUSER", NAME, "reset", *rule)
+        for request in EXAMPLES[family.name].requests():
+            dry(users, *request)
+
+
 def test_categories_hold_the_same_commands(users: DifferentialClient) -> None:
     categories = users.real("ACL", "CAT")
-    modules = [each.name.encode() for each in FAMILIES if each.name != "array"]
+    modules = [each.name.encode() for each in FAMILIES if each not in (ARRAYS, VECTOR_SETS)]
     assert users.ours("ACL", "CAT") == categories + modules
     for category in categories:
         for request in REQUESTS:
