@@ -15,7 +15,7 @@ from pyredis.sentinel.model.attachment import Delay
 from pyredis.sentinel.model.events import SdownReason
 from pyredis.sentinel.model.failover import Selection
 from tests.soak import harm
-from tests.soak.harm import Effect, Verdict
+from tests.soak.harm import Effect, Result, Verdict, Write
 
 pytestmark = pytest.mark.slow
 
@@ -83,6 +83,20 @@ def test_a_failover_that_redis_would_make_a_moment_later_is_explained(
     scenario = pair(f"set ha-data-wait 0\n{faults}")
     verdict, text = harm.judge(scenario, seed=1)
     assert verdict is Verdict.EXPLAINED, text
+
+
+@pytest.mark.parametrize(
+    ("ticks", "is_lost"),
+    [("KLK", True), ("L-L", True), ("LKL", False), ("L-K", False), ("K-L", False), ("L--L", False)],
+)
+def test_a_tick_without_a_reply_is_lost_only_between_two_lost_ones(
+    ticks: str, is_lost: bool
+) -> None:
+    kept, lost = (
+        {Write("w", tick) for tick, each in enumerate(ticks) if each == fate} for fate in "KL"
+    )
+    result = Result(kept, lost, kept | lost, unserved=set(), outage_us=0, violation="")
+    assert result.loses(Write("w", 1)) is is_lost
 
 
 def test_the_table_counts_a_gain_and_its_price() -> None:

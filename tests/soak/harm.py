@@ -48,7 +48,9 @@ EXTENSIONS: Final = {"sentinels": ha_extensions.SENTINEL, "cluster": ha_extensio
 _FORMED_US: Final = 2 * US_PER_S  # Earlier steps only set a group up.
 _WAIT_MS: Final = 100
 _PATIENCE_S: Final = 60  # how long after its scenario a group may still recover
-_SHIFTS_MS: Final = (2000, -1000, 12_000, 1000, 4000, -300, 300, -3000, 22_000)
+_LONG_SHIFTS_MS: Final = (2000, -1000, 12_000, 1000, 4000, -300, -3000, 22_000)
+# Whether a vote is split depends on where a fault falls within the second between two PINGs.
+_SHIFTS_MS: Final = (*_LONG_SHIFTS_MS, *range(50, 1000, 50))
 # The table ignores smaller differences, which any change of timing causes.
 _WRITES_MIN: Final = 3
 _OUTAGE_MIN_US: Final = 500 * US_PER_MS
@@ -86,6 +88,13 @@ class Result(NamedTuple):
     unserved: set[str]  # the clients whose group or slot stays down
     outage_us: int  # the total of the client that was worst off
     violation: str  # the first failed check, or ""
+
+    def loses(self, write: Write) -> bool:
+        """Return whether this run has lost its counterpart of another run's write."""
+        if write in self.lost or write in self.kept:
+            return write in self.lost
+        # A retransmitted packet can leave a tick without a reply. The ticks beside it then decide.
+        return all(write._replace(tick=write.tick + step) in self.lost for step in (-1, 1))
 
 
 class _BeforeRepair:
@@ -200,7 +209,7 @@ def judge(scenario: Scenario, seed: int) -> tuple[Verdict, str]:
     harm = f"{len(lost)} confirmed writes are lost, and {len(unserved)} clients stay unserved"
     for change, moved in _moves(scenario):
         plain = run(moved, seed, "none")
-        if not plain.violation and lost <= plain.lost and unserved <= plain.unserved:
+        if not plain.violation and all(map(plain.loses, lost)) and unserved <= plain.unserved:
             return Verdict.EXPLAINED, f"{harm}; also with none, if {change}"
     return Verdict.HARMED, harm
 
