@@ -289,6 +289,7 @@ def _print_table(kind: str, seeds: Sequence[int], jobs: int) -> int:
                 print(f"seed {seed}: {Verdict.FAILED.value}: {result.violation}")
                 status = 1
     print("| extension |", " | ".join(each.value for each in Effect), "|")
+    print("|---|" + "--:|" * len(Effect))
     for name, counter in counts.items():
         print(f"| `{name}` |", " | ".join(str(counter[each]) for each in Effect), "|")
     return status
