@@ -103,7 +103,7 @@ def shows(shown: str, printed: str) -> bool:
 def test_each_week_has_a_short_reading_and_a_change(week: int) -> None:
     titles = [title for title in CHANGES if title.startswith(f"Week {week}:")]
     assert 0 < sum(map(reading_lines, titles)) <= READING_LINES_MAX
-    [row] = re.findall(rf"(?m)^\| {week} \|.*", (ROOT / "docs/syllabus.md").read_text("utf-8"))
+    [row] = re.findall(rf"(?m)^\| {week} \|.*", (ROOT / "docs/lecturers.md").read_text("utf-8"))
     assert row.count(f"(assignments.md#week-{week}-") == len(titles)
     for title in titles:
         assert f"(../{change_of(title).file})" in ASSIGNMENTS[title]

@@ -1,4 +1,4 @@
-"""The commands in the lab's two guides print what is shown."""
+"""The commands in the lab's guide print what is shown."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pyredis.tools.lab import main
 from tests.support import ROOT
 from tests.support.transcripts import matches_lab_output
 
-GUIDE = "".join((ROOT / page).read_text("utf-8") for page in ("docs/lab.md", "docs/browser.md"))
+GUIDE = (ROOT / "docs/lab.md").read_text("utf-8")
 (SCENARIO,) = re.findall(r"(?ms)^```text\n(.*?)^```", GUIDE)
 SESSIONS = [
     pytest.param(command, shown, id=command, marks=[pytest.mark.needs("npm")] * ("site" in command))

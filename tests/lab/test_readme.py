@@ -18,7 +18,7 @@ from pyredis.tools.lab import SHIPPED
 from tests.support import ROOT
 from tests.support.transcripts import commands, matches_lab_output
 
-PATHS = ROOT / "docs/lab.md", ROOT / "docs/browser.md", SHIPPED.parent / "README.md"
+PATHS = ROOT / "docs/lab.md", SHIPPED.parent / "README.md"
 PAGES = "".join(path.read_text("utf-8") for path in PATHS)
 FIRST_STEPS = (SHIPPED / "first-steps.txt").read_text()
 

@@ -48,7 +48,7 @@ def test_the_guide_shows_what_happens(
 
 
 def test_the_plan_for_a_term_has_every_exercise_and_only_existing_pitfalls() -> None:
-    rows = re.findall(r"(?m)^\| \d+ \|.*", (ROOT / "docs/syllabus.md").read_text("utf-8"))
+    rows = re.findall(r"(?m)^\| \d+ \|.*", (ROOT / "docs/lecturers.md").read_text("utf-8"))
     pitfalls, exercises = (
         {name for row in rows for name in re.findall(r"`(.*?)`", row.split("|")[column])}
         for column in (3, 4)
