@@ -28,7 +28,7 @@ REASONS: Final = {
         "cluster|migrateslots, cluster|getslotmigrations, cluster|cancelslotmigrations, "
         "cluster-slot-migration-log-max-len, slot-migration-max-failover-repl-bytes"
     ),
-    "Valkey waits until its replicas have the change; here they learn it from the bus.": (
+    "Valkey waits until its replicas have the change; pyredis, like Redis, does not.": (
         "cluster|setslot TIMEOUT"
     ),
     "Redis rejects these options, so they work only if a Valkey release is announced.": (

@@ -370,7 +370,7 @@ class Settings:
     search_max_search_results: int = number(1_000_000)
     search_min_prefix: int = number(2, 1)
     search_on_timeout: str = choice("fail", "fail", note="A query never returns a partial result.")
-    search_timeout: int = number(1000, note="Redis has 500, and runs queries ten times as fast.")
+    search_timeout: int = number(1000, note="Redis has 500; queries take longer in Python.")
 
     # -- snapshots
     save: tuple[SavePoint, ...] = special(
