@@ -6,7 +6,7 @@ format ``compat/README.md`` describes.
 
 Numbers are compared to five digits, and the order of rows only by the values that they were sorted
 by. A server that finds nothing or refuses everything would agree with many recordings. So the rule
-is: **in each file, 99 % of the errors, of the empty replies and of the other replies agree.**
+is: **every reply agrees.**
 """
 
 from __future__ import annotations
@@ -25,7 +25,6 @@ from compat.wire import ReplyError, WireClient
 from pyredis import local
 from pyredis.tools.console import exit_on_signals
 
-GOAL: Final = 0.99
 _MISSES_SHOWN: Final = 5
 
 
@@ -150,7 +149,7 @@ def main(arguments: list[str] | None = None) -> int:
                 print(f"{path.name}, {kind}: {agreeing} of {tally.cases}", flush=True)
                 for miss in tally.misses[:_MISSES_SHOWN]:
                     print(f"  {miss}")
-                is_kept &= agreeing / tally.cases >= GOAL
+                is_kept &= not tally.misses
     return 0 if is_kept else 1
 
 
