@@ -15,8 +15,9 @@ fails if:
 - it applies a write twice, or applies a write that it has refused;
 - a process crashes, or the roles and the data do not converge.
 
-Redis' protocol permits some of these failures too, so compare with the results of Redis. With
-``--extensions all``, none of them is expected.
+There is one exception. Redis' cluster can lose any data of a slot whose move a fault has
+interrupted. Without extensions pyredis may do so too, but only if one of Redis' own runs of the
+same command has shown such a loss.
 
 A Raft group also fails if it loses any write, if the members' digests differ in the end, or if the
 history of some further clients is not linearizable. ``--history`` shows that a Sentinel group's
@@ -33,6 +34,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from functools import partial
@@ -66,7 +68,7 @@ def report(plan: Plan, result: Result, is_verbose: bool) -> None:
     """Print the result of one run."""
     print(f"{plan.kind}, seed {plan.seed}, {plan.side}: {_shown(result.tally)}")
     details = [f"{_shown(Tally(*tally))}: {name}" for name, tally in result.episodes]
-    for line in (*(details + result.notes if is_verbose else ()), *result.failures):
+    for line in (*(details + result.notes if is_verbose else ()), *result.failures()):
         print(f"    {line}")
     sys.stdout.flush()
 
@@ -82,6 +84,8 @@ def print_table(results: dict[str, list[Result]]) -> None:
         "acknowledged writes": lambda result: result.acknowledged,
         "lost": lambda result: result.tally.lost,
         "lost although WAIT had confirmed them": lambda result: result.tally.lost_confirmed,
+        "older keys lost that all replicas had": lambda result: sum(result.lost_keys.values()),
+        "runs with such losses in a half-moved slot": lambda run: run.has_lost_half_moved_data,
         "seconds without service": lambda result: result.tally.no_service_s,
         "runs that did not converge": lambda result: bool(result.disorder),
     }
@@ -91,6 +95,18 @@ def print_table(results: dict[str, list[Result]]) -> None:
         print(f"| {name} | {' | '.join(cells)} |")
     loads = [result.load for column in results.values() for result in column]
     print(f"\nLoad average: {min(loads):.1f} to {max(loads):.1f}, on {os.cpu_count()} cores")
+
+
+def count_failed(runs: Sequence[tuple[Plan, Result]]) -> int:
+    """Return how many of the runs with pyredis have failed."""
+    does_redis_lose = any(
+        plan.side == "redis" and result.has_lost_half_moved_data for plan, result in runs
+    )
+    failed = 0
+    for plan, result in runs:
+        may_lose = result.half_moved if does_redis_lose and plan.extensions == "none" else []
+        failed += plan.side != "redis" and bool(result.failures(may_lose))
+    return failed
 
 
 def parse() -> argparse.Namespace:
@@ -156,13 +172,14 @@ def main() -> int:
     ]
     root = (options.keep or Path(tempfile.mkdtemp(prefix="pyredis-nemesis-"))).resolve()
     columns: dict[str, list[Result]] = {}
-    failed = 0
+    runs = []
     with ThreadPoolExecutor(options.jobs) as pool:
         for plan, result in zip(plans, pool.map(partial(carry_out, root), plans), strict=True):
             report(plan, result, options.verbose)
             columns.setdefault(f"{plan.kind}, {plan.side}", []).append(result)
-            failed += plan.side != "redis" and bool(result.failures)
+            runs.append((plan, result))
     print_table(columns)
+    failed = count_failed(runs)
     if failed:
         print(f"{failed} runs FAILED; the logs are in {root}")
     elif not options.keep:

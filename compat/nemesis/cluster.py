@@ -108,11 +108,15 @@ class ClusterDeployment(Deployment):
                 raise ClientError("A slot is open")  # redis-cli refuses, too
             target.ask(*setslot, "IMPORTING", source.node.run_id)
             client.call(*setslot, "MIGRATING", target.node.run_id)
-            while keys := client.call("CLUSTER", "GETKEYSINSLOT", slot, _KEYS_PER_MIGRATE):
-                client.call("MIGRATE", *target.address, "", 0, 3000, "KEYS", *keys)
-                time.sleep(_MIGRATE_PAUSE_S)
-            for server in (target, source):
-                server.ask(*setslot, "NODE", target.node.run_id)
+            try:
+                while keys := client.call("CLUSTER", "GETKEYSINSLOT", slot, _KEYS_PER_MIGRATE):
+                    client.call("MIGRATE", *target.address, "", 0, 3000, "KEYS", *keys)
+                    time.sleep(_MIGRATE_PAUSE_S)
+                for server in (target, source):
+                    server.ask(*setslot, "NODE", target.node.run_id)
+            except ClientError:
+                self.half_moved.add(tag)
+                raise
 
     def repair(self) -> str:
         """Close the slots of interrupted moves with Redis' own ``redis-cli --cluster fix``."""

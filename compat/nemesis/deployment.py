@@ -105,6 +105,7 @@ class Deployment(ABC):
         self.network = Network()
         self.outside = self.network.add_host()  # for clients only
         self.notes: list[str] = []  # what the operator could not do
+        self.half_moved: set[str] = set()  # the tags whose slot a fault has left open
         self._programs = programs
         self._directives = directives
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -46,6 +47,10 @@ class Result:
     episodes: list[tuple[str, Tally]] = field(default_factory=list)
     disorder: str = ""  # why the deployment did not converge
     defects: list[str] = field(default_factory=list)  # what asynchronous replication cannot justify
+    # These are counted by hash tag. All replicas had the writes, or had the keys from the start.
+    lost_confirmed: dict[str, int] = field(default_factory=dict)
+    lost_keys: dict[str, int] = field(default_factory=dict)
+    half_moved: list[str] = field(default_factory=list)  # the tags whose move was interrupted
     notes: list[str] = field(default_factory=list)
     load: float = 0.0  # the machine's load average at the end
 
@@ -55,9 +60,23 @@ class Result:
         return Tally.total([tally for _, tally in self.episodes])
 
     @property
-    def failures(self) -> list[str]:
-        """Why the run has failed; empty if it has passed."""
-        return [*self.defects, *([f"not converged: {self.disorder}"] if self.disorder else [])]
+    def has_lost_half_moved_data(self) -> bool:
+        """Whether data that all replicas had is missing from a slot whose move was interrupted."""
+        return any(tag in self.half_moved for tag in (*self.lost_confirmed, *self.lost_keys))
+
+    def failures(self, may_lose: Collection[str] = ()) -> list[str]:
+        """Return why the run has failed, if it has. The tags in ``may_lose`` may lose data."""
+        losses = {"confirmed writes": self.lost_confirmed, "replicated keys": self.lost_keys}
+        failures = [
+            f"{count} {what} with the tag {tag} are lost"
+            for what, counts in losses.items()
+            for tag, count in counts.items()
+            if tag not in may_lose
+        ]
+        failures += self.defects
+        if self.disorder:
+            failures.append(f"not converged: {self.disorder}")
+        return failures
 
 
 def missing(writes: Sequence[Write], final: Mapping[Key, Sequence[int]]) -> set[Write]:
@@ -90,11 +109,11 @@ def judge(
         tally = Tally(len(own), own.count("confirmed"), round(no_service_s, 1))
         result.episodes.append((f"{' + '.join(period.faults)} on {period.targets}", tally))
 
+    result.lost_confirmed = dict(Counter(w.key.tag for w in lost if w.outcome == "confirmed"))
     possible = {(write.key, write.number) for write in writes if write.outcome != "refused"}
     stored = [(key, number) for key, numbers in final.items() for number in numbers]
     is_harmless = all(HARMLESS.issuperset(each.faults) for each in periods)
     counts = {
-        "writes are lost that WAIT had confirmed": result.tally.lost_confirmed,
         "writes are lost although no primary has failed": len(lost) if is_harmless else 0,
         "writes were applied twice": len(stored) - len(set(stored)),
         "writes are stored that were refused or never sent": len(set(stored) - possible),

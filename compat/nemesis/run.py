@@ -96,6 +96,7 @@ def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
     disorder = disorder or unrepaired or eventually(lambda: _difference(deployment, keys), 15)
 
     final: dict[Key, list[int]] = {}
+    lost_keys = {}
     for tag in TAGS:
         try:
             numbers, missing_ballast = workload.read(deployment.primary(tag), tag, keys)
@@ -106,9 +107,7 @@ def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
             continue
         final |= numbers
         if missing_ballast:
-            defects.append(
-                f"{missing_ballast} keys with the tag {tag} are lost that all replicas had"
-            )
+            lost_keys[tag] = missing_ballast
     writes = [write for writer in writers for write in writer.writes]
     # Whatever cannot be read counts as present, so that neither losses nor gaps are invented.
     for key in set(keys) - set(final):
@@ -116,6 +115,8 @@ def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
     result = judge(writes, final, periods)
     result.disorder = disorder
     result.defects += defects
+    result.lost_keys = lost_keys
+    result.half_moved = sorted(deployment.half_moved)
     if deployment.is_linearizable:
         digests = {each.ask("DEBUG", "DIGEST") for each in deployment.servers}
         result.defects += ["the digests differ"] if len(digests) > 1 else []

@@ -6,9 +6,10 @@ import sys
 
 import pytest
 
-from compat.nemesis.__main__ import parse
+from compat.nemesis.__main__ import count_failed, parse
 from compat.nemesis.faults import FAULTS, HARMLESS, schedule
 from compat.nemesis.result import OUTSIDE, Period, Result, Tally, judge
+from compat.nemesis.run import Plan
 from compat.nemesis.workload import Key, Write
 from tests.long.jobs import load_jobs
 
@@ -32,18 +33,18 @@ def without(*numbers: int) -> list[int]:
 
 def test_a_run_without_harm() -> None:
     result = judged(ALL)
-    assert (result.acknowledged, result.tally, result.failures) == (15, Tally(), [])
+    assert (result.acknowledged, result.tally, result.failures()) == (15, Tally(), [])
 
 
 def test_lost_writes_count_for_their_episode_and_are_no_service() -> None:
     result = judged(without(2, 9, 10, 11))
     assert result.episodes == [("kill-primary on x", (1, 0, 0)), ("halves on y", (3, 0, 1.0))]
-    assert not result.failures
+    assert not result.failures()
 
 
 def test_a_write_without_a_reply_may_be_stored_or_not() -> None:
     result = judged(without(3), unknown={3, 4, 5})
-    assert (result.tally, result.failures) == ((0, 0, 1.0), [])
+    assert (result.tally, result.failures()) == ((0, 0, 1.0), [])
 
 
 def test_an_outage_that_never_ends_counts() -> None:
@@ -51,16 +52,41 @@ def test_an_outage_that_never_ends_counts() -> None:
 
 
 def test_what_asynchronous_replication_does_not_justify() -> None:
-    assert judged(without(3), confirmed={3}).failures == [
-        "1 writes are lost that WAIT had confirmed"
+    assert judged(without(3), confirmed={3}).failures() == [
+        "1 confirmed writes with the tag a are lost"
     ]
-    assert judged([*ALL, 3]).failures == ["1 writes were applied twice"]
-    assert judged([*ALL, 99], refused={3}).failures == [
+    assert judged([*ALL, 3]).failures() == ["1 writes were applied twice"]
+    assert judged([*ALL, 99], refused={3}).failures() == [
         "2 writes are stored that were refused or never sent"
     ]
-    assert judged(without(3), (Period(["kill-replica"], "x", 0, 4),)).failures == [
+    assert judged(without(3), (Period(["kill-replica"], "x", 0, 4),)).failures() == [
         "1 writes are lost although no primary has failed"
     ]
+
+
+HALF_MOVED = Result(lost_keys={"a": 1}, lost_confirmed={"a": 1}, half_moved=["a"])
+ANOTHER_SLOT = Result(lost_keys={"b": 1}, half_moved=["a"])
+
+
+@pytest.mark.parametrize(
+    ("ours", "extensions", "of_redis", "failed"),
+    [
+        (HALF_MOVED, "none", HALF_MOVED, 0),
+        (HALF_MOVED, "all", HALF_MOVED, 1),
+        (HALF_MOVED, "none", Result(half_moved=["a"]), 1),
+        (HALF_MOVED, "none", ANOTHER_SLOT, 1),
+        (ANOTHER_SLOT, "none", HALF_MOVED, 1),
+        (Result(half_moved=["a"], disorder="it is down"), "none", HALF_MOVED, 1),
+    ],
+)
+def test_only_a_loss_that_redis_shows_in_a_half_moved_slot_is_expected(
+    ours: Result, extensions: str, of_redis: Result, failed: int
+) -> None:
+    runs = [
+        (Plan("cluster", "pyredis", 1, 60, [], 2000, extensions), ours),
+        (Plan("cluster", "redis", 1, 60, [], 2000, "none"), of_redis),
+    ]
+    assert count_failed(runs) == failed
 
 
 @pytest.mark.parametrize("kind", FAULTS)
