@@ -117,6 +117,14 @@ def test_command_describes_the_commands(family: Family, example: Example) -> Non
         assert found == keys if keys else is_error(found, "no key arguments")
 
 
+def test_search_prints_its_names_in_upper_case() -> None:
+    """The source is redis-py's ``test_acl_modules_cat_with_category``."""
+    client = new_client()
+    assert b"FT.SEARCH" in client("ACL", "CAT", "search")
+    assert client("ACL", "SETUSER", "u", "~*", "+ft._list") == b"OK"
+    assert client("ACL", "DRYRUN", "u", "FT._LIST") == b"OK"
+
+
 def test_acl_rules_apply(family: Family, server: EngineClient, example: Example) -> None:
     read, change = example.read.split(), example.change.split()
     expected = {f"~* +{change[0]}": [False, True], "~other +@all": [False, False]}

@@ -170,10 +170,10 @@ FAMILIES: Final = (
 MODULES: Final = tuple(dict.fromkeys(family.module for family in FAMILIES if family.module))
 """The names of all modules. ``Release.modules`` has those that a server reports."""
 
-_UPPER_CASE: Final = frozenset(VECTOR_SETS.commands())
+_UPPER_CASE: Final = frozenset(VECTOR_SETS.commands() + SEARCH.commands())
 
 
 @cache
 def wire_name(name: str) -> str:
-    """Return a command's name as Redis prints it: ``config|get``, but ``VADD`` for vector sets."""
+    """Return a command's name as Redis prints it: ``config|get``, but ``VADD`` or ``FT.INFO``."""
     return name if name in _UPPER_CASE else name.lower().replace(" ", "|")
