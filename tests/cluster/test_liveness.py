@@ -40,10 +40,12 @@ def give_slot_0_to_b1(cluster: Cluster) -> None:
     cluster.assign(1, cluster.table.owners[5461])
 
 
-def test_the_bounds_are_those_of_the_documentation() -> None:
-    simulation = run("end 1s\n", cluster="cluster 1 x 1\nconfig *: cluster-node-timeout 5000\n")
+@pytest.mark.parametrize(("extension", "served_ms"), [("none", 26_250), ("fast-detection", 23_750)])
+def test_the_bounds_are_those_of_the_documentation(extension: str, served_ms: int) -> None:
+    settings = f"config *: cluster-node-timeout 5000\nconfig *: ha-extensions {extension}\n"
+    simulation = run("end 1s\n", cluster=f"cluster 1 x 1\n{settings}")
     bounds = bounds_ms(simulation.nodes["a1"].engine.config)
-    assert bounds == {"one-owner": 13_750, "served": 23_750, "agreement": 84_750}
+    assert bounds == {"one-owner": 13_750, "served": served_ms, "agreement": served_ms + 61_000}
 
 
 def test_repair_cannot_hide_a_slot_that_its_owner_has_dropped() -> None:
