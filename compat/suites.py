@@ -14,6 +14,7 @@ of the cluster clients on six nodes. Redis' outcomes are cached, and ours are le
 
 The rule: **a test that passes on Redis must pass on pyredis.** Some tests depend on timing, so
 those that break the rule are run again on new servers, and are counted apart if they then pass.
+A test that fails in another way than on Redis must be in ``DIFFERENCES``.
 """
 
 from __future__ import annotations
@@ -62,11 +63,20 @@ _HAS_OWN_NETWORK: Final = "COMPAT_HAS_OWN_NETWORK"  # an environment variable
 _GROUP: Final = "redis-py-test"
 _COMMON: Final = ('save ""', "enable-debug-command yes", "enable-module-command yes")
 
+DIFFERENCES: Final = {
+    "test_config_get_for_modules": "time series and filters have no directives",
+    "test_config_set_for_search_module": "search has only the dialects 1 and 2",
+    "test_info_with_modules": "only INFO search has the fields of search",
+    "test_search_query_with_timeout": "forces a timeout with _FT.DEBUG, which pyredis lacks",
+}
+"""Why these tests of modules fail here. They fail on the reference too, since it has no modules."""
+
 BOTH: Final = "pass on both"
 FLAKY: Final = "pass on both, on pyredis at the second attempt"
 BROKEN: Final = "**pass only on Redis**"
 ONLY_HERE: Final = "pass only on pyredis, mostly for modules that this build of Redis lacks"
 NO_SEARCH: Final = "fail on both: they need a part of search that pyredis lacks, too"
+LISTED: Final = "fail on both: they need a module, and are expected failures of pyredis"
 NO_SERVICE: Final = "fail on both: they need the internet, Redis Enterprise or further clusters"
 SAME_FAILURE: Final = "fail on both with the same message, for other reasons"
 UNEXPLAINED: Final = "**fail in different ways**"
@@ -74,7 +84,7 @@ TOO_NEW: Final = "skip themselves: they need a later Redis than 8.8"
 TOO_OLD: Final = "skip themselves: they are for an older Redis"
 SKIPPED: Final = "skip themselves for other reasons, such as a missing hiredis"
 REASONS: Final = (
-    *(BOTH, FLAKY, BROKEN, ONLY_HERE, NO_SEARCH, NO_SERVICE, SAME_FAILURE, UNEXPLAINED),
+    *(BOTH, FLAKY, BROKEN, ONLY_HERE, NO_SEARCH, LISTED, NO_SERVICE, SAME_FAILURE, UNEXPLAINED),
     *(TOO_NEW, TOO_OLD, SKIPPED),
 )
 _OF_SEARCH: Final = re.compile(r"is not supported by pyredis")
@@ -97,10 +107,17 @@ def reason_of(test: str, reference: Outcomes, ours: Outcomes) -> str:
         return TOO_NEW if "version required >=" in message else SKIPPED
     if on_redis == "failed" and _OF_SEARCH.search(message):
         return NO_SEARCH
+    if on_redis == "failed" and function_of(test) in DIFFERENCES:
+        return LISTED
     if on_redis == "failed" and _OF_A_SERVICE.search(message):
         return NO_SERVICE
     is_same = on_redis == "failed" and _without_numbers(message) == _without_numbers(redis_message)
     return SAME_FAILURE if is_same else UNEXPLAINED
+
+
+def function_of(test: str) -> str:
+    """Return the name of the function in a test's ID, without its file, class and parameters."""
+    return test.partition("[")[0].rpartition("::")[2]
 
 
 def _without_numbers(message: str) -> str:
@@ -259,7 +276,7 @@ def enter_own_network() -> None:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the command-line interface. Return 1 if a test passes on Redis but not on pyredis."""
+    """Run the command-line interface. Return 1 if a test breaks the rule."""
     parser = argparse.ArgumentParser("python -m compat.suites", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--protocol", choices=PROTOCOLS, action="append", help="both by default")
@@ -283,7 +300,8 @@ def main(arguments: list[str] | None = None) -> int:
     total = sum(counts.values(), Counter[str]())
     passed = total[BOTH] + total[FLAKY]
     print(f"\n{passed:,} of the {passed + total[BROKEN]:,} cases that pass on Redis pass")
-    return 1 if any(each[BROKEN] or not each[BOTH] for each in counts.values()) else 0
+    has_run_all = all(each[BOTH] for each in counts.values())
+    return 1 if total[BROKEN] or total[UNEXPLAINED] or not has_run_all else 0
 
 
 if __name__ == "__main__":

@@ -42,6 +42,14 @@ def test_each_result_has_one_reason(there: str | None, here: str | None, reason:
     assert suites.reason_of("test", outcomes(there), outcomes(here)) == reason
 
 
+@pytest.mark.parametrize(
+    ("there", "reason"), [("failed", suites.LISTED), ("passed", suites.BROKEN)]
+)
+def test_a_listed_failure_is_expected_only_if_redis_fails_too(there: str, reason: str) -> None:
+    test = "tests/test_commands.py::TestRedisCommands::test_config_get_for_modules[pool]"
+    assert suites.reason_of(test, {test: (there, "")}, {test: ("failed", "why")}) == reason
+
+
 def test_the_table_counts_the_reasons() -> None:
     lines = suites.table({"RESP2": Counter({suites.BOTH: 3000})}).splitlines()
     assert lines[2:4] == ["| pass on both | 3,000 |", f"| {suites.FLAKY} | 0 |"]

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
 
-from compat import modules
+from compat import modules, suites
 from compat.nemesis import clients
 from compat.scenarios import known as scenarios
 from compat.tcl import known as tcl
@@ -122,6 +122,7 @@ def measurement(name: str, record: Record) -> str:
 def expected_failures() -> str:
     """Return the tests that the jobs allow to fail. Tests with the same reason share a row."""
     reasons_by_job = {
+        "redis-py": suites.DIFFERENCES,
         "tcl-*": {f"{each.file}: {each.test}": each.reason for each in tcl.KNOWN},
         "modules": modules.DIFFERENCES | modules.DISPUTED,
         "raft-clients": clients.DIFFERENCES,
