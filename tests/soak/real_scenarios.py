@@ -31,6 +31,7 @@ from pyredis.tools.lab import SHIPPED
 from tests.support import ROOT
 
 FOLDERS = (SHIPPED, *(ROOT / "tests" / each / "scenarios" for each in ("", "cluster", "soak")))
+_PROGRESS = re.compile(r"\d+ of [\d.]+ s: \d+ of \d+ servers running, \d+ writes acknowledged")
 
 
 def mixtures(path: Path, options: argparse.Namespace) -> list[str]:
@@ -52,8 +53,9 @@ def judge(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]
     command = [str(Path(sys.executable).with_name("pyredis")), "lab", "run", str(path), "--real"]
     command += ["--trust", *(f"--server={each}" for each in servers.split())]
     done = subprocess.run([*command, *options], capture_output=True, text=True)
-    if not done.stdout or done.stderr:
-        return "FAILS", done.stderr.splitlines()
+    errors = [each for each in done.stderr.splitlines() if not _PROGRESS.fullmatch(each)]
+    if errors or not done.stdout:
+        return "FAILS", errors
     lines = [each.strip() for each in done.stdout.splitlines()]
     late = [each for each in lines if each.startswith("late by")]
     if done.returncode:

@@ -22,6 +22,7 @@ from pyredis.testbed.proxies.proxy import ProxyLink
 from pyredis.testbed.run import RealRun, Setup, run_real
 from pyredis.testbed.story import record_real
 from pyredis.tools.lab import main
+from tests.soak import real_scenarios
 from tests.support import REDIS_SERVER
 
 pytestmark = pytest.mark.linux("real processes use several loopback addresses")
@@ -306,3 +307,15 @@ def test_a_delayed_link_delivers_late_and_in_order() -> None:
         end 2s
     """
     assert run(text).violations == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("role", "verdict"), [("master", "holds"), ("slave", "FAILS")])
+def test_the_long_job_understands_the_output_of_a_run(
+    tmp_path: Path, role: str, verdict: str
+) -> None:
+    path = tmp_path / "role.txt"
+    path.write_text(f"nodes a\nexpect a INFO replication role == {role}\nend 100ms\n")
+    found, reasons = real_scenarios.judge(["--patience", "0"], path, servers="")
+    assert found == verdict, reasons
+    assert bool(reasons) == (verdict == "FAILS")
