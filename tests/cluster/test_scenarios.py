@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from pyredis.lab.cluster.kind import CLUSTERS
+from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from tests.support import ROOT
 from tests.support.scenarios import parse_demanding
@@ -21,6 +22,13 @@ FILES = sorted((Path(__file__).parent / "scenarios").glob("*.txt"))
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
 def test_scenario(path: Path) -> None:
     outcome = Runner(CLUSTERS).run(parse_demanding(path.read_text(), path.name), seed=1)
+    assert outcome.succeeded, "\n".join(outcome.lines(path.name))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
+def test_a_scenario_needs_no_extension_that_it_does_not_set(path: Path) -> None:
+    outcome = Runner(CLUSTERS).run(parse_scenario(path.read_text(), path.name), seed=1)
     assert outcome.succeeded, "\n".join(outcome.lines(path.name))
 
 
