@@ -8,8 +8,8 @@ The tests run unchanged, except that ``stand_ins.py`` replaces Docker and the em
 Those of redis-py and redisvl are downloaded. The other libraries publish theirs only in their
 repositories, so ``--checkout`` must name a copy, at the version in ``LIBRARIES``.
 
-The rule: **each suite passes 98 % of the cases that apply**. ``reasons.py`` says which do not.
-The outcomes are left in the cache, as ``search-NAME.json``.
+The rule: **each case that applies passes, unless it is an expected failure.** ``reasons.py`` has
+both lists. The outcomes are left in the cache, as ``search-NAME.json``.
 """
 
 from __future__ import annotations
@@ -36,7 +36,6 @@ from compat.suites import Suite
 from pyredis import local
 from pyredis.tools.console import exit_on_signals
 
-GOAL: Final = 0.98
 _PYTEST_OPTIONS: Final = (
     "-p compat.search.stand_ins --timeout 120 --asyncio-mode auto --benchmark-disable "
     "--continue-on-collection-errors"
@@ -119,7 +118,7 @@ def report(name: str, outcomes: Outcomes) -> bool:
     """Print the failures, and the number of cases by reason. Return whether the rule holds."""
     counts: Counter[Reason] = Counter()
     for test, (outcome, message) in outcomes.items():
-        reason = reason_of(outcome, message)
+        reason = reason_of(test, outcome, message)
         counts[reason] += 1
         if reason is Reason.FAILED:
             print(f"FAILED {test}: {message}")
@@ -128,9 +127,9 @@ def report(name: str, outcomes: Outcomes) -> bool:
         if counts[reason]:
             print(f"| {reason.value} | {counts[reason]} |")
     passed = counts[Reason.PASSED]
-    applicable = passed + counts[Reason.FAILED]
+    applicable = passed + counts[Reason.FAILED] + counts[Reason.EXPECTED]
     print(f"\n{name} passes {passed} of the {applicable} cases that apply.\n", flush=True)
-    return applicable > 0 and passed / applicable >= GOAL
+    return passed > 0 and not counts[Reason.FAILED]
 
 
 def main(arguments: list[str] | None = None) -> int:

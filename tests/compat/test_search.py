@@ -9,6 +9,7 @@ import pytest
 
 from compat.search.reasons import Reason, reason_of
 from compat.search.replay import replay
+from compat.search.suites import report
 from tests.support import new_client
 
 SETUP = ["FT.CREATE i SCHEMA n NUMERIC", "HSET a n 1", "HSET b n 2"]
@@ -53,5 +54,11 @@ def test_the_replay_notices_a_difference(sent: str, recorded: dict[str, Any]) ->
 
 def test_only_the_servers_own_refusal_excuses_a_failure() -> None:
     refusal = new_client()("FT.SUGADD", "words", "river", 1).decode()
-    assert reason_of("failed", refusal) is Reason.LEFT_OUT
-    assert reason_of("failed", "unknown command 'FT.SEARCH'") is Reason.FAILED
+    assert reason_of("test", "failed", refusal) is Reason.LEFT_OUT
+    assert reason_of("test", "failed", "unknown command 'FT.SEARCH'") is Reason.FAILED
+
+
+@pytest.mark.parametrize(("name", "is_kept"), [("test_cache_filtering", True), ("test_new", False)])
+def test_a_single_failure_counts_unless_it_is_expected(name: str, is_kept: bool) -> None:
+    outcomes = {f"test_{number}": ("passed", "") for number in range(1000)}
+    assert report("suite", outcomes | {f"file.py::{name}[case]": ("failed", "why")}) is is_kept

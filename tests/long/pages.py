@@ -10,6 +10,7 @@ from pathlib import Path
 from compat import modules, suites
 from compat.nemesis import clients
 from compat.scenarios import known as scenarios
+from compat.search.reasons import EXPECTED_FAILURES
 from compat.tcl import known as tcl
 from tests.long.jobs import Job
 from tests.long.records import Record, Result
@@ -125,6 +126,7 @@ def expected_failures() -> str:
         "redis-py": suites.DIFFERENCES,
         "tcl-*": {f"{each.file}: {each.test}": each.reason for each in tcl.KNOWN},
         "modules": modules.DIFFERENCES | modules.DISPUTED,
+        "search-suites": EXPECTED_FAILURES,
         "raft-clients": clients.DIFFERENCES,
         "simulator": scenarios.KNOWN,
     }
