@@ -47,7 +47,7 @@ def run_suite() -> bool:
     for test, text in failed.items():
         print(f"  {test}: {reasons[test] or 'FAILS: ' + text}")
     print(f"suite: {len(wanted) - len(failed)} of the {len(wanted)} that pass on Redis pass")
-    return all(reasons.values())
+    return bool(wanted) and all(reasons.values())
 
 
 def run_job(name: str) -> bool:
