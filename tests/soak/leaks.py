@@ -3,7 +3,8 @@
     python -m tests.soak leaks 1000000   # on a real server; prints its memory use
 
 A stored exception refers to the frames of its traceback, which may refer back to it. Such cycles
-wait for the garbage collector, and those that exist at a fork are never freed.
+wait for the garbage collector, and those that exist at a fork are never freed. The exit status is
+1 if the resident memory grows by more than 2 MB during the second half of the requests.
 """
 
 from __future__ import annotations
@@ -19,6 +20,8 @@ from pyredis.protocol.specs.registry import Table
 from tests.support import PyredisProcess, WireClient, to_argv
 
 Request = tuple[str | int, ...]
+
+GROWTH_MAX_BYTES = 2 << 20
 
 DATA: tuple[Request, ...] = (
     ("DEL", "string", "list", "set", "hash", "zset", "stream"),
@@ -93,7 +96,7 @@ def failing(table: Table) -> Iterator[tuple[Request, ...]]:
         yield (request,)
 
 
-def main() -> None:
+def main() -> int:
     """Send the given number of failing requests to a server, saving ten times meanwhile."""
     parser = argparse.ArgumentParser("python -m tests.soak leaks", description=__doc__)
     parser.add_argument("requests", type=int, nargs="?", default=1_000_000)
@@ -101,6 +104,7 @@ def main() -> None:
     groups = list(failing(command_table()))
     wires = [b"".join(encode_command(to_argv(each)) for each in group) for group in groups]
     counts = [len(group) for group in groups]
+    sizes = []
     node = PyredisProcess("--save", "")
     try:
         client = node.client()
@@ -114,9 +118,14 @@ def main() -> None:
             while b"rdb_bgsave_in_progress:1" in client("INFO", "persistence"):
                 pass
             memory = client("INFO", "memory").split(b"used_memory_rss:")[1].split()[0]
-            print(f"{sent:10} requests, {int(memory) / 2**20:7.1f} MB", flush=True)
+            sizes.append(int(memory))
+            print(f"{sent:10} requests, {sizes[-1] / 2**20:7.1f} MB", flush=True)
     finally:
         node.close()
+    # The first half does not count, because it imports commands and fills bounded caches.
+    growth = sizes[-1] - sizes[len(sizes) // 2]
+    print(f"Growth in the second half: {growth / 2**20:.1f} MB")
+    return int(growth > GROWTH_MAX_BYTES)
 
 
 def _send(client: WireClient, wires: list[bytes], counts: list[int]) -> int:
