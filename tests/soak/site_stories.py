@@ -1,6 +1,7 @@
 """Check that the static site gives the same story as CPython for every built-in scenario.
 
 It needs npm, Chromium and the extra ``browser``. The scenario of a safeguard runs without it.
+Scenarios with Lua scripts are only listed, since the site has no Lua and refuses them.
 """
 
 from __future__ import annotations
@@ -41,6 +42,11 @@ def differences(page: Any, path: Path) -> list[str]:
     return [*_compare(expected, found, "story")]
 
 
+def _needs_lua(path: Path) -> bool:
+    commands = parse_scenario(path.read_text("utf-8")).commands
+    return any(each.argv[0].upper() == "EVAL" for each in commands)
+
+
 def _compare(expected: Any, found: Any, place: str) -> Iterator[str]:
     if type(expected) is type(found) is list and len(expected) == len(found):
         expected, found = dict(enumerate(expected)), dict(enumerate(found))
@@ -56,6 +62,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", default="*", metavar="PATTERN", help="such as 'loss-*'")
     paths = sorted(SHIPPED.rglob(f"{parser.parse_args().only}.txt"))
+    with_lua = [path for path in paths if _needs_lua(path)]
+    for path in with_lua:
+        paths.remove(path)
+        print(f"{path.relative_to(SHIPPED)}: not compared, since it needs Lua")
     failed = 0
     with tempfile.TemporaryDirectory() as folder, chromium() as browser:
         site = Path(folder, "site")
@@ -70,7 +80,7 @@ def main() -> int:
                 result = f"DIFFERENT: {'; '.join(places[:3])}" if places else "equal"
                 elapsed_s = time.perf_counter() - start_s
                 print(f"{path.relative_to(SHIPPED)}: {result}, {elapsed_s:.1f} s", flush=True)
-    print(f"{len(paths)} scenarios, {failed} different")
+    print(f"{len(paths)} scenarios, {failed} different; {len(with_lua)} more need Lua")
     return 1 if failed else 0
 
 
