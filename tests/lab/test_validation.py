@@ -38,3 +38,22 @@ def test_valid_directives_pass() -> None:
         'config b: replicaof {a}\nconfig *: save ""\nconfig a: rename-command GET G\n'
         "config *: user bob on >secret ~* +@all\nconfig b: repl-diskless-sync-delay 0"
     )
+
+
+@pytest.mark.parametrize(
+    ("servers", "line"),
+    [
+        ("nodes a", "auto-failover-on-shutdown yes"),
+        ("raft a b c", "appendonly yes"),
+        ("cluster 1 x 2", "replicaof localhost 7000"),
+    ],
+)
+def test_a_line_that_does_not_fit_the_kind_of_group_is_named(servers: str, line: str) -> None:
+    scenario = parse_scenario(f"{servers}\nconfig *: hz 5\nconfig *: {line}\nconfig *: hz 6\n")
+    with pytest.raises(ScenarioError, match=f"line 3: {line}: "):
+        check_config(scenario, scenario.nodes)
+
+
+def test_a_cluster_accepts_a_directive_that_needs_one() -> None:
+    scenario = parse_scenario("cluster 1 x 2\nconfig *: auto-failover-on-shutdown yes\n")
+    check_config(scenario, scenario.nodes)

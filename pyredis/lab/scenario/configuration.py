@@ -36,6 +36,16 @@ def resolve(text: str, scenario: Scenario) -> str:
     return text
 
 
+def mode_directives(scenario: Scenario) -> list[str]:
+    """Return the lines that make a simulated node a member of a cluster or a Raft group, if any."""
+    if scenario.is_cluster:
+        return ["cluster-enabled yes"]
+    if scenario.is_raft:
+        members = " ".join(f"{each}:{PORT}" for each in scenario.nodes)
+        return [f"raft-nodes {members}"]
+    return []
+
+
 def directives(scenario: Scenario, name: str) -> list[str]:
     """Return the lines of a node's configuration file: lab defaults, scenario lines, fixed lines.
 
@@ -43,10 +53,9 @@ def directives(scenario: Scenario, name: str) -> list[str]:
     """
     lines = [resolve(each, scenario) for each in scenario.directives(name)]
     if scenario.is_cluster:
-        return ["hz 1", *CLUSTER_DEFAULTS, *lines, *LAB_DIRECTIVES, "cluster-enabled yes"]
+        return ["hz 1", *CLUSTER_DEFAULTS, *lines, *LAB_DIRECTIVES, *mode_directives(scenario)]
     if scenario.is_raft:
-        members = " ".join(f"{each}:{PORT}" for each in scenario.nodes)
-        return ["hz 1", 'save ""', *lines, *LAB_DIRECTIVES, f"raft-nodes {members}"]
+        return ["hz 1", 'save ""', *lines, *LAB_DIRECTIVES, *mode_directives(scenario)]
     if name in scenario.sentinels:
         return [*SENTINEL_DEFAULTS, f"sentinel announce-ip {name}", *lines, *SENTINEL_DIRECTIVES]
     if scenario.sentinels:
