@@ -68,6 +68,10 @@ DIFFERENCES: Final = {
     "test_config_set_for_search_module": "search has only the dialects 1 and 2",
     "test_info_with_modules": "only INFO search has the fields of search",
     "test_search_query_with_timeout": "forces a timeout with _FT.DEBUG, which pyredis lacks",
+    **dict.fromkeys(
+        ("test_search_resp3_bytes_keys", "test_aggregate_resp3_bytes_keys"),
+        "needs the client's default protocol, which --protocol 3 replaces",
+    ),
 }
 """Why these tests of modules fail here. They fail on the reference too, since it has no modules."""
 
