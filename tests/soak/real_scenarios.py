@@ -21,6 +21,7 @@ import re
 import subprocess
 import sys
 from collections import Counter
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from fnmatch import fnmatch
 from pathlib import Path
@@ -30,7 +31,11 @@ from pyredis.testbed.run import SimulationOnlyError, check_possible
 from pyredis.tools.lab import SHIPPED
 from tests.support import ROOT
 
+Run = tuple[Path, str]
+"""A scenario, and the values of ``--server`` for it."""
+
 FOLDERS = (SHIPPED, *(ROOT / "tests" / each / "scenarios" for each in ("", "cluster", "soak")))
+_LARGE = 15  # servers
 _PROGRESS = re.compile(r"\d+ of [\d.]+ s: \d+ of \d+ servers running, \d+ writes acknowledged")
 
 
@@ -59,8 +64,19 @@ def judge(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]
     lines = [each.strip() for each in done.stdout.splitlines()]
     late = [each for each in lines if each.startswith("late by")]
     if done.returncode:
-        return "FAILS", late + [each for each in lines if each.startswith("FAILED")]
+        # No seed repeats a run of real processes, so its story is the only record of the cause.
+        return "FAILS", lines
     return "late" if late else "holds", late
+
+
+def judge_all(runs: list[Run], options: argparse.Namespace) -> Iterator[tuple[Run, str, list[str]]]:
+    """Yield each run with its verdict and reasons."""
+    large = [run for run in runs if len(parse_scenario(run[0].read_text()).servers) >= _LARGE]
+    small = [run for run in runs if run not in large]
+    # A large group needs more than a core. Beside other runs, its nodes and theirs would time out.
+    for part, jobs in ((small, options.jobs), (large, 1)):
+        with ThreadPoolExecutor(jobs) as pool:
+            yield from pool.map(lambda run: (run, *judge(options.rest, *run)), part)
 
 
 def main() -> int:
@@ -85,16 +101,10 @@ def main() -> int:
     if not runs:
         parser.error("there is no such scenario")
     counts: Counter[str] = Counter()
-    with ThreadPoolExecutor(options.jobs) as pool:
-        results = pool.map(lambda run: judge(options.rest, *run), runs)
-        for (path, servers), (verdict, reasons) in zip(runs, results, strict=True):
-            counts[verdict] += 1
-            print(
-                f"{verdict:8}{path.stem} {servers}".rstrip(),
-                *reasons,
-                sep="\n          ",
-                flush=True,
-            )
+    for (path, servers), verdict, reasons in judge_all(runs, options):
+        counts[verdict] += 1
+        heading = f"{verdict:8}{path.stem} {servers}".rstrip()
+        print(heading, *reasons, sep="\n          ", flush=True)
     print(", ".join(f"{verdict} {count}" for verdict, count in counts.items()))
     return 1 if counts["FAILS"] else 0
 
