@@ -12,6 +12,9 @@ can lose a write. ``--mixed`` runs groups of pyredis and Redis, one for each lin
 
 Arguments after ``--`` are passed to ``pyredis lab run --real``. A scenario passes, passes late
 (within ``--patience``), fails, or is refused with a reason. The exit status is 1 if one fails.
+
+Without ``--patience``, an expectation may be 2 seconds late, or 30 after a split vote. On real
+processes only chance prevents a split vote, as in Redis, and it costs twice ``failover-timeout``.
 """
 
 from __future__ import annotations
@@ -36,6 +39,8 @@ Run = tuple[Path, str]
 
 FOLDERS = (SHIPPED, *(ROOT / "tests" / each / "scenarios" for each in ("", "cluster", "soak")))
 _LARGE = 15  # servers
+_LATE_MAX_S = 2
+_SPLIT_VOTE_S = 30
 _PROGRESS = re.compile(r"\d+ of [\d.]+ s: \d+ of \d+ servers running, \d+ writes acknowledged")
 
 
@@ -48,6 +53,14 @@ def mixtures(path: Path, options: argparse.Namespace) -> list[str]:
     return [f"redis-server{sentinels}" if options.redis else ""]
 
 
+def is_too_late(story: str) -> bool:
+    """Return whether a run has missed a time by more than is usual, and had no split vote."""
+    delays_s = map(float, re.findall(r"late by ([\d.]+) s", story))
+    # The story says "similarly" if further candidates have lost, too.
+    has_split_vote = re.search(r"lost the election in epoch .*; similarly", story)
+    return max(delays_s, default=0) > _LATE_MAX_S and not has_split_vote
+
+
 def judge(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]:
     """Run a scenario; returns the verdict and its reasons."""
     scenario = parse_scenario(path.read_text())
@@ -57,13 +70,16 @@ def judge(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]
         return "refused", [str(error)]
     command = [str(Path(sys.executable).with_name("pyredis")), "lab", "run", str(path), "--real"]
     command += ["--trust", *(f"--server={each}" for each in servers.split())]
+    has_patience = any(each.startswith("--patience") for each in options)
+    if not has_patience:
+        command.append(f"--patience={_SPLIT_VOTE_S}")
     done = subprocess.run([*command, *options], capture_output=True, text=True)
     errors = [each for each in done.stderr.splitlines() if not _PROGRESS.fullmatch(each)]
     if errors or not done.stdout:
         return "FAILS", errors
     lines = [each.strip() for each in done.stdout.splitlines()]
     late = [each for each in lines if each.startswith("late by")]
-    if done.returncode:
+    if done.returncode or (not has_patience and is_too_late(done.stdout)):
         # No seed repeats a run of real processes, so its story is the only record of the cause.
         return "FAILS", lines
     return "late" if late else "holds", late

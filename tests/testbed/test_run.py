@@ -319,3 +319,19 @@ def test_the_long_job_understands_the_output_of_a_run(
     found, reasons = real_scenarios.judge(["--patience", "0"], path, servers="")
     assert found == verdict, reasons
     assert bool(reasons) == (verdict == "FAILS")
+
+
+@pytest.mark.parametrize(
+    ("story", "is_too_late"),
+    [
+        ("passed", False),
+        ("late by 2.00 s", False),
+        ("late by 0.10 s\nlate by 2.01 s", True),
+        ("late by 9.00 s\ns lost the election in epoch 1 (votes needed: 2)", True),
+        ("late by 9.00 s\ns lost the election in epoch 1 (votes needed: 2); similarly t", False),
+    ],
+)
+def test_the_long_job_allows_more_time_only_after_a_split_vote(
+    story: str, *, is_too_late: bool
+) -> None:
+    assert real_scenarios.is_too_late(story) == is_too_late
