@@ -243,6 +243,7 @@ class Result(NamedTuple):
     report: Report
     failure: str  # how the group has failed; "" if it has survived
     why_is_wrong: bool
+    logs: str  # No seed repeats the timing, so only these can explain a wrong verdict.
 
     @property
     def judgment(self) -> str:
@@ -289,8 +290,17 @@ def run(case: Case, uses_redis: bool = False) -> Result:
         if successor is None:
             witness = next(each for each in (*group.sentinels, *group.servers) if each.is_up)
             is_blind = not uses_redis and _sees_no_problem(_why(witness))
-            return Result(case, report, "no failover", is_blind)
-        return Result(case, report, _aftermath(primary, successor, connected), is_ruled_out)
+            return Result(case, report, "no failover", is_blind, _logs(group))
+        failure = _aftermath(primary, successor, connected)
+        return Result(case, report, failure, is_ruled_out, _logs(group))
+
+
+def _logs(group: local.LocalGroup) -> str:
+    return "\n".join(
+        f"    {member}: {line}"
+        for member in group.members
+        for line in member.read_log().splitlines()
+    )
 
 
 def _run_in_worker(case: Case, uses_redis: bool) -> Result:
@@ -378,6 +388,8 @@ def main() -> int:
             for finding in result.report.findings:
                 if finding.level is not Level.WARNING:
                     print(f"    {finding.level}: {finding.seen}")
+            if result.judgment.startswith("WRONG"):
+                print(result.logs)
             sys.stdout.flush()
     print(*(f"{count:4} {judgment}" for judgment, count in counts.most_common()), sep="\n")
     return int(any(judgment.startswith("WRONG") for judgment in counts))
