@@ -31,6 +31,13 @@ def test_long_scenario(path: Path) -> None:
     assert not Runner().run(parse_scenario(path.read_text(), path.name), 1).violations
 
 
+def test_scenarios_for_mixed_groups_ask_for_no_extension() -> None:
+    """Redis does not start with that directive, which only a long job would notice."""
+    mixed = [path for path in FILES + LONG_FILES if "# mixture:" in path.read_text()]
+    assert mixed
+    assert not [path.name for path in mixed if "set ha-extensions" in path.read_text()]
+
+
 def harm_of(path: Path, extensions: str) -> tuple[int, int]:
     """Return the lost writes and the longest outage, in microseconds, of a run that must pass."""
     scenario = parse_scenario(f"{path.read_text()}set ha-extensions {extensions}\n")
