@@ -32,6 +32,7 @@ from pyredis.testbed.routes import Routes
 
 _REPLY_S: Final = 5.0
 _START_POLL_S: Final = 0.02
+_CANCEL_S: Final = 1.0
 
 
 class ObservedGroup(ABC):
@@ -49,11 +50,10 @@ class ObservedGroup(ABC):
         self.watchdog = Watchdog(home)
         self.process_group = self.watchdog.process_group  # its members end with the program
         self._folder = keep or home
-        self._runner = asyncio.Runner(loop_factory=asyncio.SelectorEventLoop)
         self._clients = clients
         self._alive: set[str] = set()  # started, and their end has not been noticed
         self.kind = kind
-        self.loop = self._runner.get_loop()
+        self.loop = asyncio.SelectorEventLoop()
         self.hub = Hub(Directory())
         self.routes = Routes()
         self.processes: dict[str, Member] = {}
@@ -78,9 +78,26 @@ class ObservedGroup(ABC):
 
     def close(self) -> None:
         """Kill all processes, and remove the directory ``home``."""
-        with contextlib.closing(self.watchdog), contextlib.closing(self.hub), self._runner:
+        with contextlib.closing(self.watchdog), contextlib.closing(self.hub):
             for process in self.processes.values():
                 process.close()
+            self._close_loop()
+
+    def _close_loop(self) -> None:
+        """End the tasks and close the loop. Unlike ``asyncio.Runner``, this works after Ctrl-C."""
+        loop = self.loop
+        tasks = asyncio.all_tasks(loop)
+        for task in tasks:
+            task.cancel()
+        # An interrupted wait may have left its request to stop the loop. One iteration uses it up.
+        loop.stop()
+        loop.run_forever()
+        if tasks:
+            # The interrupt may have hit the callback that wakes a task, which then never ends.
+            loop.run_until_complete(asyncio.wait(tasks, timeout=_CANCEL_S))
+        loop.run_until_complete(loop.shutdown_asyncgens())
+        loop.run_until_complete(loop.shutdown_default_executor())
+        loop.close()
 
     def sleep(self, seconds: float) -> None:
         """Run the event loop for ``seconds``, then notice the processes that have ended."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import itertools
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -56,3 +58,33 @@ def test_a_later_action_is_in_progress_until_it_is_applied(
             operator.wait(0)
         assert len(applied_s) == 1
         assert applied_s[0] >= began_s + 0.03
+
+
+def interrupt_callback(patch: pytest.MonkeyPatch, number: int, *, has_run: bool) -> None:
+    """Raise KeyboardInterrupt just before or after the event loop's callback with this number."""
+    run = asyncio.Handle._run
+    numbers = itertools.count()
+
+    def run_or_interrupt(handle: asyncio.Handle) -> None:
+        is_hit = next(numbers) == number
+        if has_run or not is_hit:
+            run(handle)
+        if is_hit:
+            raise KeyboardInterrupt
+
+    patch.setattr(asyncio.Handle, "_run", run_or_interrupt)
+
+
+@pytest.mark.parametrize("has_run", [False, True])
+@pytest.mark.parametrize("number", [1, 2, 3], ids=["timer", "task", "stop"])
+def test_a_group_closes_wherever_ctrl_c_has_hit_its_loop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int, *, has_run: bool
+) -> None:
+    monkeypatch.setattr(group_module, "_CANCEL_S", 0.01)
+    (home := tmp_path / "home").mkdir()
+    group = PlainGroup("replication", (), home, None)
+    group.loop.run_until_complete(asyncio.to_thread(int))  # The start of a node uses a thread, too.
+    interrupt_callback(monkeypatch, number, has_run=has_run)
+    with pytest.raises(KeyboardInterrupt), closing(group):
+        group.sleep(0.001)
+    assert group.loop.is_closed()
