@@ -18,6 +18,7 @@ from pyredis import local
 from pyredis.protocol.requests import RequestReader
 
 _READ_BYTES: Final = 1 << 16
+_MORE: Final = getattr(socket, "MSG_MORE", 0)  # only on Linux
 _ENDS_OF_MULTI: Final = (b"EXEC", b"DISCARD")
 
 
@@ -104,6 +105,7 @@ class _Proxy:
             self._site.server.call("SCRIPT", "FLUSH")
 
     def _reply(self, server: socket.socket, client: socket.socket, faults: list[str]) -> None:
+        process = self._site.server.popen
         with contextlib.suppress(OSError):
             while (data := server.recv(_READ_BYTES)) and faults != ["lost-reply"]:
                 if faults == ["empty-restart"]:
@@ -114,7 +116,10 @@ class _Proxy:
                     faults.clear()
                     self._site.lose_unsaved_writes()
                 if faults != ["late-reply"]:
-                    client.sendall(data)
+                    # After a crash, the reply and the end of the connection go in one packet.
+                    # Otherwise chance would decide whether the client's pool notices the end.
+                    has_crashed = process.returncode is not None
+                    client.sendall(data, _MORE if has_crashed else 0)
         with contextlib.suppress(OSError):
             client.shutdown(socket.SHUT_RDWR)
 
