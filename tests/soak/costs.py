@@ -14,6 +14,9 @@ shortest time counts. An input also fails if the server ends, hangs or reports a
 
 With ``--large`` or ``--keys``, an input may take 250 ms, or ten times as long as in Redis.
 
+A search query may block the server until its timeout, by default for a second. Here the timeout is
+100 ms, so a query fails this check if it overruns its deadline.
+
 A case is determined by its seed and number. The redis-server is the one on the path. If it lacks a
 command, it refuses it at once, so the limit is then absolute, as for those of a cluster node.
 """
@@ -49,6 +52,7 @@ _OPTIONS: Final = (
     *("--proto-max-bulk-len", "16mb"),
     *("--sanitize-dump-payload", "yes"),
 )
+_SEARCH: Final = ("--search-timeout", "100")
 _CLUSTER: Final = ("--cluster-enabled", "yes", "--cluster-require-full-coverage", "no")
 
 
@@ -76,7 +80,8 @@ class Side:
     def __init__(self, kind: str, scale: Scale, is_cluster: bool = False) -> None:
         self.scale = scale
         self.has_day = False
-        self.server = Server(kind, *_OPTIONS, *(_CLUSTER if is_cluster else ()))
+        options = _OPTIONS + _SEARCH if kind == "ours" else _OPTIONS
+        self.server = Server(kind, *options, *(_CLUSTER if is_cluster else ()))
         self.other = self._connect()
         self.writes_left = 0  # until the data is recreated
         if is_cluster:
@@ -152,14 +157,18 @@ class Side:
                 )
                 if not (ready or room):
                     raise TimeoutError
-                if room:
-                    wire = wire[sender.send(wire) :]
-                    idle_pings = 0
-                if sender in ready:
-                    replies += (data := sender.recv(1 << 20))
-                    # The server closes the connection for QUIT, or if a limit was exceeded.
-                    is_open = bool(data) and not replies.endswith(_MARK + b"\r\n")
-                    idle_pings = 0
+                try:
+                    if room:
+                        wire = wire[sender.send(wire) :]
+                        idle_pings = 0
+                    if sender in ready:
+                        replies += (data := sender.recv(1 << 20))
+                        # The server closes the connection for QUIT, or if a limit was exceeded.
+                        is_open = bool(data) and not replies.endswith(_MARK + b"\r\n")
+                        idle_pings = 0
+                except ConnectionError:
+                    # With unread input, that close is a reset. The other client would see a crash.
+                    is_open = False
             worst_s = max(worst_s, self._clock_s() - started_s)
             if not other.recv(100):
                 raise ConnectionResetError
