@@ -15,7 +15,7 @@ shortest time counts. An input also fails if the server ends, hangs or reports a
 With ``--large`` or ``--keys``, an input may take 250 ms, or ten times as long as in Redis.
 
 A search query may block the server until its timeout, by default for a second. Here the timeout is
-100 ms, so a query fails this check if it overruns its deadline.
+50 ms, so a query fails this check if it overruns its deadline.
 
 A case is determined by its seed and number. The redis-server is the one on the path. If it lacks a
 command, it refuses it at once, so the limit is then absolute, as for those of a cluster node.
@@ -52,7 +52,7 @@ _OPTIONS: Final = (
     *("--proto-max-bulk-len", "16mb"),
     *("--sanitize-dump-payload", "yes"),
 )
-_SEARCH: Final = ("--search-timeout", "100")
+_SEARCH: Final = ("--search-timeout", "50")
 _CLUSTER: Final = ("--cluster-enabled", "yes", "--cluster-require-full-coverage", "no")
 
 
