@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from compat.scenarios import recording
-from compat.scenarios.cases import make_case
+from compat.scenarios.cases import cases, make_case
 from compat.scenarios.known import KNOWN
 from compat.scenarios.measure import Run, aliases, sample, simulated
 from compat.scenarios.verdict import differences
@@ -29,6 +29,15 @@ def test_the_simulator_agrees_with_redis(name: str) -> None:
 def test_the_extensions_differ_from_redis() -> None:
     text, theirs = RECORDED["cluster-extensions/addresses"]
     assert "outage" in differences(sample(partial(simulated, text, extensions="all")), theirs)
+
+
+@pytest.mark.slow
+@pytest.mark.linux("real processes use several loopback addresses")
+def test_the_recording_has_every_scenario_as_it_is_now() -> None:
+    recorded = {(name, each.text) for name, each in RECORDED.items()}
+    possible = [each for each in cases() if not each.obstacle]
+    missing = [each.name for each in possible if (each.name, each.text) not in recorded]
+    assert not missing, "run: python -m compat.scenarios --record"
 
 
 def test_few_scenarios_are_known_to_differ() -> None:
