@@ -12,7 +12,7 @@ from pyredis.data.codec.encoding import Encoder
 from pyredis.data.codec.legacy import decode_ziplist
 from pyredis.data.codec.lzf import decompress
 from pyredis.data.codec.repeated import LOOSE, Layout
-from tests.soak.fuzz_restore import costs_too_much, mutant, read
+from tests.soak.fuzz_restore import costs_too_much, mutant, needs_too_much_memory, read
 from tests.support import new_client
 from tests.support.payloads import (
     expanding,
@@ -59,6 +59,16 @@ def test_a_stream_entry_with_repeated_integers_is_decoded_cheaply() -> None:
     payload = seal(b"\x0f\1" + string(raw_id(1)) + Encoder(True).string(node) + b"\1\x09\0\0")
     assert costs_too_much(payload) == ""
     assert read(payload) is not None
+
+
+def test_a_stream_that_repeats_one_entry_is_refused_with_bounded_memory() -> None:
+    count = 60_000
+    head = b"".join(listpack.encode_entries([count, 0, 1, b"f", 0]))
+    entry = b"".join(listpack.encode_entries([2, 0, 0, 7, 4]))
+    node = string(raw_id(1)) + expanding_listpack(head, entry, count)
+    payload = seal(b"\x0f\1" + node + b"\1\x09\0\0")
+    assert read(payload) is None
+    assert needs_too_much_memory(payload) == ""
 
 
 def test_false_size_is_detected_early() -> None:

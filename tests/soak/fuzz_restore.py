@@ -98,6 +98,17 @@ def costs_too_much(payload: bytes) -> str:
     return ""
 
 
+def needs_too_much_memory(payload: bytes) -> str:
+    """Return a description of the problem if decoding a payload allocates too much."""
+    tracemalloc.start()
+    read(payload)
+    peak = tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+    if peak > BYTES_FREE + BYTES_PER_BYTE * len(payload):
+        return f"{peak} bytes of memory for {len(payload)}"
+    return ""
+
+
 def main() -> int:
     """Run the search. Return 1 if a payload costs too much."""
     parser = argparse.ArgumentParser(
@@ -114,14 +125,7 @@ def main() -> int:
         start = time.process_time()
         read(payload)
         took_ms = (time.process_time() - start) * 1000
-        tracemalloc.start()
-        read(payload)
-        peak = tracemalloc.get_traced_memory()[1]
-        tracemalloc.stop()
-        told = costs_too_much(payload)
-        if peak > BYTES_FREE + BYTES_PER_BYTE * len(payload):
-            told += f" {peak} bytes of memory for {len(payload)}"
-        if told:
+        if told := costs_too_much(payload) or needs_too_much_memory(payload):
             print(told, payload.hex()[:400])
             status = 1
         worst = sorted([*worst, (took_ms, f"{len(payload)} bytes", payload.hex()[:80])])[-5:]

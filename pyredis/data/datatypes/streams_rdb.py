@@ -280,9 +280,11 @@ def _fill_by_columns(node: StreamNode, entries: Sequence[Any]) -> bool:
     count, extra = divmod(len(entries), step)
     if extra or count < width:
         return False
-    flags, all_ms, all_seq, lengths = (entries[at::step] for at in (0, 1, 2, step - 1))
-    if flags.count(_SAME_FIELDS) != count or lengths.count(step - 1) != count:
+    has_same_fields = entries[0::step].count(_SAME_FIELDS) == count
+    has_right_lengths = entries[step - 1 :: step].count(step - 1) == count
+    if not (has_same_fields and has_right_lengths):
         return False
+    all_ms, all_seq = entries[1::step], entries[2::step]
     if bytes in map(type, chain(all_ms, all_seq)):
         return False
     node.ids = _ascending_ids(node.first_id, all_ms, all_seq)
