@@ -108,9 +108,12 @@ def _no_switch(what: str) -> NoReturn:
 def _check_prefixes(prefixes: list[bytes], existing: Prefixes) -> None:
     """Raise Error if a client's prefixes overlap: a key would be reported twice. O(n log n)."""
     overlapping = _overlapping(prefixes)
+    # As in Redis, BCAST without PREFIX adds the empty prefix without this check. It overlaps every
+    # other one, but ``overlap`` looks only at neighbors.
+    has_empty = existing.of(b"") is not None
     for at, prefix in enumerate(prefixes):
         kind = b"an existing"
-        other = existing.overlap(prefix)
+        other = b"" if has_empty else existing.overlap(prefix)
         if other is None and prefix in overlapping:
             kind = b"another provided"
             later = (each for each in prefixes[at + 1 :] if _overlap(prefix, each))

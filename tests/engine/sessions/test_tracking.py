@@ -597,6 +597,13 @@ def test_table_eviction_is_incremental() -> None:
     assert sorted([*invalidated, *tracking.keys], key=int) == [b"%d" % n for n in range(1000)]
 
 
+@pytest.mark.parametrize("prefix", ["a", "b", "bb", "c"])
+def test_every_prefix_overlaps_a_later_broadcast_of_all_keys(peer: NewPeer, prefix: str) -> None:
+    one = peer().run("CLIENT TRACKING ON BCAST PREFIX b").run("CLIENT TRACKING ON BCAST")
+    one.run(f"CLIENT TRACKING ON BCAST PREFIX {prefix}")
+    assert b"an existing prefix ''" in one.received()[-1]
+
+
 # Randomized tests
 
 
