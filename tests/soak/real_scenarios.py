@@ -15,6 +15,7 @@ Arguments after ``--`` are passed to ``pyredis lab run --real``. A scenario pass
 
 Without ``--patience``, an expectation may be 2 seconds late, or 30 after a split vote. On real
 processes only chance prevents a split vote, as in Redis, and it costs twice ``failover-timeout``.
+It also changes the epochs, so a run that fails after one gets a second attempt, which is reported.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ FOLDERS = (SHIPPED, *(ROOT / "tests" / each / "scenarios" for each in ("", "clus
 _LARGE = 15  # servers
 _LATE_MAX_S = 2
 _SPLIT_VOTE_S = 30
+_SPLIT_VOTE = re.compile(r"lost the election in epoch .*; similarly")  # several have lost
 _PROGRESS = re.compile(r"\d+ of [\d.]+ s: \d+ of \d+ servers running, \d+ writes acknowledged")
 
 
@@ -56,9 +58,7 @@ def mixtures(path: Path, options: argparse.Namespace) -> list[str]:
 def is_too_late(story: str) -> bool:
     """Return whether a run has missed a time by more than is usual, and had no split vote."""
     delays_s = map(float, re.findall(r"late by ([\d.]+) s", story))
-    # The story says "similarly" if further candidates have lost, too.
-    has_split_vote = re.search(r"lost the election in epoch .*; similarly", story)
-    return max(delays_s, default=0) > _LATE_MAX_S and not has_split_vote
+    return max(delays_s, default=0) > _LATE_MAX_S and not _SPLIT_VOTE.search(story)
 
 
 def judge(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]:
@@ -85,6 +85,15 @@ def judge(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]
     return "late" if late else "holds", late
 
 
+def judge_with_retry(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]:
+    """Like ``judge``, with a second attempt if the first has failed after a split vote."""
+    verdict, reasons = judge(options, path, servers)
+    if verdict != "FAILS" or not any(map(_SPLIT_VOTE.search, reasons)):
+        return verdict, reasons
+    verdict, later_reasons = judge(options, path, servers)
+    return verdict, [*reasons, f"second attempt after a split vote: {path.stem}", *later_reasons]
+
+
 def judge_all(runs: list[Run], options: argparse.Namespace) -> Iterator[tuple[Run, str, list[str]]]:
     """Yield each run with its verdict and reasons."""
     large = [run for run in runs if len(parse_scenario(run[0].read_text()).servers) >= _LARGE]
@@ -92,7 +101,7 @@ def judge_all(runs: list[Run], options: argparse.Namespace) -> Iterator[tuple[Ru
     # A large group needs more than a core. Beside other runs, its nodes and theirs would time out.
     for part, jobs in ((small, options.jobs), (large, 1)):
         with ThreadPoolExecutor(jobs) as pool:
-            yield from pool.map(lambda run: (run, *judge(options.rest, *run)), part)
+            yield from pool.map(lambda run: (run, *judge_with_retry(options.rest, *run)), part)
 
 
 def main() -> int:
