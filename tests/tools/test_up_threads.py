@@ -261,7 +261,7 @@ def test_kept_cluster_starts_although_a_node_stays_down(tmp_path: Path) -> None:
     home, kept = tmp_path / "home", tmp_path / "kept"
     home.mkdir()
     with closing(WatchedGroup(layout.clustered(1, 1, 1, 1000), home, kept)) as group:
-        group.loop = SimpleNamespace(time=iter(range(1000)).__next__)
+        group.loop.time = iter(range(1000)).__next__
         group.is_polled = True
         group.sleep = lambda seconds: None
         group._after_stage(max(node.stage for node in group.layout.nodes))
