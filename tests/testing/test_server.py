@@ -20,6 +20,7 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
+from pyredis.local import wait_until
 from pyredis.testing import FakeRedis, Server, UsageError
 from tests.support.systems import descriptors
 from tests.testing.helpers import shares, wait_until_blocked
@@ -332,7 +333,8 @@ def test_a_lost_reply_in_a_pipeline(server: Server, connect: Connect, transactio
     with pytest.raises(redis.ConnectionError):
         # The client sends this in several pieces, and the first one loses its reply.
         client.pipeline(transaction).incr("n").set("big", b"x" * 300_000).incr("n").execute()
-    assert client.get("n") == b"2"
+    # A new connection can overtake the pieces that are still in the old one's socket.
+    wait_until(lambda: client.get("n") == b"2", 10, "the rest of the pipeline has run")
 
 
 def test_a_lost_reply_of_a_blocking_command(server: Server, connect: Connect) -> None:

@@ -35,6 +35,7 @@ def server() -> Iterator[local.Member]:
 
 
 def test_commands_are_counted(server: local.Member) -> None:
+    server.call("CONFIG", "RESETSTAT")  # Without /proc, the wait for the start has sent INFO.
     server.call("SET", "a", "1", "EX", 100)
     server.call("MGET", "a", "b", "c")
     with pytest.raises(ResponseError):
