@@ -167,7 +167,7 @@ class Side:
                         is_open = bool(data) and not replies.endswith(_MARK + b"\r\n")
                         idle_pings = 0
                 except ConnectionError:
-                    # With unread input, that close is a reset. The other client would see a crash.
+                    # A close with unread input is a reset. A crash still shows in the PINGs.
                     is_open = False
             worst_s = max(worst_s, self._clock_s() - started_s)
             if not other.recv(100):

@@ -15,7 +15,7 @@ Arguments after ``--`` are passed to ``pyredis lab run --real``. A scenario pass
 
 Without ``--patience``, an expectation may be 2 seconds late, or 30 after a split vote. On real
 processes only chance prevents a split vote, as in Redis, and it costs twice ``failover-timeout``.
-It also changes the epochs, so a run that fails after one gets a second attempt, which is reported.
+It also changes the epochs, so a run that then misses its ``config-epoch`` gets a second attempt.
 """
 
 from __future__ import annotations
@@ -86,9 +86,10 @@ def judge(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]
 
 
 def judge_with_retry(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]:
-    """Like ``judge``, with a second attempt if the first has failed after a split vote."""
+    """Like ``judge``, with a second attempt if a split vote has changed an expected epoch."""
     verdict, reasons = judge(options, path, servers)
-    if verdict != "FAILS" or not any(map(_SPLIT_VOTE.search, reasons)):
+    has_wrong_epoch = any(re.match("FAILED .*: expect config-epoch ", each) for each in reasons)
+    if not has_wrong_epoch or not any(map(_SPLIT_VOTE.search, reasons)):
         return verdict, reasons
     verdict, later_reasons = judge(options, path, servers)
     return verdict, [*reasons, f"second attempt after a split vote: {path.stem}", *later_reasons]
