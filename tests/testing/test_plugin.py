@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from pyredis.local import free_port
 from pyredis.testing import Server, UsageError
 from pyredis.testing.external import ExternalServer, claim
 from tests.support import RedisProcess
@@ -169,7 +170,7 @@ def test_clients_of_the_url_are_like_those_of_a_server(server: Server) -> None:
 
 
 def test_a_fixed_address_is_refused_under_xdist(run_pytest_here: RunPytest) -> None:
-    options = "-pxdist.plugin", "-n2", "-o", "pyredis_config=port 6379"
+    options = "-pxdist.plugin", "-n2", "-o", f"pyredis_config=port {free_port()}"
     result = run_pytest_here("", *options)
     assert result.returncode == pytest.ExitCode.USAGE_ERROR
     assert "so pyredis_config cannot fix the port." in result.stdout

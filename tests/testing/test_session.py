@@ -255,6 +255,12 @@ def test_it_has_the_interface_of_a_server(server: SessionServer) -> None:
     assert server.client().get("kept") == b"1"
 
 
+def test_a_fake_client_does_not_find_a_stopped_server() -> None:
+    server = SessionServer([])
+    server.stop()
+    assert FakeRedis("localhost", server.port).ping()  # A new FakeServer replies.
+
+
 def test_a_stranger_cannot_control_it(server: SessionServer) -> None:
     with socket.create_connection(("127.0.0.1", server._control_port)) as sock:
         sock.sendall(bytes(16))

@@ -61,7 +61,7 @@ class SessionServer(Endpoint, Closing):
         self._process.stdin.write(marshal.dumps((self._secret, lines)))
         answer = self._process.stdout.readline().decode(errors="replace").strip()
         if not answer.isdecimal():
-            self.stop()
+            self._end_process()
             raise UsageError(answer or "The process of the session's server has failed to start.")
         self._control_port = int(answer)
         self._host, self._port, self._login, self._url = self.call("describe", "endpoint")
@@ -72,9 +72,13 @@ class SessionServer(Endpoint, Closing):
 
     def stop(self) -> None:
         """End the process, at the end of the session."""
+        current.servers.pop(self._port, None)
         self._end_retries()
         self._close_clients()
         self._idle.clear()
+        self._end_process()
+
+    def _end_process(self) -> None:
         with importing(), self._process as process, contextlib.suppress(OSError):
             assert process.stdin is not None
             process.stdin.write(b"!")
