@@ -79,13 +79,17 @@ class ObservedGroup(ABC):
     def close(self) -> None:
         """Kill all processes, and remove the directory ``home``."""
         with contextlib.closing(self.watchdog), contextlib.closing(self.hub):
-            for process in self.processes.values():
-                process.close()
-            self._close_loop()
+            try:
+                for process in self.processes.values():
+                    process.close()
+            finally:
+                self._close_loop()
 
     def _close_loop(self) -> None:
         """End the tasks and close the loop. Unlike ``asyncio.Runner``, this works after Ctrl-C."""
         loop = self.loop
+        if loop.is_closed():
+            return
         tasks = asyncio.all_tasks(loop)
         for task in tasks:
             task.cancel()
