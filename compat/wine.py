@@ -34,7 +34,8 @@ PYTHON_VERSION: Final = "3.12"
 TEST_PACKAGES: Final = ("pytest", "pytest-timeout", "colorama", "redis", "time-machine")
 TESTS: Final = "tests/platforms/test_end_to_end.py"
 QUICK_PYTHON_VERSION: Final = "3.11"  # newer ones copy files with a call that Wine 8 lacks
-QUICK_LIMITS: Final = ("cryptography<43", "grimp<3.3")  # newer ones need a DLL that Wine 8 lacks
+# Newer releases need a DLL or a function that Wine 8 lacks.
+QUICK_LIMITS: Final = ("cryptography<43", "grimp<3.3", "numpy<2")
 LAB_RUNS: Final = (("first-failover",), ("cluster-failover", "--seed", "2"))
 LIMIT_S: Final = 900.0
 QUICK_LIMIT_S: Final = 3600.0
