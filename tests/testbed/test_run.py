@@ -335,3 +335,27 @@ def test_the_long_job_allows_more_time_only_after_a_split_vote(
     story: str, *, is_too_late: bool
 ) -> None:
     assert real_scenarios.is_too_late(story) == is_too_late
+
+
+SPLIT_VOTE = "8.510 s  s lost the election in epoch 1 (votes needed: 3); similarly w, v and t"
+WRONG_EPOCH = "FAILED at 20.0 expectation (line 16): expect config-epoch mymaster == 1: found '2'"
+LOST_WRITE = "FAILED at 20.0 expectation (line 18): expect lost-writes == 0: found 1"
+
+
+@pytest.mark.parametrize(
+    ("story", "failures", "verdict"),
+    [
+        ([WRONG_EPOCH, SPLIT_VOTE], 1, "holds"),
+        ([WRONG_EPOCH, SPLIT_VOTE], 2, "FAILS"),
+        ([WRONG_EPOCH], 1, "FAILS"),
+        ([LOST_WRITE, SPLIT_VOTE], 1, "FAILS"),
+    ],
+)
+def test_the_long_job_tries_once_more_only_for_the_epoch_of_a_split_vote(
+    monkeypatch: pytest.MonkeyPatch, story: list[str], failures: int, verdict: str
+) -> None:
+    attempts = iter([("FAILS", story)] * failures + [("holds", [])])
+    monkeypatch.setattr(real_scenarios, "judge", lambda *_: next(attempts))
+    found, reasons = real_scenarios.judge_with_retry([], Path("scenario.txt"), servers="")
+    assert found == verdict
+    assert reasons[: len(story)] == story  # The report keeps the first failure.
