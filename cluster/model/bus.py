@@ -10,7 +10,7 @@ messages from ``rules/dispatch.py``, so they would work with another transport.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces.machine import Close, Connect, Send
@@ -28,9 +28,12 @@ DROP_ALL: Final = -2
 class Link:
     """One inbound or outbound bus connection (``clusterLink`` in Redis)."""
 
-    def __init__(self, number: int, now_ms: int, peer: Peer | None, host: str = "") -> None:
+    def __init__(
+        self, number: int, now_ms: int, wall_ms: int, peer: Peer | None, host: str
+    ) -> None:
         self.number = number
         self.since_ms = now_ms
+        self.created_wall_ms = wall_ms  # the same instant as Unix time, for CLUSTER LINKS
         self.peer = peer  # the peer of an outbound link; None if inbound
         self.sender: KnownNode | None = None  # the peer of an inbound link, once it is known
         self.is_open = peer is None
@@ -42,25 +45,26 @@ class Link:
 class Bus:
     """All bus links of one node, with message counters."""
 
-    def __init__(self, actions: list[Action]) -> None:
+    def __init__(self, actions: list[Action], wall_ms: Callable[[], int]) -> None:
         self.links: dict[int, Link] = {}
         self.sent: Counter[int] = Counter()  # messages by type
         self.received: Counter[int] = Counter()
         self.overflows = 0  # links closed by cluster-link-sendbuf-limit
         self.dropped_type = DROP_NONE  # set by DEBUG DROP-CLUSTER-PACKET-FILTER
         self._actions = actions
+        self._wall_ms = wall_ms
         self._count = 0
 
     def open(self, now_ms: int, peer: Peer, host: str, *, tls: bool) -> Link:
         """Ask the driver to connect to ``peer`` at ``host``, an IP address or a host name."""
         self._count += 1
-        peer.link = self.links[self._count] = Link(self._count, now_ms, peer, host)
+        peer.link = self.links[self._count] = Link(self._count, now_ms, self._wall_ms(), peer, host)
         self._actions.append(Connect(self._count, host, peer.bus_port, tls))
         return peer.link
 
     def accept(self, now_ms: int, number: int, host: str, local_host: str) -> None:
         """Register an inbound link."""
-        link = self.links[number] = Link(number, now_ms, None, host)
+        link = self.links[number] = Link(number, now_ms, self._wall_ms(), None, host)
         link.local_host = local_host
 
     def close(self, link: Link) -> None:

@@ -101,7 +101,7 @@ class Cluster:
         self.server = server
         self.now_ms = 0  # the time of the current step, on the monotonic clock
         self.actions: list[Action] = []
-        self.bus = Bus(self.actions)
+        self.bus = Bus(self.actions, server.wall_ms)
         self.extensions: list[Extension] = []  # the selected extensions
 
         # Membership (members.py)

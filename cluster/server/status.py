@@ -220,7 +220,7 @@ def _link(cluster: Cluster, direction: bytes, node: KnownNode, link: Link) -> Ma
     return {
         b"direction": direction,
         b"node": node.id.encode(),
-        b"create-time": link.since_ms + cluster.wall_clock_offset_ms(),
+        b"create-time": link.created_wall_ms,
         b"events": b"rw" if used else b"r",
         b"send-buffer-allocated": allocated,
         b"send-buffer-used": used,

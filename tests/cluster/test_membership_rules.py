@@ -22,7 +22,7 @@ from pyredis.cluster.model.messages import (
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.packets import decode
 from pyredis.cluster.rules import cron, gossip, health, heartbeats, members
-from pyredis.cluster.server import admin
+from pyredis.cluster.server import admin, status
 from tests.cluster.rig import (
     CURRENT_EPOCH,
     NEXT_EPOCH,
@@ -504,3 +504,13 @@ def test_each_second_a_connected_node_without_an_unanswered_ping_is_pinged() -> 
             node.ping_pending_since_ms = None
     assert 15 <= len(rig.sent_to(PING)) <= 20
     assert rig.primary_b not in rig.sent_to(PING)
+
+
+@pytest.mark.parametrize("shift_ms", [1, -3_600_000], ids=["rounding", "clock set back"])
+def test_the_creation_time_of_a_link_never_changes(shift_ms: int) -> None:
+    # Programs compare this field of CLUSTER LINKS to tell whether a link has been replaced.
+    rig = Rig("primary_a")
+    created_ms = rig.server.wall_ms()
+    rig.server.member.wall_ms += shift_ms
+    links: Any = status.links(rig.cluster)
+    assert {link[b"create-time"] for link in links} == {created_ms}
