@@ -295,8 +295,8 @@ def test_screen_shows_events() -> None:
         ("kill", "pyredis up kill: name a node, as in: pyredis up kill node-1"),
         ("--server nowhere", "Program not found: nowhere"),
         ("node-1", "pyredis up: unknown command 'node-1'; see pyredis up --help"),
-        ("sort -r", "pyredis up: unknown command 'sort'; "
-         "to run that program, write: pyredis up -- sort -r"),
+        ("find -x", "pyredis up: unknown command 'find'; "
+         "to run that program, write: pyredis up -- find -x"),
         ("clock node-1 +1h",
          "pyredis up: only the lab's scenarios have 'clock'; see pyredis lab --help"),
         ("--port x", "pyredis up: argument --port: 'x' is not a number from 1 to 65535"),

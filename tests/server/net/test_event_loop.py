@@ -43,6 +43,7 @@ class Rig(Host):
         self.exits: list[int] = []
         self.loop: Any = stack.enter_context(contextlib.closing(asyncio.SelectorEventLoop()))
         self.loop.time = lambda: self.clock.monotonic_ms / 1000
+        self.loop._clock_resolution = 1e-9  # On Windows, timers would run up to 16 ms early.
         self.loop.set_exception_handler(lambda loop, context: self.log.append(str(context)))
         self.server = net.Server(self.node, self.config, self.loop, self.note, self.exits.append)
         stack.callback(self.server.close)

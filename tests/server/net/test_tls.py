@@ -135,6 +135,7 @@ def test_close_notify_disconnects_the_client_immediately(
     assert plain("LPOP", "jobs") == b"one"
 
 
+@pytest.mark.unix("on Windows, the connection ends only with that of TCP; see end_input")
 def test_requests_sent_with_close_notify_are_answered(
     tls_node: TLSNode, trusting: ssl.SSLContext
 ) -> None:
