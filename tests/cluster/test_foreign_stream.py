@@ -5,6 +5,8 @@ The commands are as Redis 8.8 sends them. ``tests/compat/test_slot_migration.py`
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
 
 from pyredis.cluster import configuration
@@ -195,3 +197,11 @@ def test_the_task_of_an_earlier_primary_is_forgotten() -> None:
     replica.report("import:connecting")
     roles.become_replica(replica.cluster, replica.other)
     assert not replica.cluster.transit_slots
+
+
+def test_only_a_change_of_the_slots_in_transit_is_saved() -> None:
+    replica = Replica()
+    with mock.patch.object(type(replica.cluster), "save") as save:
+        replica.report("import:connecting")
+        replica.report("import:connecting")
+    save.assert_called_once_with(is_urgent=True)

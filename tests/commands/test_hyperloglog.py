@@ -386,3 +386,11 @@ def test_pfselftest_finds_a_fault(monkeypatch: pytest.MonkeyPatch) -> None:
     reply = new_client()("PFSELFTEST")
     assert isinstance(reply, ReplyError)
     assert reply.startswith(b"TESTFAILED")
+
+
+@pytest.mark.parametrize(("runs", "reply"), [(hll.REGISTERS, 0), (hll.REGISTERS + 1, CORRUPT)])
+def test_the_longest_sparse_value_has_two_bytes_for_each_register(
+    client: EngineClient, runs: int, reply: object
+) -> None:
+    client("SET", "long", with_opcodes(*[0x40, 0] * runs))  # Each XZERO covers one register.
+    assert client("PFCOUNT", "long", "missing") == reply

@@ -5,8 +5,10 @@ from __future__ import annotations
 import random
 from typing import Any
 
+import pytest
+
 from pyredis.engine.hot_keys import HeavyHitters
-from tests.support import EngineClient, new_client
+from tests.support import DifferentialClient, EngineClient, new_client
 
 
 def report(client: EngineClient) -> dict[bytes, Any]:
@@ -29,6 +31,18 @@ def test_hotkeys_attributes_traffic_to_keys(client: EngineClient) -> None:
     assert report(client)[b"total-net-bytes"] == 2575
     client("HOTKEYS", "RESET")
     assert client("HOTKEYS", "GET") is None
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        *("OTHER 1", "COUNT", "DURATION", "SAMPLE", "SLOTS", "SLOTS 1 0"),
+        *("COUNT 0", "COUNT 65", "DURATION 0", "DURATION 1000001", "SAMPLE 0"),
+    ],
+)
+def test_hotkeys_refuses_options_as_redis_does(both: DifferentialClient, options: str) -> None:
+    assert both("HOTKEYS", "START", "METRICS", 1, "CPU", *options.split()).startswith(b"ERR ")
+    assert both("HOTKEYS", "GET") is None
 
 
 def test_hotkeys_stops_after_its_duration(client: EngineClient) -> None:

@@ -21,6 +21,13 @@ def names(client: EngineClient) -> list[str]:
     return [gate.__name__ for gate in client.session.gates]
 
 
+def test_the_gate_of_a_slow_script_ends_with_the_script(client: EngineClient) -> None:
+    client.engine.begin_busy(Error("BUSY"))
+    assert names(client) == ["script_busy"]
+    client.engine.end_busy()
+    assert names(client) == []
+
+
 def test_a_plain_session_has_no_gates(client: EngineClient) -> None:
     assert names(client) == []
     client("HELLO", 3)

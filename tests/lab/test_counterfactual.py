@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from typing import Any
 
 import pytest
 
@@ -59,6 +60,20 @@ def test_the_cause_of_an_outage(steps: str, because: str) -> None:
 def test_an_outage_that_needs_no_single_step_gets_no_cause(steps: str) -> None:
     (outage,) = story_of(ALONE + steps)["outages"]
     assert "because" not in outage
+
+
+@pytest.mark.parametrize(("other_seeds", "has_cause"), [(1, False), (2, True)])
+def test_a_cause_needs_two_other_seeds_that_have_the_effect(
+    monkeypatch: pytest.MonkeyPatch, other_seeds: int, has_cause: bool
+) -> None:
+    occurs = Inquiry._occurs
+
+    def occurs_rarely(inquiry: Inquiry, effect: Any, absent: Any, salt: int) -> Any:
+        return salt <= other_seeds and (yield from occurs(inquiry, effect, absent, salt))
+
+    monkeypatch.setattr(Inquiry, "_occurs", occurs_rarely)
+    (outage,) = story_of(f"{ALONE}at 500ms kill a")["outages"]
+    assert ("because" in outage) == has_cause
 
 
 def test_beyond_the_limit_of_work_no_cause_is_claimed() -> None:

@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.raft.log_tree import LogTree, MemberLog
 from pyredis.lab.raft.process import SimRaftNode
 from pyredis.raft.extensions.forks import TERMS_KEPT, Origins
 from pyredis.raft.log import Log
@@ -209,3 +210,19 @@ def test_a_lineage_outlives_snapshots_and_is_bounded() -> None:
 def test_an_invalid_lineage_is_refused(text: bytes) -> None:
     with pytest.raises(ValueError, match=r"incomplete|not a number"):
         lineage_of(text)
+
+
+@pytest.mark.parametrize("later_terms", [0, 1])
+def test_the_checker_excuses_only_the_terms_after_a_backup(rig: Rig, later_terms: int) -> None:
+    node, log = rig.followers[0], MemberLog(LogTree())
+    log.update(node)
+    node.copy_disk()
+    saved_term = node.service.raft.current_term
+    for _ in range(later_terms):
+        rig.connect().send("FAILOVER", wait_us=TIMEOUT_US)
+        log.update(node)
+    node.kill()
+    node.restore_disk()
+    node.boot()
+    log.update(node)
+    assert log.forgotten_terms == ({saved_term + 1} if later_terms else set())

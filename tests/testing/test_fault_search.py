@@ -16,6 +16,7 @@ import redis
 
 from pyredis.testing import Server, UsageError, no_faults, retried
 from pyredis.testing.fault_search.cases import Case
+from pyredis.testing.fault_search.marks import is_connection_error
 from tests.testing.conftest import RunPytest
 from tests.testing.searched_programs import source_of
 
@@ -25,6 +26,27 @@ def test_it(pyredis_client):
     pyredis_client.set("other", 1)
     assert pyredis_client.incr("n") == 1
 """
+
+
+class StoreError(Exception):
+    """An exception of a program's own."""
+
+
+@pytest.mark.parametrize(
+    ("kind", "link", "wraps"),
+    [
+        (StoreError, "__cause__", True),
+        (StoreError, "__context__", True),
+        (KeyError, "__cause__", True),
+        (KeyError, "__context__", False),  # This is a bug in the handler.
+    ],
+)
+def test_which_exceptions_wrap_a_connection_error(
+    kind: type[Exception], link: str, wraps: bool
+) -> None:
+    error = kind()
+    setattr(error, link, redis.ConnectionError())
+    assert is_connection_error(error) == wraps
 
 
 def test_a_case_is_read_as_it_is_written() -> None:

@@ -22,6 +22,14 @@ def test_only_the_thread_that_asks_sees_the_real_functions() -> None:
     assert os.listdir is listdir
 
 
+def test_the_real_functions_outlast_a_nested_block() -> None:
+    listdir = os.listdir
+    with mock.patch("os.listdir"), unpatched():
+        with unpatched():
+            assert os.listdir is listdir
+        assert os.listdir is listdir
+
+
 def test_a_patch_that_ends_meanwhile_stays_ended() -> None:
     real, patch = open, mock.patch("builtins.open")
     patch.start()

@@ -208,3 +208,12 @@ def test_limited_steps_pass_on_items_and_exceptions_but_no_output() -> None:
     assert next(steps) == 1
     with pytest.raises(LookupError):
         next(steps)
+
+
+def test_a_forged_reply_of_the_wrong_type_gets_a_plain_message() -> None:
+    text = "import __main__\n__main__.to_json = lambda result: 7\ndef f(): pass"
+    with (
+        isolated(text, "my.py", limits=Limits()) as module,
+        pytest.raises(SubmissionError, match="wrote to the grader's connection"),
+    ):
+        module.call_each("f", [()])

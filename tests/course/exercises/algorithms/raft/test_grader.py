@@ -27,7 +27,7 @@ def one_level(number: int) -> OwnRaft:
     return replace(EXERCISE, level=(replace(EXERCISE.level[number - 1], runs=1),))
 
 
-@pytest.mark.sample(1)
+@pytest.mark.sample(2)
 @pytest.mark.parametrize("level", [1, 2, 3, 4])
 def test_the_model_earns_every_rule(level: int) -> None:
     result = grade(one_level(level), MODEL)
