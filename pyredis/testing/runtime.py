@@ -54,7 +54,7 @@ class Lock:
     _threshold: ClassVar[list[int]] = [0]  # to restore; assigning to a class would be slow
 
     def __init__(self) -> None:
-        self.bare = RLock()  # faster, for code that creates no object with references
+        self.bare = RLock()  # It does not stop the collector, so only ``_Condition`` may use it.
 
     def __enter__(self) -> None:
         self.stop_collector()

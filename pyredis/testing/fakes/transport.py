@@ -49,7 +49,7 @@ class _Transport:
         channel = self._channel
         if channel.resets and not channel.output:
             raise ConnectionResetError(errno.ECONNRESET, error_text(errno.ECONNRESET))
-        with self._runtime.lock.bare:
+        with self._runtime.lock:
             return channel.take(size)
 
     def _send(self, data: bytes) -> None:
