@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from bench.report import Line, Table
 from bench.servers import Server, Target
-from pyredis.protocol.client.blocking import Connection
+from pyredis.protocol.client.blocking import Connection, ResponseError
 
 ARGUMENTS_MAX = 10_000  # per command that loads data
 TIMEOUT_S = 60.0
@@ -124,7 +124,11 @@ def run(server: Server, command: str) -> tuple[float, float]:
             asked = time.perf_counter()
             if asked > deadline_s:
                 raise TimeoutError(f"{server.name}: {command} timed out")
-            other.call("PING")
+            try:
+                other.call("PING")
+            except ResponseError as error:
+                if "LOADING" not in str(error):  # During DEBUG RELOAD, Redis replies with that.
+                    raise
             wait_s = max(wait_s, time.perf_counter() - asked)
             if select.select([client.socket], [], [], PING_PERIOD_S)[0]:
                 reply += client.socket.recv(1 << 22)
