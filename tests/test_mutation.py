@@ -122,14 +122,13 @@ def test_verdicts(
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text)
 
-    def verdicts(*arguments: str) -> tuple[int, list[str]]:
-        status = main(list(arguments), tmp_path)
+    def verdicts(*arguments: str) -> list[str]:
+        main(list(arguments), tmp_path)
         text = capsys.readouterr().out.replace("pyredis/rules.py:", "").replace("\n    ", "")
-        return status, [" ".join(line.split()) for line in text.splitlines()[1:-1]]
+        return [" ".join(line.split()) for line in text.splitlines()[1:-1]]
 
     test = "tests/test_it.py::test"
-    status, lines = verdicts("--jobs", "2")
-    assert status == 1
+    lines = verdicts("--jobs", "2")
     assert lines == [
         f"caught 1: LIMIT: 50 -> 100 {test}_small",
         "SURVIVED 3: is_small: number < LIMIT -> number <= LIMIT 3 of 4 tests pass;"
@@ -143,8 +142,7 @@ def test_verdicts(
     main(["--unreached"], tmp_path)
     assert capsys.readouterr().out == "quick: pyredis/rules.py: only_slow\n"
 
-    status, lines = verdicts("--only", "pyredis/rules.py:9", "--tiers", "quick", "gate")
-    assert status == 0
+    lines = verdicts("--only", "pyredis/rules.py:9", "--tiers", "quick", "gate")
     assert lines[1:3] == [
         "gate: 1 of 1 possible faults",
         f"caught 9: only_slow: 5 -> 6 {test}_slow",
@@ -155,6 +153,5 @@ def test_verdicts(
     (tmp_path / "tests/test_new.py").write_text(
         "from pyredis import rules\ndef test_edge():\n    assert not rules.is_small(50)\n"
     )
-    status, lines = verdicts("--only", "pyredis/rules.py:4")
-    assert status == 0
+    lines = verdicts("--only", "pyredis/rules.py:4")
     assert lines[0].endswith("<= LIMIT tests/test_new.py::test_edge")

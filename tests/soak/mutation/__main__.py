@@ -4,9 +4,9 @@
     python -m tests.soak mutation --only sentinel/rules --count 20 --tests tests/sentinel
     python -m tests.soak mutation --only sentinel/rules/election.py:88
 
-Prints each fault with the test that catches it, and the results by package. Exits with 1 if fewer
-than 85 % are caught. The same seed draws the same faults until the product changes. `faults.py`
-describes the faults, and the code that gets none.
+Prints each fault with the test that catches it, and the results by package. There is no pass mark,
+since some faults change no behavior. The same seed draws the same faults until the product changes.
+`faults.py` describes the faults, and the code that gets none.
 
 The tests are those of `make test`. With --tiers, a fault that survives one tier goes on to the
 next. The packages that are built on the server have their tests in the tier `gate`.
@@ -61,7 +61,7 @@ def parse(arguments: list[str] | None, root: Path) -> argparse.Namespace:
     return parser.parse_args(arguments)
 
 
-def main(arguments: list[str] | None = None, root: Path = ROOT) -> int:
+def main(arguments: list[str] | None = None, root: Path = ROOT) -> None:
     options = parse(arguments, root)
     with ExitStack() as stack:
         # In CPython 3.11, ``ast.parse`` raises SystemError if a finalizer, which a garbage
@@ -91,7 +91,8 @@ def main(arguments: list[str] | None = None, root: Path = ROOT) -> int:
             remaining = [fault for fault in drawn if fault not in caught]
             print(f"{tier}: {len(remaining)} of {len(faults)} possible faults", flush=True)
             caught += try_all(remaining, baseline, copies, pool, options.limit)
-        return 0 if options.unreached else summarize(drawn, caught)
+        if not options.unreached:
+            summarize(drawn, caught)
 
 
 def update(baseline: Baseline, copies: list[Copy], pool: ThreadPoolExecutor) -> None:
@@ -131,14 +132,13 @@ def try_all(
             yield fault
 
 
-def summarize(drawn: list[Fault], caught: list[Fault]) -> int:
-    """Print the results by package, and return the exit status."""
+def summarize(drawn: list[Fault], caught: list[Fault]) -> None:
+    """Print the results by package."""
     counts = Counter(each.package for each in caught)
     for package, total in Counter(each.package for each in drawn).items():
         print(f"{package:20} {counts[package]:3} of {total:3}")
     print(f"{len(caught)} of {len(drawn)} faults caught, in {sum(os.times()[:4]):.0f} CPU seconds")
-    return int(len(caught) < 0.85 * len(drawn))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()
