@@ -115,7 +115,7 @@ endif
 test: $(VENV)/.dev  ## test the server, with nothing but Python; another tier: make test TIER=gate
 	$(BIN)/python $(PYTEST) --tier=$(TIER) $(ARGS)
 
-test-long: $(VENV)/.frameworks $(VENV)/.release $(VENV)/.bench  ## run every check, for hours; to list, select or resume jobs: ARGS=--help
+test-long: $(VENV)/.frameworks $(VENV)/.release  ## run the server's long checks, for up to two hours; other groups: ARGS=--list
 	@$(BIN)/python -m tests.long $(ARGS)
 
 evidence: $(VENV)/.dev  ## publish the results of test-long in the manual; those of other checkouts: ARGS="FOLDER..."
@@ -144,8 +144,11 @@ check: style test  ## run style, test, and the fast tests of what is built on th
 dist: $(VENV)/.release  ## build the sdist and the wheel, in dist, and check them; needs git
 	$(BIN)/python -m compat.release.dist
 
-bench: $(VENV)/.dev  ## measure speed compared with redis-server
-	$(BIN)/python -m bench $(ARGS)
+# Without BENCH, the main benchmark runs. bench/README.md describes these others.
+BENCHMARKS := cpu failover cluster_failover raft modules search testing
+bench: $(VENV)/.bench  ## measure speed compared with redis-server; another benchmark: make bench BENCH=failover
+	$(if $(filter-out $(BENCHMARKS),$(BENCH)),$(error BENCH must be one of: $(BENCHMARKS)))
+	$(BIN)/python -m bench$(addprefix .,$(BENCH)) $(ARGS)
 
 clean:  ## delete the virtual environment, caches, and the data of all nodes
 	rm -rf $(VENV) data build dist *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis

@@ -154,7 +154,7 @@ jobs:
           micromamba create -y -p /opt/compose -c conda-forge docker-compose=2
           install -D /opt/compose/bin/docker-compose ~/.docker/cli-plugins/docker-compose
           setsid -f dockerd --host "$DOCKER_HOST" >/tmp/dockerd.log 2>&1
-      - run: make test-long ARGS="reference ${{ matrix.job }}"
+      - run: make test-long ARGS=${{ matrix.job }}
       - if: always()
         uses: actions/upload-artifact@v4
         with:

@@ -102,7 +102,7 @@ def test_the_harmless_faults_exist() -> None:
 def test_the_options_for_the_manuals_table_exist(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    (command,) = (job.command for job in load_jobs() if job.name == "lost-writes")
+    (command,) = (job.command_with(seed=1) for job in load_jobs() if job.name == "lost-writes")
     options = command.removeprefix("python -m compat.nemesis ")
     monkeypatch.setattr(sys, "argv", ["nemesis", *options.split(), "--help"])
     with pytest.raises(SystemExit, match="0"):

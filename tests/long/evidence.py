@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
 
-from tests.long.jobs import Job, load_jobs
+from tests.long.jobs import Job, jobs_of, load_groups
 from tests.long.pages import render_pages
 from tests.long.records import OUTPUT, Record, Result, load_record
 
@@ -28,7 +28,7 @@ def obstacle(job: Job, record: Record) -> str | None:
     """Return why a record says nothing about this job on its commit, or None if it does."""
     if record.tree.changes or record.has_tree_changed:
         return "the working tree had uncommitted changes"
-    if record.command != job.command:
+    if record.command != job.command_with(record.seed):
         return "the job had another command"
     if record.result in (Result.INTERRUPTED, Result.NOT_RUN):
         return record.result
@@ -72,13 +72,14 @@ def main() -> None:
     for checkout in checkouts:
         if not (checkout / OUTPUT).is_dir():
             parser.error(f"{checkout} has no folder {OUTPUT}")
-    jobs = load_jobs()
+    groups = load_groups()
+    jobs = jobs_of(groups)
     records = published_records(jobs)
     for checkout in checkouts or [ROOT]:
         records = merged(records, jobs, checkout)
     fields = {name: asdict(records[name]) for name in sorted(records)}
     RECORDS.write_text(json.dumps(fields, indent=1) + "\n", "utf-8")
-    for path, text in render_pages(ROOT, jobs, records).items():
+    for path, text in render_pages(ROOT, groups, records).items():
         path.write_text(text, "utf-8")
     print(f"{len(records)} of {len(jobs)} jobs have a record.")
 

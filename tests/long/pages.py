@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import timedelta
 from pathlib import Path
 
 from compat import modules, suites
@@ -12,8 +11,8 @@ from compat.nemesis import clients
 from compat.scenarios import known as scenarios
 from compat.search.reasons import EXPECTED_FAILURES
 from compat.tcl import known as tcl
-from tests.long.jobs import Job
-from tests.long.records import Record, Result
+from tests.long.jobs import Group, Job, jobs_of
+from tests.long.records import Record, Result, duration
 
 README_ROWS = {
     "redis-py": "redis-py's own tests",
@@ -23,15 +22,19 @@ README_ROWS = {
     "differential": "replies to random commands",
     "dropin": "other projects' tests, with pyredis in place of fakeredis",
 }
-OWN_PAGES = {"lost-writes": "docs/failover.md", "bench-results": "bench/RESULTS.md"}
+OWN_PAGES = {"lost-writes": "docs/failover.md"}
 """The jobs whose figures are on another page than the evidence."""
 
 
-def render_pages(root: Path, jobs: Sequence[Job], records: Mapping[str, Record]) -> dict[Path, str]:
+def render_pages(
+    root: Path, groups: Sequence[Group], records: Mapping[str, Record]
+) -> dict[Path, str]:
     """Return the text that each document should have."""
+    jobs = jobs_of(groups)
+    tables = [group_section(group, records) for group in groups]
     parts = [
         ("README.md", "results", readme_table(jobs, records)),
-        ("docs/evidence.md", "jobs", job_table(jobs, records)),
+        ("docs/evidence.md", "jobs", "\n\n".join([totals(jobs, records), *tables])),
         ("docs/evidence.md", "figures", "\n\n".join(job_sections(jobs, records))),
         ("docs/evidence.md", "expected failures", expected_failures()),
     ]
@@ -54,7 +57,7 @@ def with_part(page: str, name: str, content: str) -> str:
 
 
 def readme_table(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
-    """Return the results of the main jobs, and the totals of all jobs."""
+    """Return the results of the main jobs, and the totals of all checks."""
     rows = []
     for name, title in README_ROWS.items():
         record = records.get(name)
@@ -70,17 +73,26 @@ def readme_table(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
 
 
 def totals(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
-    """Return how many jobs have passed, and on how many commits."""
-    passed = sum(record.result is Result.PASSED for record in records.values())
-    missing = len(jobs) - len(records)
+    """Return how many checks have passed, and on how many commits."""
+    checks = [job for job in jobs if job.is_check]
+    runs = [records[job.name] for job in checks if job.name in records]
+    passed = sum(run.result is Result.PASSED for run in runs)
     text = (
-        f"Of the {len(jobs)} jobs of `make test-long`, {passed} passed, "
-        f"{len(records) - passed} did not pass, and {missing} have no recorded run."
+        f"Of the {len(checks)} long checks, {passed} passed, "
+        f"{len(runs) - passed} did not pass, and {len(checks) - len(runs)} have no recorded run."
     )
-    commits = {record.tree.commit for record in records.values()}
+    commits = {run.tree.commit for run in runs}
     if len(commits) > 1:
         text += f" The runs are of {len(commits)} different commits."
     return text
+
+
+def group_section(group: Group, records: Mapping[str, Record]) -> str:
+    """Return a group's purpose, its duration if each of its jobs has run, and its table."""
+    text = f"{group.protects}."
+    if all(job.name in records for job in group.jobs):
+        text += f" These runs took {duration(records[job.name] for job in group.jobs)} together."
+    return f"### The group `{group.name}`\n\n{text}\n\n{job_table(group.jobs, records)}"
 
 
 def job_table(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
@@ -89,18 +101,19 @@ def job_table(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
     for job in jobs:
         record = records.get(job.name)
         if record is None:
-            rows.append([job.name, job.protects, Result.NOT_RUN, "", "", ""])
+            rows.append([job.name, job.protects, Result.NOT_RUN, "", "", "", ""])
             continue
         result = _result(record)
         if job.name not in OWN_PAGES and _has_section(record):
             result += f": [figures](#{job.name})"
         elif job.name not in OWN_PAGES and record.summary:
             result += f": {record.summary[0]}"
-        duration = str(timedelta(seconds=round(record.duration_s)))
+        elapsed = duration([record])
+        seeds = job.seeds(record.seed)
         redis = ", ".join(record.references)
-        rows.append([job.name, job.protects, result, duration, redis, _origin(record)])
-    header = ["job", "what it checks", "result", "duration", "Redis", "commit"]
-    return f"{totals(jobs, records)}\n\n{_table(header, rows)}"
+        rows.append([job.name, job.protects, result, elapsed, redis, _origin(record), seeds])
+    header = ["job", "subject", "result", "duration", "Redis", "commit", "seeds"]
+    return _table(header, rows)
 
 
 def job_sections(jobs: Sequence[Job], records: Mapping[str, Record]) -> Iterator[str]:
@@ -155,7 +168,7 @@ def _figures(record: Record) -> str:
 
 
 def _result(record: Record) -> str:
-    return record.result if record.result is Result.PASSED else f"**{record.result}**"
+    return record.result if record.result.is_success else f"**{record.result}**"
 
 
 def _origin(record: Record) -> str:

@@ -8,8 +8,9 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
+from datetime import timedelta
 from enum import StrEnum
 from pathlib import Path
 from typing import Any
@@ -26,11 +27,17 @@ class Result(StrEnum):
     """How a job has ended."""
 
     PASSED = "passed"
+    MEASURED = "measured"  # A job without a pass mark has reported its figures.
     FAILED = "failed"
     NO_SUMMARY = "no summary"  # The exit status is 0, but the output lacks the job's figures.
     TIMED_OUT = "timed out"
     INTERRUPTED = "interrupted"
     NOT_RUN = "not run"
+
+    @property
+    def is_success(self) -> bool:
+        """Whether the job has done all that it should."""
+        return self in (Result.PASSED, Result.MEASURED)
 
 
 @dataclass(frozen=True)
@@ -39,6 +46,11 @@ class Tree:
 
     commit: str
     changes: str  # a digest of the uncommitted changes, or "" if there are none
+
+    @property
+    def seed(self) -> int:
+        """The first seed of the random jobs, so that each commit tries other cases."""
+        return int(self.commit[:7], 16)
 
     def __str__(self) -> str:
         return self.commit[:8] + (" with changes" if self.changes else "")
@@ -82,7 +94,8 @@ def reference_versions(job: Job) -> list[str]:
 class Record:
     """The latest run of a job."""
 
-    command: str
+    command: str  # with its seeds
+    seed: int  # the first one
     result: Result
     detail: str
     date: str  # the start, in ISO 8601
@@ -104,9 +117,10 @@ class Record:
         """Return the record with the figures in a log. A job without its summary has not passed."""
         log = log_path.read_text("utf-8", errors="replace")
         result = self.result
-        if result in (Result.PASSED, Result.NO_SUMMARY):
+        if result.is_success or result is Result.NO_SUMMARY:
             is_complete = all(re.search(pattern, log, re.MULTILINE) for pattern in job.summary)
-            result = Result.PASSED if is_complete else Result.NO_SUMMARY
+            success = Result.PASSED if job.is_check else Result.MEASURED
+            result = success if is_complete else Result.NO_SUMMARY
         return replace(
             self,
             result=result,
@@ -116,13 +130,18 @@ class Record:
             failures=_excerpts(job.failures, log),
         )
 
-    def has_passed_on(self, tree: Tree) -> bool:
-        """Return whether the job has passed, with exactly this tree at its start and its end."""
-        return self.result is Result.PASSED and self.tree == tree and not self.has_tree_changed
+    def has_succeeded_on(self, tree: Tree) -> bool:
+        """Return whether the job has succeeded, with exactly this tree from start to end."""
+        return self.result.is_success and self.tree == tree and not self.has_tree_changed
 
     def save(self, path: Path) -> None:
         """Write the record as JSON."""
         path.write_text(json.dumps(asdict(self), indent=2) + "\n", "utf-8")
+
+
+def duration(records: Iterable[Record]) -> str:
+    """Return the time that these runs took together, as H:MM:SS."""
+    return str(timedelta(seconds=round(sum(record.duration_s for record in records))))
 
 
 def _excerpts(patterns: Sequence[str], log: str) -> list[str]:

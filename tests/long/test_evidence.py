@@ -9,15 +9,23 @@ from typing import Any
 import pytest
 
 from tests.long.evidence import merged
-from tests.long.jobs import Job
-from tests.long.pages import job_sections, job_table, readme_table, with_part
+from tests.long.jobs import Group, Job
+from tests.long.pages import group_section, job_sections, job_table, readme_table, totals, with_part
 from tests.long.records import OUTPUT, Record, Result, Tree
 
 pytestmark = pytest.mark.gate
 
-JOB = Job("tcl-cluster", "a purpose", "run", 1, summary=[r"^\d+ of \d+.*"], retries=["^again .*"])
+JOB = Job(
+    "tcl-cluster",
+    "a purpose",
+    "run {3 seeds}",
+    1,
+    summary=[r"^\d+ of \d+.*"],
+    retries=["^again .*"],
+)
 RUN = Record(
-    command="run",
+    command="run 7..9",
+    seed=7,
     result=Result.PASSED,
     detail="",
     date="2026-01-02T03:04:05+00:00",
@@ -58,7 +66,7 @@ def test_a_job_without_a_record_is_shown_as_not_run() -> None:
     [
         {"tree": Tree("0123456789", "a digest")},
         {"has_tree_changed": True},
-        {"command": "run less"},
+        {"command": "run 7..8"},
         {"result": Result.INTERRUPTED},
         {"result": Result.NOT_RUN},
     ],
@@ -80,9 +88,24 @@ def test_the_later_run_counts(tmp_path: Path, year: int, result: Result) -> None
 def test_a_job_without_its_summary_is_not_shown_as_passed(tmp_path: Path) -> None:
     record = publish(tmp_path, RUN, "noise\n")
     assert record
-    table = job_table([JOB], {JOB.name: record})
-    assert "0 passed, 1 did not pass" in table
-    assert "| **no summary** |" in table
+    assert "0 passed, 1 did not pass" in totals([JOB], {JOB.name: record})
+    assert "| **no summary** |" in job_table([JOB], {JOB.name: record})
+
+
+def test_a_row_names_the_seeds_of_its_run() -> None:
+    assert job_table([JOB], {JOB.name: RUN}).endswith("| 7..9 |")
+
+
+def test_the_totals_count_only_checks() -> None:
+    report = replace(JOB, name="report", is_check=False)
+    records = {JOB.name: RUN, report.name: replace(RUN, result=Result.MEASURED)}
+    assert "Of the 1 long checks, 1 passed, 0 did not pass" in totals([JOB, report], records)
+
+
+def test_a_group_has_a_duration_only_if_all_its_jobs_have_run() -> None:
+    group = Group("server", "a part", [], [JOB, replace(JOB, name="other")])
+    assert "took 0:02:02" in group_section(group, {JOB.name: RUN, "other": RUN})
+    assert "took" not in group_section(group, {JOB.name: RUN})
 
 
 def test_a_record_has_no_absolute_path_and_no_url(tmp_path: Path) -> None:

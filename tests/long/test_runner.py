@@ -42,6 +42,12 @@ class Checkout:
             "git init && git config user.name test && git config user.email test@example.com"
             " && echo build > .gitignore && touch tracked && git add . && git commit -m first"
         )
+        self.begin_group("first")
+
+    def begin_group(self, name: str) -> None:
+        self.group = name
+        with (self.root / "jobs.toml").open("a") as table:
+            table.write(f'[{name}]\nprotects = "a part"\npaths = ["tracked"]\n')
 
     def shell(self, script: str) -> str:
         command = ["sh", "-c", script]
@@ -51,7 +57,7 @@ class Checkout:
         (self.root / f"{name}.sh").write_text(script)
         fields = {"protects": "a purpose", "command": f"sh {name}.sh", "minutes": 1, **fields}
         with (self.root / "jobs.toml").open("a") as table:
-            table.write(f"[{name}]\n")
+            table.write(f"[{self.group}.{name}]\n")
             table.writelines(f"{key} = {json.dumps(value)}\n" for key, value in fields.items())
 
     def run(self, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
@@ -80,7 +86,7 @@ def test_each_result_is_recorded_and_no_failure_stops_the_later_jobs(checkout: C
     checkout.add("good")
     ended = checkout.run()
     assert ended.returncode == 1
-    assert "1 of 4 jobs passed" in ended.stdout
+    assert "1 of 4 checks passed" in ended.stdout
     assert checkout.log("bad") == "output\nerror\n"
     assert checkout.record("bad")["detail"] == "exit status 3"
     assert checkout.record("absent")["result"] == "failed"
@@ -107,19 +113,72 @@ def test_the_version_of_the_reference_is_recorded(checkout: Checkout) -> None:
     assert checkout.record("compare")["references"] == ["1.2.3"]
 
 
-def test_jobs_can_be_listed_and_selected(checkout: Checkout) -> None:
-    checkout.add("bad", "exit 1")
+def test_the_list_has_every_group(checkout: Checkout) -> None:
+    checkout.add("one")
+    checkout.begin_group("second")
+    checkout.add("two")
+    assert checkout.run("--list").stdout == (
+        "first: a part\nRun it after a change of: tracked\n  one    1 min  a purpose\n\n"
+        "second: a part\nRun it after a change of: tracked\n  two    1 min  a purpose\n\n"
+    )
+
+
+@pytest.mark.parametrize(
+    ("arguments", "runs"),
+    [("", "a b"), ("second", "c d"), ("d first b", "a b d"), ("--all", "a b c d")],
+)
+def test_the_first_group_runs_unless_others_are_named(
+    checkout: Checkout, arguments: str, runs: str
+) -> None:
+    for name in "abcd":
+        if name == "c":
+            checkout.begin_group("second")
+        checkout.add(name, f"echo {name} >> build/runs")
+    assert checkout.run(*arguments.split()).returncode == 0
+    assert checkout.shell("cat build/runs").split() == runs.split()
+
+
+def test_a_job_cannot_have_the_name_of_a_group(checkout: Checkout) -> None:
+    checkout.add("first")
+    assert "the name first is used twice" in checkout.run().stderr
+
+
+def test_the_seeds_come_from_the_commit_and_are_printed(checkout: Checkout) -> None:
+    checkout.add("single", command="echo {seed}")
+    checkout.add("several", command="echo {3 seeds}")
+    seed = int(checkout.shell("git rev-parse --short=7 HEAD"), 16)
+    assert f"several: echo {seed}..{seed + 2} >" in checkout.run().stdout
+    assert checkout.log("single") == f"{seed}\n"
+    assert checkout.log("several") == f"{seed}..{seed + 2}\n"
+
+
+def test_resuming_repeats_a_job_for_another_seed(checkout: Checkout) -> None:
+    checkout.add("several", command="echo {3 seeds}")
+    checkout.run()
+    checkout.run("--resume", "--seed", "0")
+    assert checkout.log("several") == "0..2\n"
+
+
+@pytest.mark.parametrize(
+    ("script", "result", "status"),
+    [("echo 0 caught", "measured", 0), ("echo", "no summary", 1), ("exit 1", "failed", 1)],
+)
+def test_a_measurement_can_fail_but_never_counts_as_passed(
+    checkout: Checkout, script: str, result: str, status: int
+) -> None:
     checkout.add("good")
-    assert checkout.run("--list").stdout == "bad     1 min  a purpose\ngood    1 min  a purpose\n"
-    assert checkout.run("good").returncode == 0
-    assert checkout.shell("ls build/long").split() == ["good.json", "good.log"]
+    checkout.add("report", script, is_check=False, summary=[r"\d+ caught"])
+    ended = checkout.run()
+    assert ended.returncode == status
+    assert "1 of 1 checks passed" in ended.stdout
+    assert checkout.record("report")["result"] == result
 
 
 def test_only_resuming_skips_a_job_that_has_passed(checkout: Checkout) -> None:
     checkout.add("good", "echo good >> build/runs")
     checkout.add("bad", "echo bad >> build/runs; exit 1")
     checkout.run()
-    assert "1 of 2 jobs passed" in checkout.run("--resume").stdout
+    assert "1 of 2 checks passed" in checkout.run("--resume").stdout
     checkout.run("good")
     assert checkout.shell("cat build/runs").split() == ["good", "bad", "bad", "good"]
 
@@ -187,7 +246,8 @@ def test_a_signal_stops_the_run_with_all_descendants(checkout: Checkout, stop: i
 @pytest.mark.parametrize(
     ("fields", "message"),
     [
-        ({}, "unknown job: other"),
+        ({}, "unknown group or job: other"),
+        ({"command": "run {seeds}"}, "job one: braces must have the form"),
         ({"minutes": "5"}, "job one: minutes must be a positive number"),
         ({"command": ""}, "job one: command must be a command line"),
         ({"summary": "text"}, "job one: summary must be a list"),

@@ -27,6 +27,7 @@ from pyredis.raft.actions import Save, Send
 from pyredis.raft.log import Log
 from pyredis.raft.messages import AppendEntries, Entry, RequestVote
 from pyredis.raft.rules import Raft, Role
+from pyredis.tools.lab.arguments import seed_range
 
 NAMES = "abc"
 TIMEOUT = -1
@@ -317,8 +318,8 @@ def walk(seed: int) -> list[str]:
     return []
 
 
-def walks(count: int) -> list[str]:
-    return next(filter(None, map(walk, range(count))), [])
+def walks(seeds: range) -> list[str]:
+    return next(filter(None, map(walk, seeds)), [])
 
 
 def main() -> int:
@@ -326,7 +327,9 @@ def main() -> int:
     parser.add_argument("--terms", type=int, default=2, help="the last term (default: 2)")
     parser.add_argument("--commands", type=int, default=1, help="in all (default: 1)")
     parser.add_argument("--without", choices=[each.name for each in SAFEGUARDS], metavar="NAME")
-    parser.add_argument("--walks", type=int, help="take so many random paths, not all paths")
+    parser.add_argument(
+        "--walks", type=seed_range, metavar="A..B", help="take only the random paths of these seeds"
+    )
     options = parser.parse_args()
     search = Search(options.terms, options.commands)
     with without([each for each in SAFEGUARDS if each.name == options.without]):

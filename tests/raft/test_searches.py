@@ -108,7 +108,7 @@ def test_all_runs_need_the_safeguard(name: str, terms: int, commands: int) -> No
 
 @pytest.mark.parametrize("count", [100, pytest.param(3000, marks=pytest.mark.slow)])
 def test_random_runs_of_the_rules(count: int) -> None:
-    assert exhaustive.walks(count) == []
+    assert exhaustive.walks(range(count)) == []
 
 
 @pytest.mark.parametrize("name", IN_THE_RULES)

@@ -1,7 +1,7 @@
 """Check the lessons and pitfalls with many seeds.
 
     python -m tests.soak course pitfall                  each pitfall, with 50 seeds
-    python -m tests.soak course lesson --seeds 10        each lesson, with 10
+    python -m tests.soak course lesson --seeds 1..10     each lesson, with 10
 
 Expectations, predictions and tasks are checked with every seed, and captions with the seed 1.
 The exit status is 1 if a claim does not hold. ``compat.scenarios.claims`` checks them on Redis.
@@ -15,6 +15,7 @@ import sys
 from pyredis.course.experiments import check_document
 from pyredis.course.library import installed
 from pyredis.lab.simulator import reduced_gc
+from pyredis.tools.lab.arguments import seed_range
 
 
 def main() -> int:
@@ -22,7 +23,7 @@ def main() -> int:
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("kind", choices=("lesson", "pitfall"))
     parser.add_argument("--only", nargs="+", metavar="NAME")
-    parser.add_argument("--seeds", type=int, default=50, help="how many (50)")
+    parser.add_argument("--seeds", type=seed_range, default=range(1, 51), metavar="A..B")
     options = parser.parse_args()
     documents = installed(options.kind)
     if unknown := set(options.only or ()) - {each["name"] for each in documents}:
@@ -31,8 +32,8 @@ def main() -> int:
     for document in documents:
         if options.only and document["name"] not in options.only:
             continue
-        found = {seed: [*check_document(document, seed)] for seed in range(1, options.seeds + 1)}
-        verdict = f"{sum(not each for each in found.values())} of {options.seeds} seeds"
+        found = {seed: [*check_document(document, seed)] for seed in options.seeds}
+        verdict = f"{sum(not each for each in found.values())} of {len(found)} seeds"
         failures = [f"seed {seed}: {text}" for seed in found for text in found[seed]]
         print(f"{document['name']:20}{verdict}", *failures, sep="\n    ", flush=True)
         status |= bool(failures)

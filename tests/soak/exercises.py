@@ -16,12 +16,13 @@ from pyredis.course.exercises.library import find_exercise
 from pyredis.course.exercises.model import CaseExercise
 from pyredis.lab.simulator import reduced_gc
 from pyredis.lab.web.page import render_page
+from pyredis.tools.lab.arguments import seed_range
 from tests.course.exercises.answers import ANSWERS
 
 LIMIT_S = 20
 
 
-def check(name: str, secrets: int, mistakes: bool) -> list[str]:
+def check(name: str, secrets: range, mistakes: bool) -> list[str]:
     """Check one exercise, print its slowest grade, and return the problems."""
     exercise, answers, problems, times = find_exercise(name), ANSWERS[name], [], {}
     for mistake in ["", *(answers.mistakes if mistakes else ())]:
@@ -35,7 +36,7 @@ def check(name: str, secrets: int, mistakes: bool) -> list[str]:
             problems.append(f"{name} {mistake}: {result['message']} {result['hint']}")
     if isinstance(exercise, CaseExercise):
         random = replace(exercise, case=tuple(case for case in exercise.case if case.random))
-        for secret in map(str, range(secrets)):
+        for secret in map(str, secrets):
             result = grade(random, answers.solution, secret=secret, explain=False)
             if not result["passed"]:
                 problems.append(f"{name}, secret {secret}: {result['message']}")
@@ -47,7 +48,7 @@ def check(name: str, secrets: int, mistakes: bool) -> list[str]:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", default=list(ANSWERS), metavar="EXERCISE")
-    parser.add_argument("--secrets", type=int, default=20)
+    parser.add_argument("--secrets", type=seed_range, default=range(20), metavar="A..B")
     parser.add_argument("--no-mistakes", dest="mistakes", action="store_false")
     options = parser.parse_args()
     with reduced_gc():

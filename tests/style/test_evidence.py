@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from tests.long.evidence import published_records
-from tests.long.jobs import load_jobs
+from tests.long.jobs import load_groups, load_jobs
 from tests.long.pages import OWN_PAGES, README_ROWS, render_pages
 from tests.support import ROOT
 
 
 def test_the_generated_pages_are_current() -> None:
-    jobs = load_jobs()
-    for path, text in render_pages(ROOT, jobs, published_records(jobs)).items():
+    records = published_records(load_jobs())
+    for path, text in render_pages(ROOT, load_groups(), records).items():
         assert path.read_text("utf-8") == text, f"run `make evidence` to update {path.name}"
 
 

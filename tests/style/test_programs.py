@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from tests.long.jobs import load_jobs
+from tests.long.jobs import load_groups, load_jobs
 from tests.support import ROOT
 
 # The programs that are not checks of their own, each with the reason why it exists.
@@ -50,18 +50,31 @@ def runnable() -> set[str]:
 def scheduled() -> set[str]:
     scripts = [job.command for job in load_jobs()]
     scripts += [(ROOT / name).read_text() for name in ("Makefile", ".ci/run")]
-    return modules_run_by("\n".join(scripts))
+    (benchmarks,) = re.findall(r"(?m)^BENCHMARKS := (.*)", (ROOT / "Makefile").read_text())
+    return modules_run_by("\n".join(scripts)) | {f"bench.{name}" for name in benchmarks.split()}
 
 
 def test_every_program_is_run_or_is_a_tool(runnable: set[str], scheduled: set[str]) -> None:
     assert runnable - scheduled == set(TOOLS), (
-        "Give each check a job in tests/long/jobs.toml, or delete it. "
+        "Give each check a job in tests/long/jobs.toml, and name each benchmark in the Makefile. "
         "TOOLS must list exactly the other programs."
     )
 
 
 def test_every_scheduled_program_exists(runnable: set[str], scheduled: set[str]) -> None:
     assert scheduled <= runnable
+
+
+def test_every_package_has_a_group_of_jobs() -> None:
+    paths = {ROOT / path for group in load_groups() for path in group.paths}
+    packages = {path.parent.resolve() for path in ROOT.glob("pyredis/*/__init__.py")}
+    assert packages - paths == set()
+    assert [path for path in paths if not path.exists()] == []
+
+
+def test_no_job_has_fixed_seeds() -> None:
+    fixed_seeds = re.compile(r"(-seed|--first)[ =]\d|\d\.\.\d")
+    assert [job.name for job in load_jobs() if fixed_seeds.search(job.command)] == []
 
 
 def test_a_command_in_a_comment_runs_nothing() -> None:
