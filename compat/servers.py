@@ -54,6 +54,8 @@ OPTIONS = {
 CLOSED = b"(closed)"
 """The end of ``Wire.received`` if the server has closed the connection."""
 _START_MARK = [b"PUBLISH", b"__afresh", b""]  # a channel without subscribers
+_IS_BLOCKED = re.compile(rb" flags=\w*b")
+_WAITS_FOR_THREAD = re.compile(rb" flags=\w*[bu].* cmd=(?i:vsim|vadd) ")
 
 
 def real_time_ms() -> int:
@@ -346,21 +348,27 @@ class Follower:
         """Set ``propagated`` to the commands that were sent to replicas before ``mark``."""
         self.propagated = self._stream.until(mark)
 
-    def barrier(self) -> None:
-        """Wait until the server has processed earlier requests, including those without a reply.
+    def barrier(self, wire: Wire) -> None:
+        """Wait until the server has processed a client's requests, including those without a reply.
 
         Two PINGs are sent. Anything sent before the first is read in the same event loop iteration
-        at the latest, so it has been processed when the second is answered.
+        at the latest, so it has been started when the second is answered. Raises NoReplyError.
         """
         for _ in range(2):
             self._admin.ask(b"PING")
+        # Redis runs VSIM and VADD CAS in threads. Meanwhile it serves others, and the client's
+        # later requests wait.
+        if not self._await_client(wire, lambda line: not _WAITS_FOR_THREAD.search(line)):
+            raise NoReplyError("end of a threaded command")
 
     def await_blocked(self, wire: Wire) -> bool:
         """Wait until CLIENT LIST shows the client as blocked; return False on timeout."""
+        return self._await_client(wire, _IS_BLOCKED.search)
+
+    def _await_client(self, wire: Wire, condition: Callable[[bytes], object]) -> bool:
         deadline = time.monotonic() + REPLY_TIMEOUT_S
         while time.monotonic() < deadline:
-            lines = self._admin.ask(b"CLIENT", b"LIST", b"ID", b"%d" % wire.id)
-            if re.search(rb" flags=\w*b", lines):
+            if condition(self._admin.ask(b"CLIENT", b"LIST", b"ID", b"%d" % wire.id)):
                 return True
         return False
 

@@ -211,8 +211,8 @@ class DifferentialTester:
             wire = follower.clients[client]
             wire.send_bytes(wire_bytes)
             self._expect(follower, wire, client, commands, chunks, answer)
-            if not chunks[-1] and not blocked:
-                follower.barrier()
+            if not chunks[-1]:
+                follower.barrier(wire)
             if blocked and not follower.await_blocked(wire):
                 raise Difference(follower.name, client, commands[-1], "no wait", "wait")
             for number, _other, chunk in others:

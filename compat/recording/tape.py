@@ -138,7 +138,7 @@ class Playback(Follower):
     def begin(self, settings: dict[str, str], is_dirty_after: bool) -> None:
         pass
 
-    def barrier(self) -> None:
+    def barrier(self, wire: Wire) -> None:
         pass
 
     def await_blocked(self, wire: Wire) -> bool:

@@ -58,6 +58,15 @@ def test_generated_sequences_match_redis(tester: DifferentialTester) -> None:
     assert tester.commands > SEQUENCES * 10
 
 
+def test_the_next_client_waits_for_threaded_commands_without_replies(
+    tester: DifferentialTester,
+) -> None:
+    searches = ["VSIM vectors ELE a"] * 30
+    lines = ["VADD vectors VALUES 2 1 0 a", "CLIENT REPLY OFF", *searches, "SET k 1", "@2 GET k"]
+    (steps,) = read("\n".join(lines))
+    tester.run(steps, small=False)
+
+
 def test_a_difference_is_found(tester: DifferentialTester) -> None:
     steps = read("SET a 1\nGET a")[0]
     tester.run(steps, small=False)
