@@ -47,7 +47,6 @@ from pyredis.testbed.routes import Routes
 
 _SAMPLE_S: Final = 0.1
 
-"""The methods of Raft's rules that the server calls, besides those named ``on_...``."""
 _NARRATORS: Final = {
     DataServer: Narrator(),
     SentinelProcess: SentinelNarrator(),

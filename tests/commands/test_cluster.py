@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.commands.table import command_table
-from tests.support import DifferentialClient, EngineClient
+from tests.support import DifferentialClient
 
 NAMES = [
     entry.spec.name
@@ -16,12 +16,9 @@ NAMES = [
 
 @pytest.mark.parametrize("name", NAMES)
 def test_cluster_commands_report_that_cluster_mode_is_disabled(
-    both: DifferentialClient, client: EngineClient, name: str
+    both: DifferentialClient, name: str
 ) -> None:
     """Arity is checked first; after that, all subcommands give the same error."""
-    if name == "CLUSTER MYSHARDID":  # newer than the reference
-        assert client("CLUSTER", "MYSHARDID") == b"ERR This instance has cluster support disabled"
-        return
     for count in range(4):
         both(*name.split(), *["1"] * count)
 
