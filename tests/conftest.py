@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+from tests.requirements import exit_unless_installed
+
+exit_unless_installed()  # The imports below need the packages.
+# ruff: noqa: E402
+
 import os
 import shutil
 import signal
@@ -25,6 +30,8 @@ from tests.support import (
 )
 
 pytest_plugins = ["tests.tiers"]
+
+TIMEOUT_S = 120
 
 # Test machines vary in speed and load, so no Hypothesis example fails for being slow.
 # Every run draws the same examples, unless pytest gets --hypothesis-profile=random.
@@ -52,6 +59,9 @@ def pytest_configure(config: pytest.Config) -> None:
     # pyredis.testing would draw a seed for each test, and with it the delays of every election.
     if config.getoption("pyredis_seed", default=None) is None:
         config.option.pyredis_seed = 1
+    # In pyproject.toml, this would warn those who run the README's example without pytest-timeout.
+    if config.getoption("timeout", default=None) is None:
+        config.option.timeout = float(os.environ.get("PYTEST_TIMEOUT", TIMEOUT_S))
     if sys.platform == "win32" and not sys.flags.utf8_mode:
         raise pytest.UsageError("On Windows, the tests need the environment variable PYTHONUTF8=1.")
     if sys.platform == "darwin":

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -38,7 +39,7 @@ class Recorder:
         found["all"] = [item.nodeid for item in session.items]
         pathlib.Path(sys.argv[1]).write_text(json.dumps(found))
 
-sys.exit(pytest.main(["--collect-only", "-qq"], plugins=[Recorder()]))
+sys.exit(pytest.main(["tests", "--collect-only", "-qq"], plugins=[Recorder()]))
 """
 
 EXAMPLES = """
@@ -127,6 +128,46 @@ def test_the_tier_depends_on_what_a_test_protects(tmp_path: Path) -> None:
 
     tests = collect(tmp_path, tmp_path / "report", PYTEST_DISABLE_PLUGIN_AUTOLOAD="1")
     assert {test: tier.partition("-")[0] for tier in TIERS for test in tests[tier]} == expected
+
+
+@pytest.mark.parametrize(
+    ("arguments", "passed"),
+    [
+        ("", ["fast"]),
+        ("-p xdist.plugin -n 1", ["fast"]),
+        ("tests", ["fast", "marked"]),
+        ("--tier=gate", ["marked"]),
+        ("-k marked", ["marked"]),
+        ("-m gate", ["marked"]),
+    ],
+)
+def test_the_quick_tier_runs_unless_tests_are_selected(
+    tmp_path: Path, arguments: str, passed: list[str]
+) -> None:
+    (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = tests\n")
+    (tmp_path / "tests").mkdir()
+    shutil.copy(ROOT / "tests/tiers.py", tmp_path / "tests/conftest.py")
+    (tmp_path / "tests/test_two.py").write_text(
+        "import pytest\ndef test_fast(): ...\n@pytest.mark.gate\ndef test_marked(): ...\n"
+    )
+    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-rp"]
+    output = subprocess.check_output([*command, *arguments.split()], cwd=tmp_path, text=True)
+    assert re.findall(r"PASSED .*::test_(\w+)", output) == passed
+
+
+def test_a_missing_package_is_reported_in_one_line(tmp_path: Path) -> None:
+    project = (ROOT / "pyproject.toml").read_text("utf-8")
+    additions = """ "for-other-systems; os_name == 'other'", "absent>=1", """
+    (tmp_path / "pyproject.toml").write_text(project.replace("dev = [", f"dev = [{additions}"))
+    (tmp_path / "tests").mkdir()
+    for name in ("__init__.py", "conftest.py", "requirements.py"):
+        shutil.copy(ROOT / "tests" / name, tmp_path / "tests")
+    command = [sys.executable, "-m", "pytest"]
+    ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert ended.returncode == 1
+    assert ended.stdout + ended.stderr == (
+        'The tests need absent. Run `make test`, or `pip install -e ".[dev]"`.\n'
+    )
 
 
 @pytest.mark.needs("bash")

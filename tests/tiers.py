@@ -108,6 +108,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tier", choices=TIERS, help="run only this tier; see tests/README.md")
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """Choose the quick tier, unless the command line selects tests in some way."""
+    has_paths = config.args_source is not pytest.Config.ArgsSource.TESTPATHS
+    selectors = ("tier", "keyword", "markexpr", "lf")
+    if not has_paths and not any(config.getoption(name, default=None) for name in selectors):
+        config.option.tier = "quick"
+
+
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """Leave out the folders that have no quick test, since importing them takes seconds."""
     folders = [config.rootpath / name for name in (*BUILT_ON_THE_SERVER, STYLE)]
