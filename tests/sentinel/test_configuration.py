@@ -24,6 +24,7 @@ from pyredis.sentinel.model.info import read
 from pyredis.sentinel.model.settings import Settings
 from pyredis.sentinel.server import admin
 from tests.sentinel.groups import redis_sentinel
+from tests.sentinel.solo import Solo
 
 REDIS_SENTINEL = shutil.which("redis-sentinel")
 real = pytest.mark.needs("redis-sentinel")
@@ -56,6 +57,8 @@ BAD = [
     "sentinel monitor m 127.0.0.1 6379",
     "sentinel monitor m 127.0.0.1 6379 0",
     "sentinel monitor m 127.0.0.1 99999 1",
+    "sentinel monitor m 127.0.0.1 65536 1",
+    "sentinel monitor m 127.0.0.1 -1 1",
     "sentinel monitor m nowhere 6379 1",
     M + M,
     "sentinel down-after-milliseconds m 5",
@@ -66,6 +69,7 @@ BAD = [
     M + "sentinel auth-pass m",
     M + "sentinel auth-pass m a b",
     "sentinel myid abc",
+    f"sentinel myid {ID}5",
     M + "sentinel known-replica m nowhere 5",
     M + "sentinel known-replica m 1.2.3.4 99999",
     M + "sentinel known-slave m 1.2.3.4 5\nsentinel known-replica m 1.2.3.4 5",
@@ -95,6 +99,14 @@ def test_errors_are_those_of_redis_sentinel(tmp_path: Path) -> None:
         line = caught.value.line
         report = f"at line {line.number}\n>>> '{line.text}'\n{caught.value}\n"
         assert report in done.stderr + done.stdout, text
+
+
+def test_what_redis_sentinel_rejects_is_rejected_at_its_line() -> None:
+    for text in BAD:
+        lines = parse(text)
+        with pytest.raises(LineError) as caught:
+            load(lines)
+        assert caught.value.line == lines[-1]
 
 
 FULL = f"""\
@@ -168,6 +180,75 @@ def test_redis_sentinel_reads_our_file(tmp_path: Path) -> None:
         assert client("SENTINEL", "MYID") == ID.encode()
         vote = client("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "127.0.0.1", 1, 7, "x")
         assert vote[1:] == [b"*", 7], "an earlier vote is kept"
+
+
+GLOBAL_SETTINGS = [
+    "resolve-hostnames yes",
+    "announce-hostnames yes",
+    'announce-ip "10.0.0.9"',
+    "announce-port 65535",
+    "sentinel-user peer",
+    "sentinel-pass word",
+]
+GROUP_SETTINGS = [
+    "down-after-milliseconds m 1",
+    "failover-timeout m 2",
+    "parallel-syncs m 3",
+    "master-reboot-down-after-period m 4",
+    "notification-script m /bin/true",
+    "client-reconfig-script m /bin/true",
+    "auth-user m name",
+    "auth-pass m secret",
+    "rename-command m CONFIG other",
+]
+OTHER_LINES = [
+    f"myid {OTHER}",
+    "deny-scripts-reconfig no",
+    "current-epoch 8",
+    "config-epoch m 6",
+    "leader-epoch m 7",
+    "known-replica m ::1 65535",
+    f"known-sentinel m 10.0.0.3 0 {OTHER}",
+]
+TWO_GROUPS = f"sentinel monitor first 127.0.0.1 1 1\n{M}sentinel current-epoch 7\n"
+
+
+def written(sentinel: Sentinel) -> set[str]:
+    return {line.removeprefix("sentinel ") for _, line in write(sentinel)}
+
+
+def test_each_line_is_written_as_it_was_read_and_changes_no_other() -> None:
+    before = written(load(parse(TWO_GROUPS)))
+    for line in (*GLOBAL_SETTINGS, *GROUP_SETTINGS, *OTHER_LINES):
+        assert written(load(parse(f"sentinel {line}\n{TWO_GROUPS}"))) - before == {line}
+
+
+def test_each_setting_that_a_command_changes_is_in_the_file_at_its_reply() -> None:
+    solo = Solo("sentinel deny-scripts-reconfig no", replicas=0)
+    for line in (*GLOBAL_SETTINGS, *GROUP_SETTINGS):
+        before = set(solo.shell.saved)
+        words = line.replace(" m ", " ").replace('"', "")
+        solo.do(f"CONFIG SET {words}" if line in GLOBAL_SETTINGS else f"SET m {words}")
+        assert set(solo.shell.saved) - before == {f"sentinel {line}"}
+
+
+def test_set_saves_the_options_before_an_invalid_one() -> None:
+    solo = Solo(replicas=0)
+    assert solo("SENTINEL SET m parallel-syncs 3 quorum 0").startswith(b"ERR Invalid argument")
+    assert "sentinel parallel-syncs m 3" in solo.shell.saved
+
+
+def test_a_generated_id_survives_a_restart() -> None:
+    solo = Solo(replicas=0)
+    solo.shell.saved = []
+    solo.restart()
+    generated = solo("SENTINEL MYID")
+    solo.restart()
+    assert solo("SENTINEL MYID") == generated
+
+
+def test_the_current_epoch_is_at_least_the_config_epoch_of_a_group() -> None:
+    assert "current-epoch 9" in written(load(parse(f"{TWO_GROUPS}sentinel config-epoch m 9")))
 
 
 def test_values_with_spaces_survive_a_rewrite() -> None:

@@ -5,8 +5,17 @@ from __future__ import annotations
 from typing import Any
 
 from pyredis.sentinel.model.actions import KillScript, Outbox, RunScript, ScriptEnded, ScriptStarted
-from pyredis.sentinel.model.scripts import ATTEMPTS_MAX, QUEUE_MAX, RUNNING_MAX, Scripts
+from pyredis.sentinel.model.scripts import Scripts
 from pyredis.sentinel.model.settings import Periods
+from tests.sentinel.solo import Solo, as_dict
+
+# The limits of Redis
+QUEUE_MAX = 256
+RUNNING_MAX = 16
+ATTEMPTS_MAX = 10
+
+NOTIFY = "sentinel notification-script m /bin/notify"  # It first runs for "+monitor", as job 1.
+SIGKILL = 9
 
 
 def new() -> tuple[Scripts, Outbox, list[tuple[str, ...]]]:
@@ -74,3 +83,26 @@ def test_a_script_is_killed_after_a_minute() -> None:
     assert events[-1] == ("warning", "-script-timeout", "/x 77")
     scripts.run_due(70_000)
     assert outbox.take() == []
+
+
+def test_each_run_of_a_script_that_hangs_gets_the_whole_time() -> None:
+    solo = Solo(NOTIFY, replicas=0)
+    solo.do("DEBUG script-max-runtime 750 script-retry-delay 320")
+    solo.wait_for("-script-timeout")
+    solo.deliver(ScriptEnded(1, 0, SIGKILL))
+    assert solo.time_until("-script-timeout") == 320 + 750
+    assert solo.shell.killed_jobs == [1, 1]
+
+
+def test_the_start_and_the_end_of_a_script_concern_only_its_own_job() -> None:
+    solo = Solo(NOTIFY, replicas=0)
+    solo.do("SET m quorum 2")
+    solo.deliver(ScriptStarted(1, 71))
+    solo.deliver(ScriptStarted(2, 72))
+    solo.deliver(ScriptEnded(2, 1))
+    solo.run(200)
+    first, second = map(as_dict, solo("SENTINEL PENDING-SCRIPTS"))
+    assert first.items() >= {"flags": "running", "pid": "71", "run-time": "300"}.items()
+    assert second.items() >= {"flags": "scheduled", "pid": "0", "run-delay": "29800"}.items()
+    assert solo.info("sentinel_running_scripts") == "1"
+    assert solo.info("sentinel_scripts_queue_length") == "2"

@@ -78,6 +78,14 @@ def test_discovered_members_are_saved_together() -> None:
     assert str(bench.shell.saved).count("known-sentinel") == 30
 
 
+def test_a_shutdown_saves_the_members_that_wait_for_the_next_write() -> None:
+    bench = ServiceHarness(2)
+    for command in (hello(0), hello(1), "SHUTDOWN"):
+        bench.feed(command)
+        bench.engine.end_batch()
+    assert f"sentinel known-sentinel g1 127.0.0.1 5 {OTHER}" in bench.shell.saved
+
+
 def test_only_groups_that_changed_are_rendered(monkeypatch: pytest.MonkeyPatch) -> None:
     bench = ServiceHarness(5)
     rendered, render = [], configuration._group_lines

@@ -18,18 +18,19 @@ NAME = "mymaster"
 ID = "5" * 40
 
 
-class Shell:
+class Shell(Environment):
     """A stub shell that records the actions."""
 
     def __init__(self) -> None:
         self.saved: list[str] = []
         self.scripts: list[tuple[str, ...]] = []
+        self.killed_jobs: list[int] = []
         self.is_full = False
         self.saves = 0
         self.lookups: list[str] = []
 
     def read(self, path: str) -> bytes:
-        return b""
+        return "\n".join(self.saved).encode()
 
     def replace(self, path: str, content: bytes) -> None:
         if self.is_full:
@@ -44,7 +45,7 @@ class Shell:
         self.scripts.append(argv)
 
     def kill_script(self, job: int) -> None:
-        raise AssertionError("no program runs for that long")
+        self.killed_jobs.append(job)
 
     def exit(self, status: int) -> None:
         raise AssertionError(f"exit with {status}")

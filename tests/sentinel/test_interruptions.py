@@ -1,0 +1,135 @@
+"""Something else happens during a failover: a crash, another election, a reset or a full disk."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sentinel.solo import DOWN_AFTER_MS, FAILOVER_TIMEOUT_MS, TICK_MS, Solo
+
+PROMOTED = "+promoted-slave"
+PROMOTION_SENT = "+failover-state-wait-promotion"
+STATES = ["+try-failover", "+elected-leader", "+selected-slave", PROMOTION_SENT, PROMOTED]
+"""The notification with which each state of a failover begins."""
+
+EPOCH = 5
+SAVE_RETRY_MS = 5000
+
+
+def failing_over(until: str, replicas: int = 2) -> Solo:
+    """Return a Sentinel whose attempt in ``EPOCH`` has just reached a notification."""
+    solo = Solo(f"sentinel current-epoch {EPOCH - 1}", replicas=replicas, peers=1)
+    solo.primary.kill()
+    solo.wait_for(until)
+    return solo
+
+
+@pytest.mark.parametrize("state", STATES)
+def test_the_result_of_a_later_election_ends_a_failover_in_any_state(state: str) -> None:
+    solo = failing_over(state)
+    _, winner = solo.replicas
+    solo.peers[0].announce(winner, EPOCH + 1)
+    assert solo.named_primary() is winner
+    assert solo.state(winner)["flags"] == "master"
+
+
+def test_the_result_of_an_earlier_election_ends_an_attempt_to_replace_the_same_primary() -> None:
+    solo = failing_over("+elected-leader")
+    _, winner = solo.replicas
+    solo.peers[0].announce(winner, EPOCH - 1)
+    assert solo.state(winner)["flags"] == "master"
+
+
+@pytest.mark.parametrize("state", ["+elected-leader", PROMOTED])
+def test_a_leader_keeps_its_epoch_when_a_later_election_begins(state: str) -> None:
+    solo = failing_over(state, replicas=1)
+    assert solo.peers[0].request_vote(solo.primary, EPOCH + 1)
+    solo.wait_for("+switch-master")
+    assert f"sentinel config-epoch m {EPOCH}" in solo.shell.saved
+
+
+@pytest.mark.parametrize("state", [PROMOTION_SENT, PROMOTED])
+def test_a_reset_keeps_the_new_primary_only_after_its_promotion(state: str) -> None:
+    solo = failing_over(state, replicas=1)
+    solo("SENTINEL RESET m")
+    assert solo.named_primary() is (solo.replicas[0] if state == PROMOTED else solo.primary)
+
+
+@pytest.mark.parametrize("state", [PROMOTION_SENT, PROMOTED])
+def test_a_restarted_leader_knows_what_it_has_told_others(state: str) -> None:
+    solo = failing_over(state)
+    primary = solo.replicas[0] if state == PROMOTED else solo.primary
+    assert solo.named_primary() is primary
+    solo.restart()
+    assert solo.named_primary() is primary
+    assert solo.state(primary)["config-epoch"] == str(EPOCH if state == PROMOTED else 0)
+    assert solo.info("master0").endswith("slaves=2,sentinels=2")
+    assert not solo.peers[0].request_vote(primary, EPOCH)
+
+
+def test_a_forced_failover_is_refused_in_every_state_of_another() -> None:
+    solo = Solo(peers=1)
+    solo.primary.kill()
+    for state in STATES:
+        solo.wait_for(state)
+        assert solo("SENTINEL FAILOVER m") == b"INPROG Failover already in progress"
+
+
+def test_a_failover_goes_on_when_the_primary_returns() -> None:
+    solo = failing_over("+elected-leader")
+    solo.primary.is_up = True
+    solo.wait_for("+switch-master")
+    assert solo.events.texts("-odown")
+    assert solo.named_primary() is solo.replicas[0]
+
+
+def test_a_long_failover_does_not_demote_its_target() -> None:
+    solo = Solo(replicas=2)
+    solo.do("DEBUG publish-period 200")
+    target, slow = solo.replicas
+    slow.info["master_link_status"] = "down"
+    solo.do("FAILOVER m")
+    solo.wait_for("+failover-end-for-timeout")
+    assert target.received.texts("SLAVEOF") == ["SLAVEOF NO ONE"]
+
+
+def test_no_attempt_starts_during_a_failover_that_outlasts_twice_its_timeout() -> None:
+    solo = Solo("sentinel failover-timeout m 300", replicas=2)
+    solo.primary.kill()
+    solo.wait_for("+switch-master")
+    [started_ms] = solo.events.times("+try-failover")
+    assert solo.now_ms - started_ms > 2 * 300
+
+
+def test_a_replica_that_dies_after_its_order_holds_up_the_next_until_it_is_sdown() -> None:
+    solo = failing_over("+slave-reconf-sent", replicas=3)
+    _, second, third = solo.replicas
+    second.kill()
+    assert solo.time_until("SLAVEOF", third) == DOWN_AFTER_MS
+
+
+def test_a_failover_whose_promoted_replica_dies_ends_at_its_timeout() -> None:
+    solo = failing_over(PROMOTED)
+    solo.replicas[0].kill()
+    assert solo.time_until("+failover-end") == FAILOVER_TIMEOUT_MS + TICK_MS
+
+
+def test_no_further_replica_synchronizes_when_parallel_syncs_is_lowered() -> None:
+    solo = Solo("sentinel parallel-syncs m 2", replicas=5)
+    solo.do("FAILOVER m")
+    solo.wait_for("+slave-reconf-sent")
+    solo.do("SET m parallel-syncs 1")
+    solo.run(TICK_MS)
+    assert sum(each.follows is solo.replicas[0] for each in solo.replicas) == 2
+
+
+def test_a_failover_on_a_full_disk_completes_and_is_saved_later() -> None:
+    solo = Solo()
+    solo.shell.is_full = True
+    solo.primary.kill()
+    solo.wait_for("+switch-master")
+    solo.shell.is_full = False
+    line = f"sentinel monitor m {solo.replicas[0].address} 1"
+    solo.run(SAVE_RETRY_MS - 1)
+    assert line not in solo.shell.saved
+    solo.run(1)
+    assert line in solo.shell.saved

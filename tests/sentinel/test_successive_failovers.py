@@ -1,0 +1,172 @@
+"""What a failover, an aborted attempt or a reset must clear for the next one, and what it keeps."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.sentinel.solo import ASK, DOWN_AFTER_MS, FAILOVER_TIMEOUT_MS, TICK_MS, Server, Solo
+from tests.support.sentinel_node import ID
+
+PARTS = ["leader", "forced leader", "voter", "defeated candidate"]
+
+
+def after_a_failover(part: str) -> Solo:
+    """Return a Sentinel that has just switched to the first of three replicas, in epoch 1."""
+    solo = Solo(replicas=3, peers=1, quorum=2)
+    [peer] = solo.peers
+    new, *others = solo.replicas
+    solo.primary.kill()
+    if part == "forced leader":
+        solo.do("FAILOVER m")
+    elif part == "voter":
+        assert peer.request_vote(solo.primary, epoch=1)
+    if part in ("leader", "forced leader"):
+        solo.wait_for("+switch-master")
+    else:
+        solo.wait_for("+odown")
+        new.follows = None
+        for replica in others:
+            replica.follows = new
+        peer.announce(new, epoch=1)
+    assert solo.named_primary() is new
+    solo.events.clear()
+    return solo
+
+
+@pytest.mark.parametrize("part", PARTS)
+def test_a_second_failover_takes_every_step_again_without_a_wait(part: str) -> None:
+    solo = after_a_failover(part)
+    first, second, third = solo.replicas
+    [peer] = solo.peers
+    first.kill()
+    peer.confirms = peer.votes = False
+    solo.do(f"DEBUG ask-period {2 * TICK_MS}")
+    assert solo.time_until("+sdown master") == DOWN_AFTER_MS
+    assert solo.events.texts("+odown") == [], "the peer's report was about the old primary"
+    assert solo.events.texts("-odown") == [], "the new primary has never been ODOWN"
+
+    peer.confirms = True
+    assert solo.time_until("+try-failover") == 3 * TICK_MS
+    assert peer.received.texts(ASK)[-1] == f"{ASK} {first.address} 2 {ID}"
+
+    peer.votes = True
+    assert solo.time_until("+elected-leader") == 3 * TICK_MS
+
+    solo.wait_for(f"+switch-master m {first.address} {second.address}")
+    assert solo.events.texts("+failover-end") == [f"+failover-end master m {first.address}"]
+    assert third.follows is second
+    assert "sentinel config-epoch m 2" in solo.shell.saved
+
+
+def test_a_former_primary_is_reconfigured_and_promoted_like_any_replica() -> None:
+    solo = Solo(replicas=2)
+    former = solo.primary
+    first, second = solo.replicas
+    for target in (first, second, former):
+        for server in (former, first, second):
+            server.info["slave_priority"] = 1 if server is target else 100
+        solo.run(1000)  # A failover then begins with a request for INFO.
+        replaced = solo.named_primary()
+        solo.do("FAILOVER m")
+        solo.wait_for("+switch-master")
+        replaced.follows = target
+        assert {server.follows for server in {former, first, second} - {target}} == {target}
+        assert target.follows is None
+
+
+def test_an_attempt_after_a_failed_promotion_selects_again() -> None:
+    solo = Solo("sentinel failover-timeout m 1000", replicas=2)
+    first, second = solo.replicas
+    first.errors["SLAVEOF"] = "NOPERM"
+    solo.primary.kill()
+    solo.wait_for("-failover-abort-slave-timeout")
+    assert solo.state(first)["flags"] == "slave"
+    assert solo.state(solo.primary)["config-epoch"] == "0"
+    first.errors.clear()
+    first.info["slave_priority"] = 0
+    solo.wait_for("+switch-master")
+    assert first.follows is second
+
+
+def test_a_replica_whose_reconfiguration_was_abandoned_is_reconfigured_the_next_time() -> None:
+    solo = Solo(replicas=3, peers=1)
+    first, second, third = solo.replicas
+    solo.do("FAILOVER m")
+    solo.wait_for("SLAVEOF", second)
+    solo.primary.kill()
+    solo.peers[0].announce(third, epoch=2)
+    solo.do("FAILOVER m")
+    solo.wait_for("+promoted-slave")
+    assert solo.time_until(f"SLAVEOF {first.address}", second) == TICK_MS
+
+
+def test_a_replica_that_was_down_gets_a_whole_down_after_as_the_primary() -> None:
+    solo = Solo(peers=1)
+    [new] = solo.replicas
+    new.kill()
+    solo.wait_for("+sdown slave")
+    solo.peers[0].announce(new, epoch=1)
+    assert solo(f"{ASK} {new.address} 1 *") == [0, b"*", 0]
+    assert solo.state(new)["role-reported"] == "master"
+    assert solo.time_until("+sdown master") == DOWN_AFTER_MS
+
+
+def test_a_switch_does_not_allow_a_second_vote_in_its_epoch() -> None:
+    solo = Solo(peers=2)
+    leader, rival = solo.peers
+    assert leader.request_vote(solo.primary, epoch=1)
+    leader.announce(solo.replicas[0], epoch=1)
+    assert not rival.request_vote(solo.replicas[0], epoch=1)
+    assert rival.request_vote(solo.replicas[0], epoch=2)
+
+
+def test_only_a_greater_config_epoch_replaces_the_primary_whatever_the_current_epoch() -> None:
+    solo = Solo("sentinel current-epoch 9", peers=1)
+    [peer], [replica] = solo.peers, solo.replicas
+    unknown = Server(solo, "10.9.9.9", 9999)
+    peer.announce(replica, epoch=5)
+    for epoch, expected in ((4, replica), (5, replica), (6, unknown)):
+        peer.announce(unknown, epoch)
+        assert solo.named_primary() is expected
+        assert f"sentinel monitor m {expected.address} 1" in solo.shell.saved
+    assert solo.state(unknown)["num-slaves"] == "2"
+
+
+def test_a_script_is_killed_in_each_outage_that_one_causes() -> None:
+    solo = Solo(replicas=0, quorum=2)
+    for error, kills in (("BUSY", 1), ("MISCONF", 1), ("BUSY", 2)):
+        solo.primary.errors["PING"] = error
+        solo.wait_for("+sdown")
+        solo.run(DOWN_AFTER_MS + TICK_MS)
+        solo.primary.errors.clear()
+        solo.wait_for("-sdown")
+        assert len(solo.primary.received.texts("SCRIPT KILL")) == kills
+
+
+def test_after_a_reset_the_next_attempt_waits_only_for_a_new_sdown() -> None:
+    solo = Solo(replicas=0)
+    solo.primary.kill()
+    solo.wait_for("-failover-abort-no-good-slave")
+    assert solo("SENTINEL RESET m") == 1
+    assert "status=ok" in solo.info("master0")
+    assert solo.time_until("+try-failover") == DOWN_AFTER_MS
+
+
+def test_a_reset_keeps_the_epochs() -> None:
+    solo = Solo("sentinel config-epoch m 3", peers=2)
+    leader, rival = solo.peers
+    assert leader.request_vote(solo.primary, epoch=5)
+    solo("SENTINEL RESET m")
+    assert not rival.request_vote(solo.primary, epoch=5)
+    assert "sentinel config-epoch m 3" in solo.shell.saved
+
+
+def test_a_primary_that_returns_and_fails_again_does_not_shorten_the_wait() -> None:
+    solo = Solo(replicas=0)
+    solo.primary.kill()
+    solo.wait_for("-failover-abort-no-good-slave")
+    solo.primary.is_up = True
+    solo.wait_for("-odown")
+    solo.primary.kill()
+    solo.wait_for("+try-failover")
+    assert solo.events.intervals("+try-failover") == {2 * FAILOVER_TIMEOUT_MS}
