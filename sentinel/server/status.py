@@ -169,14 +169,13 @@ def pending_scripts(sentinel: Sentinel, now_ms: int) -> list[dict[bytes, object]
     for job in sentinel.shared.scripts.jobs:
         time = b"run-time" if job.is_running else b"run-delay"
         time_ms = now_ms - job.start_ms if job.is_running else max(0, job.start_ms - now_ms)
-        retries = job.attempts - 1 if job.is_running else job.attempts
         found.append(
             {
                 b"argv": [encode(word) for word in job.argv],
                 b"flags": b"running" if job.is_running else b"scheduled",
                 b"pid": b"%d" % job.pid,
                 time: b"%d" % time_ms,
-                b"retry-num": b"%d" % retries,
+                b"retry-num": b"%d" % job.attempts,
             }
         )
     return found

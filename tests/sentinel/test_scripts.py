@@ -106,3 +106,11 @@ def test_the_start_and_the_end_of_a_script_concern_only_its_own_job() -> None:
     assert second.items() >= {"flags": "scheduled", "pid": "0", "run-delay": "29800"}.items()
     assert solo.info("sentinel_running_scripts") == "1"
     assert solo.info("sentinel_scripts_queue_length") == "2"
+
+
+def test_retry_num_counts_the_runs_that_have_begun() -> None:
+    solo = Solo(NOTIFY, replicas=0)
+    [running] = map(as_dict, solo("SENTINEL PENDING-SCRIPTS"))
+    solo.deliver(ScriptEnded(1, 1))
+    [scheduled] = map(as_dict, solo("SENTINEL PENDING-SCRIPTS"))
+    assert running["retry-num"] == scheduled["retry-num"] == "1"
