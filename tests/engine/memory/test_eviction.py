@@ -186,8 +186,11 @@ def test_index_samples_uniformly() -> None:
 
 def test_tenacity_determines_the_time_limit() -> None:
     assert time_limit_ns(0) == 0
+    assert time_limit_ns(9) == 450_000
     assert time_limit_ns(10) == 500_000
+    assert time_limit_ns(11) == 575_000
     assert time_limit_ns(20) == int(500 * 1.15**10) * 1000
+    assert time_limit_ns(99) == int(500 * 1.15**89) * 1000
     assert time_limit_ns(100) > 1 << 60
 
 

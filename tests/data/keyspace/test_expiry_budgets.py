@@ -1,0 +1,158 @@
+"""How much the active expire cycle does, and when. The numbers are those of Redis' expire.c."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyredis.server.inmemory.disk import SimDisk
+from tests.support import Listener
+from tests.support.clocks import TickingClock
+from tests.support.lines import cron, info, run
+from tests.support.simserver import SimServer
+
+TOO_LONG_US = 1_000_000
+
+
+class Cycles:
+    """A server on which time passes only in the first deletion of a cycle."""
+
+    def __init__(self, **settings: int) -> None:
+        self.clock = TickingClock(step_us=0)
+        self.client = SimServer(SimDisk(), self.clock, appendonly="no", **settings).client
+        self.engine = self.client.engine
+        self.engine.feeds.append(Listener(self._on_deletion))
+        self.engine.update_observers()
+        self._delay_us = 0
+        self._deleted = 0
+
+    def _on_deletion(self, commands: object) -> None:
+        self.clock.spent_us += self._delay_us
+        self._delay_us = 0
+        self._deleted += 1
+
+    def add(self, count: int, *, db_index: int = 0, ttl_ms: int = -1) -> None:
+        """Add keys, by default expired ones. A command would do, but ends with a fast cycle."""
+        db = self.engine.ks.dbs[db_index]
+        for number in range(count):
+            key = b"%d:%d" % (ttl_ms, number)
+            db.put(key, b"v")
+            db.set_expiry(key, self.clock.now_ms() + ttl_ms)
+
+    def slow(self, delay_us: int = 0) -> int:
+        """Run the periodic tasks, and return the number of deletions."""
+        self._begin(delay_us)
+        self.engine.cron()
+        return self._deleted
+
+    def fast(self, delay_us: int = 0) -> int:
+        """Run a batch without input, and return the number of deletions."""
+        self._begin(delay_us)
+        self.engine.end_batch()
+        return self._deleted
+
+    def _begin(self, delay_us: int) -> None:
+        self._delay_us = delay_us
+        self._deleted = 0
+        self.engine.begin_batch()
+
+
+@pytest.mark.parametrize(
+    ("hz", "effort", "budget_us", "page"),
+    [(10, 1, 25_000, 20), (100, 1, 2500, 20), (10, 10, 43_000, 65)],
+)
+def test_a_slow_cycle_stops_once_it_exceeds_its_share_of_the_period(
+    hz: int, effort: int, budget_us: int, page: int
+) -> None:
+    cycles = Cycles(hz=hz, active_expire_effort=effort)
+    cycles.add(2 * page + 1)
+    assert cycles.slow(budget_us + 1) == page
+    assert cycles.slow(budget_us) == page + 1
+    assert info(cycles.client, "stats", "expired_time_cap_reached_count") == 1
+
+
+@pytest.mark.parametrize(("effort", "budget_us", "page"), [(1, 1000, 20), (3, 1500, 30)])
+def test_fast_cycles_keep_their_budget_and_start_two_budgets_apart(
+    effort: int, budget_us: int, page: int
+) -> None:
+    cycles = Cycles(active_expire_effort=effort)
+    cycles.add(3 * page + 1)
+    cycles.slow(TOO_LONG_US)
+    start_us = cycles.clock.spent_us
+    assert cycles.fast(budget_us + 1) == page
+    cycles.clock.spent_us = start_us + 2 * budget_us - 1
+    assert cycles.fast() == 0
+    cycles.clock.spent_us += 1
+    assert cycles.fast(budget_us) == page + 1
+
+
+def test_fast_cycles_end_when_one_has_finished_in_time() -> None:
+    cycles = Cycles()
+    cycles.add(21)
+    cycles.slow(TOO_LONG_US)
+    assert cycles.fast() == 1
+    cycles.add(1)
+    cycles.clock.advance(10)
+    assert cycles.fast() == 0
+
+
+@pytest.mark.parametrize(("effort", "needed"), [(1, 3), (2, 2), (5, 2), (6, 1)])
+def test_fast_cycles_begin_when_the_stale_estimate_reaches_the_tolerance(
+    effort: int, needed: int
+) -> None:
+    """The estimate rises to 5, 9.75 and 14.3 percent. The tolerance is 11 minus the effort."""
+    cycles = Cycles(active_expire_effort=effort)
+    for _ in range(needed):
+        cycles.add(1)
+        assert cycles.fast() == 0
+        assert cycles.slow() == 1
+    cycles.add(1)
+    assert cycles.fast() == 1
+
+
+def test_no_fast_cycle_runs_during_a_pause() -> None:
+    cycles = Cycles()
+    cycles.add(21)
+    cycles.slow(TOO_LONG_US)
+    assert run(cycles.client, "CLIENT PAUSE 9000 WRITE", "DBSIZE") == 1
+
+
+def test_a_cycle_visits_16_databases_and_the_next_goes_on_from_there() -> None:
+    cycles = Cycles(databases=20)
+    for index in range(20):
+        cycles.add(1, db_index=index)
+    assert [cycles.slow(), cycles.slow()] == [16, 4]
+
+
+def test_a_cycle_visits_all_databases_after_one_that_ran_out_of_time() -> None:
+    cycles = Cycles(databases=20)
+    for index in range(20):
+        cycles.add(1, db_index=index)
+    assert [cycles.slow(TOO_LONG_US), cycles.slow()] == [1, 19]
+
+
+def test_cycles_reach_every_key_among_many_live_ones_in_each_database() -> None:
+    cycles = Cycles()
+    for index in (0, 1):
+        for page in range(4):
+            cycles.add(1, db_index=index, ttl_ms=-1 - page)
+            cycles.add(19, db_index=index, ttl_ms=9000 + page)
+    assert cycles.slow() + cycles.slow() + cycles.slow() + cycles.slow() == 8
+
+
+def test_fields_expire_even_if_keys_use_up_the_cycle() -> None:
+    cycles = Cycles()
+    run(cycles.client, "SELECT 1", "HSETEX h PX 1 FIELDS 1 f v")
+    cycles.clock.advance(2)
+    cycles.add(40)
+    assert cycles.slow(TOO_LONG_US) == 20 + 1
+
+
+def test_a_new_sample_has_a_weight_of_a_fiftieth_in_the_average_ttl() -> None:
+    client = Cycles().client
+    for ttl_ms, average_ms in ((5000, 5000), (10_000, 5100)):
+        run(client, f"SET k v PX {ttl_ms}")
+        cron(client)
+        assert b"avg_ttl=%d," % average_ms in run(client, "INFO keyspace")
+    run(client, "PERSIST k")
+    cron(client)
+    assert b"avg_ttl=0," in run(client, "INFO keyspace")

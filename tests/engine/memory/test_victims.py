@@ -1,0 +1,188 @@
+"""Which key each policy evicts when several databases compete, and at which byte it begins."""
+
+from __future__ import annotations
+
+import pytest
+
+from pyredis.engine.memory.sampling import Sampler
+from tests.support import EngineClient, new_client
+from tests.support.lines import connect, cron, info, pipeline, run
+from tests.support.observe import Observer
+
+VALUE = "x" * 100
+FIRST_TO_LAST = {"lrm": "abcd", "lru": "cadb", "lfu": "bdac", "ttl": "dcba"}
+DATABASE_OF = {"a": 5, "b": 0, "c": 15, "d": 5}
+RANKED = [
+    *(f"allkeys-{order}" for order in ("lru", "lrm", "lfu")),
+    *(f"volatile-{order}" for order in FIRST_TO_LAST),
+]
+
+
+def ranked_keys(policy: str) -> EngineClient:
+    """Return a client of a server whose keys rank as ``FIRST_TO_LAST`` says."""
+    client = new_client(maxmemory="1gb", maxmemory_policy=policy, lfu_log_factor=0)
+    for key in FIRST_TO_LAST["lrm"]:
+        ttl_s = 1000 * (1 + FIRST_TO_LAST["ttl"].index(key))
+        run(client, f"SELECT {DATABASE_OF[key]}", f"SET {key} {VALUE} EX {ttl_s}")
+        client.clock.advance(1000)
+    for key in FIRST_TO_LAST["lru"]:
+        reads = [f"GET {key}"] * (1 + FIRST_TO_LAST["lfu"].index(key))
+        run(client, f"SELECT {DATABASE_OF[key]}", *reads)
+        client.clock.advance(1000)
+    return client
+
+
+def leave_room(client: EngineClient, room_bytes: int) -> None:
+    """Set maxmemory relative to the usage. A command would change that usage by its reply."""
+    client.engine.config.set([("maxmemory", str(client.node.memory.used_bytes() + room_bytes))])
+    client.tick()
+
+
+def deletions(keys: str) -> list[str]:
+    return [f"{DATABASE_OF[key]}:DEL {key}" for key in keys]
+
+
+@pytest.mark.parametrize("policy", RANKED)
+def test_a_policy_evicts_in_its_own_order_across_databases(policy: str) -> None:
+    client = ranked_keys(policy)
+    observer = Observer(client)
+    for key in FIRST_TO_LAST[policy.partition("-")[2]]:
+        leave_room(client, -1)
+        assert observer.propagated() == deletions(key)
+
+
+def test_keys_that_are_evicted_together_are_propagated_without_a_transaction() -> None:
+    _, commands = Observer(ranked_keys("allkeys-lru")).after("CONFIG", "SET", "maxmemory", 1)
+    assert commands == deletions(FIRST_TO_LAST["lru"])
+
+
+@pytest.mark.parametrize("policy", [*RANKED, "allkeys-random", "volatile-random", "noeviction"])
+def test_a_full_server_evicts_all_that_a_new_policy_allows(
+    client: EngineClient, policy: str
+) -> None:
+    run(client, "SELECT 9", "SET lasting v", "SET volatile v EX 100", "CONFIG SET maxmemory 1")
+    run(client, f"CONFIG SET maxmemory-policy {policy}")
+    assert run(client, "EXISTS lasting") == int(not policy.startswith("allkeys"))
+    assert run(client, "EXISTS volatile") == int(policy == "noeviction")
+
+
+def test_lfu_ranks_keys_by_their_decayed_counters() -> None:
+    client = new_client(maxmemory_policy="allkeys-lfu", lfu_log_factor=0)
+    run(client, "SET old v", "TOUCH old old old")
+    client.clock.advance(4 * 60_000)
+    run(client, "SET new v")
+    leave_room(client, -1)
+    assert run(client, "KEYS *") == [b"new"]
+
+
+# The pool of candidates
+
+
+@pytest.mark.parametrize("rescue", ["GET a", "PERSIST a", "DEL a"])
+def test_a_candidate_is_judged_again_before_the_next_eviction(rescue: str) -> None:
+    client = ranked_keys("volatile-lru")
+    leave_room(client, -1)  # This evicts c, and a is next.
+    run(client, f"SELECT {DATABASE_OF['a']}", rescue, "SELECT 0")
+    _, commands = Observer(client).after("SET", "large", VALUE * 100)
+    assert commands[1:2] == deletions("d")
+
+
+def aged_keys(count: int, **settings: object) -> EngineClient:
+    """Return a client of a server with the keys 0, 1, 2 and so on, of which 0 is the oldest."""
+    client = new_client(maxmemory_policy="allkeys-lru", **settings)
+    for number in range(count):
+        client("SET", number, VALUE)
+        client.clock.advance(1000)
+    return client
+
+
+def test_the_16_best_candidates_compete_again() -> None:
+    client = aged_keys(40)
+    sampler = Sampler(client.engine.ks, "allkeys-lru")
+    sampler.victims(wanted=1, samples=40)
+    assert [int(key) for _, key in sampler.pool] == list(range(1, 17))
+    for oldest in range(1, 5):
+        client("DEL", oldest - 1)
+        [(_, key)] = sampler.victims(wanted=1, samples=1)
+        assert int(key) == oldest
+
+
+def test_each_victim_gets_its_own_samples() -> None:
+    sampler = Sampler(aged_keys(40).engine.ks, "allkeys-lru")
+    assert [int(key) for _, key in sampler.victims(wanted=8, samples=5)] == list(range(8))
+
+
+def test_lru_is_exact_if_maxmemory_samples_covers_all_keys() -> None:
+    client = aged_keys(40, maxmemory_samples=40)
+    for oldest in range(4):
+        leave_room(client, -1)
+        assert client("EXISTS", oldest) == 0
+
+
+# The limit
+
+
+def test_eviction_begins_one_byte_above_the_limit() -> None:
+    client = aged_keys(3)
+    observer = Observer(client)
+    leave_room(client, 0)
+    assert observer.propagated() == []
+    leave_room(client, -1)
+    assert observer.propagated() == ["0:DEL 0"]
+
+
+@pytest.mark.parametrize(("room_bytes", "reply"), [(0, b"OK"), (-1, b"OOM")])
+def test_writes_are_refused_one_byte_above_the_limit(
+    client: EngineClient, room_bytes: int, reply: bytes
+) -> None:
+    run(client, "SELECT 9", "SET k v EX 100")
+    leave_room(client, room_bytes)
+    assert client("SET", "j", "v").startswith(reply)
+
+
+def test_ttls_alone_can_fill_the_server() -> None:
+    client = aged_keys(10)
+    leave_room(client, 500)
+    replies = pipeline(client, *(f"EXPIRE {number} 100" for number in range(10)), "DBSIZE")
+    assert replies[-1] < 10
+
+
+@pytest.mark.parametrize("relief", ["DEL large", "FLUSHDB", "FLUSHALL ASYNC", "PEXPIRE large 1"])
+def test_writes_are_refused_each_time_that_another_database_fills_the_server(
+    client: EngineClient, relief: str
+) -> None:
+    filler = connect(client, "SELECT 9")
+    leave_room(client, 5000)
+    for _ in range(2):
+        run(filler, "SETRANGE large 9000 x")
+        cron(client)
+        assert client("SET", "k", "v").startswith(b"OOM")
+        run(filler, relief)
+        client.clock.advance(2)
+        cron(client)
+        assert client("SET", "k", "v") == b"OK"
+
+
+def test_a_second_limit_counts_what_was_written_without_one(client: EngineClient) -> None:
+    run(client, "SETRANGE gone 90000 x", "CONFIG SET maxmemory 1", "CONFIG SET maxmemory 0")
+    run(client, "DEL gone", "SELECT 9", "SETRANGE large 50000 x", "CONFIG SET maxmemory 40000")
+    assert client("SET", "k", "v").startswith(b"OOM")
+    assert run(client, "CONFIG SET maxmemory 80000", "SET k v") == b"OK"
+
+
+def test_the_times_above_the_limit_add_up(client: EngineClient) -> None:
+    for total_ms in (300, 600):
+        run(client, "CONFIG SET maxmemory 1")
+        client.tick(100)
+        client.tick(200)
+        assert info(client, "stats", "current_eviction_exceeded_time") == 300
+        run(client, "CONFIG SET maxmemory 1gb")
+        client.tick(5000)
+        assert info(client, "stats", "total_eviction_exceeded_time") == total_ms
+
+
+def test_noloop_does_not_hide_an_eviction_that_the_client_has_caused() -> None:
+    client = new_client(maxmemory_policy="volatile-lru")
+    run(client, "SET k v EX 100", "HELLO 3", "CLIENT TRACKING ON NOLOOP", "GET k")
+    leave_room(client, 1000)
+    assert pipeline(client, "SETRANGE large 9000 x") == [9001, [b"invalidate", [b"k"]]]
