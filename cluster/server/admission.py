@@ -191,8 +191,9 @@ class Admission:
         return redirect(self._service.cluster, request, count_missing)
 
     def _count_missing(self, keys: Sequence[bytes]) -> int:
+        """Return how many distinct ``keys`` do not exist here."""
         db = self._service.engine.ks.dbs[0]
-        return sum(key not in db.data or db.is_expired(key) for key in keys)
+        return sum(key not in db.data or db.is_expired(key) for key in set(keys))
 
 
 def _keys(entry: Entry, argv: list[bytes]) -> list[bytes]:
