@@ -15,7 +15,6 @@ from pyredis.cluster.model.nodes import Health, KnownNode, Peer
 from pyredis.cluster.model.packets import decode
 from pyredis.cluster.model.slots import ALL, span
 from pyredis.cluster.rules import health, members, roles
-from pyredis.config.ha_extensions import parse
 from tests.cluster.world import World
 
 NODE_TIMEOUT_MS = 2000
@@ -60,7 +59,7 @@ class Rig:
     """
 
     def __init__(self, me: str, extensions: str = "none", **options: Any) -> None:
-        world = World(primaries=1, replicas=0, ha_extensions=parse(extensions), **options)
+        world = World(primaries=1, replicas=0, extensions=extensions, **options)
         self.machine = world.members[0].machine
         self.server = world.members[0].server
         self.cluster = cluster = self.machine.cluster

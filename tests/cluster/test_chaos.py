@@ -16,11 +16,13 @@ from tests.cluster.world import World
 FAULTS = "kill kill start start freeze thaw part heal drop disk clock write wait".split()
 
 
-def chaos(seed: int, faults: int = 15) -> World:
+def chaos(seed: int, extensions: str, faults: int = 15) -> World:
     """Inject random faults, then heal the network and restart all nodes."""
     rng = Random(seed)
     shape = rng.choice(((3, 1), (3, 2), (5, 1), (4, 2)))
-    world = World(seed, *shape, node_timeout_ms=rng.choice((500, 1000, 2000)))
+    world = World(
+        seed, *shape, node_timeout_ms=rng.choice((500, 1000, 2000)), extensions=extensions
+    )
     world.form()
     for _ in range(faults):
         fault, member = rng.choice(FAULTS), rng.choice(world.members)
@@ -44,8 +46,8 @@ def chaos(seed: int, faults: int = 15) -> World:
             world.heal()
         elif fault == "drop":
             world.drop = rng.choice((0.0, 0.05, 0.3))
-        elif fault == "disk":
-            member.disk_fails = not member.disk_fails
+        elif fault == "disk" and "full-disk" in member.config.ha_extensions:
+            member.disk_fails = not member.disk_fails  # Without the extension it would exit.
         elif fault == "clock":
             member.wall_ms += rng.choice((-3_600_000, 3_600_000, 400))
         elif fault == "write":
@@ -61,7 +63,8 @@ def chaos(seed: int, faults: int = 15) -> World:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
-def test_views_converge_after_random_faults(seed: int) -> None:
-    world = chaos(seed)
+@pytest.mark.parametrize("extensions", ["none", "all"])
+def test_views_converge_after_random_faults(seed: int, extensions: str) -> None:
+    world = chaos(seed, extensions)
     assert world.run(120_000, world.is_settled), f"seed {seed}"
     world.check_settled()

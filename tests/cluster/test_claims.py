@@ -1,5 +1,6 @@
-"""A node gives up a slot's keys only when the new owner itself claims the slot.
+"""Claims to slots that are early, late or second-hand, and what becomes of the slots' keys.
 
+With ``keep-keys``, a node gives up a slot's keys only when the new owner itself claims the slot.
 The same holds for a primary that becomes a replica in another shard.
 """
 
@@ -13,15 +14,15 @@ from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import span
 from pyredis.cluster.rules import claims, heartbeats
 from pyredis.cluster.rules.redirects import stable_slots
-from pyredis.config import ha_extensions
 from tests.cluster.commands import run
-from tests.cluster.world import StubNode, World
+from tests.cluster.world import StubNode, World, failover_limit_ms
 
+NODE_TIMEOUT_MS = 5000
 SLOT = 1  # as a set: slot 0, of the first member
 
 
-def formed(extensions: str = "all") -> World:
-    world = World(node_timeout_ms=5000, ha_extensions=ha_extensions.parse(extensions))
+def formed(extensions: str = "none") -> World:
+    world = World(node_timeout_ms=NODE_TIMEOUT_MS, extensions=extensions)
     world.form()
     return world
 
@@ -55,7 +56,7 @@ def report(member: StubNode, claimant: StubNode, slots: int) -> None:
 
 @pytest.mark.parametrize("slots", [SLOT, span(0, 5460)], ids=["one", "all"])
 def test_a_false_update_deletes_nothing_and_is_undone(slots: int) -> None:
-    world = formed()
+    world = formed("keep-keys")
     owner, other = world.members[:2]
     owner.server.keys = SLOT
     report(owner, other, slots)
@@ -66,7 +67,7 @@ def test_a_false_update_deletes_nothing_and_is_undone(slots: int) -> None:
 
 
 def test_a_true_update_deletes_the_keys_when_the_claimant_confirms_it() -> None:
-    world = formed()
+    world = formed("keep-keys")
     owner, other = world.members[:2]
     owner.server.keys = SLOT
     world.partition([owner], [other])
@@ -79,7 +80,7 @@ def test_a_true_update_deletes_the_keys_when_the_claimant_confirms_it() -> None:
 
 
 def test_a_slot_is_not_taken_back_with_a_newer_epoch() -> None:
-    world = formed()
+    world = formed("keep-keys")
     owner, other = world.members[:2]
     owner.server.keys = SLOT
     report(owner, other, SLOT)
@@ -91,7 +92,7 @@ def test_a_slot_is_not_taken_back_with_a_newer_epoch() -> None:
 
 @pytest.mark.parametrize("slots", [SLOT, span(0, 5460)], ids=["one", "all"])
 def test_a_replica_keeps_its_keys_after_a_false_update(slots: int) -> None:
-    world = formed()
+    world = formed("keep-keys,open-slots")
     owner, other, _, replica = world.members[:4]
     replica.server.keys = SLOT
     report(replica, other, slots)
@@ -113,13 +114,14 @@ def release_behind_the_replica(world: World) -> None:
     run(target, "SETSLOT", 0, "NODE", target.id)
     world.run(50)
     run(source, "BUMPEPOCH")
-    world.run(600)
+    announce(world, source)
+    world.run(600)  # The replica saves its file.
     assert seen_by(replica, source).released == SLOT
 
 
 @pytest.mark.parametrize("restarts", [False, True])
 def test_a_released_slot_is_not_inherited(restarts: bool) -> None:
-    world = formed()
+    world = formed("keep-keys")
     source, target, _, replica = world.members[:4]
     release_behind_the_replica(world)
     world.kill(source)
@@ -143,7 +145,7 @@ def test_an_update_names_no_released_slot(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 def test_a_primary_that_starts_from_an_old_file_resumes_its_claim() -> None:
-    world = formed()
+    world = formed("full-disk")
     old, successor = world.members[0], world.members[3]
     successor.disk_fails = True
     run(successor, "FAILOVER")
@@ -158,12 +160,13 @@ def test_a_primary_that_starts_from_an_old_file_resumes_its_claim() -> None:
 
 
 def test_a_resumed_claim_leaves_out_the_slots_that_only_the_old_file_lists() -> None:
-    world = formed()
+    world = formed("full-disk,keep-keys")
     outdated, target, other, replica = world.members[:4]
     outdated.disk_fails = True
     move(world, 0, outdated, target)
     move(world, 12_000, other, outdated)
     target.server.keys, outdated.server.keys = SLOT, 1 << 12_000
+    announce(world, outdated)
     world.kill(outdated)
     world.partition([outdated], [m for m in world.members if m is not replica])
     outdated.start()
@@ -176,7 +179,7 @@ def test_a_resumed_claim_leaves_out_the_slots_that_only_the_old_file_lists() -> 
 
 
 def test_a_slot_that_is_taken_back_at_once_starts_no_race_for_epochs() -> None:
-    world = formed()
+    world = formed("keep-keys")
     source, target = world.members[:2]
     move(world, 0, source, target)
     epoch = source.cluster.current_epoch
@@ -188,7 +191,7 @@ def test_a_slot_that_is_taken_back_at_once_starts_no_race_for_epochs() -> None:
 
 
 def test_a_late_claim_of_the_source_is_outbid_only_for_a_node_timeout() -> None:
-    world = formed()
+    world = formed("keep-keys")
     source, target = world.members[:2]
     cluster = target.cluster
     run(target, "SETSLOT", 0, "IMPORTING", source.id)
@@ -212,7 +215,7 @@ def half_moved(world: World) -> tuple[StubNode, StubNode]:
 
 @pytest.mark.parametrize("is_last_slot", [False, True])
 def test_keys_that_have_not_moved_survive_an_early_claim(is_last_slot: bool) -> None:
-    world = formed()
+    world = formed("keep-keys")
     source, target = half_moved(world)
     if is_last_slot:
         run(source, "DELSLOTSRANGE", 1, 5460)
@@ -223,14 +226,14 @@ def test_keys_that_have_not_moved_survive_an_early_claim(is_last_slot: bool) -> 
 
 
 def test_the_successor_of_a_dead_source_keeps_the_keys_that_have_not_moved() -> None:
-    world = formed()
+    world = formed("keep-keys,open-slots")
     source, target = half_moved(world)
     successor = world.members[3]
     world.write()
     world.run(10)
     world.kill(source)
     run(target, "SETSLOT", 0, "NODE", target.id)
-    assert world.run(6000, lambda: successor.is_primary)
+    assert world.run(failover_limit_ms(NODE_TIMEOUT_MS), lambda: successor.is_primary)
     assert successor.server.keys == SLOT
     assert successor.cluster.importing == {0: seen_by(successor, target)}
 
@@ -259,7 +262,7 @@ def test_an_aborted_migration_leaves_all_keys_reachable(source_has_keys: bool) -
 
 
 def test_a_node_that_gives_its_last_slot_away_keeps_the_keys_that_it_is_importing() -> None:
-    world = formed()
+    world = formed("keep-keys")
     source, target = half_moved(world)
     run(target, "DELSLOTSRANGE", 5462, 10_921)
     assert run(target, "SETSLOT", 5461, "NODE", source.id) == b"OK"
@@ -267,7 +270,7 @@ def test_a_node_that_gives_its_last_slot_away_keeps_the_keys_that_it_is_importin
 
 
 def test_a_move_is_not_redirected_to_the_node_that_takes_the_last_slot_of_its_target() -> None:
-    world = formed()
+    world = formed("keep-keys,open-slots")
     source, target = half_moved(world)
     other = world.members[2]
     run(target, "DELSLOTSRANGE", 5462, 10_921)
@@ -279,7 +282,7 @@ def test_a_move_is_not_redirected_to_the_node_that_takes_the_last_slot_of_its_ta
 
 
 def test_unmoved_keys_survive_the_claim_of_the_successor_of_a_target_without_slots() -> None:
-    world = formed()
+    world = formed("keep-keys,open-slots")
     source, target = half_moved(world)
     successor = world.members[4]
     run(target, "DELSLOTSRANGE", 5461, 10_921)
@@ -298,7 +301,7 @@ def test_unmoved_keys_survive_the_claim_of_the_successor_of_a_target_without_slo
 def test_moved_keys_survive_when_the_claim_of_their_target_was_never_received(
     source_fails: bool,
 ) -> None:
-    world = formed()
+    world = formed("open-slots")
     source, target = half_moved(world)
     world.run(10)
     world.partition([target], world.members)

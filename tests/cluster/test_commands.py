@@ -13,7 +13,7 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.protocol.client.info import parse_info
 from tests.cluster.commands import run
-from tests.cluster.world import World
+from tests.cluster.world import CRON_MS, NODE_TIMEOUT_MS, World
 from tests.support import RedisProcess, free_port
 
 ID = "a" * 40
@@ -171,10 +171,13 @@ def test_nodes_and_links(world: World) -> None:
 def test_info_counts_failed_slots_and_failure_reports(world: World) -> None:
     first, victim = world.members[1], world.members[0]
     world.kill(victim)
+    world.kill(world.members[3])  # Its replica would become a further voter.
     assert world.run(5000, lambda: first.cluster.nodes[victim.id].health is Health.FAIL)
     info = parse_info(run(first, "INFO"))
     assert info["cluster_state"] == "fail"
     assert info["cluster_slots_fail"] == "5461"
+    # A FAIL message is no report. That comes with the other voter's next heartbeat.
+    world.run(NODE_TIMEOUT_MS // 2 + CRON_MS)
     assert run(first, "COUNT-FAILURE-REPORTS", victim.id) == 1
 
 

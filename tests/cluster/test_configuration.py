@@ -8,10 +8,10 @@ from random import Random
 import pytest
 
 from pyredis.cluster.configuration import ConfigurationError, check_data, read, write
+from pyredis.cluster.model.actions import DropKeys
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.slots import span
 from pyredis.cluster.model.view import Cluster
-from pyredis.cluster.server.admin import set_config_epoch
 from tests.cluster.world import World
 
 A = "e080cb99885f638e1a855b8357e7cb1141fe7e18"
@@ -93,17 +93,31 @@ def test_a_file_without_myself_is_rejected(text: str) -> None:
         load(text)
 
 
-def test_loaded_keys_claim_unassigned_slots_and_open_foreign_ones() -> None:
-    world = World(primaries=1, replicas=0)
-    member = world.members[0]
-    member.command(lambda: set_config_epoch(member.cluster, b"4"))
+def loaded_with_keys(slot: int, *extensions: str) -> Cluster:
+    """Return a node that has started with keys in a slot. The slots of B are unassigned."""
     cluster = load(REDIS_7_0)
+    cluster.settings.ha_extensions = frozenset(extensions)
     cluster.assign(cluster.nodes[B].slots, None)
-    server = cluster.server
-    server.keys = 1 << 3 | 1 << 6000 | 1 << 12000  # type: ignore[attr-defined]
+    cluster.server.keys = 1 << 3 | 1 << slot  # type: ignore[attr-defined]
     check_data(cluster)
-    assert cluster.table.owners[6000] is cluster.myself, "the slot was unassigned"
-    assert cluster.importing[12000] is cluster.nodes[C], "a migration may have been interrupted"
+    return cluster
+
+
+def test_loaded_keys_claim_an_unassigned_slot() -> None:
+    cluster = loaded_with_keys(6000)
+    assert cluster.table.owners[6000] is cluster.myself
+
+
+def test_loaded_keys_of_a_foreign_slot_are_deleted() -> None:
+    cluster = loaded_with_keys(12_000)
+    assert DropKeys(1 << 12_000) in cluster.actions
+    assert 12_000 not in cluster.importing
+
+
+def test_with_keep_keys_loaded_keys_open_a_foreign_slot() -> None:
+    cluster = loaded_with_keys(12_000, "keep-keys")
+    assert DropKeys not in map(type, cluster.actions)
+    assert cluster.importing[12_000] is cluster.nodes[C], "a migration may have been interrupted"
     assert 3 not in cluster.importing
 
 

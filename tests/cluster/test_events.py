@@ -12,7 +12,7 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules import claims, epochs, health
 from pyredis.cluster.server import admin
 from tests.cluster.rig import Rig
-from tests.cluster.world import World
+from tests.cluster.world import World, failover_limit_ms
 from tests.support.cluster_node import make_node
 
 
@@ -29,13 +29,14 @@ def world() -> World:
 def test_a_failover_is_explained_by_its_events(world: World) -> None:
     old, voter, other, new, *_ = world.members
     world.kill(old)
-    assert world.run(3300, world.is_settled)
+    assert world.run(failover_limit_ms(), world.is_settled)
     for member in (voter, other, new):
-        assert member.decided(events.MarkedPfail) == [events.MarkedPfail(old.id, 2000, 2000)]
         assert len(member.decided(events.MarkedFail, events.FailReceived)) == 1
+    for member in (voter, other):
+        assert member.decided(events.MarkedPfail) == [events.MarkedPfail(old.id, 2000, 2000)]
     assert events.MarkedFail(old.id, 2, 2) in voter.decisions + other.decisions
     assert new.decided(events.ElectionScheduled, events.ElectionStarted, events.ElectionWon) == [
-        events.ElectionScheduled(old.id, offset=0, rank=0, delay_ms=767),
+        events.ElectionScheduled(old.id, offset=0, rank=0, delay_ms=919),
         events.ElectionStarted(old.id, epoch=7, needed=2),
         events.ElectionWon(old.id, 7, tuple(sorted((voter.id, other.id))), needed=2),
     ]

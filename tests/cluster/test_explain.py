@@ -5,7 +5,14 @@ from __future__ import annotations
 import re
 
 from pyredis.cluster.server import explain
-from tests.cluster.world import StubNode, formed
+from tests.cluster.world import (
+    CRON_MS,
+    NODE_TIMEOUT_MS,
+    StubNode,
+    detection_limit_ms,
+    failover_limit_ms,
+    formed,
+)
 
 
 def why(member: StubNode) -> dict[str, str]:
@@ -36,11 +43,11 @@ def test_the_missing_majority_is_named() -> None:
 
 
 def test_why_names_a_replica_that_has_never_synchronized() -> None:
-    world = formed(ha_extensions=frozenset(("fast-detection",)))
+    world = formed()
     replica = world.members[3]
     replica.server.silence_ms = lambda: None
     world.kill(world.members[0])
-    world.run(4000)
+    world.run(detection_limit_ms())
     assert why(replica)["failover"].endswith(
         ": it has not synchronized with its primary. CLUSTER FAILOVER FORCE promotes it anyway."
     )
@@ -60,7 +67,7 @@ def test_why_ranks_the_replicas_by_offset() -> None:
 def test_why_lists_the_votes() -> None:
     world = formed()
     world.kill(world.members[0])
-    assert world.run(3000, world.is_served)
+    assert world.run(failover_limit_ms(), world.is_served)
     successor = world.members[3]
     assert why(successor)["votes"].count("voted for this node in epoch") == 2
     assert f"Failover auth granted to {successor.id}" in why(world.members[1])["votes"]
@@ -71,5 +78,8 @@ def test_the_winner_says_how_long_the_failover_took() -> None:
     replica = world.members[3]
     assert why(replica)["last-attempt"] == ""
     world.kill(world.members[0])
-    world.run(4000)
-    assert re.search(r", 2\d{3} ms after that primary stopped", why(replica)["last-attempt"])
+    killed_ms = world.now_ms
+    assert world.run(failover_limit_ms(), lambda: replica.is_primary)
+    (reported_ms,) = re.findall(r", (\d+) ms after that primary stop", why(replica)["last-attempt"])
+    # The replica knows the time of the death only to within the interval of its PINGs.
+    assert abs(int(reported_ms) - (world.now_ms - killed_ms)) <= NODE_TIMEOUT_MS // 2 + CRON_MS

@@ -30,7 +30,7 @@ from tests.cluster.rig import (
     candidate,
     fail,
 )
-from tests.cluster.world import formed
+from tests.cluster.world import CRON_MS, ELECTION_DELAY_MAX_MS, formed
 
 ROOT = Path(cluster.__file__).parent
 
@@ -46,7 +46,7 @@ def test_the_plain_rules_know_no_extension() -> None:
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(8))
 def test_the_plain_rules_replace_a_primary_after_the_delays_of_redis(seed: int) -> None:
-    world = formed(seed=seed, ha_extensions=frozenset())
+    world = formed(seed=seed)
     world.kill(world.members[0])
     assert not world.run(NODE_TIMEOUT_MS + 500, world.is_served)
     assert world.run(NODE_TIMEOUT_MS + 900, world.is_served)
@@ -56,6 +56,15 @@ def test_the_plain_rules_replace_a_primary_after_the_delays_of_redis(seed: int) 
 
 
 # fast-detection
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("node_timeout_ms", [2000, 1000, 5000, 15_000])
+def test_fast_detection_leaves_only_the_node_timeout_and_the_election(node_timeout_ms: int) -> None:
+    world = formed(node_timeout_ms=node_timeout_ms, extensions="fast-detection")
+    world.kill(world.members[0])
+    assert not world.run(node_timeout_ms, world.is_served)
+    assert world.run(ELECTION_DELAY_MAX_MS + 2 * CRON_MS, world.is_served)
 
 
 def test_a_lost_link_counts_as_an_unanswered_ping() -> None:

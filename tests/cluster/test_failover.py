@@ -27,9 +27,14 @@ from pyredis.cluster.rules import (
     votes,
 )
 from pyredis.cluster.server import admin, status
-from tests.cluster.world import StubNode, World, formed
-
-SLACK_MS = 300  # for the messages of a failover, and the period of the timers
+from tests.cluster.world import (
+    ELECTION_DELAY_MAX_MS,
+    StubNode,
+    World,
+    detection_limit_ms,
+    failover_limit_ms,
+    formed,
+)
 
 
 def shard(world: World, primary: StubNode) -> list[StubNode]:
@@ -44,13 +49,13 @@ def shard(world: World, primary: StubNode) -> list[StubNode]:
 def await_failover(world: World) -> None:
     """Run until the cluster serves, and assert that only Redis' delays have passed.
 
-    These are the node timeout, up to a second before each election, and four node timeouts after
+    These are the detection, up to a second before each election, and four node timeouts after
     each split vote. Chance decides how many votes split; three would be suspicious.
     """
     failed_ms, timeout_ms = world.now_ms, world.members[0].cluster.node_timeout_ms
 
     def limit_ms(splits: int) -> int:
-        return timeout_ms + SLACK_MS + 1000 + splits * (4 * timeout_ms + 1000)
+        return failover_limit_ms(timeout_ms) + splits * (4 * timeout_ms + ELECTION_DELAY_MAX_MS)
 
     assert world.run(limit_ms(splits=2), world.is_served)
     elections = max(len(member.decided(ElectionStarted)) for member in world.members)
@@ -64,7 +69,8 @@ def test_a_killed_primary_is_replaced(node_timeout_ms: int) -> None:
     (successor,) = shard(world, victim)
     killed_ms = world.now_ms
     world.kill(victim)
-    assert world.run(node_timeout_ms + 1200, lambda: successor.is_primary and world.is_served())
+    limit_ms = failover_limit_ms(node_timeout_ms)
+    assert world.run(limit_ms, lambda: successor.is_primary and world.is_served())
     assert world.now_ms >= killed_ms + node_timeout_ms
     assert successor.cluster.myself.config_epoch > victim.cluster.myself.config_epoch
     victim.start()
@@ -74,7 +80,7 @@ def test_a_killed_primary_is_replaced(node_timeout_ms: int) -> None:
 
 
 def test_all_nodes_collect_failure_reports_if_the_voters_do_not() -> None:
-    world = formed(node_timeout_ms=15_000)
+    world = formed(node_timeout_ms=15_000, extensions="fast-detection")
     victim = world.members[0]
     for member in world.members[1:4]:  # they notice in time, but ask nobody
         detection: Any = next(h for h in member.cluster.extensions if isinstance(h, FastDetection))
@@ -101,7 +107,7 @@ def test_the_replica_with_the_largest_offset_wins() -> None:
     for replica, offset in ((stale, 10), (best, 30), (worse, 20)):
         replica.server.written = offset
     world.kill(victim)
-    assert world.run(3500, world.is_served)
+    assert world.run(failover_limit_ms(), world.is_served)
     assert best.is_primary
 
 
@@ -254,7 +260,7 @@ def test_a_replica_with_stale_data_is_not_elected() -> None:
 
 
 def test_a_vote_that_cannot_be_saved_is_not_sent() -> None:
-    world = formed()
+    world = formed(extensions="full-disk")
     for member in world.members[1:3]:
         member.disk_fails = True
     world.kill(world.members[0])
@@ -339,13 +345,18 @@ def test_duplicated_old_packets_undo_no_failover(seed: int) -> None:
     world.check_settled()
 
 
-@pytest.mark.parametrize("flags", ["master,fail", "master,fail,noaddr", "master,noaddr"])
-def test_a_dead_owner_in_nodes_conf_stays_failed_after_a_restart(flags: str) -> None:
-    world = World(replicas=0)
+@pytest.mark.parametrize(
+    ("flags", "extensions"),
+    [("master,fail", "none"), ("master,fail,noaddr", "none"), ("master,noaddr", "addresses")],
+)
+def test_a_dead_owner_in_nodes_conf_stays_failed_after_a_restart(
+    flags: str, extensions: str
+) -> None:
+    world = World(replicas=0, extensions=extensions)
     world.form()
     member, _, dead = world.members
     world.kill(dead)
-    world.run(3000)
+    world.run(detection_limit_ms())
     world.kill(member)
     assert "master,fail" in member.file
     member.file = member.file.replace("master,fail", flags)
@@ -409,8 +420,9 @@ def test_an_old_fail_flag_of_a_replica_replaces_no_healthy_primary() -> None:
     assert len(replica.decided(ElectionStarted)) > 1
 
 
-def test_flapping_links_cause_no_failover() -> None:
-    world = formed()
+@pytest.mark.parametrize("extensions", ["none", "fast-detection"])
+def test_flapping_links_cause_no_failover(extensions: str) -> None:
+    world = formed(extensions=extensions)
     primary = world.members[0]
     for _ in range(20):
         for member in world.members:
@@ -421,12 +433,12 @@ def test_flapping_links_cause_no_failover() -> None:
 
 
 def test_more_open_slots_than_a_heartbeat_holds() -> None:
-    world = formed()
+    world = formed(extensions="open-slots")
     source, target, _, successor = world.members[:4]
     for slot in range(150):
         words = b"%d" % slot, b"MIGRATING", target.id.encode()
         source.command(lambda w=words: admin.setslot(source.cluster, *w))
     world.run(10)
     world.kill(source)
-    assert world.run(5000, world.is_settled)
+    assert world.run(failover_limit_ms(), world.is_settled)
     assert sorted(successor.cluster.migrating) == list(range(100))

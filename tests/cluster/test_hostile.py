@@ -20,15 +20,16 @@ from pyredis.cluster.model.messages import (
 from pyredis.cluster.model.packets import HEADER_BYTES, decode, encode
 from pyredis.cluster.rules import epochs, gossip, members
 from tests.cluster.rig import SLOTS_B, Rig
-from tests.cluster.world import World
+from tests.cluster.world import World, failover_limit_ms
 
 PLACES = (range(10, 40), range(40, 80), range(2128, HEADER_BYTES), range(HEADER_BYTES, 1 << 16))
 
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(4))
-def test_no_corrupt_packet_crashes_a_node(seed: int) -> None:
-    world, rng = World(seed), Random(seed)
+@pytest.mark.parametrize("extensions", ["none", "all"])
+def test_no_corrupt_packet_crashes_a_node(seed: int, extensions: str) -> None:
+    world, rng = World(seed, extensions=extensions), Random(seed)
     seen: list[bytes] = []
     send = world.send
 
@@ -39,7 +40,7 @@ def test_no_corrupt_packet_crashes_a_node(seed: int) -> None:
     world.send = record  # type: ignore[assignment]
     world.form()
     world.kill(world.members[0])  # to record FAIL messages and votes
-    world.run(3000)
+    assert world.run(failover_limit_ms(), world.is_served)
     member = world.members[1]
     sender = world.members[2].cluster
     seen.append(encode(sender.message(8)))

@@ -14,8 +14,9 @@ from tests.cluster.world import StubNode, World
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("timeout_ms", [0, 1, 10])
-def test_a_tiny_node_timeout_works_as_in_redis(timeout_ms: int) -> None:
-    world = World(node_timeout_ms=timeout_ms)
+@pytest.mark.parametrize("extensions", ["none", "fast-detection"])
+def test_a_tiny_node_timeout_works_as_in_redis(timeout_ms: int, extensions: str) -> None:
+    world = World(node_timeout_ms=timeout_ms, extensions=extensions)
     world.delays_ms = (5, 20)
     world.form(5000)
     world.kill(world.members[0])

@@ -24,8 +24,8 @@ from pyredis.cluster.server import admin
 from tests.cluster.world import StubNode, World
 
 
-def lone_cluster(seed: int = 0) -> Cluster:
-    world = World(seed, primaries=1, replicas=0)
+def lone_cluster(seed: int = 0, extensions: str = "none") -> Cluster:
+    world = World(seed, primaries=1, replicas=0, extensions=extensions)
     world.members[0].cluster.now_ms = world.now_ms
     return world.members[0].cluster
 
@@ -67,7 +67,7 @@ def test_claims_lead_to_one_view_in_any_order() -> None:
 
 
 def test_a_promoted_replica_inherits_the_open_slots() -> None:
-    cluster = lone_cluster()
+    cluster = lone_cluster(extensions="open-slots")
     primary = add(cluster, "a", span(0, 9), epoch=1)
     other = add(cluster, "b", span(10, 19), epoch=2)
     cluster.migrating = {5: other, 15: other}

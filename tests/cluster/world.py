@@ -49,6 +49,24 @@ from pyredis.config.config import Config
 from tests.support.stubs import Endpoint, Host, Network
 
 TICK = Tick()
+NODE_TIMEOUT_MS = 2000
+CRON_MS = 100
+ELECTION_DELAY_MAX_MS = 1000  # of the replica with the largest offset
+
+
+def detection_limit_ms(node_timeout_ms: int = NODE_TIMEOUT_MS) -> int:
+    """Return how long Redis' rules may take to flag a dead node FAIL.
+
+    The next PING is due within half a node timeout, and stays unanswered for a whole one. The
+    failure reports then travel with the next heartbeats. Each of the three waits ends at a cron.
+    """
+    ping_interval_ms = node_timeout_ms // 2
+    return ping_interval_ms + node_timeout_ms + ping_interval_ms + 3 * CRON_MS
+
+
+def failover_limit_ms(node_timeout_ms: int = NODE_TIMEOUT_MS) -> int:
+    """Return how long Redis' rules may take to replace a dead primary, if no vote splits."""
+    return detection_limit_ms(node_timeout_ms) + ELECTION_DELAY_MAX_MS + CRON_MS
 
 
 class StubServer:
@@ -100,7 +118,6 @@ class StubNode(Host):
         self.world = world
         self.config = Config()
         self.config.port = port
-        self.config.ha_extensions = ha_extensions.ALL
         for name, value in options.items():
             setattr(self.config, name, value)
         self.file = ""
@@ -232,14 +249,19 @@ class World(Network):
         seed: int = 0,
         primaries: int = 3,
         replicas: int = 1,
-        node_timeout_ms: int = 2000,
+        node_timeout_ms: int = NODE_TIMEOUT_MS,
+        extensions: str = "none",
         **options: Any,
     ) -> None:
         super().__init__(seed)
         self.votes: dict[tuple[str, int], str] = {}
         self.winners: dict[int, str] = {}
         self.shards = primaries
-        options = {"cluster_node_timeout": node_timeout_ms, **options}
+        options = {
+            "cluster_node_timeout": node_timeout_ms,
+            "ha_extensions": ha_extensions.parse(extensions),
+            **options,
+        }
         size = primaries * (1 + replicas)
         self.members = [StubNode(self, 7000 + number, options) for number in range(size)]
         self.by_port = {member.port: member for member in self.members}

@@ -9,10 +9,13 @@ NAMES = ("resolve-hostnames yes", "announce-hostnames yes")
 
 
 def started(
-    spellings: tuple[str, ...] = (IP, IP, IP), options: tuple[str, ...] = NAMES, lookup_ms: int = 0
+    spellings: tuple[str, ...] = (IP, IP, IP),
+    options: tuple[str, ...] = NAMES,
+    lookup_ms: int = 0,
+    extensions: str = "none",
 ) -> World:
     """Return a simulation of new Sentinels that each know the primary by a different name."""
-    world = World(options=options)
+    world = World(options=options, extensions=extensions)
     world.names = dict.fromkeys(("db0", "db0.svc", "db1", "s1"), (IP,))
     world.lookup_ms = lookup_ms
     for data in world.data:
@@ -27,9 +30,12 @@ def started(
 
 
 def ready(
-    spellings: tuple[str, ...] = (IP, IP, IP), options: tuple[str, ...] = NAMES, lookup_ms: int = 0
+    spellings: tuple[str, ...] = (IP, IP, IP),
+    options: tuple[str, ...] = NAMES,
+    lookup_ms: int = 0,
+    extensions: str = "none",
 ) -> World:
-    world = started(spellings, options, lookup_ms)
+    world = started(spellings, options, lookup_ms, extensions)
     assert world.run(20_000, world.is_ready)
     world.run(3000 + lookup_ms)
     return world

@@ -17,7 +17,6 @@ from pyredis.sentinel.model.instances import Instance, MonitoredNode
 from pyredis.sentinel.model.links import OnReply
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import election, failover
-from pyredis.sentinel.server import admin
 from tests.sentinel.world import World
 
 E = TypeVar("E")
@@ -41,8 +40,8 @@ class Rig:
     other Sentinels are ``peer1`` and ``peer2``, and the quorum is 2.
     """
 
-    def __init__(self, extensions: str = "all", **settings: Any) -> None:
-        world = World(**settings)
+    def __init__(self, extensions: str = "none", **settings: Any) -> None:
+        world = World(extensions=extensions, **settings)
         assert world.run(5000, world.is_ready)
         world.run(120)
         self.machine = world.sentinels[0].machine
@@ -58,7 +57,6 @@ class Rig:
             member.link.ping_pending_since_ms = None
             member.link.commands.request = partial(self._record, member)  # type: ignore[method-assign]
         self.report(self.replica1, priority=50)
-        admin.set_settings(self.machine, self.now, ["ha-extensions", extensions])
         for member in self.group.members():
             member.hello_due_ms = self.now + HELLO_PERIOD_MS
         self.clear()

@@ -18,10 +18,10 @@ from tests.sentinel.world import NAME, World
 FAULTS = "kill kill start freeze thaw part heal forced clock wait".split()
 
 
-def chaos(seed: int) -> World:
+def chaos(seed: int, extensions: str) -> World:
     """Inject a dozen random faults, then repair everything."""
     rng = Random(seed)
-    world = World(seed, sentinels=5 if seed % 3 == 0 else 3)
+    world = World(seed, sentinels=5 if seed % 3 == 0 else 3, extensions=extensions)
     assert world.run(5000, world.is_ready)
     for _ in range(12):
         every = [*world.data, *world.sentinels]
@@ -64,6 +64,7 @@ def chaos(seed: int) -> World:
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("seed", range(30))
-def test_the_group_converges_after_random_faults(seed: int) -> None:
-    world = chaos(seed)
+@pytest.mark.parametrize("extensions", ["none", "all"])
+def test_the_group_converges_after_random_faults(seed: int, extensions: str) -> None:
+    world = chaos(seed, extensions)
     assert world.run(120_000, world.has_converged), f"seed {seed}"

@@ -26,7 +26,7 @@ STABLE_MS = 20_000  # longer than the slowest lookup and an INFO period together
 class Containers(World):
     """A group whose members know each other by name. A lookup takes ``failure_ms`` to fail."""
 
-    def __init__(self, seed: int, failure_ms: int, extensions: str = "all") -> None:
+    def __init__(self, seed: int, failure_ms: int, extensions: str = "none") -> None:
         super().__init__(seed, sentinels=0, extensions=extensions)
         self.failure_ms = failure_ms
         self.servers: dict[str, Server] = {}
@@ -101,9 +101,12 @@ class Containers(World):
 
 
 def restart(order: tuple[str, ...], failure_ms: int, seed: int) -> Containers:
-    """Restart these nodes in this order. Sentinels may restart too, and other nodes stay away."""
+    """Restart these nodes in this order. Sentinels may restart too, and other nodes stay away.
+
+    An odd seed tests that the extensions together do not prevent the recovery.
+    """
     rng = Random(f"{order} {failure_ms} {seed}")
-    world = Containers(seed, failure_ms, extensions=rng.choice(("all", "all", "none")))
+    world = Containers(seed, failure_ms, extensions="all" if seed % 2 else "none")
     asks_sentinels = rng.choice((True, False))
     returning = list(order)
     for name in rng.sample(SENTINELS, rng.choice((0, 0, 0, 1, 2, 3))):
@@ -136,10 +139,11 @@ def test_a_group_recovers_from_restarts_in_any_order(
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("absent_ms", [1500, 4000, 12_000])
 @pytest.mark.parametrize("failure_ms", [1, 2000, 8000])
+@pytest.mark.parametrize("extensions", ["none", "addresses"])
 def test_the_primary_returns_last_and_slowly_after_a_replica_got_its_address(
-    failure_ms: int, absent_ms: int
+    failure_ms: int, absent_ms: int, extensions: str
 ) -> None:
-    world = Containers(seed=0, failure_ms=failure_ms)
+    world = Containers(seed=0, failure_ms=failure_ms, extensions=extensions)
     for name in ("db1", "db0", "db2"):
         world.stop_container(name)
         world.run(1500)

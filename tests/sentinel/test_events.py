@@ -38,8 +38,8 @@ def test_the_events_explain_a_whole_failover() -> None:
     decisions, leader_id = leader.decisions, leader.machine.settings.my_id
 
     expected = """MarkedSdown MarkedOdown EpochAdvanced ElectionStarted
-        VoteGranted Elected ReplicaIneligible ReplicaSelected ReplicaPromoted PrimarySwitched
-        ReconfigurationSent""".split()
+        VoteGranted Elected ReplicaIneligible ReplicaSelected ReplicaPromoted ReconfigurationSent
+        PrimarySwitched""".split()
     names = dict.fromkeys(type(each).__name__ for each in decisions)
     assert [name for name in names if name in expected] == expected
     steps = [each.transition for each in decisions if isinstance(each, events.FailoverStateChanged)]
@@ -107,7 +107,7 @@ def test_a_repeated_request_is_neither_a_second_vote_nor_a_refusal() -> None:
 
 @pytest.mark.parametrize("reason", SdownReason)
 def test_sdown_has_its_reason(reason: SdownReason) -> None:
-    rig = Rig()
+    rig = Rig("best-copy") if reason is SdownReason.RESTARTED_EMPTY else Rig()
     settings, link = rig.group.settings, rig.primary.link
     if reason is SdownReason.NO_VALID_REPLY:
         link.ping_pending_since_ms = rig.now - 1000

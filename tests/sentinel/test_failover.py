@@ -8,9 +8,15 @@ from pyredis.protocol.resp import Error
 from pyredis.sentinel.model.failover import TRANSITIONS, State
 from pyredis.sentinel.server.admin import failover, remove, reset
 from pyredis.sentinel.toolkit import INFO_WAIT_MS
-from tests.sentinel.rig import RETRY_MS
+from tests.sentinel.rig import FAILOVER_TIMEOUT_MS, INFO_PERIOD_MS, RETRY_MS
 from tests.sentinel.world import NAME, StubNode, leader, names, ready
 from tests.support import ROOT
+
+RECONNECT_MS = 2000  # until a server that has returned is connected, and has answered INFO
+# Redis corrects a server at the first INFO that has shown it wrong for long enough. That is four
+# hello periods for a wrong role, which is less than one INFO period.
+WRONG_ROLE_MS = RECONNECT_MS + INFO_PERIOD_MS
+WRONG_PRIMARY_MS = RECONNECT_MS + FAILOVER_TIMEOUT_MS + INFO_PERIOD_MS
 
 
 @pytest.mark.sample(2)
@@ -43,8 +49,9 @@ def test_a_primary_that_restarts_within_down_after_stays(seed: int) -> None:
 def test_the_order_of_the_leaders_notifications() -> None:
     world = ready()
     world.kill(world.primary())
-    world.run(5000)
+    world.run(6000)
     published = [name for name in names(leader(world)) if name not in ("+slave", "+sentinel")]
+    published.remove("-odown")  # Its place depends on when the peers learn of the new primary.
     assert published == [
         "+monitor",
         "+sdown",
@@ -60,17 +67,17 @@ def test_the_order_of_the_leaders_notifications() -> None:
         "-role-change",
         "+promoted-slave",
         "+failover-state-reconf-slaves",
-        "+switch-master",
         "+slave-reconf-sent",
-        "+sdown",
         "+slave-reconf-inprog",
         "+slave-reconf-done",
         "+failover-end",
+        "+switch-master",
+        "+sdown",
     ]
 
 
 def test_a_frozen_primary_is_demoted_before_it_accepts_writes() -> None:
-    world = ready(down_after_ms=1000)
+    world = ready(extensions="early-demotion")
     old = world.primary()
     world.freeze(old)
     assert world.run(
@@ -82,7 +89,7 @@ def test_a_frozen_primary_is_demoted_before_it_accepts_writes() -> None:
 
 
 def test_a_returning_primary_is_demoted_at_once() -> None:
-    world = ready()
+    world = ready(extensions="early-demotion")
     old = world.primary()
     world.kill(old)
     world.run(5000)
@@ -116,7 +123,7 @@ def test_the_best_replica_is_promoted() -> None:
 
 
 def test_a_replica_that_died_with_its_primary_is_not_waited_for() -> None:
-    world = ready(replicas=3)
+    world = ready(replicas=3, extensions="best-copy")
     old, gone, *_ = world.data
     world.kill(old)
     world.freeze(gone)
@@ -182,8 +189,11 @@ def test_a_sentinel_that_has_moved_is_followed() -> None:
     assert "+sentinel-address-switch" in names(world.sentinels[1])
 
 
-def test_a_replica_that_was_away_follows_the_new_primary() -> None:
-    world = ready()
+@pytest.mark.parametrize(
+    ("extensions", "limit_ms"), [("none", WRONG_PRIMARY_MS), ("early-demotion", RECONNECT_MS)]
+)
+def test_a_replica_that_was_away_follows_the_new_primary(extensions: str, limit_ms: int) -> None:
+    world = ready(extensions=extensions)
     old, away, _ = world.data
     world.kill(away)
     world.run(2000)
@@ -191,7 +201,7 @@ def test_a_replica_that_was_away_follows_the_new_primary() -> None:
     world.run(5000)
     world.start(away)
     assert away.primary == old.address
-    assert world.run(2000, world.has_converged)
+    assert world.run(limit_ms, world.has_converged)
 
 
 @pytest.mark.parametrize("when", ["election", "promotion"])
@@ -324,14 +334,19 @@ def test_a_primary_that_dies_while_it_hands_over() -> None:
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("sentinels", [2, 3, 5])
-def test_two_forced_failovers_at_once_make_one_primary(sentinels: int) -> None:
-    for seed in range(5):
-        world = ready(seed=seed, sentinels=sentinels, quorum=1)
-        for sentinel in world.sentinels[:2]:
-            failover(sentinel.machine, world.now_ms, NAME)
-            sentinel.serve()
-        assert world.run(2000, lambda: world.primary() is not world.data[0])  # noqa: B023
-        assert world.run(1000, world.has_converged)
+@pytest.mark.parametrize(
+    ("extensions", "limit_ms"), [("none", WRONG_ROLE_MS), ("early-demotion", 1000)]
+)
+@pytest.mark.parametrize("seed", range(5))
+def test_two_forced_failovers_at_once_make_one_primary(
+    sentinels: int, extensions: str, limit_ms: int, seed: int
+) -> None:
+    world = ready(seed=seed, sentinels=sentinels, quorum=1, extensions=extensions)
+    for sentinel in world.sentinels[:2]:
+        failover(sentinel.machine, world.now_ms, NAME)
+        sentinel.serve()
+    assert world.run(2000, lambda: world.primary() is not world.data[0])
+    assert world.run(limit_ms, world.has_converged)
 
 
 def test_a_forced_failover_needs_no_majority() -> None:

@@ -39,7 +39,7 @@ EMPTY = {"is_empty": True, "has_never_synced": True}
 
 @pytest.fixture
 def rig() -> Rig:
-    return Rig("best-copy")
+    return Rig()
 
 
 def candidates(rig: Rig, mode: Mode = Mode.AUTOMATIC) -> list[MonitoredNode]:
@@ -75,8 +75,9 @@ def test_the_evidence_for_a_replicas_data(rig: Rig, facts: Any, expected: Holdin
     assert holdings.holding(rig.group, rig.replica1) is expected
 
 
-def test_the_server_that_the_primary_follows_is_not_preferred(rig: Rig) -> None:
+def test_the_server_that_the_primary_follows_is_not_preferred() -> None:
     """The primary may have restarted with its original ``replicaof``."""
+    rig = Rig("best-copy")
     rig.report(rig.replica2, is_primary=True, **EMPTY)
     rig.report(rig.primary, is_primary=False, primary=address(rig.replica2))
     assert candidates(rig) == [rig.replica1, rig.replica2]
@@ -119,7 +120,8 @@ def test_an_offset_beyond_the_fork_of_the_primary_is_useless(rig: Rig) -> None:
     ],
     ids=str,
 )
-def test_priority_does_not_outweigh_stale_data(rig: Rig, facts: Any, is_stale: bool) -> None:
+def test_priority_does_not_outweigh_stale_data(facts: Any, is_stale: bool) -> None:
+    rig = Rig("best-copy")
     rig.group.replids = ["ours"]
     rig.report(rig.replica1, replids=("ours",), **facts)
     rig.report(rig.replica2, replids=("ours",), offset=9)
@@ -137,7 +139,9 @@ def test_a_promoted_replica_has_taken_over_if_it_had_the_most_data(rig: Rig) -> 
     )
 
 
-def test_an_outdated_replica_is_never_promoted(rig: Rig) -> None:
+@pytest.mark.parametrize("extensions", ["none", "best-copy"])
+def test_an_outdated_replica_is_never_promoted(extensions: str) -> None:
+    rig = Rig(extensions)
     rig.report(rig.replica1, link_down_ms=15_000, is_synced=False)
     rig.replica2.down_since_ms = rig.now - 60_000
     assert candidates(rig, Mode.FORCED) == []
@@ -150,7 +154,8 @@ def test_an_outdated_replica_is_never_promoted(rig: Rig) -> None:
     assert candidates(rig) == candidates(rig, Mode.FORCED) == []
 
 
-def test_offsets_are_awaited_from_each_replica_that_can_answer(rig: Rig) -> None:
+def test_offsets_are_awaited_from_each_replica_that_can_answer() -> None:
+    rig = Rig("best-copy")
     rig.fail_primary()
     assert not rig.group.extensions.delay(rig.now)
     rig.replica1.link.commands.since_ms = rig.now + 1  # its INFO may be that of another process
@@ -170,7 +175,7 @@ def test_a_handover_needs_a_replica_that_receives_the_stream(rig: Rig) -> None:
 
 
 def test_an_election_without_result_times_out() -> None:
-    rig = Rig("none")
+    rig = Rig()
     rig.stand()
     rig.step(ELECTION_TIMEOUT_MS)
     assert rig.group.failover.is_active
@@ -181,7 +186,7 @@ def test_an_election_without_result_times_out() -> None:
 
 @pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
 def test_the_selection_waits_only_briefly_for_info(mode: Mode) -> None:
-    rig = Rig()
+    rig = Rig("best-copy")
     reach(rig, State.SELECT_SLAVE, mode)
     rig.replica2.info_ms = rig.now - 1
     rig.step(INFO_WAIT_MS - 1)
@@ -216,7 +221,7 @@ def test_the_error_of_a_replica_that_rejects_the_order_is_kept(rig: Rig) -> None
 
 @pytest.mark.parametrize("parallel_syncs", [1, 2])
 def test_no_more_replicas_synchronize_at_once_than_parallel_syncs(parallel_syncs: int) -> None:
-    rig = Rig("none", replicas=5)
+    rig = Rig(replicas=5)
     rig.group.settings.parallel_syncs = parallel_syncs
     others = rig.group.nodes()[2:]
     rig.report(rig.replica2, is_synced=False)
@@ -229,7 +234,7 @@ def test_no_more_replicas_synchronize_at_once_than_parallel_syncs(parallel_syncs
 
 
 def test_reconfiguration_skips_unreachable_replicas_and_ends_at_its_timeout() -> None:
-    rig = Rig("none", replicas=4)
+    rig = Rig(replicas=4)
     replicas = rig.group.nodes()[2:]
     unreachable, slow, _ = replicas
     reach(rig, State.RECONF_SLAVES)

@@ -8,6 +8,7 @@ from pyredis.sentinel.model.actions import Outbox
 from pyredis.sentinel.model.names import NAMES_MAX, UNUSED_MS, Names
 from pyredis.sentinel.server import admin, explain
 from tests.sentinel.hostnames import IP, NAMES, assert_fails_over, events, ready, started
+from tests.sentinel.rig import INFO_PERIOD_MS
 from tests.sentinel.world import NAME, SentinelHost, StubNode, World
 
 
@@ -92,8 +93,11 @@ def test_a_different_primary_under_the_same_group_name_is_no_alias() -> None:
     assert not sentinel.group.probes
 
 
-def test_a_different_primary_under_the_same_group_name_does_not_replace_a_dead_one() -> None:
-    world = ready()
+@pytest.mark.parametrize("extensions", ["none", "addresses"])
+def test_a_different_primary_under_the_same_group_name_does_not_replace_a_dead_one(
+    extensions: str,
+) -> None:
+    world = ready(extensions=extensions)
     world.data.append(StubNode(world, "10.0.0.9", 7009))
     sentinel, primary = world.sentinels[0], world.sentinels[0].group.primary
     for server in (world.data[0], *world.sentinels[1:]):
@@ -172,7 +176,7 @@ def test_servers_that_exchange_their_addresses_are_followed_by_name() -> None:
         world.start(data)
     primary.host, replica.host = replica.host, primary.host
     world.names = {"db0": (primary.host,), "db1": (replica.host,)}
-    world.run(2000)
+    world.run(INFO_PERIOD_MS)  # The new run IDs show in the next periodic INFO.
     assert [each.run_id for each in sentinel.group.nodes()] == [primary.run_id, replica.run_id]
 
 

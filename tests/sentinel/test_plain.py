@@ -15,7 +15,7 @@ NONE = "config sentinels: ha-extensions none\n"
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_failover_takes_a_tick_for_each_state_and_switches_last(seed: int) -> None:
-    world = ready(seed=seed, extensions="none")
+    world = ready(seed=seed)
     world.kill(world.primary())
     assert not world.run(1250, world.has_converged)
     world.run(4000)
@@ -27,7 +27,7 @@ def test_a_failover_takes_a_tick_for_each_state_and_switches_last(seed: int) -> 
 
 
 def test_a_returning_primary_is_demoted_at_the_second_info() -> None:
-    world = ready(extensions="none")
+    world = ready()
     old = world.primary()
     world.kill(old)
     world.run(6000)
@@ -37,7 +37,7 @@ def test_a_returning_primary_is_demoted_at_the_second_info() -> None:
 
 
 def test_a_failed_election_is_followed_by_twice_the_failover_timeout() -> None:
-    world = ready(extensions="none", quorum=1)
+    world = ready(quorum=1)
     one, *others = world.sentinels
     for each in (*others, world.primary()):
         world.kill(each)
@@ -54,7 +54,7 @@ def test_a_failed_election_is_followed_by_twice_the_failover_timeout() -> None:
 
 
 def test_a_forced_failover_asks_for_no_vote_and_leaves_the_old_primary_alone() -> None:
-    world = ready(extensions="none")
+    world = ready()
     one, old = world.sentinels[0], world.primary()
     admin.failover(one.machine, world.now_ms, NAME)
     one.serve()

@@ -26,7 +26,7 @@ class Pods(World):
         """Skip the check of the saved epochs, which supports only a single group."""
 
 
-def pods(count: int, *, by_name: bool = True, extensions: str = "all") -> World:
+def pods(count: int, *, by_name: bool = True, extensions: str = "none") -> World:
     """Return one Sentinel with servers ``db0``, ``db1``, ... on one port; db0 is primary."""
     world = Pods(sentinels=0, extensions=extensions)
     world.data = [NodeWithReplid(world, f"10.0.1.{number}", 7000) for number in range(count)]
@@ -55,7 +55,7 @@ def replace_by_unrelated_server(world: World, old: StubNode) -> StubNode:
 
 
 def test_an_unrelated_server_at_the_address_of_a_deleted_primary_is_not_demoted() -> None:
-    world = pods(2)
+    world = pods(2, extensions="addresses")
     old, replica = world.data
     world.kill(old)
     world.run(1500)
@@ -74,7 +74,7 @@ def test_an_unrelated_server_at_the_address_of_a_deleted_primary_is_not_demoted(
 def test_an_unrelated_server_at_the_address_of_a_deleted_replica_gets_no_command(
     by_name: bool, replicas: int
 ) -> None:
-    world = pods(1 + replicas, by_name=by_name)
+    world = pods(1 + replicas, by_name=by_name, extensions="addresses")
     sentinel, primary = world.sentinels[0], world.data[0]
     unrelated = replace_by_unrelated_server(world, world.data[-1])
     if not by_name:
@@ -89,7 +89,7 @@ def test_an_unrelated_server_at_the_address_of_a_deleted_replica_gets_no_command
 
 
 def test_two_groups_may_monitor_the_same_servers() -> None:
-    world = pods(2)
+    world = pods(2, extensions="addresses")
     sentinel, (primary, replica) = world.sentinels[0], world.data
     admin.monitor(sentinel.machine, world.now_ms, "other", "db0", "7000", "1")
     sentinel.serve()
@@ -101,7 +101,7 @@ def test_two_groups_may_monitor_the_same_servers() -> None:
     assert primary.is_at(replica.primary)
 
 
-@pytest.mark.parametrize("extensions", ["all", "addresses,best-copy,early-demotion"])
+@pytest.mark.parametrize("extensions", ["none", "addresses"])
 def test_a_replica_that_gets_the_address_of_the_dead_primary_is_promoted(extensions: str) -> None:
     world = pods(2, extensions=extensions)
     primary, replica = world.data
@@ -204,7 +204,7 @@ def test_a_sentinel_that_moves_to_the_address_of_another_votes_once_without_myid
 
 
 def test_no_hello_is_exchanged_with_the_sentinels_of_an_unrelated_server() -> None:
-    world = pods(2)
+    world = pods(2, extensions="addresses")
     ours, primary = world.sentinels[0], world.data[0]
     unrelated = replace_by_unrelated_server(world, world.data[1])
     lines = [f"sentinel monitor {NAME} {unrelated.host} 7000 1", f"sentinel config-epoch {NAME} 9"]

@@ -101,7 +101,7 @@ def test_a_primary_that_follows_an_unknown_server_is_replaced() -> None:
 def test_answers_about_the_old_primary_do_not_count() -> None:
     world = ready()
     world.kill(world.primary())
-    assert world.run(4000, world.has_converged)
+    assert world.run(5000, lambda: all("+switch-master" in names(one) for one in world.sentinels))
     assert all(
         not peer.reports_sdown for one in world.sentinels for peer in one.group.peers.values()
     )
@@ -175,7 +175,7 @@ def test_the_order_of_replicas() -> None:
 @pytest.mark.parametrize("is_alone", [False, True])
 def test_a_primary_with_data_of_its_own_is_the_last_choice(is_alone: bool) -> None:
     """The old primary comes back, and the new one dies before the old one is demoted."""
-    world = ready()
+    world = ready(extensions="best-copy")
     old, one, two = world.data
     world.kill(old)
     assert world.run(4000, world.has_converged)

@@ -384,7 +384,7 @@ class World(Network):
         quorum: int = 2,
         down_after_ms: int = 1000,
         options: tuple[str, ...] = (),
-        extensions: str = "all",
+        extensions: str = "none",
     ) -> None:
         super().__init__(seed)
         self.extensions = ha_extensions.parse(extensions)
