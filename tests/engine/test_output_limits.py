@@ -6,6 +6,7 @@ import pytest
 
 from pyredis.engine.limits import check_output
 from tests.support import EngineClient, new_client
+from tests.support.lines import connect, pipeline, run
 
 LIMIT = "pubsub 0 1000 10"
 
@@ -93,3 +94,40 @@ def test_duration_of_the_soft_limit_is_exact() -> None:
     assert not is_closed_with(client, 101)
     client.tick(1)
     assert is_closed_with(client, 101)
+
+
+def test_soft_limit_timer_restarts_when_the_output_falls_below_the_limit() -> None:
+    client = new_client(client_output_buffer_limit="normal 0 100 2")
+    for unsent_bytes in (101, 100, 101):
+        assert not is_closed_with(client, unsent_bytes)
+        client.tick(1500)
+
+
+@pytest.mark.parametrize("limited", ["normal", "pubsub"])
+@pytest.mark.parametrize("prefix", ["", "P", "S"])
+def test_a_client_has_the_limit_of_its_current_class(
+    client: EngineClient, limited: str, prefix: str
+) -> None:
+    by_class = {
+        "pubsub": connect(client, f"{prefix}SUBSCRIBE c"),
+        "normal": connect(client, f"{prefix}SUBSCRIBE c", f"{prefix}UNSUBSCRIBE"),
+    }
+    run(client, f"CONFIG SET client-output-buffer-limit '{limited} 100 0 0'")
+    for each in by_class.values():
+        each.send("PING", "x" * 200)
+    assert client.engine.take_closing() == [by_class[limited].session]
+
+
+def test_a_woken_client_is_closed_for_its_reply_and_its_waker_is_not() -> None:
+    client = new_client(client_output_buffer_limit="normal 100 0 0")
+    waiter = client.another()
+    pipeline(waiter, "BLPOP k 0")
+    assert client("RPUSH", "k", "x" * 200) == 1
+    assert client.engine.take_closing() == [waiter.session]
+
+
+def test_a_message_that_a_client_publishes_to_itself_counts_toward_its_limit() -> None:
+    client = new_client(client_output_buffer_limit="pubsub 100 0 0")
+    run(client, "HELLO 3", "SUBSCRIBE c")
+    client.send("PUBLISH", "c", "x" * 200)
+    assert client.engine.take_closing() == [client.session]

@@ -1,14 +1,23 @@
-"""Fixtures for the tests of the link driver."""
+"""Fixtures for the tests of the network layer."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import contextlib
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 import trustme
 
 from tests.server.net.helpers import LOOPS, Bench
+from tests.server.net.rig import Rig
+
+
+@pytest.fixture
+def start() -> Iterator[Callable[..., Rig]]:
+    """A function that starts a server with the given settings, for the duration of the test."""
+    with contextlib.ExitStack() as stack:
+        yield lambda **settings: Rig(stack, **settings)
 
 
 @pytest.fixture(params=LOOPS)
