@@ -56,7 +56,7 @@ class AofManager:
         self.state: State = OFF
         self.files = AofFiles(engine)
         self.feed = AofFeed(engine, saver.child, self._on_write_lost, self.update_gate)
-        self._checked_offset = 0  # the synced offset that WAITAOF clients were last checked for
+        self._checked_offset: int | None = None  # ``synced_offset`` at the last check of WAITAOF
         self.on_state_change: list[Callable[[], None]] = []  # hooks called after each state change
         self.rewriter = AofRewriter(self)
         self._folder: Disk | None = None  # directory in use, to detect a change of ``dir``
@@ -357,8 +357,8 @@ class AofManager:
         """Flush the AOF before a batch's replies are sent, and recheck WAITAOF clients."""
         self.flush()
         # The batch itself may have synced the file, too, as the start of a rewrite does.
-        if self.feed.synced_offset != self._checked_offset:
-            self._checked_offset = self.feed.synced_offset
+        if self.synced_offset != self._checked_offset:
+            self._checked_offset = self.synced_offset
             if self.engine.waiters.for_disk:
                 self.engine.unblocker.retry_after_fsync()
 
