@@ -22,6 +22,7 @@ TOOLS = {
     "tests.soak.lesson_screens": "saves pictures of the lessons, for review",
     "tests.soak.mutation.runner": "is started by tests.soak.mutation, in a copy of the tree",
     "tests.support.calls": "is the server that tests/test_tour.py starts",
+    "tests.support.recorder": "runs the servers of tests/durability/",
     "tests.traces": "prints the hashes of runs, to compare before and after a refactoring",
 }
 
