@@ -26,6 +26,7 @@ from pyredis.config.file import CommandLine
 from pyredis.protocol.requests import RequestReader
 from pyredis.protocol.resp import OK, Error, Simple, encode
 from pyredis.sentinel.machine import Event
+from pyredis.sentinel.model.actions import Resolved
 from pyredis.sentinel.server.kind import SentinelKind
 from pyredis.server.assembly import Ports, build_node, load_config
 from tests.support import EngineClient
@@ -36,6 +37,7 @@ DOWN_AFTER_MS = 500
 FAILOVER_TIMEOUT_MS = 3000
 PATIENCE_MS = 60_000  # A test fails if it waits for longer than this.
 OWN_IP = "10.0.0.99"
+DOMAIN = ".example"  # Each IP address with this suffix is a name for that address.
 HELLO_CHANNEL = "__sentinel__:hello"
 ASK = "SENTINEL is-master-down-by-addr"
 
@@ -131,7 +133,7 @@ class Server(Stub):
             case ["SLAVEOF", "NO", "ONE"]:
                 self.follows = None
             case ["SLAVEOF", host, port]:
-                self.follows = self.solo.stubs[host, int(port)]
+                self.follows = self.solo.stubs[host.removesuffix(DOMAIN), int(port)]
             case ["SUBSCRIBE", _]:
                 self.subscriber = link
             case ["PUBLISH", channel, text] if self.subscriber is not None:
@@ -328,6 +330,9 @@ class Solo:
         while True:
             for action in service.take_actions():
                 self._perform(action)
+            while self.shell.lookups:
+                name = self.shell.lookups.pop(0)
+                self.inbox.append(Resolved(name, (name.removesuffix(DOMAIN),)))
             engine.deadline_ms()  # An event loop asks for it after each batch.
             if not self.inbox:
                 break

@@ -230,6 +230,9 @@ def test_a_failed_save_is_reported() -> None:
     error = b"ERR Failed to save config file. Check server logs."
     assert client("SENTINEL", "FLUSHCONFIG") == error
     assert client("SENTINEL", "SET", NAME, "quorum", 1) == error
+    assert client("SENTINEL", "CONFIG", "SET", "announce-port", 1) == error
+    assert client("SENTINEL", "MONITOR", "other", "127.0.0.1", 2, 1) == error
+    assert client("SENTINEL", "REMOVE", "other") == error
     shell.is_full = False
     assert client("SENTINEL", "FLUSHCONFIG") == b"OK"
     assert f"sentinel monitor {NAME} 127.0.0.1 1 1" in shell.saved

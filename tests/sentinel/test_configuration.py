@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.base.interfaces.machine import Tick
+from pyredis.base.interfaces.machine import Address, Tick
 from pyredis.base.interfaces.system import ManualClock
 from pyredis.config.config import Config, LineError, SentinelLine
 from pyredis.config.file import DiskFiles, Loader, parse_command_line, rewrite_file
@@ -17,7 +17,7 @@ from pyredis.local import free_port
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import Error
 from pyredis.sentinel.configuration import write
-from pyredis.sentinel.machine import Sentinel
+from pyredis.sentinel.machine import SAVE_DELAY_MS, Sentinel
 from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.actions import Resolve, Resolved
 from pyredis.sentinel.model.info import read
@@ -247,8 +247,30 @@ def test_a_generated_id_survives_a_restart() -> None:
     assert solo("SENTINEL MYID") == generated
 
 
-def test_the_current_epoch_is_at_least_the_config_epoch_of_a_group() -> None:
-    assert "current-epoch 9" in written(load(parse(f"{TWO_GROUPS}sentinel config-epoch m 9")))
+def test_each_change_of_the_members_reaches_the_file() -> None:
+    solo = Solo(replicas=0, peers=1)
+    [peer] = solo.peers
+    solo.primary.info["slave0"] = "ip=10.0.0.2,port=7002,state=online"
+    solo.restart()
+    assert "sentinel known-replica m 10.0.0.2 7002" in solo.shell.saved
+    peer.kill()
+    peer.port += 1
+    peer.announce(solo.primary, epoch=0)
+    solo.run(SAVE_DELAY_MS)
+    assert f"sentinel known-sentinel m {peer.address} {peer.run_id}" in solo.shell.saved
+    solo("SENTINEL RESET m")
+    assert not any(line.startswith("sentinel known-") for line in solo.shell.saved)
+
+
+def test_clients_of_other_hosts_are_accepted_by_default() -> None:
+    client = Solo(replicas=0).client
+    client.session = client.engine.connect(Address("10.9.9.9:1", "10.0.0.9:2", loopback=False))
+    assert client("PING") == b"PONG"
+
+
+@pytest.mark.parametrize("option", ["config-epoch", "leader-epoch"])
+def test_the_current_epoch_is_at_least_each_epoch_of_a_group(option: str) -> None:
+    assert "current-epoch 9" in written(load(parse(f"{TWO_GROUPS}sentinel {option} m 9")))
 
 
 def test_values_with_spaces_survive_a_rewrite() -> None:

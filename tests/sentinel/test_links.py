@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import pytest
+
 from pyredis.base.interfaces.machine import Close, Connect, Send
 from pyredis.sentinel.model.actions import Outbox
 from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS
 from pyredis.sentinel.model.settings import Periods
 from tests.sentinel.links import LinkHarness
+from tests.sentinel.solo import TICK_MS, Solo
 
 
 def test_the_first_commands_on_a_connection() -> None:
@@ -127,6 +130,43 @@ def test_a_protocol_error_closes_the_connection() -> None:
         harness.answer(data)
         assert not harness.link.is_open
         assert harness.take() == [Close]
+
+
+def test_a_new_connection_inherits_no_request_and_no_partial_reply() -> None:
+    harness = LinkHarness(subscribes=False)
+    harness.run_rules()
+    harness.connect()
+    old_replies, new_replies = [], []
+    harness.link.request("INFO", on_reply=lambda _, reply: old_replies.append(reply))
+    harness.answer(b"+OK\r\n+PONG\r\n$100\r\nrole")
+    harness.link.lost(harness.now_ms, harness.link.commands)
+    harness.run_rules(1000)
+    harness.connect()
+    harness.link.request("INFO", on_reply=lambda _, reply: new_replies.append(reply))
+    harness.answer(b"+OK\r\n+PONG\r\n$3\r\nnew\r\n")
+    assert old_replies == []
+    assert new_replies == [b"new"]
+
+
+def test_the_size_limit_applies_to_each_reply_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyredis.sentinel.model.links.REPLY_MAX_BYTES", 10)
+    harness = LinkHarness(subscribes=False)
+    harness.run_rules()
+    harness.connect()
+    for data in (b"+OK\r\n", b"+PONG\r", b"\n"):
+        harness.answer(data)
+    assert harness.link.is_open
+
+
+def test_a_peer_is_believed_again_when_it_has_its_address_back() -> None:
+    solo = Solo(replicas=0, peers=1)
+    [peer] = solo.peers
+    for run_id, notification in (("a" * 40, "+sdown"), (peer.run_id, "-sdown")):
+        peer.kill()
+        peer.run_id = run_id
+        peer.is_up = True
+        solo.run(1000 + TICK_MS)
+        assert solo.events.texts()[-1].startswith(f"{notification} sentinel")
 
 
 def test_pubsub_messages_are_delivered() -> None:

@@ -4,7 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sentinel.solo import HELLO_CHANNEL, OWN_IP, TICK_MS, Peer, Server, Solo, as_dict
+from tests.sentinel.solo import (
+    ASK,
+    DOMAIN,
+    HELLO_CHANNEL,
+    OWN_IP,
+    TICK_MS,
+    Peer,
+    Server,
+    Solo,
+    as_dict,
+)
 from tests.support.sentinel_node import ID
 
 RECONFIG_SCRIPT = "sentinel client-reconfig-script m /bin/reconfigure"
@@ -105,6 +115,23 @@ def test_a_hello_has_the_address_at_which_peers_can_connect(lines: list[str], ad
     solo = Solo(*lines, replicas=0)
     solo.wait_for(f"PUBLISH {HELLO_CHANNEL} {address},", solo.primary)
     assert {each.tls for each in solo.connects} == {"tls-replication yes" in lines}
+
+
+@pytest.mark.parametrize(("announces", "suffix"), [("yes", DOMAIN), ("no", "")])
+def test_announce_hostnames_decides_on_every_address(announces: str, suffix: str) -> None:
+    lines = "sentinel resolve-hostnames yes", f"sentinel announce-hostnames {announces}"
+    solo = Solo(*lines, RECONFIG_SCRIPT, replicas=2, peers=1)
+    solo.shell.saved = [line.replace(" 700", f"{DOMAIN} 700") for line in solo.shell.saved]
+    solo.restart()
+    solo.primary.kill()
+    solo.wait_for("+slave-reconf-sent")
+    old, new = f"10.0.0.1{suffix}", f"10.0.0.2{suffix}"
+    assert solo.peers[0].received.texts(f"{ASK} {old} 7001")
+    assert solo.peers[0].received.texts("PUBLISH")[-1].endswith(f",{new},7002,1")
+    assert solo.replicas[1].received.texts("SLAVEOF") == [f"SLAVEOF {new} 7002"]
+    assert solo.shell.scripts[0][-4:] == (old, "7001", new, "7002")
+    assert solo("SENTINEL GET-MASTER-ADDR-BY-NAME m") == [new.encode(), b"7002"]
+    assert f"sentinel monitor m 10.0.0.2{DOMAIN} 7002 1" in solo.shell.saved
 
 
 def test_peers_get_requirepass_until_credentials_of_their_own_are_set() -> None:

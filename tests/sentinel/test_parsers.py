@@ -33,6 +33,13 @@ def test_the_info_of_a_replica() -> None:
     assert (report.priority, report.offset, report.is_announced) == (0, 70, False)
 
 
+def test_a_promoted_replica_keeps_its_priority_and_offset_but_not_its_broken_link() -> None:
+    report = read(PRIMARY, last=read(REPLICA))
+    assert report.priority == 0
+    assert report.replica_offset == 70
+    assert report.link_down_ms == 0
+
+
 @given(st.binary(max_size=200))
 def test_any_text_parses_as_info(text: bytes) -> None:
     read(text)

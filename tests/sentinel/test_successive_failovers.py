@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from tests.sentinel.rig import HELLO_PERIOD_MS
 from tests.sentinel.solo import ASK, DOWN_AFTER_MS, FAILOVER_TIMEOUT_MS, TICK_MS, Server, Solo
 from tests.support.sentinel_node import ID
 
@@ -109,6 +110,32 @@ def test_a_replica_that_was_down_gets_a_whole_down_after_as_the_primary() -> Non
     assert solo(f"{ASK} {new.address} 1 *") == [0, b"*", 0]
     assert solo.state(new)["role-reported"] == "master"
     assert solo.time_until("+sdown master") == DOWN_AFTER_MS
+
+
+def test_a_voter_announces_the_result_on_the_new_primary() -> None:
+    solo = after_a_failover("voter")
+    assert solo.time_until("PUBLISH", solo.replicas[0]) <= HELLO_PERIOD_MS
+
+
+def test_a_switch_ends_the_reboot_of_the_old_primary() -> None:
+    solo = Solo("sentinel master-reboot-down-after-period m 300")
+    solo.do("DEBUG info-period 300")
+    solo.primary.run_id = "a" * 40
+    solo.primary.errors["PING"] = "LOADING"
+    solo.wait_for("+switch-master")
+    assert solo.state(solo.primary)["flags"] == "slave"
+
+
+def test_each_handover_that_hangs_is_aborted_at_its_own_timeout() -> None:
+    solo = Solo("sentinel failover-timeout m 300")
+    solo.primary.info["master_failover_state"] = "waiting-for-sync"
+    solo.restart()
+    for _ in range(2):
+        solo.do("FAILOVER m COORDINATED")
+        assert solo.time_until("FAILOVER ABORT", solo.primary) >= 300
+        solo.run(TICK_MS)
+    assert solo.primary.received.texts("CLIENT PAUSE") == ["CLIENT PAUSE 1300 WRITE"] * 2
+    assert len(solo.primary.received.texts("CLIENT UNPAUSE")) == 2
 
 
 def test_a_switch_does_not_allow_a_second_vote_in_its_epoch() -> None:

@@ -131,7 +131,7 @@ def test_a_primary_may_report_the_replica_role_for_down_after_and_two_info_perio
 
 
 def test_a_primary_may_load_for_the_reboot_period_after_each_restart() -> None:
-    solo = Solo("sentinel master-reboot-down-after-period m 1200", quorum=UNREACHABLE_QUORUM)
+    solo = Solo("sentinel master-reboot-down-after-period m 1200", replicas=0, quorum=2)
     solo.do(f"DEBUG info-period {SHORT_MS}")
     for run_id in ("a" * 40, "b" * 40):
         solo.primary.run_id = run_id
@@ -140,6 +140,14 @@ def test_a_primary_may_load_for_the_reboot_period_after_each_restart() -> None:
         assert solo.time_until("+sdown master") == 1200
         solo.primary.errors.clear()
         solo.wait_for("-sdown master")
+
+
+def test_a_script_is_killed_at_the_first_busy_reply_after_sdown() -> None:
+    solo = Solo("sentinel down-after-milliseconds m 1300", replicas=0, quorum=UNREACHABLE_QUORUM)
+    solo.primary.errors["PING"] = "BUSY"
+    solo.wait_for("+sdown")
+    solo.wait_for("PING", solo.primary)
+    assert solo.time_until("SCRIPT KILL", solo.primary) <= TICK_MS
 
 
 def test_peers_are_asked_for_their_opinion_at_the_ask_period() -> None:
@@ -190,6 +198,14 @@ def test_a_leader_needs_the_votes_of_a_majority_and_of_a_quorum(
     solo.wait_for("+try-failover")
     solo.peers[-1].votes = True
     assert solo.time_until("+elected-leader") == SHORT_MS + TICK_MS
+
+
+def test_ckquorum_needs_more_than_half_of_the_sentinels() -> None:
+    solo = Solo(replicas=0, peers=3, quorum=2)
+    for peer, reply in zip(solo.peers, (b"OK 3 usable", b"NOQUORUM 2 usable"), strict=False):
+        peer.kill()
+        solo.wait_for("+sdown")
+        assert solo("SENTINEL CKQUORUM m").startswith(reply)
 
 
 def lone_candidate() -> Solo:
@@ -253,6 +269,7 @@ def assert_eligible_for(solo: Solo, duration_ms: int) -> None:
 
 def test_a_replica_is_eligible_for_five_seconds_after_its_last_valid_reply_to_ping() -> None:
     solo = Solo(PATIENT)
+    solo.replicas[0].errors["PING"] = "MASTERDOWN"
     solo.wait_for("PING", solo.replicas[0])
     solo.replicas[0].errors["PING"] = "MISCONF"
     assert_eligible_for(solo, 5000)

@@ -76,6 +76,12 @@ def test_a_command_for_one_group_does_not_disturb_the_election_of_the_other(
     assert solo.replicas[0].links == []
 
 
+def test_a_reset_applies_to_every_group_that_matches(solo: Solo) -> None:
+    assert solo("SENTINEL RESET *") == 2
+    for member in (*solo.replicas, solo.other_replica, *solo.peers):
+        assert member.links == []
+
+
 def test_a_group_that_is_added_again_inherits_nothing_from_the_removed_one(solo: Solo) -> None:
     solo.do("REMOVE m")
     solo.do(f"MONITOR m {solo.replicas[0].address} 1")
