@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -166,18 +168,6 @@ def test_scripts_are_run_for_events(sentinel: Process) -> None:
     until(lambda: f"-script-error {script} 0 3" in sentinel.read_log(), 20, "its end is noticed")
 
 
-def test_events_reach_subscribers(sentinel: Process) -> None:
-    sentinel.start()
-    client = WireClient(sentinel.port)
-    client("HELLO", 3)
-    assert client("PSUBSCRIBE", "*") == Push([b"psubscribe", b"*", 1])
-    sentinel("SENTINEL", "SET", NAME, "down-after-milliseconds", 60_000)
-    while (event := client.read()[2:])[0] != b"+set":
-        pass  # the primary may have been found down in the meantime
-    assert event[1] == f"master {NAME} {HOST} 1 down-after-milliseconds 60000".encode()
-    client.close()
-
-
 KNOWN = f"""
 sentinel myid {"5" * 40}
 sentinel monitor {NAME} {HOST} 1 2
@@ -284,15 +274,76 @@ def test_scripts_must_be_executable() -> None:
     assert not around.can_run("/none")
 
 
-@pytest.mark.unix("runs shell scripts")
-def test_a_script_with_a_bare_name_runs_from_dir(tmp_path: Path) -> None:
-    lines = [f"sentinel monitor {NAME} {HOST} 7 2", f"sentinel notification-script {NAME} n.sh"]
-    sentinel = new_process(SENTINELS[OURS], tmp_path / "s", HOST, free_port(), lines)
-    script = sentinel.folder / "n.sh"
-    script.write_text("#!/bin/sh\ntouch ran\n")
+# One process for several tests, each of which monitors a group of its own
+
+
+@pytest.fixture(scope="module")
+def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Process]:
+    lines = ["sentinel deny-scripts-reconfig no", "sentinel resolve-hostnames yes"]
+    folder = tmp_path_factory.mktemp("sentinel") / "s"
+    process = new_process(SENTINELS[OURS], folder, HOST, free_port(), lines)
+    with contextlib.closing(process):
+        process.start()
+        # A busy machine can cause TILT, which would otherwise suspend the rules for 30 seconds.
+        process("SENTINEL", "DEBUG", "tilt-period", 100)
+        yield process
+
+
+def test_events_reach_subscribers(running: Process) -> None:
+    with WireClient(running.port) as client:
+        client("HELLO", 3)
+        assert client("PSUBSCRIBE", "+mon*") == Push([b"psubscribe", b"+mon*", 1])
+        running("SENTINEL", "MONITOR", "new", HOST, 1, 2)
+        assert client.read()[2:] == [b"+monitor", f"master new {HOST} 1 quorum 2".encode()]
+
+
+def test_a_host_name_is_resolved(running: Process) -> None:
+    assert running("SENTINEL", "MONITOR", "named", "localhost", 1, 2) == b"OK"
+    host, _ = running("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "named")
+    assert host in (b"127.0.0.1", b"::1")
+
+
+def test_a_server_that_accepts_connections_but_never_answers_is_down(running: Process) -> None:
+    """Its silence counts only while the process reports that it reads its links in time."""
+    with socket.create_server((HOST, 0)) as listener:
+        running("SENTINEL", "MONITOR", "silent", *listener.getsockname(), 2)
+        running("SENTINEL", "SET", "silent", "down-after-milliseconds", 300)
+        until(lambda: "+sdown master silent" in running.read_log(), 30)
+        running("SENTINEL", "REMOVE", "silent")
+
+
+def run_script(sentinel: Process, name: str, text: str) -> None:
+    """Have the Sentinel run a new script once, for the notification ``+set``."""
+    script = sentinel.folder / name
+    script.write_text(text)
     script.chmod(0o755)
+    sentinel("SENTINEL", "MONITOR", name, HOST, 1, 2)
+    option = "notification-script"
+    assert sentinel("SENTINEL", "SET", name, option, name, option, "") == b"OK"
+
+
+@pytest.mark.unix("runs shell scripts")
+def test_a_script_with_a_bare_name_runs_from_dir(running: Process) -> None:
+    run_script(running, "bare.sh", "#!/bin/sh\ntouch ran\n")
+    until((running.folder / "ran").exists, 30)
+
+
+@pytest.mark.unix("runs shell scripts")
+def test_a_script_that_cannot_be_started_ends_with_status_2(running: Process) -> None:
+    run_script(running, "broken.sh", "#!/no/such/interpreter\n")
+    until(lambda: "-script-error broken.sh 0 2" in running.read_log(), 30)
+
+
+@pytest.mark.unix("runs shell scripts")
+def test_a_script_that_hangs_is_killed_and_waits_for_its_retry(running: Process) -> None:
+    def flags() -> list[bytes]:
+        jobs = running("SENTINEL", "PENDING-SCRIPTS")
+        return [flag for _, argv, _, flag, *_ in jobs if argv[0] == b"hanging.sh"]
+
+    run_script(running, "hanging.sh", "#!/bin/sh\nexec sleep 60\n")
+    assert flags() == [b"running"]
+    running("SENTINEL", "DEBUG", "script-max-runtime", 1, "script-retry-delay", 3_600_000)
     try:
-        sentinel.start()
-        until((sentinel.folder / "ran").exists, 30)
+        until(lambda: flags() == [b"scheduled"], 30)
     finally:
-        sentinel.close()
+        running("SENTINEL", "DEBUG", "script-max-runtime", 60_000)
