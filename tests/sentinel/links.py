@@ -17,7 +17,9 @@ ENDS = Address("10.0.0.1:6379", "10.0.0.9:5000")
 class LinkHarness:
     """A link to a data node, with access to the actions that it queues."""
 
-    def __init__(self, *, subscribes: bool = True, password: str = "") -> None:
+    def __init__(
+        self, *, subscribes: bool = True, password: str = "", host: str = "10.0.0.1"
+    ) -> None:
         self.outbox = Outbox()
         self.received: list[bytes] = []
         self.now_ms = 1_000_000
@@ -27,7 +29,7 @@ class LinkHarness:
             self.outbox,
             Names(self.outbox),
             Periods(),
-            "10.0.0.1",
+            host,
             6379,
             "sentinel-12345678",
             lambda: ("user" if password else "", password),
@@ -52,9 +54,9 @@ class LinkHarness:
                 found.append(type(action))
         return found
 
-    def connect(self) -> list[Any]:
+    def connect(self, ends: Address = ENDS) -> list[Any]:
         connection = self.outbox.connections[max(self.outbox.connections)]
-        self.link.connected(self.now_ms, connection, ENDS)
+        self.link.connected(self.now_ms, connection, ends)
         return self.take()
 
     def answer(self, data: bytes) -> None:

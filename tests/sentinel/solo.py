@@ -160,6 +160,8 @@ class Peer(Stub):
         super().__init__(solo, host, port)
         self.confirms = True
         self.votes = True
+        self.favorite: Peer | None = None  # who has its vote, if not the candidate that asks
+        self.current_epoch = 0
 
     def answer(self, link: int, words: list[str]) -> Any:
         match words:
@@ -168,12 +170,13 @@ class Peer(Stub):
             case ["SENTINEL", "is-master-down-by-addr", _, _, epoch, candidate]:
                 if candidate == "*" or not self.votes:
                     return [int(self.confirms), b"*", 0]
-                return [int(self.confirms), candidate.encode(), int(epoch)]
+                chosen = candidate if self.favorite is None else self.favorite.run_id
+                return [int(self.confirms), chosen.encode(), int(epoch)]
         return super().answer(link, words)
 
     def announce(self, primary: Server, epoch: int, group: str = "m") -> None:
         """Send the Sentinel a hello message that names the primary of a config epoch."""
-        sender = f"{self.host},{self.port},{self.run_id},{epoch}"
+        sender = f"{self.host},{self.port},{self.run_id},{max(self.current_epoch, epoch)}"
         view = f"{group},{primary.host},{primary.port},{epoch}"
         assert self.solo(f"PUBLISH {HELLO_CHANNEL} {sender},{view}") == 1
 
@@ -312,6 +315,11 @@ class Solo:
     def wait_for(self, prefix: str, receiver: Stub | None = None) -> None:
         """Run until the next such notification, or command to ``receiver``."""
         self.time_until(prefix, receiver)
+
+    def stall(self, late_ms: int) -> None:
+        """Wake the Sentinel that much later than it wants to be woken."""
+        self.client.tick(self.due_ms - self.now_ms + late_ms)
+        self._exchange()
 
     def shift_wall_clock(self, by_ms: int) -> None:
         """Set the wall clock, and let the Sentinel notice that."""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.base.interfaces.machine import Address, Tick
+from pyredis.base.interfaces.machine import Tick
 from pyredis.base.interfaces.system import ManualClock
 from pyredis.config.config import Config, LineError, SentinelLine
 from pyredis.config.file import DiskFiles, Loader, parse_command_line, rewrite_file
@@ -262,10 +262,15 @@ def test_each_change_of_the_members_reaches_the_file() -> None:
     assert not any(line.startswith("sentinel known-") for line in solo.shell.saved)
 
 
-def test_clients_of_other_hosts_are_accepted_by_default() -> None:
-    client = Solo(replicas=0).client
-    client.session = client.engine.connect(Address("10.9.9.9:1", "10.0.0.9:2", loopback=False))
-    assert client("PING") == b"PONG"
+def test_protected_mode_is_off_by_default() -> None:
+    assert "protected-mode no" in Solo(replicas=0).shell.saved
+
+
+def test_the_log_level_changes_only_when_it_is_set() -> None:
+    solo = Solo("loglevel warning", replicas=0)
+    for setting, level in (("announce-port 1", "warning"), ("loglevel debug", "debug")):
+        solo.do(f"CONFIG SET {setting}")
+        assert f"loglevel {level}" in solo.shell.saved
 
 
 @pytest.mark.parametrize("option", ["config-epoch", "leader-epoch"])

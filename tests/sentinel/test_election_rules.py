@@ -225,6 +225,14 @@ def test_a_candidate_votes_for_the_one_that_is_ahead_and_follows_the_epoch(rig: 
     assert rig.group.failover.epoch == 4
 
 
+def test_of_two_rivals_a_candidate_votes_for_the_one_with_more_votes() -> None:
+    rig = Rig(sentinels=4)
+    for peer, rival in zip(rig.group.peers.values(), "xyy", strict=True):
+        peer.reported_vote = Vote(rival, 1)
+    rig.stand()
+    assert rig.group.vote == ("y", 1)
+
+
 def test_a_candidate_that_has_voted_for_a_later_one_keeps_its_attempt(rig: Rig) -> None:
     rig.stand()
     assert election.vote(rig.group, rig.now, 2, "x") == Vote("x", 2)

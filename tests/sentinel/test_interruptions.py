@@ -66,6 +66,28 @@ def test_a_restarted_leader_knows_what_it_has_told_others(state: str) -> None:
     assert not solo.peers[0].request_vote(primary, EPOCH)
 
 
+def test_a_candidate_does_not_lead_when_a_rival_wins_its_epoch() -> None:
+    solo = Solo("sentinel failover-timeout m 300", replicas=0, peers=2)
+    for peer in solo.peers:
+        peer.favorite = solo.peers[0]
+    solo.primary.kill()
+    solo.wait_for("-failover-abort")
+    assert solo.events.texts("+elected-leader") == []
+
+
+def test_a_handover_that_loses_to_a_rival_does_not_lift_the_wait_for_that_rival() -> None:
+    solo = Solo("sentinel failover-timeout m 700", peers=1)
+    [rival] = solo.peers
+    rival.favorite = rival
+    solo.primary.info["master_failover_state"] = "no-failover"
+    solo.restart()
+    solo.do(f"DEBUG election-timeout {TICK_MS}")
+    solo.do("FAILOVER m COORDINATED")
+    assert rival.request_vote(solo.primary, epoch=2)
+    solo.primary.kill()
+    assert solo.time_until("+try-failover") == 2 * 700
+
+
 def test_a_forced_failover_is_refused_in_every_state_of_another() -> None:
     solo = Solo(peers=1)
     solo.primary.kill()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.base.interfaces.machine import Close, Connect, Send
+from pyredis.base.interfaces.machine import Address, Close, Connect, Send
 from pyredis.sentinel.model.actions import Outbox
 from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS
 from pyredis.sentinel.model.settings import Periods
@@ -105,6 +105,18 @@ def test_a_connection_attempt_times_out() -> None:
     assert harness.run_rules() == [Connect]
     assert harness.run_rules(CONNECT_TIMEOUT_MS - 1) == []
     assert harness.run_rules(1) == [Close, Connect]
+
+
+def test_the_addresses_of_a_name_are_tried_in_turn() -> None:
+    harness = LinkHarness(host="name")
+    harness.run_rules()
+    harness.link.names.resolved(harness.now_ms, "name", ["10.0.0.1", "::1"])
+    harness.run_rules()
+    harness.link.lost(harness.now_ms, harness.link.commands, is_refused=True)
+    harness.run_rules(1000)
+    harness.connect(Address("[::1]:6379", "[::2]:5000"))
+    assert harness.link.ip == "::1"
+    assert harness.link.local_ip == "::2"
 
 
 def test_a_silent_connection_is_replaced() -> None:

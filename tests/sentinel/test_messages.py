@@ -170,3 +170,19 @@ def test_a_peer_whose_address_another_has_taken_still_counts_as_a_voter() -> Non
     successor.announce(solo.primary, epoch=0)
     ports = {each["runid"]: each["port"] for each in map(as_dict, solo("SENTINEL SENTINELS m"))}
     assert ports == {moved.run_id: str(displaced.port), displaced.run_id: "0"}
+
+
+def test_a_peer_that_announces_two_addresses_stays_at_the_first() -> None:
+    solo = Solo(replicas=0, peers=1)
+    solo.do(f"DEBUG publish-period {TICK_MS}")
+    [peer] = solo.peers
+    twin = Peer(solo, "10.9.9.9", peer.port)
+    solo.run(2 * TICK_MS)
+    for sender in (peer, twin):
+        sender.announce(solo.primary, epoch=0)
+    assert solo.state(peer)["ip"] == peer.host
+
+
+def test_a_request_with_the_own_id_gets_no_vote() -> None:
+    solo = Solo(replicas=0)
+    assert solo(f"{ASK} {solo.primary.address} 1 {ID}") == [0, b"*", 0]

@@ -45,6 +45,7 @@ def test_a_second_failover_takes_every_step_again_without_a_wait(part: str) -> N
     assert solo.time_until("+sdown master") == DOWN_AFTER_MS
     assert solo.events.texts("+odown") == [], "the peer's report was about the old primary"
     assert solo.events.texts("-odown") == [], "the new primary has never been ODOWN"
+    assert peer.received.texts(ASK)[-1] == f"{ASK} {first.address} 1 *"
 
     peer.confirms = True
     assert solo.time_until("+try-failover") == 3 * TICK_MS
@@ -126,16 +127,28 @@ def test_a_switch_ends_the_reboot_of_the_old_primary() -> None:
     assert solo.state(solo.primary)["flags"] == "slave"
 
 
-def test_each_handover_that_hangs_is_aborted_at_its_own_timeout() -> None:
-    solo = Solo("sentinel failover-timeout m 300")
+def test_each_handover_is_aborted_when_its_target_is_down() -> None:
+    solo = Solo(replicas=2)
     solo.primary.info["master_failover_state"] = "waiting-for-sync"
     solo.restart()
-    for _ in range(2):
+    for target in solo.replicas:
         solo.do("FAILOVER m COORDINATED")
-        assert solo.time_until("FAILOVER ABORT", solo.primary) >= 300
-        solo.run(TICK_MS)
-    assert solo.primary.received.texts("CLIENT PAUSE") == ["CLIENT PAUSE 1300 WRITE"] * 2
-    assert len(solo.primary.received.texts("CLIENT UNPAUSE")) == 2
+        target.kill()
+        assert 0 <= solo.time_until("FAILOVER ABORT", solo.primary) - DOWN_AFTER_MS <= TICK_MS
+        solo.wait_for("CLIENT UNPAUSE", solo.primary)
+    pause = f"CLIENT PAUSE {FAILOVER_TIMEOUT_MS + 1000} WRITE"
+    assert solo.primary.received.texts("CLIENT PAUSE") == [pause] * 2
+
+
+def test_a_former_primary_does_not_compete_with_the_offset_that_it_once_had_as_a_replica() -> None:
+    solo = Solo(peers=1)
+    [former] = solo.replicas
+    former.info["slave_repl_offset"] = 77
+    solo.restart()
+    former.follows = None
+    solo.peers[0].announce(former, epoch=1)
+    solo.peers[0].announce(solo.primary, epoch=2)
+    assert solo.state(former)["slave-repl-offset"] == "0"
 
 
 def test_a_switch_does_not_allow_a_second_vote_in_its_epoch() -> None:
@@ -151,11 +164,13 @@ def test_only_a_greater_config_epoch_replaces_the_primary_whatever_the_current_e
     solo = Solo("sentinel current-epoch 9", peers=1)
     [peer], [replica] = solo.peers, solo.replicas
     unknown = Server(solo, "10.9.9.9", 9999)
+    peer.current_epoch = 8
     peer.announce(replica, epoch=5)
-    for epoch, expected in ((4, replica), (5, replica), (6, unknown)):
+    for epoch, expected in ((4, replica), (5, replica), (6, unknown), (7, unknown)):
         peer.announce(unknown, epoch)
         assert solo.named_primary() is expected
         assert f"sentinel monitor m {expected.address} 1" in solo.shell.saved
+        assert f"sentinel config-epoch m {max(5, epoch)}" in solo.shell.saved
     assert solo.state(unknown)["num-slaves"] == "2"
 
 

@@ -85,6 +85,23 @@ def test_an_old_connection_is_replaced_after_a_silence_of_half_of_down_after() -
     assert 1250 < solo.time_until("CLIENT SETNAME", solo.primary) <= 1250 + TICK_MS
 
 
+def test_a_new_connection_does_not_bring_the_next_info_forward() -> None:
+    solo = Solo(replicas=0, quorum=UNREACHABLE_QUORUM)
+    solo.do("DEBUG info-period 1700")
+    solo.primary.kill()
+    solo.primary.is_up = True
+    assert solo.time_until("INFO", solo.primary) == 1700
+
+
+def test_an_old_connection_that_brings_errors_is_kept() -> None:
+    solo = Solo("sentinel down-after-milliseconds m 2500", replicas=0, quorum=UNREACHABLE_QUORUM)
+    solo.do(f"DEBUG min-link-reconnect-period {SHORT_MS}")
+    links = solo.primary.links
+    solo.primary.errors["PING"] = "MISCONF"
+    solo.wait_for("+sdown")
+    assert solo.primary.links == links
+
+
 def test_a_silent_subscription_is_kept_until_it_is_15_seconds_old() -> None:
     solo = Solo(PATIENT, replicas=0)
     solo.primary.errors["PUBLISH"] = "NOPERM"

@@ -26,8 +26,7 @@ def test_tilt_begins_at_a_clock_jump_of_more_than_two_seconds() -> None:
 def test_tilt_begins_at_a_stall_of_more_than_two_seconds() -> None:
     solo = Solo(replicas=0)
     for stall_ms, expected in ((TRIGGER_MS, "0"), (TRIGGER_MS, "0"), (TRIGGER_MS + 1, "1")):
-        solo.clock.advance(solo.due_ms - solo.now_ms + stall_ms)
-        solo.client.tick()
+        solo.stall(stall_ms)
         assert solo.info("sentinel_tilt") == expected
 
 

@@ -58,9 +58,30 @@ def test_a_hello_switches_only_the_group_that_it_names(solo: Solo) -> None:
 
 def test_a_shared_peer_is_down_by_the_limit_of_each_group(solo: Solo) -> None:
     solo.do(f"SET n down-after-milliseconds {3 * DOWN_AFTER_MS}")
-    solo.peers[0].kill()
+    [peer] = solo.peers
+    peer.errors["PING"] = "NOAUTH"
+    solo.wait_for("PING", peer)
     assert solo.time_until("+sdown sentinel") == DOWN_AFTER_MS
     assert solo.time_until("+sdown sentinel") == 2 * DOWN_AFTER_MS
+
+
+def test_both_groups_notice_the_return_of_a_shared_peer(solo: Solo) -> None:
+    [peer] = solo.peers
+    peer.errors["PING"] = "NOAUTH"
+    solo.wait_for("+sdown")
+    peer.errors.clear()
+    solo.wait_for("PING", peer)
+    solo.run(TICK_MS)
+    assert len(solo.events.texts("-sdown")) == 2
+
+
+def test_a_stall_is_taken_off_the_silence_of_a_shared_peer_once(solo: Solo) -> None:
+    [peer] = solo.peers
+    peer.kill()
+    solo.run(2 * TICK_MS)
+    silence_ms = 2 * TICK_MS + solo.due_ms - solo.now_ms
+    solo.stall(50)
+    assert solo.state(peer)["last-ping-sent"] == str(silence_ms)
 
 
 @pytest.mark.parametrize("command", ["REMOVE", "RESET"])
@@ -83,8 +104,8 @@ def test_a_reset_applies_to_every_group_that_matches(solo: Solo) -> None:
 
 
 def test_a_group_that_is_added_again_inherits_nothing_from_the_removed_one(solo: Solo) -> None:
-    solo.do("REMOVE m")
-    solo.do(f"MONITOR m {solo.replicas[0].address} 1")
+    pipeline = f"SENTINEL REMOVE m\r\nSENTINEL MONITOR m {solo.replicas[0].address} 1\r\n"
+    assert solo.client.raw(pipeline.encode()) == b"+OK\r\n" * 2
     solo.run(2000)
     assert solo.primary.links == []
     assert solo.replicas[0].links
