@@ -7,7 +7,7 @@
     python -m compat.suites --fresh             also rerun on Redis
 
 The tests come from redis-py's source distribution, and run unchanged in their own virtual
-environment. They expect fixed ports, so this program runs in a network namespace of its own, which
+environment. They expect fixed ports, so each protocol runs in a network namespace of its own, which
 needs Linux, ``unshare`` and ``ip``. For the kind ``servers``, there is a primary with TLS, its
 replica, three Sentinels and a server for the tests of modules. The kind ``cluster`` runs the tests
 of the cluster clients on six nodes. Redis' outcomes are cached, and ours are left beside them.
@@ -22,12 +22,13 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
-import os
 import re
+import subprocess
 import sys
+import tempfile
 import zlib
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -57,9 +58,11 @@ KINDS: Final = ("servers", "cluster")
 PROTOCOLS: Final = ("2", "3")
 TEST_S: Final = 30  # the suite's own limit
 
+Counts = dict[str, Counter[str]]
+"""Maps the title of a run to its number of cases for each reason."""
+
 _PRIMARY, _REPLICA, _OF_MODULES, _TLS = 6379, 6380, 6479, 6666
 _SENTINELS: Final = (26379, 26380, 26381)
-_HAS_OWN_NETWORK: Final = "COMPAT_HAS_OWN_NETWORK"  # an environment variable
 _GROUP: Final = "redis-py-test"
 _COMMON: Final = ('save ""', "enable-debug-command yes", "enable-module-command yes")
 
@@ -257,11 +260,12 @@ def judge(
         reasons |= {test: FLAKY for test in broken if reason_of(test, reference, again) == BOTH}
     for test, reason in reasons.items():
         if reason in (BROKEN, FLAKY, UNEXPLAINED):
-            print(f"  {test}: {reason}\n    {ours.get(test, ('', 'did not run'))[1]}", flush=True)
+            _, message = ours.get(test, ("", "did not run"))
+            print(f"  {test} (RESP{protocol}): {reason}\n    {message}", flush=True)
     return Counter(reasons.values())
 
 
-def table(counts: Mapping[str, Counter[str]]) -> str:
+def table(counts: Counts) -> str:
     """Format the numbers of cases as a Markdown table, with a column for each run."""
     lines = [f"| cases that | {' | '.join(counts)} |", "|---|" + "---:|" * len(counts)]
     for reason in REASONS:
@@ -270,16 +274,44 @@ def table(counts: Mapping[str, Counter[str]]) -> str:
     return "\n".join(lines)
 
 
-def enter_own_network() -> None:
-    """Start this program again in a new network namespace, unless that has been done."""
-    if _HAS_OWN_NETWORK not in os.environ:
-        os.environ[_HAS_OWN_NETWORK] = "1"
-        script = 'PATH="$PATH:/usr/sbin:/sbin" ip link set lo up && exec "$@"'
-        unshare = ["unshare", "--map-root-user", "--net", "sh", "-c", script, "sh"]
-        os.execvp("unshare", [*unshare, sys.executable, *sys.orig_argv[1:]])
+def judge_protocol(suite: Suite, protocol: str, options: argparse.Namespace) -> Counts:
+    """Run the selected kinds of tests with one protocol. The fixed ports must be free."""
+    select = ["-k", options.select] if options.select else []
+    counts = {}
+    for kind in options.kind or KINDS:
+        tests = [*tests_of(kind, only_core=options.core), *select]
+        title = f"{kind}, RESP{protocol}"
+        print(f"{title} ...", flush=True)
+        counts[title] = judge(suite, protocol, kind, tests, options.fresh)
+    return counts
 
 
-def main(arguments: list[str] | None = None) -> int:
+def judge_in_own_networks(protocols: Sequence[str]) -> Counts:
+    """Start this program again for each protocol, in a new network namespace, and join the results.
+
+    The tests wait for much of their time, so the protocols run side by side.
+    """
+    script = 'PATH="$PATH:/usr/sbin:/sbin" ip link set lo up && exec "$@"'
+    unshare = ["unshare", "--map-root-user", "--net", "sh", "-c", script, "sh"]
+    with contextlib.ExitStack() as cleanup:
+        folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+        children = {}
+        for protocol in sorted(set(protocols)):
+            again = [sys.executable, *sys.orig_argv[1:], "--inside", protocol, folder / protocol]
+            # In its own session, a child gets no Ctrl-C, and so is interrupted only once.
+            child = subprocess.Popen([*unshare, *again], start_new_session=True)
+            children[protocol] = cleanup.enter_context(child)
+            cleanup.callback(child.terminate)
+        counts = {}
+        for protocol, child in children.items():
+            if child.wait():
+                sys.exit(f"The run with RESP{protocol} ended with status {child.returncode}.")
+            for title, reasons in json.loads((folder / protocol).read_text()).items():
+                counts[title] = Counter(reasons)
+        return counts
+
+
+def main() -> int:
     """Run the command-line interface. Return 1 if a test breaks the rule."""
     parser = argparse.ArgumentParser("python -m compat.suites", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
@@ -288,18 +320,15 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--core", action="store_true", help="only commands, Sentinel and cluster")
     parser.add_argument("--select", help="a pytest -k expression")
     parser.add_argument("--fresh", action="store_true", help="run the reference again")
-    options = parser.parse_args(arguments)
+    parser.add_argument("--inside", nargs=2, help=argparse.SUPPRESS)
+    options = parser.parse_args()
     suite = Suite.fetch()
     redis_server()  # the last download, while there is a network
-    enter_own_network()
-    select = ["-k", options.select] if options.select else []
-    counts: dict[str, Counter[str]] = {}
-    for kind in options.kind or KINDS:
-        tests = [*tests_of(kind, only_core=options.core), *select]
-        for protocol in options.protocol or PROTOCOLS:
-            title = f"{kind}, RESP{protocol}"
-            print(f"{title} ...", flush=True)
-            counts[title] = judge(suite, protocol, kind, tests, options.fresh)
+    if options.inside:
+        protocol, file = options.inside
+        Path(file).write_text(json.dumps(judge_protocol(suite, protocol, options)))
+        return 0
+    counts = judge_in_own_networks(options.protocol or PROTOCOLS)
     print(f"\nredis-py {VERSION} on Redis {REFERENCE} and on pyredis\n\n{table(counts)}")
     total = sum(counts.values(), Counter[str]())
     passed = total[BOTH] + total[FLAKY]
