@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from pyredis.data.keyspace.digest import data_digest
@@ -14,6 +15,9 @@ FOLDER = "appendonlydir/"
 STARTED = b"Background append only file rewriting started"
 SCHEDULED = b"Background append only file rewriting scheduled"
 SET_A = encode_command((b"SELECT", b"0")) + encode_command((b"SET", b"a", b"1"))
+
+Switch = Callable[[SimServer], None]
+"""Something that makes a server continue its AOF in another file."""
 
 
 def names(disk: SimDisk) -> list[str]:
@@ -43,6 +47,19 @@ def rewrite(made: SimServer) -> None:
     made("BGREWRITEAOF")
     made.children.finish()
     made.tick()
+
+
+def off_and_on(made: SimServer) -> None:
+    """Turn the AOF off and on again, and let its first rewrite complete."""
+    made("CONFIG", "SET", "appendonly", "no")
+    made("CONFIG", "SET", "appendonly", "yes")
+    made.children.finish()
+    made.tick()
+
+
+def last_file(made: SimServer) -> str:
+    """Return the path of the newest incremental file."""
+    return FOLDER + max(name for name in names(made.disk) if name.endswith("incr.aof"))
 
 
 def digest(made: SimServer) -> bytes:
