@@ -131,8 +131,12 @@ class Primary:
         if self.backlog is None:
             size = self.engine.config.repl_backlog_size
             self.backlog = Backlog(size, self.history.offset)
-            self._no_replicas_since_ms = self.engine.monotonic_ms
+            self.restart_backlog_ttl()
         self.subscribe()
+
+    def restart_backlog_ttl(self) -> None:
+        """Give replicas ``repl-backlog-ttl`` seconds from now to connect and use the backlog."""
+        self._no_replicas_since_ms = self.engine.monotonic_ms
 
     def drop_backlog(self) -> None:
         """Free the backlog, because further writes belong to another replication history."""
@@ -506,7 +510,7 @@ class Primary:
         self._set_phase(replica, Phase.NONE)
         self.engine.log("notice", f"Connection with replica {replica.name} lost.")
         if not self.replicas:
-            self._no_replicas_since_ms = self.engine.monotonic_ms
+            self.restart_backlog_ttl()
         if self._bgsave_is_for_replicas and not self._in_phase(Phase.WAIT_END):
             self._bgsave_is_for_replicas = False
             if not self.engine.config.save:  # Otherwise the file is useful as a regular save.

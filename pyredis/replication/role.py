@@ -230,6 +230,7 @@ class Replication(StateMachineComponent):
         self.divergence.clear()
         self.primary.disconnect_all()  # Our own replicas reconnect, and so learn the new ID.
         self.primary.force_select()  # Our stream must begin by naming its database.
+        self.primary.restart_backlog_ttl()  # The old primary's replicas need time to find us.
         self._set_role("master")
         self.apply_gates()  # Writes are no longer refused with READONLY.
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from pyredis.replication.attached_replica import Phase
-from tests.support.group import Group, Member
+from tests.support.group import Client, Group, Member
 
 LIMIT = {"client_output_buffer_limit": "replica 64kb 0 0"}
 DISK = {"repl_diskless_sync": "no"}
@@ -78,6 +78,40 @@ def chain(group: Group) -> tuple[Member, Member, Member]:
     bottom.follow(middle)
     group.wait_for_links()
     return top, middle, bottom
+
+
+def jump(member: Member, duration_ms: int) -> None:
+    """Advance the clock of one server in a single step, and run its periodic tasks."""
+    member.clock.advance(duration_ms)
+    member.batch(member.engine.cron)
+    member.group.settle()
+
+
+def offset_of(member: Member) -> int:
+    return int(member.info()["master_repl_offset"])
+
+
+def request_sync(primary: Member, port: int, capability: str = "eof") -> Client:
+    """Return a connection on which the test plays a replica that has asked for a full sync."""
+    peer = primary.connect()
+    peer("REPLCONF", "listening-port", port, "capa", capability)
+    peer.send("PSYNC", "?", -1)
+    return peer
+
+
+def acknowledge(peer: Client, missing: int = 0) -> None:
+    """Report the whole stream as applied and synced, except for its last ``missing`` bytes."""
+    offset = offset_of(peer.member) - missing
+    peer.send("REPLCONF", "ACK", offset, "FACK", offset)
+
+
+def online_peer(primary: Member, port: int) -> Client:
+    """Return a played replica that has read its snapshot and acknowledged it. No time passes."""
+    peer = request_sync(primary, port)
+    jump(primary, 0)
+    acknowledge(peer)
+    peer.raw()
+    return peer
 
 
 @dataclass
