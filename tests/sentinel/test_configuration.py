@@ -223,6 +223,23 @@ def test_each_line_is_written_as_it_was_read_and_changes_no_other() -> None:
         assert written(load(parse(f"sentinel {line}\n{TWO_GROUPS}"))) - before == {line}
 
 
+def test_lines_with_a_default_or_an_obsolete_form_are_accepted_and_dropped() -> None:
+    for line in (
+        "DOWN-AFTER-MILLISECONDS m 30000",
+        "failover-timeout m 180000",
+        "parallel-syncs m 1",
+        "master-reboot-down-after-period m 0",
+        "known-sentinel m 10.0.0.3 26379",
+    ):
+        assert written(load(parse(f"{M}sentinel {line}"))) == written(load(parse(M)))
+
+
+def test_users_survive_a_rewrite_and_a_restart() -> None:
+    solo = Solo("user operator on >secret +@all", replicas=0)
+    solo.restart()
+    assert solo("AUTH operator secret") == b"OK"
+
+
 def test_each_setting_that_a_command_changes_is_in_the_file_at_its_reply() -> None:
     solo = Solo("sentinel deny-scripts-reconfig no", replicas=0)
     for line in (*GLOBAL_SETTINGS, *GROUP_SETTINGS):
@@ -342,6 +359,7 @@ def test_no_setting_makes_the_file_unreadable() -> None:
     sentinel.start(0)
     sentinel.step(0, Resolved("nowhere", ("10.0.0.1",)))
     sentinel.step(100, Tick())
+    assert_it_starts_again(sentinel)
     admin.set_settings(sentinel, 100, ["resolve-hostnames", "no"])
     assert_it_starts_again(sentinel)
 

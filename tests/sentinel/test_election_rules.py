@@ -171,6 +171,14 @@ def test_a_malformed_answer_is_ignored(rig: Rig, reply: Any) -> None:
     assert not rig.peer1.reports_sdown
 
 
+def test_the_age_of_a_slow_answer_counts_from_its_arrival(rig: Rig) -> None:
+    rig.fail_primary()
+    election.ask_peers(rig.group, rig.now)
+    rig.now += REPLY_VALID_MS
+    rig.reply(rig.peer1, ASK, [1, b"*", 0])
+    assert detection.confirms_sdown(rig.group, rig.now, rig.peer1)
+
+
 def test_an_answer_about_the_previous_primary_is_ignored(rig: Rig) -> None:
     rig.fail_primary()
     election.ask_peers(rig.group, rig.now)
@@ -247,9 +255,10 @@ def candidate_in_epoch_5() -> Rig:
     return rig
 
 
-def test_a_vote_of_an_earlier_epoch_does_not_count() -> None:
+def test_a_vote_of_an_earlier_or_a_later_epoch_does_not_count() -> None:
     rig = candidate_in_epoch_5()
     rig.peer1.reported_vote = Vote(rig.my_id, 4)
+    rig.peer2.reported_vote = Vote("x", 6)
     assert election.tally(rig.group).votes == (rig.my_id,)
 
 

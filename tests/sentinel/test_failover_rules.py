@@ -206,6 +206,8 @@ def test_a_promotion_times_out(rig: Rig, state: State) -> None:
 
 
 def test_an_info_from_before_the_order_does_not_show_a_promotion(rig: Rig) -> None:
+    reach(rig, State.SEND_SLAVEOF_NOONE)
+    rig.now += 100  # The INFO below is older than the order, but not than the attempt.
     reach(rig, State.WAIT_PROMOTION)
     rig.report(rig.replica1, is_primary=True)
     rig.replica1.info_ms = rig.now - 1
@@ -510,6 +512,15 @@ def test_a_refused_handover_ends_only_its_own_pause(rig: Rig, error: str, sent: 
     rig.step()
     assert not rig.group.failover.is_active
     assert orders(rig, rig.primary) == sent
+
+
+def test_the_refusal_of_one_handover_does_not_end_the_next(rig: Rig) -> None:
+    reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
+    rig.reply(rig.primary, "EXEC", [b"OK", Failure("ERR no")])
+    rig.step()
+    reach(rig, State.WAIT_PROMOTION, Mode.COORDINATED)
+    rig.step()
+    assert rig.group.failover.is_active
 
 
 @pytest.mark.parametrize("is_lost", [False, True])

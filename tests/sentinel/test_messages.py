@@ -151,6 +151,33 @@ def test_clients_are_not_told_of_a_replica_that_asks_not_to_be_announced() -> No
     assert [as_dict(each)["ip"] for each in solo("SENTINEL REPLICAS m")] == [shown.host]
 
 
+def test_the_flags_of_the_replicas_show_the_progress_of_a_failover() -> None:
+    solo = Solo("sentinel parallel-syncs m 3", replicas=4)
+    _, rejecting, syncing, _ = solo.replicas
+    rejecting.errors["SLAVEOF"] = "NOPERM"
+    syncing.info["master_link_status"] = "down"
+    solo.do("FAILOVER m")
+    solo.wait_for("+slave-reconf-done")
+    assert [as_dict(each)["flags"] for each in solo("SENTINEL REPLICAS m")] == [
+        "slave,promoted",
+        "slave,reconf_sent",
+        "slave,reconf_inprog",
+        "slave,reconf_done",
+    ]
+
+
+def test_info_cache_has_the_last_info_of_each_server_of_the_group_and_its_age() -> None:
+    solo = Solo(has_second_group=True)
+    solo.run(30)
+    name, entries = solo("SENTINEL INFO-CACHE n")
+    assert name == b"n"
+    for (age_ms, text), server in zip(
+        entries, (solo.other_primary, solo.other_replica), strict=True
+    ):
+        assert age_ms == 30
+        assert server.run_id.encode() in text
+
+
 def test_only_the_primary_introduces_replicas() -> None:
     solo = Solo()
     stranger = Server(solo, "10.9.9.9", 9999)

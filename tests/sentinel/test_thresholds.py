@@ -165,6 +165,7 @@ def test_a_script_is_killed_at_the_first_busy_reply_after_sdown() -> None:
     solo.wait_for("+sdown")
     solo.wait_for("PING", solo.primary)
     assert solo.time_until("SCRIPT KILL", solo.primary) <= TICK_MS
+    assert solo.state(solo.primary)["flags"] == "s_down,master,script_kill_sent"
 
 
 def test_peers_are_asked_for_their_opinion_at_the_ask_period() -> None:
