@@ -62,6 +62,12 @@ def test_a_pipeline_has_one_write_one_sync_and_then_its_replies(always: Recorded
     assert calls == [f"write {INCREMENT}", f"begin {SYNC}", SYNC, "send"]
 
 
+def test_debug_loadaof_finds_the_writes_of_its_own_batch(always: RecordedServer) -> None:
+    always.connect().socket.sendall(b"SET a 1\r\nDEBUG LOADAOF\r\n")
+    assert always.first("send").sent == b"+OK\r\n+OK\r\n"
+    assert always("KEYS", "*") == [b"a"]
+
+
 def test_a_woken_client_gets_its_element_after_the_pop_is_synced(always: RecordedServer) -> None:
     block(always, always.connect(), "BLMOVE", "queue", "taken", "LEFT", "LEFT", 0)
     always("RPUSH", "queue", "job")

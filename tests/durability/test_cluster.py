@@ -45,7 +45,8 @@ def start(node: RecordedServer, *lines: str, options: tuple[object, ...] = ()) -
 
 def saved(moment: Moment) -> str:
     """Return the text of the file, which must be the same after any power cut."""
-    (text,) = moment.versions(NODES)
+    text, *others = moment.versions(NODES)
+    assert not others, "the file is not durable"
     return text.decode()
 
 
@@ -133,6 +134,14 @@ def test_the_file_is_never_ahead_of_the_aof(owner: RecordedServer, last: str) ->
     owner.client.socket.sendall(f"DEL key\r\nCLUSTER FLUSHSLOTS\r\n{last}\r\n".encode())
     assert aof_outcomes(owner.first(f"rename * {NODES}")) == {""}
     assert own_line(owner.first("send", b"+OK")).endswith(" connected")
+
+
+def test_a_reset_replica_saves_its_new_role_before_its_empty_data(server: RecordedServer) -> None:
+    """Otherwise it could restart as a replica that has its old offset, but no keys."""
+    primary = line(A_ID, free_cluster_port(), ALL_SLOTS)
+    start(server, line(B_ID, server.port, primary_id=A_ID), primary)
+    server.ask("CLUSTER", "RESET")
+    assert "myself,master" in saved(server.first("rename * dump.rdb"))
 
 
 def test_a_change_is_durable_before_output_leaves_during_a_script(server: RecordedServer) -> None:

@@ -25,7 +25,7 @@ from tests.durability.helpers import (
     disk_with,
     keys_in,
 )
-from tests.support import free_port
+from tests.support import WireClient, free_port, parse_reply
 from tests.support.recorded import Moment, RecordedServer
 from tests.support.saving import Server
 
@@ -86,6 +86,10 @@ def snapshots(*moments: Moment) -> set[tuple[int, str]]:
     return found
 
 
+def command_of(request: Request) -> list[object]:
+    return ["RAFT", "CALL", GROUP_ID, type(request).__name__, *words_of(request)]
+
+
 class Caller:
     """The test in the role of another member, which sends requests to a recorded follower."""
 
@@ -95,11 +99,16 @@ class Caller:
         self._follower = follower
         self._members = start(follower, follower.port, port, free_port())
 
-    def __call__(self, request: Request) -> tuple[Reply, Moment]:
-        """Return the reply to a request, and the moment at which it was sent."""
+    def connect(self) -> WireClient:
+        """Return a new connection on which the follower accepts requests."""
         link = self._follower.connect()
         link("RAFT", "HELLO", self.id, address(self._follower.port), DATABASES, *self._members)
-        words = link("RAFT", "CALL", GROUP_ID, type(request).__name__, *words_of(request))
+        return link
+
+    def __call__(self, request: Request) -> tuple[Reply, Moment]:
+        """Return the reply to a request, and the moment at which it was sent."""
+        link = self.connect()
+        words = link(*command_of(request))
         return message_of(REPLY_TYPES[type(request)], words), self._follower.last_send_to(link)
 
 
@@ -117,6 +126,21 @@ def test_each_vote_is_durable_before_it_is_revealed(server: RecordedServer) -> N
         reply, moment = call(RequestVote(term, call.id, FIRST, 1))
         assert reply.vote_granted
         assert votes(moment) == {(term, call.id)}
+
+
+def test_a_vote_in_the_batch_of_a_shutdown_is_durable_too(server: RecordedServer) -> None:
+    call = Caller(server)
+    link = call.connect()
+    # The second request and the SHUTDOWN both arrive while the first vote is being synced.
+    with server.holding("sync raft/log"):
+        link.send(*command_of(RequestVote(2, call.id, FIRST, 1)))
+        server.first("begin sync raft/log")
+        link.send(*command_of(RequestVote(3, call.id, FIRST, 1)))
+        server.client.send("SHUTDOWN", "NOSAVE", "NOW")
+    server.first("exit")
+    last_vote = server.last_send_to(link)
+    (term, _), _ = parse_reply(last_vote.sent)
+    assert votes(last_vote) == {(int(term), call.id)}
 
 
 def test_an_entry_and_its_replacement_are_durable_when_acknowledged(server: RecordedServer) -> None:
@@ -172,3 +196,13 @@ def test_a_leader_has_synced_its_vote_before_it_leads_and_a_write_before_it_repl
     assert voted_for == address(server.port)
     for moment in server.ask("SET", "a", 1), peer.now():
         assert all(SET_A in log[-1].command for log in logs(moment))
+
+    # Output can also leave in the middle of a batch, while a script is busy.
+    server.ask("CONFIG", "SET", "busy-reply-threshold", 1)
+    server.connect()("SUBSCRIBE", "news")
+    server.forget()
+    server.client.socket.sendall(SET_B + b"PUBLISH news set\r\nEVAL 'while true do end' 0\r\n")
+    server.until(lambda: server.find("sync raft/log") or server.find("send", b"news"), step_ms=1)
+    server.kill()
+    for moment in server.now(), *server.find("send", b"news"):
+        assert all(SET_B in log[-1].command for log in logs(moment))

@@ -154,6 +154,17 @@ def test_info_shows_the_progress_of_the_transfer() -> None:
     group.wait_for_links()
 
 
+def test_an_incoming_file_is_synced_after_every_8_megabytes() -> None:
+    replica = Group().add("replica")
+    snapshot = IncomingSnapshot(replica.node.saver, -1, same_history=False)
+    for _ in range(2):
+        snapshot.receive(bytes((8 << 20) - 1))
+        assert not replica.disk.pending
+        snapshot.receive(b"\0")
+        assert len(replica.disk.pending) == 1
+        replica.disk.finish_syncs()
+
+
 @pytest.mark.parametrize("action", ["create", "write", "sync", "rename", "open"])
 def test_disk_failure_aborts_the_sync_and_removes_the_temporary_file(action: str) -> None:
     group = Group()
