@@ -6,9 +6,11 @@ import tracemalloc
 
 import pytest
 
-from pyredis.engine.client_memory import LIMIT_MIN, bucket, limit_of
+from pyredis.engine.client_memory import bucket, limit_of
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, new_client, to_argv
+from tests.support.group import Group
+from tests.support.lines import connect, cron, run
 
 MB = 1 << 20
 
@@ -31,11 +33,11 @@ def test_limit_is_derived_from_the_settings() -> None:
     assert limit_of(5 * MB, 0) == 5 * MB
     assert limit_of(-10, 100 * MB) == 10 * MB
     assert limit_of(-10, 0) == 0
-    assert limit_of(1, 0) == limit_of(-1, 100) == LIMIT_MIN
+    assert limit_of(1, 0) == limit_of(-1, 100) == 128 * 1024
 
 
 def test_buckets_are_powers_of_two() -> None:
-    assert bucket(0) == bucket(32_000) == 15
+    assert bucket(0) == bucket(32_767) == 15
     assert bucket(32_768) == 16
     assert bucket(40_000) == bucket(60_000)
     assert bucket(1 << 40) == bucket(1 << 33) == 33
@@ -192,3 +194,49 @@ def test_incomplete_requests_trigger_key_eviction() -> None:
     client.tick()
     assert client("DBSIZE") < 50
     assert not any(other.session.closing for other in others)
+
+
+@pytest.mark.parametrize(("room_bytes", "is_evicted"), [(1, False), (0, True)])
+def test_eviction_begins_when_the_total_reaches_the_limit(
+    client: EngineClient, room_bytes: int, is_evicted: bool
+) -> None:
+    large = holding(client, 200_000)
+    total_bytes = client.engine.client_memory.measure_all()
+    client.engine.config.set([("maxmemory-clients", str(total_bytes + room_bytes))])
+    client.tick()
+    assert bool(large.session.closing) == is_evicted
+
+
+def test_a_second_limit_does_not_count_memory_that_was_released_without_one() -> None:
+    client = new_client(maxmemory_clients="1mb")
+    other = connect(client, "MULTI")
+    other("SET", "k", "x" * 500_000)
+    run(client, "CONFIG SET maxmemory-clients 0")
+    run(other, "DISCARD")
+    run(client, "CONFIG SET maxmemory-clients 200kb", "PING")
+    assert client.engine.take_closing() == []
+
+
+def test_a_reply_that_has_been_sent_no_longer_counts() -> None:
+    client = new_client(maxmemory_clients="200kb")
+    run(client, "SETRANGE k 150000 x")
+    for _ in range(3):
+        connect(client, "GET k")
+    assert client.engine.take_closing() == []
+
+
+def test_the_small_inputs_of_many_clients_add_up() -> None:
+    client = new_client(maxmemory_clients="128kb")
+    for _ in range(14):
+        holding(client, 10_000)
+    cron(client)
+    assert client.engine.take_closing()
+
+
+def test_a_replica_is_not_evicted_as_a_client() -> None:
+    primary, replica = Group().pair(maxmemory_clients="128kb")
+    primary("EVAL", "redis.call('SET', 'k', string.rep('x', 200000))", 0)
+    assert replica("STRLEN", "k") == 200_000
+    assert (
+        primary.info("stats")["evicted_clients"] == replica.info("stats")["evicted_clients"] == "0"
+    )

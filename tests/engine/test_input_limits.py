@@ -25,6 +25,7 @@ def test_an_unfinished_line_may_have_64_kb(
 ) -> None:
     assert client.raw(b"PING\r\n" + before + mark.ljust(64 * KB, b"1")) == b"+PONG\r\n"
     assert client.raw(b"1") == b"-ERR Protocol error: too big %b\r\n" % what
+    assert info(client.another(), "stats", "total_error_replies") == 1
 
 
 @pytest.mark.parametrize(
@@ -76,8 +77,19 @@ def test_arguments_count_toward_the_query_buffer_until_their_request_has_run() -
 def test_nothing_runs_after_input_that_ends_the_connection(
     client: EngineClient, last: bytes
 ) -> None:
+    run(client, "INCR n")
     write = encode("INCR n")
     client.raw(write + last + write)
     client.raw(write)
     assert client.engine.take_closing() == [client.session]
-    assert run(client.another(), "GET n") == b"1"
+    assert run(client.another(), "GET n") == b"2"
+
+
+@pytest.mark.parametrize("first", [b"INCR n\r\n", b"*0\r\n", b"\r\n"])
+def test_unusual_input_is_not_read_again_with_the_rest_of_the_next_request(
+    client: EngineClient, first: bytes
+) -> None:
+    request = encode("PING")
+    for cut in range(1, len(request)):
+        client.raw(first + request[:cut])
+        assert client.raw(request[cut:]) == b"+PONG\r\n"

@@ -112,6 +112,7 @@ def test_a_client_has_the_limit_of_its_current_class(
         "pubsub": connect(client, f"{prefix}SUBSCRIBE c"),
         "normal": connect(client, f"{prefix}SUBSCRIBE c", f"{prefix}UNSUBSCRIBE"),
     }
+    run(client, "PING")  # Only the second use of a command can take the hot path.
     run(client, f"CONFIG SET client-output-buffer-limit '{limited} 100 0 0'")
     for each in by_class.values():
         each.send("PING", "x" * 200)

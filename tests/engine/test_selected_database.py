@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import product
+
 import pytest
 
 from tests.engine.helpers import Recorder
@@ -46,7 +48,8 @@ def test_a_write_runs_and_is_propagated_once_in_the_selected_database(
 ) -> None:
     observer = observe_commands(client)
     writer = connect(client, "SELECT 7")
-    for request, propagated in WRITES.items():
+    # Only the second use of a command can take the hot path.
+    for request, propagated in [*WRITES.items()] * 2:
         assert run(client, "DBSIZE") == 0
         writer.raw(WAYS[way](request))
         assert run(client, "DBSIZE") == 0
@@ -61,14 +64,43 @@ def test_a_transaction_propagates_each_write_in_its_own_database(client: EngineC
         assert observer.propagated() == ["1:MULTI", f"1:{PUSH}", f"2:{PUSH}", f"1:{PUSH}", "1:EXEC"]
 
 
+UNITS = {
+    "a write": (["INCR n"], ["INCR n"]),
+    "a read": (["GET n"], []),
+    "a failed write": (["INCRBY n x"], []),
+    "a replacement": (["INCRBYFLOAT f 0"], ["SET f 0 KEEPTTL"]),
+    "an expiry": (["GET expired"], ["DEL expired"]),
+    "an expiry in a scan": (["SCAN 0"], ["DEL expired"]),
+    "a transaction": (["MULTI", PUSH, PUSH, "EXEC"], ["MULTI", PUSH, PUSH, "EXEC"]),
+    "a watched write": (["WATCH n", "INCR n", "UNWATCH"], ["INCR n"]),
+    "a local write": (['EVAL "redis.set_repl(0) redis.call(unpack(ARGV))" 0 INCR n'], []),
+}
+"""Requests, and what the replicas get of them if the key named expired has just expired."""
+
+
+def test_what_a_request_propagates_does_not_depend_on_the_one_before(client: EngineClient) -> None:
+    observer = observe_commands(client)
+    writers = {index: connect(client, f"SELECT {index}") for index in (1, 2)}
+    for pair in product(UNITS, repeat=2):
+        for writer in writers.values():
+            run(writer, "SET expired v PX 1")
+        client.clock.advance(2)
+        observer.propagated()
+        for index, name in zip(writers, pair, strict=True):
+            requests, commands = UNITS[name]
+            pipeline(writers[index], *requests)
+            assert observer.propagated() == [f"{index}:{each}" for each in commands], pair
+
+
 def test_a_write_before_an_incomplete_request_is_propagated_alone(client: EngineClient) -> None:
     recorder = Recorder()
     client.engine.feeds.append(recorder)
     client.engine.update_observers()
     wire = encode(PUSH, PUSH)
-    client.raw(wire[:-3])
-    client.raw(wire[-3:])
-    assert recorder.wire == wire
+    for _ in range(2):
+        client.raw(wire[:-3])
+        client.raw(wire[-3:])
+    assert recorder.wire == wire * 2
 
 
 def test_a_push_wakes_only_the_clients_of_its_database(client: EngineClient) -> None:
@@ -122,3 +154,16 @@ def test_the_last_database_is_number_15(client: EngineClient) -> None:
         run(client, "SELECT 0", command.format(15))
         refusals = pipeline(client, command.format(16), command.format(-1))
         assert refusals == [b"ERR DB index is out of range"] * 2
+
+
+@pytest.mark.parametrize("key", ["lost", "loaded"])
+def test_loading_other_data_is_a_change_for_watchers_and_caches(
+    client: EngineClient, key: str
+) -> None:
+    run(client, "SELECT 7", "SET lost v")
+    watcher = connect(client, "SELECT 7", f"WATCH {key}", "MULTI")
+    reader = connect(client, "HELLO 3", "CLIENT TRACKING ON")
+    with client.engine.replacing_data():
+        client.engine.ks.dbs[7].adopt({b"loaded": b"v"}, {})
+    assert isinstance(watcher("EXEC"), NullArray)
+    assert reader.replies() == [[b"invalidate", None]]

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.protocol.client.info import parse_info
 from tests.support import EngineClient, NullArray
-from tests.support.lines import connect, encode, pipeline, run
+from tests.support.lines import connect, encode, info, pipeline, run
 
 OK = b"OK"
 PONG = b"PONG"
@@ -94,6 +95,31 @@ def test_a_chain_of_woken_pipelines_ends_in_one_batch(client: EngineClient) -> N
     assert last.replies() == [POPPED, PONG]
 
 
+def test_a_request_that_arrives_during_a_wait_runs_after_it(client: EngineClient) -> None:
+    waiter = waiting(client, "BLPOP k 0")
+    assert pipeline(waiter, "PING") == []
+    run(client, "RPUSH k v")
+    assert waiter.replies() == [POPPED, PONG]
+
+
+@pytest.mark.parametrize(("change", "code"), [("DEL s", b"NOGROUP"), ("SET s v", b"WRONGTYPE")])
+def test_a_group_reader_behind_a_plain_reader_learns_that_the_stream_is_gone(
+    client: EngineClient, change: str, code: bytes
+) -> None:
+    run(client, "XGROUP CREATE s g $ MKSTREAM")
+    plain = waiting(client, "XREAD BLOCK 0 STREAMS s $")
+    member = waiting(client, "XREADGROUP GROUP g me BLOCK 0 STREAMS s >")
+    run(client, change)
+    assert plain.replies() == []
+    assert member.replies()[0].startswith(code)
+
+
+def test_a_client_behind_one_that_waits_for_another_type_is_served(client: EngineClient) -> None:
+    first, second = waiting(client, "BZPOPMIN k 0"), waiting(client, "BLPOP k 0")
+    run(client, "RPUSH k v")
+    assert (first.replies(), second.replies()) == ([], [POPPED])
+
+
 def test_a_request_may_begin_during_a_wait_and_end_after_it(client: EngineClient) -> None:
     waiter, request = waiting(client, "BLPOP k 0"), encode("PING")
     assert waiter.raw(request[:9]) == b""
@@ -109,6 +135,46 @@ def test_a_woken_client_is_answered_in_its_own_protocol(client: EngineClient) ->
     run(client, "ZADD k 1 a 2 b")
     assert modern.take().endswith(b"a\r\n,1\r\n")
     assert classic.take().endswith(b"b\r\n$1\r\n2\r\n")
+
+
+@pytest.mark.parametrize(("ending", "failed"), [("TIMEOUT", 0), ("ERROR", 1)])
+def test_a_wait_that_is_ended_twice_is_counted_once(
+    client: EngineClient, ending: str, failed: int
+) -> None:
+    unblock = f"CLIENT UNBLOCK {waiting(client, 'BLPOP k 0').session.id} {ending}"
+    assert pipeline(client, unblock, unblock) == [1, 0]
+    counters = parse_info(run(client, "INFO commandstats"))["cmdstat_blpop"].split(",")
+    assert {"calls=1", f"failed_calls={failed}"} <= set(counters)
+    assert info(client, "stats", "total_error_replies") == failed
+
+
+def test_the_reply_of_a_woken_client_has_the_shape_of_its_own_protocol(
+    client: EngineClient,
+) -> None:
+    reader = connect(client, "HELLO 3")
+    pipeline(reader, "XREAD BLOCK 0 STREAMS s $")
+    run(client, "XADD s * f v")
+    assert reader.take().startswith(b"%1\r\n")
+
+
+def test_a_woken_client_gets_the_events_of_its_command_after_the_reply(
+    client: EngineClient,
+) -> None:
+    run(client, "CONFIG SET notify-keyspace-events El")
+    waiter = connect(client, "HELLO 3", "SUBSCRIBE __keyevent@0__:lpop")
+    pipeline(waiter, "BLPOP k 0")
+    run(client, "RPUSH k v")
+    assert waiter.replies() == [POPPED, [b"message", b"__keyevent@0__:lpop", b"k"]]
+
+
+def test_a_client_that_is_woken_in_vain_claims_the_entry_once_it_is_idle(
+    client: EngineClient,
+) -> None:
+    run(client, "XGROUP CREATE s g $ MKSTREAM")
+    waiting(client, "XREADGROUP GROUP g first BLOCK 0 STREAMS s >")
+    second = waiting(client, "XREADGROUP GROUP g second BLOCK 0 CLAIM 500 STREAMS s >")
+    run(client, "XADD s * f v")
+    assert sleep_until_answered(second) == 500
 
 
 # Pauses

@@ -16,9 +16,16 @@ def encode(*lines: str) -> bytes:
 
 
 def pipeline(client: EngineClient, *lines: str) -> list[Any]:
-    """Send commands in one batch, and return all that the client has received by its end."""
+    """Send commands in one batch, and return all that the client has received by its end.
+
+    A server runs a command on the general path the first time that it sees its name. So the names
+    are looked up beforehand, and the commands take the path that they take on a server in use.
+    """
+    requests = [to_argv(shlex.split(line)) for line in lines]
+    for argv in requests:
+        client.engine.table.find_shown(argv)
     client.engine.begin_batch()
-    client.engine.feed(client.session, encode(*lines))
+    client.engine.feed(client.session, b"".join(map(encode_command, requests)))
     client.engine.end_batch()
     client.engine.take_output()
     return client.replies()

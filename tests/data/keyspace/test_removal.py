@@ -217,10 +217,13 @@ def test_a_new_value_is_not_removed_for_the_ttl_of_the_old_one(
 def test_a_write_is_propagated_after_the_removal_that_it_causes(
     client: EngineClient, cause: Cause, write: str
 ) -> None:
-    prepare(client, cause)
-    client.clock.advance(TTL_MS + 1)
-    _, commands = Observer(client).after(*write.split())
-    assert commands == ["15:MULTI", f"15:{cause.command}", f"15:{write}", "15:EXEC"]
+    observer = Observer(client)
+    for _ in range(2):
+        prepare(client, cause)
+        client.clock.advance(TTL_MS + 1)
+        _, commands = observer.after(*write.split())
+        assert commands == ["15:MULTI", f"15:{cause.command}", f"15:{write}", "15:EXEC"]
+        run(client, "DEL k")
 
 
 def test_a_script_cannot_keep_an_expiry_from_the_replicas(client: EngineClient) -> None:
@@ -243,3 +246,43 @@ def test_a_write_on_a_replica_does_not_inherit_a_ttl_that_has_passed(write: str)
 def test_a_deadline_deletes_at_once_unless_it_is_in_the_future(client: EngineClient) -> None:
     assert run(client, "SET k v", "PEXPIRE k 1", "DBSIZE") == 1
     assert run(client, "PEXPIRE k 0", "DBSIZE") == 0
+
+
+@pytest.mark.parametrize("ttls_ms", [(100, 200), (200, 100)])
+def test_the_cycle_removes_each_field_of_a_hash_at_its_own_deadline(
+    client: EngineClient, ttls_ms: tuple[int, int]
+) -> None:
+    run(client, *(f"HSETEX k PX {ttl_ms} FIELDS 1 f{ttl_ms} v" for ttl_ms in ttls_ms))
+    for step_ms, fields in ((100, 2), (1, 1), (99, 1), (1, 0)):
+        client.clock.advance(step_ms)
+        cron(client)
+        assert run(client, "HLEN k") == fields
+
+
+@every_cause
+def test_a_key_that_was_loaded_from_a_snapshot_is_removed_like_any_other(cause: Cause) -> None:
+    server = SimServer(SimDisk(), appendonly="no")
+    prepare(server.client, cause)
+    server("SAVE")
+    client = connect(SimServer(server.disk, appendonly="no").client, "SELECT 15")
+    assert client("DBSIZE") == 1
+    cause.trigger(client)
+    assert client("DBSIZE") == 0
+
+
+def test_a_key_keeps_its_ttl_and_idle_time_when_nearly_all_others_go(client: EngineClient) -> None:
+    pipeline(client, "SET k v EX 100", *(f"SET {number} v" for number in range(20)))
+    cron(client)
+    client("DEL", *range(20))
+    client.clock.advance(5000)
+    cron(client)  # This rebuilds the tables at a smaller size.
+    assert pipeline(client, "DBSIZE", "TTL k", "OBJECT IDLETIME k") == [1, 95, 5]
+
+
+@pytest.mark.parametrize(("step_ms", "value"), [(TTL_MS, b"v"), (TTL_MS + 1, None)])
+def test_a_deadline_follows_the_wall_clock(
+    client: EngineClient, step_ms: int, value: bytes | None
+) -> None:
+    run(client, "SET k v", KEY_TTL)
+    client.clock.time_ms += step_ms
+    assert run(client, "GET k") == value

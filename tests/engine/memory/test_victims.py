@@ -1,13 +1,16 @@
-"""Which key each policy evicts when several databases compete, and at which byte it begins."""
+"""Which key each policy evicts when several databases compete, and when the limit applies."""
 
 from __future__ import annotations
 
 import pytest
 
 from pyredis.engine.memory.sampling import Sampler
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support import EngineClient, new_client
+from tests.support.clocks import TickingClock
 from tests.support.lines import connect, cron, info, pipeline, run
 from tests.support.observe import Observer
+from tests.support.simserver import SimServer
 
 VALUE = "x" * 100
 FIRST_TO_LAST = {"lrm": "abcd", "lru": "cadb", "lfu": "bdac", "ttl": "dcba"}
@@ -186,3 +189,72 @@ def test_noloop_does_not_hide_an_eviction_that_the_client_has_caused() -> None:
     run(client, "SET k v EX 100", "HELLO 3", "CLIENT TRACKING ON NOLOOP", "GET k")
     leave_room(client, 1000)
     assert pipeline(client, "SETRANGE large 9000 x") == [9001, [b"invalidate", [b"k"]]]
+
+
+def test_a_full_server_accepts_writes_from_the_next_command_after_a_deletion(
+    client: EngineClient,
+) -> None:
+    run(client, "CONFIG SET maxmemory 40000", "SETRANGE large 50000 x")
+    refused, _, accepted = pipeline(client, "SET k v", "DEL large", "SET k v")
+    assert (refused[:3], accepted) == (b"OOM", b"OK")
+
+
+def test_a_full_primary_that_becomes_a_replica_ignores_its_limit_until_promoted() -> None:
+    client = new_client(replica_read_only="no")
+    run(client, "CONFIG SET maxmemory 1")
+    for _ in range(2):
+        assert client("SET", "k", "v").startswith(b"OOM")
+        run(client, "REPLICAOF 10.0.0.1 1", "SET k v", "REPLICAOF NO ONE")
+
+
+def test_growth_in_place_counts_after_swapdb(client: EngineClient) -> None:
+    run(client, "CONFIG SET maxmemory 40000", "RPUSH list v", "SWAPDB 0 9", "SELECT 9")
+    client("RPUSH", "list", "x" * 50_000)
+    assert client("SET", "k", "v").startswith(b"OOM")
+
+
+def test_nothing_is_evicted_in_import_mode() -> None:
+    client = aged_keys(3, import_mode="yes")
+    assert run(client, "CONFIG SET maxmemory 1", "DBSIZE") == 3
+    assert run(client, "CONFIG SET import-mode no", "DBSIZE") == 0
+
+
+def test_nothing_is_evicted_while_the_aof_is_loaded() -> None:
+    server = SimServer(SimDisk())
+    run(server.client, "SET k v", "SETRANGE large 900000 x", "DEL large", "APPEND k w")
+    restarted = SimServer(server.disk, maxmemory=800_000, maxmemory_policy="allkeys-lru")
+    assert restarted("GET", "k") == b"vw"
+    assert info(restarted.client, "stats", "evicted_keys") == 0
+
+
+# Eviction that takes several batches
+
+
+def slow_server(keys: int) -> EngineClient:
+    """Return a client of a server on which each reading of the clock takes 10 ms."""
+    clock = TickingClock(10_000)
+    server = SimServer(SimDisk(), clock, appendonly="no", enable_debug_command="yes")
+    run(server.client, f"DEBUG POPULATE {keys}")
+    return server.client
+
+
+def run_due_batches(client: EngineClient) -> None:
+    while client.engine.deadline_ms() == client.engine.monotonic_ms:
+        client.tick()
+
+
+def test_a_write_waits_until_the_data_is_measured_against_a_new_limit() -> None:
+    client = slow_server(2100)
+    assert pipeline(client, "CONFIG SET maxmemory 1", "SET k v") == [b"OK"]
+    run_due_batches(client)
+    assert client.take().startswith(b"-OOM")
+
+
+def test_a_lowered_limit_delays_no_write_and_is_reached_without_further_input() -> None:
+    client = slow_server(400)
+    run(client, "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru")
+    _, written, keys = pipeline(client, "CONFIG SET maxmemory 1", "SET k v", "DBSIZE")
+    assert written == b"OK"
+    assert keys > 100
+    run_due_batches(client)
+    assert client("DBSIZE") == 0

@@ -6,8 +6,10 @@ from itertools import permutations
 
 import pytest
 
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support import EngineClient, NullArray
-from tests.support.lines import connect, info, pipeline, run
+from tests.support.lines import connect, encode, info, pipeline, run
+from tests.support.simserver import SimServer
 
 OK = b"OK"
 PONG = b"PONG"
@@ -66,11 +68,27 @@ def test_an_error_before_multi_does_not_abort_the_transaction(client: EngineClie
     assert pipeline(client, "WATCH k", "GET", "MULTI", "PING", "EXEC")[-1] == [PONG]
 
 
+def test_a_transaction_during_a_pause_leaves_no_restriction_behind() -> None:
+    client = SimServer(SimDisk(), appendonly="no").client
+    assert run(client, "CLIENT PAUSE 100 WRITE", "MULTI", "EXEC", "SAVE") == OK
+
+
 def test_each_transaction_has_its_own_time(client: EngineClient) -> None:
     for _ in range(2):
         client.clock.advance(1000)
         [(seconds, _)] = run(client, "MULTI", "TIME", "EXEC")
         assert int(seconds) == client.clock.now_ms() // 1000
+
+
+def test_events_and_messages_of_a_transaction_keep_their_order(client: EngineClient) -> None:
+    listener = connect(client, "CONFIG SET notify-keyspace-events KA", "PSUBSCRIBE *")
+    run(client, "MULTI", "SET k v", "PUBLISH c between", "DEL k", "EXEC")
+    assert [message[-1] for message in listener.replies()] == [b"set", b"between", b"del"]
+
+
+def test_the_slow_log_has_the_commands_of_a_transaction_but_not_exec(client: EngineClient) -> None:
+    run(client, "CONFIG SET slowlog-log-slower-than 0", "MULTI", "PING", "EXEC")
+    assert [entry[3] for entry in run(client, "SLOWLOG GET 2")] == [[b"PING"], [b"MULTI"]]
 
 
 # States of the server, in the order in which Redis checks them
@@ -158,3 +176,38 @@ def test_a_killed_client_leaves_nothing_registered(client: EngineClient) -> None
             assert info(client, "clients", name) == expected, name
         assert run(client, "PUBLISH c hello") == expected
         run(client, "CLIENT KILL SKIPME yes")
+
+
+@pytest.mark.parametrize(
+    ("mode", "answer", "cached"), [("OPTIN", "YES", b"first"), ("OPTOUT", "NO", b"second")]
+)
+def test_client_caching_applies_to_one_command(
+    client: EngineClient, mode: str, answer: str, cached: bytes
+) -> None:
+    reader = connect(client, "HELLO 3", f"CLIENT TRACKING ON {mode}")
+    run(reader, f"CLIENT CACHING {answer}", "GET first", "GET second")
+    run(client, "MSET first 1 second 2")
+    assert reader.replies() == [[b"invalidate", [cached]]]
+
+
+@pytest.mark.parametrize("ending", ["RPUSH list v", "CLIENT UNBLOCK {}"])
+def test_client_caching_ends_with_a_blocking_command(client: EngineClient, ending: str) -> None:
+    reader = connect(client, "HELLO 3", "CLIENT TRACKING ON OPTOUT", "CLIENT CACHING NO")
+    pipeline(reader, "BLPOP list 0", "GET k")
+    run(client, ending.format(reader.session.id), "SET k v")
+    assert reader.replies()[-1] == [b"invalidate", [b"k"]]
+
+
+def test_each_skip_drops_one_reply_even_an_error(client: EngineClient) -> None:
+    skip = "CLIENT REPLY SKIP"
+    assert pipeline(client, skip, "INCR n", "INCR n", skip, "GET", "INCR n") == [2, 3]
+
+
+@pytest.mark.parametrize("wire", [encode("INCR n"), b"INCR n\r\n"], ids=["array", "inline"])
+def test_client_list_accounts_for_each_request(client: EngineClient, wire: bytes) -> None:
+    run(client, "INCR n")
+    other = client.another()
+    other.raw(wire)
+    other.raw(wire * 2)
+    fields = run(client, f"CLIENT LIST ID {other.session.id}").split()
+    assert {b"cmd=incr", b"tot-cmds=3", b"tot-net-in=%d" % (3 * len(wire))} <= set(fields)

@@ -11,6 +11,7 @@ import pytest
 from pyredis.engine.context import PreservedContext
 from pyredis.protocol.resp import Error
 from tests.server.net.rig import HOST, PATIENCE_S, Client, Rig
+from tests.support import free_port
 
 Start = Callable[..., Rig]
 
@@ -99,6 +100,18 @@ def test_protected_mode_refuses_only_other_hosts_and_only_without_a_password(
         assert is_served or visitor.recv(999).startswith(b"-DENIED")
 
 
+@pytest.mark.unix("uses a Unix socket")
+def test_the_port_can_change_and_change_back_beside_a_unix_socket(
+    start: Start, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    rig = start(unixsocket=tmp_path_factory.mktemp("s") / "s")
+    admin = rig.connect()
+    for setting in (f"port {free_port()}", f"port {rig.config.port}", f"bind -{HOST}"):
+        assert admin(f"CONFIG SET {setting}") == b"OK"
+        assert rig.connect()("PING") == b"PONG"
+        assert sorted(rig.server.listener_kinds()) == ["tcp", "unix"]
+
+
 # Time
 
 
@@ -143,6 +156,16 @@ def test_a_later_client_with_an_earlier_deadline_moves_the_timer(start: Start) -
         assert client.receive() == TIMED_OUT
 
 
+def test_a_client_is_answered_and_read_again_after_each_pause(start: Start) -> None:
+    rig = start(hz=1)
+    client = rig.connect()
+    for _ in range(2):
+        assert client("CLIENT PAUSE 250 WRITE") == b"OK"
+        block(client, "SET k v")
+        rig.wait(250)
+        assert client.receive() == OK
+
+
 def test_a_timer_that_fires_early_is_set_again(start: Start) -> None:
     rig = start(hz=1)
     client = rig.connect()
@@ -178,6 +201,14 @@ def test_the_idle_time_of_a_waiting_client_begins_with_its_reply(
     assert is_connected(client)
     rig.wait(250)
     assert not is_connected(client)
+
+
+def test_a_monitor_of_a_quiet_server_is_not_closed_as_idle(start: Start) -> None:
+    rig = start(timeout=1, hz=1)
+    monitor = rig.connect()
+    monitor("MONITOR")
+    rig.wait(2000, 1000)
+    assert is_connected(monitor)
 
 
 def test_a_silent_replica_is_not_closed_as_idle(start: Start) -> None:
@@ -235,6 +266,7 @@ def test_a_client_can_fall_behind_twice_and_its_replies_stay_in_order(start: Sta
         catch_up(slow, following=PONG)
         line = other(f"CLIENT LIST ID {slow.session.id}")
         assert {b"oll=0", b"omem=0", b"events=r"} <= set(line.split())
+    assert slow.session.sent_bytes + other.session.sent_bytes == rig.engine.stats.output_bytes
 
 
 @needs_full_socket
@@ -313,3 +345,49 @@ def test_time_stands_still_for_the_busy_client_when_another_connects(start: Star
     for command in ("MULTI", "DEBUG SLEEP 0", "PTTL k"):
         busy(command)
     assert busy("EXEC") == [b"OK", 50]
+
+
+# Work that takes several batches
+
+
+def test_a_long_pipeline_runs_to_its_end_although_the_client_has_half_closed(start: Start) -> None:
+    client = start(hz=1).connect()
+    client.send(*["DEBUG SLEEP 0.004"] * 20)
+    client.sock.shutdown(socket.SHUT_WR)
+    assert b"".join(iter(client.receive, b"")) == OK * 20
+
+
+def test_work_from_outside_sees_the_current_time_and_its_output_is_sent(start: Start) -> None:
+    rig = start(hz=1)
+    client = rig.connect()
+    client("SUBSCRIBE c")
+    rig.clock.advance(7)
+    rig.server.batch(lambda: rig.engine.pubsub.publish(b"c", b"%d" % rig.engine.monotonic_ms))
+    assert client.receive().endswith(b"\r\n7\r\n")
+
+
+def test_a_transfer_in_pieces_goes_on_without_any_input(start: Start) -> None:
+    """A snapshot is sent to a replica in this way."""
+    rig = start(hz=1)
+    client = rig.connect()
+    pieces = [b"a", b"b", b"c"]
+
+    def refill() -> None:
+        if pieces:
+            rig.engine.push(client.session, pieces.pop(0))
+        else:
+            rig.engine.close(client.session)
+
+    client.session.refill = refill
+    client.send("PING")
+    assert b"".join(iter(client.receive, b"")) == PONG + b"abc"
+
+
+def test_closing_the_server_ends_its_connections_and_its_cron(start: Start) -> None:
+    rig = start()
+    client = rig.connect()
+    cycles = rig.engine.stats.cycles
+    rig.server.close()
+    rig.wait(200)
+    assert client.receive() == b""
+    assert (rig.server.sockets(), rig.engine.stats.cycles) == ([], cycles)
