@@ -147,27 +147,6 @@ def test_startup_and_shutdown(sentinel: Process) -> None:
     assert sentinel.wait() == 0
 
 
-SCRIPT = """#!/bin/sh
-echo "$1" "$2" >> {folder}/output
-test "$1" != +odown || exit 3
-"""
-
-
-@pytest.mark.unix("runs shell scripts")
-def test_scripts_are_run_for_events(sentinel: Process) -> None:
-    script = sentinel.folder / "notify"
-    script.write_text(SCRIPT.format(folder=sentinel.folder))
-    script.chmod(0o755)
-    sentinel.change(lambda lines: [*lines, f"sentinel notification-script {NAME} {script}"])
-    sentinel.start()
-    output = sentinel.folder / "output"
-    expected = {f"+sdown master {NAME} {HOST} 1", f"+odown master {NAME} {HOST} 1 #quorum 1/1"}
-    until(
-        lambda: output.exists() and expected <= set(output.read_text().splitlines()), 20, "it runs"
-    )
-    until(lambda: f"-script-error {script} 0 3" in sentinel.read_log(), 20, "its end is noticed")
-
-
 KNOWN = f"""
 sentinel myid {"5" * 40}
 sentinel monitor {NAME} {HOST} 1 2
@@ -310,6 +289,28 @@ def test_a_server_that_accepts_connections_but_never_answers_is_down(running: Pr
         running("SENTINEL", "SET", "silent", "down-after-milliseconds", 300)
         until(lambda: "+sdown master silent" in running.read_log(), 30)
         running("SENTINEL", "REMOVE", "silent")
+
+
+SCRIPT = """#!/bin/sh
+echo "$1" "$2" >> {folder}/output
+test "$1" != +odown || exit 3
+"""
+
+
+@pytest.mark.unix("runs shell scripts")
+def test_scripts_are_run_for_events(running: Process) -> None:
+    script = running.folder / "notify"
+    script.write_text(SCRIPT.format(folder=running.folder))
+    script.chmod(0o755)
+    running("SENTINEL", "MONITOR", NAME, HOST, 1, 1)
+    options = "notification-script", str(script), "down-after-milliseconds", 100
+    running("SENTINEL", "SET", NAME, *options)
+    output = running.folder / "output"
+    expected = {f"+sdown master {NAME} {HOST} 1", f"+odown master {NAME} {HOST} 1 #quorum 1/1"}
+    until(
+        lambda: output.exists() and expected <= set(output.read_text().splitlines()), 20, "it runs"
+    )
+    until(lambda: f"-script-error {script} 0 3" in running.read_log(), 20, "its end is noticed")
 
 
 def run_script(sentinel: Process, name: str, text: str) -> None:
