@@ -56,6 +56,7 @@ KEY_A_OTHER_SLOT = b"{%b}" % slots.tag_of(1)
 KEY_B = b"{%b}" % slots.tag_of(100)
 DOWN = b"CLUSTERDOWN The cluster is down"
 SYNC_OFFSET = 1000  # the replication offset of a replica after ``Node.synchronize``
+REPLICATION_ID = b"1" * 40
 EMPTY_RDB = b"REDIS0009\xff" + bytes(8)
 
 
@@ -95,6 +96,7 @@ class Peer:
         self.host = f"10.0.0.{self.number}"
         self.port = 7000 + self.number
         self.bus_port = 17_000 + self.number
+        self.tls_port = 0
         self.slots = owned
         self.config_epoch = epoch
         self.current_epoch = rig.CURRENT_EPOCH
@@ -115,7 +117,7 @@ class Peer:
             primary_id=self.primary.id if self.primary else "",
             host="",
             port=self.port,
-            other_port=0,
+            other_port=self.tls_port,
             bus_port=self.bus_port,
             flags=self.flags,
             is_ok=True,
@@ -340,7 +342,7 @@ class Node:
         self._send_as_primary(b"+PONG\r\n")
         sent = b"".join(each.data for each in replication.take_actions() if isinstance(each, Send))
         self._send_as_primary(b"+OK\r\n" * sent.count(b"REPLCONF"))
-        self._send_as_primary(b"+FULLRESYNC %b %d\r\n" % (b"1" * 40, SYNC_OFFSET))
+        self._send_as_primary(b"+FULLRESYNC %b %d\r\n" % (REPLICATION_ID, SYNC_OFFSET))
         self._send_as_primary(b"$%d\r\n%b" % (len(EMPTY_RDB), EMPTY_RDB))
         self.wait(1)
         assert self("ROLE")[3] == b"connected"
@@ -395,7 +397,7 @@ class Node:
         return next(peer for peer in self.peers if role[1:3] == [peer.host.encode(), peer.port])
 
 
-def replica(**settings: Any) -> Node:
+def synchronized_replica(**settings: Any) -> Node:
     """Return ``replica_a1`` after it has synchronized with its primary."""
     node = Node("replica_a1", **settings)
     node.synchronize()

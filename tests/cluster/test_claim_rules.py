@@ -567,3 +567,39 @@ def test_meet_starts_a_handshake_and_a_hard_reset_draws_a_new_id() -> None:
     admin.reset(rig.cluster, b"HARD")
     assert list(rig.cluster.nodes) == [rig.primary_a.id]
     assert rig.primary_a.id != NODE_IDS["primary_a"]
+
+
+def test_a_replica_keeps_its_role_when_its_primary_follows_it() -> None:
+    rig = Rig("replica_a1")
+    rig.receive(rig.primary_a, PONG, primary_id=rig.replica_a1.id)
+    assert rig.actions_of(ReplicateFrom) == []
+    assert rig.replica_a1.is_replica
+
+
+def test_two_nodes_without_shard_ids_are_not_taken_for_one_shard() -> None:
+    rig = Rig("primary_a")
+    rig.primary_b.shard_id = rig.slotless.shard_id = ""  # Redis 7.0 announces none.
+    rig.receive(rig.primary_b, PONG, primary_id=rig.slotless.id)
+    assert rig.slotless.slots == 0
+
+
+def test_a_replica_of_an_unknown_node_can_become_a_primary() -> None:
+    rig = Rig("primary_a")
+    rig.receive(rig.replica_b, PONG, primary_id=UNKNOWN_ID)
+    rig.receive(rig.replica_b, PONG, config_epoch=NEXT_EPOCH, slots=SLOTS_B)
+    assert rig.replica_b.slots == SLOTS_B
+
+
+def test_an_owner_that_follows_an_unknown_node_loses_its_slots() -> None:
+    rig = Rig("primary_a")
+    rig.receive(rig.primary_b, PONG, primary_id=UNKNOWN_ID)
+    assert rig.primary_b.slots == 0
+
+
+def test_a_slot_that_is_given_back_is_no_longer_released() -> None:
+    rig = Rig("primary_a")
+    rig.receive(rig.primary_b, PONG, slots=SLOTS_B & ~SLOT_100)
+    admin.delslotsrange(rig.cluster, b"100", b"100")
+    admin.setslot(rig.cluster, b"100", b"NODE", rig.primary_b.raw_id)
+    rig.receive(rig.slotless, PONG, slots=SLOT_100)
+    assert rig.primary_b.slots == SLOTS_B

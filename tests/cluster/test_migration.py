@@ -8,7 +8,7 @@ import pytest
 
 from pyredis.cluster.model.messages import PONG
 from tests.cluster.rig import NEXT_EPOCH, SLOT_0, SLOTS_A, SLOTS_B
-from tests.cluster.scripted import KEY_A, KEY_A_OTHER_SLOT, KEY_B, Node
+from tests.cluster.scripted import CRON_MS, KEY_A, KEY_A_OTHER_SLOT, KEY_B, Node
 
 PRESENT = (KEY_A + b"present1", KEY_A + b"present2")
 MISSING = (KEY_A + b"missing1", KEY_A + b"missing2")
@@ -66,8 +66,9 @@ def test_an_expired_key_counts_as_missing(source: Node) -> None:
     assert source("INCR", PRESENT[0]) == source.primary_b.ask(0)
 
 
-def test_migrate_is_not_redirected_for_a_key_that_has_left(source: Node) -> None:
+def test_migrate_is_exempt_from_redirection_only_in_an_open_slot(source: Node) -> None:
     assert source("MIGRATE", "127.0.0.1", 1, MISSING[0], 0, 1000) == b"NOKEY"
+    assert source("MIGRATE", "127.0.0.1", 1, KEY_B, 0, 1000) == source.primary_b.moved(100)
 
 
 def test_two_slots_move_to_different_targets_independently(source: Node) -> None:
@@ -125,6 +126,8 @@ def test_the_keys_of_a_slot_are_listed_correctly_after_each_change(source: Node)
         assert source("CLUSTER", "COUNTKEYSINSLOT", 0) == len(keys), command
         assert set(source("CLUSTER", "GETKEYSINSLOT", 0, 10)) == set(keys), command
         assert len(source("CLUSTER", "GETKEYSINSLOT", 0, 1)) == min(1, len(keys)), command
+        assert set(source("SCAN", 0, "MATCH", KEY_A + b"*")[1]) == set(keys), command
+    assert source("CLUSTER", "FLUSHSLOTS") == b"OK", "no slot has keys any more"
 
 
 # The target
@@ -154,6 +157,10 @@ def test_asking_lasts_for_exactly_one_transaction(target: Node) -> None:
         assert target("GET", PRESENT[0]) == target.primary_a.moved(0)
 
 
+def test_a_script_does_not_inherit_the_asking_of_an_earlier_command(target: Node) -> None:
+    assert b"non local key" in target("EVAL", "return redis.call('GET', ARGV[1])", 0, PRESENT[0])
+
+
 def test_restore_asking_needs_no_asking(target: Node) -> None:
     target("SET", KEY_B, 1)
     payload = target("DUMP", KEY_B)
@@ -171,8 +178,9 @@ def test_a_client_stays_blocked_on_the_target_until_the_import_is_given_up(targe
     assert waiter.replies() == [target.primary_a.moved(0)]
 
 
-def test_the_target_announces_its_new_slot_at_once_with_a_new_epoch(target: Node) -> None:
+def test_the_target_announces_its_new_slot_once_with_a_new_epoch(target: Node) -> None:
     target("CLUSTER", "SETSLOT", 0, "NODE", target.me.id)
+    target.wait(CRON_MS)
     for peer in target.peers:
         [news] = peer.received(PONG)
         assert news.header.slots == SLOTS_B | SLOT_0

@@ -20,6 +20,7 @@ from pyredis.cluster.model.messages import (
     Failure,
     Update,
 )
+from pyredis.cluster.server.metrics import ClusterMetrics
 from pyredis.protocol.resp import encode_command
 from tests.cluster.rig import EPOCH_A, NEXT_EPOCH, SLOT_0, SLOTS_A
 from tests.cluster.scripted import (
@@ -31,7 +32,7 @@ from tests.cluster.scripted import (
     SYNC_OFFSET,
     Node,
     Peer,
-    replica,
+    synchronized_replica,
 )
 
 REPORT_VALID_MS = FAIL_KEPT_MS = VOTE_PAUSE_MS = 2 * NODE_TIMEOUT_MS
@@ -199,13 +200,13 @@ def elect(node: Node) -> None:
 
 
 def test_a_suspicion_or_the_failure_of_another_shard_starts_no_election() -> None:
-    node = replica()
+    node = synchronized_replica()
     node.time_out(node.primary_a)
     assert not stands_after_failure_of(node.primary_b)
 
 
 def test_an_automatic_request_carries_the_claim_of_the_primary_and_forces_nothing() -> None:
-    node = replica()
+    node = synchronized_replica()
     node.primary_a.claim(0, EPOCH_A + 10)
     assert stands_after_failure_of(node.primary_a)
     [request] = node.primary_b.received(AUTH_REQUEST)
@@ -215,7 +216,7 @@ def test_an_automatic_request_carries_the_claim_of_the_primary_and_forces_nothin
 
 
 def test_the_winner_claims_its_own_epoch_although_another_election_has_begun() -> None:
-    node = replica()
+    node = synchronized_replica()
     assert stands_after_failure_of(node.primary_a)
     node.replica_b.gets_vote(NEXT_EPOCH + 1)
     elect(node)
@@ -224,7 +225,7 @@ def test_the_winner_claims_its_own_epoch_although_another_election_has_begun() -
 
 
 def test_failed_voters_do_not_make_the_majority_smaller() -> None:
-    node = replica()
+    node = synchronized_replica()
     node.primary_c.declare_failed(node.primary_b)
     assert stands_after_failure_of(node.primary_a)
     node.primary_c.vote()
@@ -232,7 +233,7 @@ def test_failed_voters_do_not_make_the_majority_smaller() -> None:
 
 
 def test_the_votes_of_two_attempts_do_not_add_up() -> None:
-    node = replica()
+    node = synchronized_replica()
     assert stands_after_failure_of(node.primary_a)
     node.primary_b.vote()
     node.primary_c.inbox.clear()
@@ -245,7 +246,7 @@ def test_the_votes_of_two_attempts_do_not_add_up() -> None:
 
 
 def test_votes_for_replacing_one_primary_do_not_replace_its_successor() -> None:
-    node = replica()
+    node = synchronized_replica()
     assert stands_after_failure_of(node.primary_a)
     node.replica_a2.take_over(NEXT_EPOCH + 1)
     node.primary_c.declare_failed(node.replica_a2)
@@ -254,7 +255,7 @@ def test_votes_for_replacing_one_primary_do_not_replace_its_successor() -> None:
 
 
 def test_a_replica_replaces_a_sibling_that_fails_right_after_its_promotion() -> None:
-    node = replica()
+    node = synchronized_replica()
     node.replicate(*WRITE)
     node.primary_c.declare_failed(node.primary_a)
     node.wait(CRON_MS)
@@ -265,7 +266,7 @@ def test_a_replica_replaces_a_sibling_that_fails_right_after_its_promotion() -> 
 
 
 def test_a_node_can_be_promoted_demoted_and_promoted_again() -> None:
-    node = replica()
+    node = synchronized_replica()
     for epoch in (NEXT_EPOCH, NEXT_EPOCH + 2):
         assert stands_after_failure_of(node.primary_a)
         elect(node)
@@ -291,7 +292,7 @@ def test_a_node_can_be_promoted_demoted_and_promoted_again() -> None:
 def test_the_rank_follows_the_latest_heartbeats(
     name: str, offset: int, flags: int, is_first: bool
 ) -> None:
-    node = replica()
+    node = synchronized_replica()
     peer = getattr(node, name)
     peer.offset, peer.flags = 2 * SYNC_OFFSET, NOFAILOVER
     peer.ping()
@@ -307,7 +308,7 @@ def test_the_rank_follows_the_latest_heartbeats(
 def test_the_age_of_the_data_runs_from_the_last_byte_or_the_loss_of_the_link(
     is_link_lost: bool, age_ms: int, stands: bool
 ) -> None:
-    node = replica(repl_timeout=1000)
+    node = synchronized_replica(repl_timeout=1000)
     node.wait(1000)
     if is_link_lost:
         node.lose_replication_link()
@@ -318,7 +319,7 @@ def test_the_age_of_the_data_runs_from_the_last_byte_or_the_loss_of_the_link(
 
 
 def test_a_replica_that_has_changed_shards_stands_only_after_it_has_synchronized() -> None:
-    node = replica()
+    node = synchronized_replica()
     node.primary_a.ping()
     for primary in (node.primary_b, node.primary_a):
         node("CLUSTER", "REPLICATE", primary.id)
@@ -329,8 +330,15 @@ def test_a_replica_that_has_changed_shards_stands_only_after_it_has_synchronized
     assert not stands_after_failure_of(node.primary_b)
 
 
+def test_a_replica_that_has_never_reached_its_primary_stands_only_without_a_limit() -> None:
+    node = Node("replica_a1")
+    assert not stands_after_failure_of(node.primary_a)
+    node("CONFIG", "SET", "cluster-replica-validity-factor", 0)
+    assert stands_after_failure_of(node.primary_a)
+
+
 def test_a_demoted_primary_does_not_stand_before_it_has_synchronized() -> None:
-    node = replica()
+    node = synchronized_replica()
     node.primary_a.ping()
     node("CLUSTER", "FAILOVER", "TAKEOVER")
     node.replica_a2.take_over(NEXT_EPOCH + 1)
@@ -353,7 +361,7 @@ def test_force_overrides_all_that_bars_or_delays_a_replica() -> None:
 
 
 def test_a_second_manual_failover_waits_for_the_new_final_offset() -> None:
-    node = replica()
+    node = synchronized_replica()
     primary = node.primary_a
     for writes in (1, 2):
         node("CLUSTER", "FAILOVER")
@@ -362,13 +370,14 @@ def test_a_second_manual_failover_waits_for_the_new_final_offset() -> None:
         primary.send(PING, message_flags=PAUSED)
         node.wait(MANUAL_TIMEOUT_MS // 2)
     for receivers in ([], node.peers):
+        primary.send(PING, message_flags=PAUSED)  # A paused primary keeps repeating its offset.
         node.replicate(*WRITE)
         node.wait(CRON_MS)
         assert node.receivers(AUTH_REQUEST) == receivers
 
 
 def test_votes_that_arrive_after_a_manual_failover_has_timed_out_promote_nobody() -> None:
-    node = replica()
+    node = synchronized_replica()
     node("CLUSTER", "FAILOVER", "FORCE")
     node.wait(MANUAL_TIMEOUT_MS + 1)
     elect(node)
@@ -387,6 +396,16 @@ def test_each_pause_holds_only_writes_and_lasts_five_seconds() -> None:
         node.wait(CRON_MS)
         assert writer.replies() == [count + 1]
         assert not peer.ping().message_flags & PAUSED
+
+
+def test_only_the_replica_that_is_taking_over_is_pinged_at_every_cron() -> None:
+    node = Node("primary_a")
+    node.replica_a1.send(MFSTART)
+    for waited_ms, pinged in ((0, [node.replica_a1]), (MANUAL_TIMEOUT_MS, [])):
+        node.wait(waited_ms)
+        node.receivers(PING)
+        node.wait(CRON_MS)
+        assert node.receivers(PING) == pinged
 
 
 def test_a_write_stays_paused_through_a_second_request_and_goes_to_the_winner() -> None:
@@ -415,3 +434,22 @@ def test_the_end_of_a_failover_does_not_end_the_pause_of_an_operator() -> None:
     writer = node.waiting_client(*WRITE)
     node.wait(MANUAL_TIMEOUT_MS + 1)
     assert writer.replies() == []
+
+
+def test_the_metrics_give_each_promotion_its_own_reason() -> None:
+    node = synchronized_replica()
+    metrics = ClusterMetrics(node.server.service)
+
+    def count_and_reason() -> tuple[float, str]:
+        samples = {each.name: each for each in metrics.samples()}
+        reason = samples["pyredis_last_failover_info"].labels["reason"]
+        return samples["pyredis_failovers_total"].value, reason
+
+    node("CLUSTER", "FAILOVER")  # The primary never answers this request.
+    node.time_out(node.primary_a)
+    assert stands_after_failure_of(node.primary_a)
+    elect(node)
+    assert count_and_reason() == (1, "no_valid_reply")
+    node.replica_a2.take_over(NEXT_EPOCH + 1)
+    node("CLUSTER", "FAILOVER", "TAKEOVER")
+    assert count_and_reason() == (2, "takeover")

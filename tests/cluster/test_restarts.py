@@ -23,7 +23,7 @@ from tests.cluster.scripted import (
     SYNC_OFFSET,
     Node,
     Peer,
-    replica,
+    synchronized_replica,
 )
 
 
@@ -142,6 +142,11 @@ def test_a_new_node_keeps_its_id_through_a_power_cut() -> None:
     assert node("CLUSTER", "MYID") == new_id
 
 
+def test_an_announced_address_replaces_the_saved_one() -> None:
+    node = Node("primary_a", cluster_announce_ip="10.0.0.99")
+    assert node.view()[node.me.id].host == "10.0.0.99"
+
+
 def test_a_node_does_not_start_from_a_corrupt_file() -> None:
     node = Node("primary_a")
     node.shell.text = node.shell.text.replace("0-99", "0-x")
@@ -202,7 +207,7 @@ def test_a_primary_serves_two_seconds_after_its_start(waited_ms: int, reply: obj
 
 
 def test_a_restarted_replica_keeps_its_copy_but_does_not_stand_for_election() -> None:
-    node = replica()
+    node = synchronized_replica()
     node.replicate("SET", KEY_A, 1)
     offset = node.primary_a.ping().offset
     assert offset > SYNC_OFFSET

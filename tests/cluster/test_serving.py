@@ -17,7 +17,7 @@ from tests.cluster.scripted import (
     NODE_TIMEOUT_MS,
     SYNC_OFFSET,
     Node,
-    replica,
+    synchronized_replica,
 )
 from tests.support import EngineClient
 
@@ -32,11 +32,17 @@ def test_only_requests_within_one_of_our_slots_are_served() -> None:
     node = Node("primary_a")
     slot_by_key = {KEY_A: 0, b"x" + KEY_A: 0, KEY_A[1:-1]: 0, KEY_A_OTHER_SLOT: 1}
     slot_by_key |= {KEY_B: 100, KEY_B[1:-1]: 100, KEY_B + KEY_A: 100}
+    slot_by_key |= {b"x" + KEY_A[1:] + KEY_B: 100}  # Only an opening brace starts a tag.
     for (first, slot), (last, last_slot) in product(slot_by_key.items(), repeat=2):
         usual = node.primary_b.moved(100) if slot == 100 else 0
         assert node("STRLEN", first) == usual, first
         expected = usual if slot == last_slot else CROSSSLOT
         assert node("EXISTS", first, first, last) == expected, (first, last)
+
+
+def test_a_script_may_not_write_to_the_slot_of_another_node() -> None:
+    node = Node("primary_a")
+    assert b"non local key" in node("EVAL", "return redis.call('SET', ARGV[1], 1)", 0, KEY_B)
 
 
 def test_a_transaction_may_not_span_two_of_our_slots() -> None:
@@ -45,6 +51,7 @@ def test_a_transaction_may_not_span_two_of_our_slots() -> None:
     node("SET", KEY_A, 1)
     node("SET", KEY_A_OTHER_SLOT, 1)
     assert node("EXEC") == CROSSSLOT
+    assert b"errorstat_CROSSSLOT:count=1" in node("INFO", "errorstats")
     assert node("DBSIZE") == 0
 
 
@@ -108,11 +115,8 @@ def test_a_failover_redirects_the_work_that_clients_have_begun() -> None:
 
 def test_tls_and_plaintext_clients_are_each_given_their_own_port() -> None:
     node = Node("primary_a")
-    tls_port = 7443
-    field = f"{node.primary_b.bus_port},,tls-port="
-    node.shell.text = node.shell.text.replace(f"{field}0", f"{field}{tls_port}")
-    node.restart()
-    node.wait(NODE_TIMEOUT_MS)
+    tls_port = node.primary_b.tls_port = 7443
+    node.primary_b.ping()
     secure = node.client.another()
     secure.session.address = Address("127.0.0.1:50001", "127.0.0.1:6380", tls=True)
     for client, port in ((node.client, node.primary_b.port), (secure, tls_port)):
@@ -125,7 +129,7 @@ def test_tls_and_plaintext_clients_are_each_given_their_own_port() -> None:
 
 
 def test_readonly_applies_to_one_client_until_readwrite() -> None:
-    node = replica()
+    node = synchronized_replica()
     node.replicate("SET", KEY_A, 1)
     node("READONLY")
     assert node("GET", KEY_A) == b"1"
@@ -135,7 +139,7 @@ def test_readonly_applies_to_one_client_until_readwrite() -> None:
 
 
 def test_a_readonly_client_may_run_a_transaction_that_only_reads() -> None:
-    node = replica()
+    node = synchronized_replica()
     node("READONLY")
     node("MULTI")
     node("GET", KEY_A)
@@ -143,8 +147,17 @@ def test_a_readonly_client_may_run_a_transaction_that_only_reads() -> None:
     assert node("SET", KEY_A, 1) == node.primary_a.moved(0)
 
 
+def test_a_replica_redirects_a_script_that_may_write_or_read_elsewhere() -> None:
+    node = synchronized_replica()
+    node("READONLY")
+    assert node("EVAL", "#!lua\nreturn 1", 1, KEY_A) == node.primary_a.moved(0)
+    read = "return redis.call('EXISTS', ARGV[1])"
+    assert node("EVAL_RO", read, 1, KEY_A, KEY_A) == 0
+    assert b"non local key" in node("EVAL_RO", read, 1, KEY_A, KEY_B)
+
+
 def test_a_replica_serves_reads_of_the_slots_that_its_shard_has_now() -> None:
-    node = replica()
+    node = synchronized_replica()
     node("READONLY")
     node.client.send("XREAD", "BLOCK", 0, "STREAMS", KEY_A, "$")
     node.primary_a.claim(SLOT_100, NEXT_EPOCH)
@@ -156,7 +169,7 @@ def test_a_replica_serves_reads_of_the_slots_that_its_shard_has_now() -> None:
 
 
 def test_only_the_stream_changes_the_keys_of_a_replica_whoever_owns_their_slots() -> None:
-    node = replica()
+    node = synchronized_replica()
     node.replicate("SET", KEY_A, 1)
     node.replicate("SET", KEY_B, 1)
     node.primary_c.claim(SLOT_0, NEXT_EPOCH)
@@ -219,6 +232,7 @@ def test_the_settings_for_a_cluster_that_is_down_take_effect_at_once() -> None:
     node = Node("primary_a")
     node.primary_c.declare_failed(node.primary_b)
     assert node("GET", KEY_A) == DOWN
+    assert not node.primary_c.ping().header.is_ok
     node("CONFIG", "SET", "cluster-allow-reads-when-down", "yes")
     assert node("GET", KEY_A) is None
     assert node("SET", KEY_A, 1) == DOWN + b" and only accepts read commands"
@@ -233,6 +247,9 @@ def test_the_next_message_carries_a_changed_setting() -> None:
         header = node.primary_b.ping().header
         assert header.flags & NOFAILOVER == flag
         assert header.port == port
+        own_line = node.view()[node.me.id]
+        assert ("nofailover" in own_line.flags) == bool(flag)
+        assert own_line.address == f"{node.me.host}:{port}"
 
 
 def test_cluster_info_counts_the_slots_by_the_health_of_their_owners() -> None:

@@ -4,8 +4,21 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.cluster.model.messages import MFSTART
 from pyredis.cluster.rules import manual_failover
+from tests.cluster.rig import NEXT_EPOCH, SLOTS_A
 from tests.cluster.scenes import run
+from tests.cluster.scripted import (
+    CRON_MS,
+    KEY_A,
+    MANUAL_TIMEOUT_MS,
+    REPLICATION_ID,
+    SYNC_OFFSET,
+    Node,
+    Peer,
+    synchronized_replica,
+)
+from tests.support import EngineClient
 
 ON = 'config *: auto-failover-on-shutdown yes\nconfig *: save ""\n'
 WRITER = "load w to slot 0 rate 50 from 2500ms until 4s mix none\n"
@@ -87,3 +100,63 @@ def test_an_aborted_shutdown_asks_no_replica() -> None:
         end 6s
     """
     run(ON + "load w to slot 0 rate 50 from 2500ms until 5s mix none\n" + text)
+
+
+def primary_with_lagging_replicas() -> tuple[Node, dict[Peer, EngineClient]]:
+    """Return a primary and the links of its two replicas, which lack its last write."""
+    node = synchronized_replica(save="")
+    node("CLUSTER", "FAILOVER", "TAKEOVER")  # Its backlog spares the replicas a full sync.
+    node.me.slots, node.me.config_epoch = SLOTS_A, NEXT_EPOCH  # Its replicas repeat this claim.
+    links = {}
+    for peer in (node.primary_a, node.replica_a2):
+        peer.follow(node.me)
+        link = links[peer] = node.client.another()
+        link("REPLCONF", "listening-port", peer.port)
+        link.send("PSYNC", REPLICATION_ID, SYNC_OFFSET + 1)
+        link.send("REPLCONF", "ACK", SYNC_OFFSET)
+    node("SET", KEY_A, 1)
+    return node, links
+
+
+def asked_after(node: Node, duration_ms: int) -> list[Peer]:
+    node.wait(duration_ms)
+    node.run_server_cron()
+    return node.receivers(MFSTART)
+
+
+def test_a_second_shutdown_asks_the_same_replica_when_it_has_the_last_byte() -> None:
+    node, links = primary_with_lagging_replicas()
+    for _ in range(2):
+        node("INCR", KEY_A)
+        final_offset = node("ROLE")[1]
+        node.waiting_client("SHUTDOWN", "FAILOVER")
+        for offset, asked in ((final_offset - 1, []), (final_offset, [node.replica_a2])):
+            links[node.replica_a2].send("REPLCONF", "ACK", offset)
+            assert asked_after(node, CRON_MS) == asked
+        assert node("SHUTDOWN", "ABORT") == b"OK"
+
+
+def test_replicas_are_asked_in_turn_and_paused_writes_go_to_the_one_that_takes_over() -> None:
+    node, links = primary_with_lagging_replicas()
+    first, second = links
+    for link in links.values():
+        link.send("REPLCONF", "ACK", node("ROLE")[1])
+    node.waiting_client("SHUTDOWN", "FAILOVER")
+    writer = node.waiting_client("INCR", KEY_A)
+    assert asked_after(node, 0) == [first]
+    first.send(MFSTART)
+    assert asked_after(node, MANUAL_TIMEOUT_MS) == []
+    assert asked_after(node, CRON_MS) == [second]
+    second.take_over(NEXT_EPOCH + 1)
+    assert asked_after(node, CRON_MS) == []
+    assert writer.replies() == [second.moved(0)]
+
+
+def test_a_plain_shutdown_asks_for_the_offsets_and_waits_for_both_replicas() -> None:
+    node, links = primary_with_lagging_replicas()
+    node.waiting_client("SHUTDOWN")
+    for link in links.values():
+        assert node.server.engine.exit_status is None
+        assert b"GETACK" in link.take()
+        link.send("REPLCONF", "ACK", node("ROLE")[1])
+    assert node.server.engine.exit_status == 0

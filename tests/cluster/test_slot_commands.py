@@ -10,6 +10,7 @@ import redis
 
 from pyredis.cluster.model.slots import SLOTS, slot_of, tag_of
 from pyredis.testing import Cluster
+from tests.cluster.scripted import KEY_A, KEY_A_OTHER_SLOT, Node
 
 
 @pytest.fixture(scope="module")
@@ -66,3 +67,27 @@ def test_the_load_of_a_slot_is_measured(nodes: dict[int, redis.Redis]) -> None:
     assert (first, metrics[-2:]) == (slot, [b"network-bytes-out", 14])
     [report] = client.execute_command("HOTKEYS", "GET")
     assert len(report[-1]) == 4, "the key in another slot is not tracked"
+
+
+def test_clusterscan_leaves_a_node_after_its_last_slot() -> None:
+    node = Node("primary_a")
+    node("SET", KEY_A, 1)
+    node("SADD", KEY_A_OTHER_SLOT, 1)
+    start, _ = node("CLUSTERSCAN", 0)
+    cursor, page = node("CLUSTERSCAN", start, "COUNT", 1)
+    assert page == [KEY_A]
+    cursor, page = node("CLUSTERSCAN", cursor)
+    assert page == [KEY_A_OTHER_SLOT]
+    assert node("CLUSTERSCAN", cursor) == node.primary_b.moved(100)
+    assert node("CLUSTERSCAN", start, "TYPE", "set") == [cursor, [KEY_A_OTHER_SLOT]]
+    assert node("CLUSTERSCAN", start, "SLOT", 0) == [b"0", [KEY_A]]
+
+
+def test_flushslot_deletes_one_slot_also_in_the_aof() -> None:
+    node = Node("primary_a", appendonly="yes", appendfsync="always")
+    for key in (KEY_A, KEY_A + b"2", KEY_A_OTHER_SLOT):
+        node("SET", key, 1)
+    node("CLUSTER", "FLUSHSLOT", 0)
+    assert node("KEYS", "*") == [KEY_A_OTHER_SLOT]
+    node.restart()
+    assert node("KEYS", "*") == [KEY_A_OTHER_SLOT]

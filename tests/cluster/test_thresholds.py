@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from pyredis.base.interfaces.machine import Close, Send, Tick
+from pyredis.base.interfaces.machine import Close, Send
 from pyredis.cluster.model.messages import (
     AUTH_ACK,
     AUTH_REQUEST,
@@ -50,12 +50,11 @@ class Extreme(Random):
 # The cron and the links
 
 
-def test_the_cron_runs_ten_times_a_second() -> None:
-    rig = Rig("primary_a")
+def test_an_idle_node_wakes_up_ten_times_a_second() -> None:
+    node = Node("primary_a")
     for _ in range(2):
-        assert rig.machine.deadline() == rig.now + CRON_MS
-        rig.wait(CRON_MS)
-        rig.machine.step(rig.now, Tick())
+        assert node.server.engine.deadline_ms() == node.clock.monotonic_ms + CRON_MS
+        node.wait(CRON_MS)
 
 
 def test_every_tenth_cron_pings_the_oldest_of_five_random_nodes(

@@ -37,6 +37,33 @@ def test_a_meet_is_sent_although_the_other_node_has_begun_its_own_handshake() ->
     assert set(node.view()) == {each.id for each in node.members}
 
 
+def test_a_meet_is_returned_with_a_ping_to_the_address_of_its_link() -> None:
+    node = Node("primary_a")
+    other = stranger(node)
+    other.tls_port = 7443
+    other.send(MEET)
+    node.wait(CRON_MS)
+    assert [each.type for each in other.inbox] == [PONG, PING]
+    assert f"{other.host}:{other.port}@{other.bus_port},,tls-port=7443" in node.shell.text
+
+
+def test_a_node_that_gossip_introduces_has_its_role_but_no_link_until_it_is_reached() -> None:
+    node = Node("primary_a")
+    unreachable = Peer(node, "slotless")
+    node.primary_b.gossip(messages.REPLICA, unreachable)
+    node.wait(CRON_MS)
+    line = node.view()[unreachable.id]
+    assert line.flags == {"slave"}
+    assert not line.is_linked
+
+
+def test_a_replica_adopts_the_shard_id_of_its_primary_only() -> None:
+    node = Node("replica_a1")
+    for peer, shard_id in ((node.primary_a, b"1" * 40), (node.primary_b, b"2" * 40)):
+        peer.send(PING, Heartbeat((), (messages.extension(messages.SHARD_ID, shard_id),)))
+        assert node("CLUSTER", "MYSHARDID") == b"1" * 40
+
+
 def test_a_lost_link_is_opened_again_each_time_and_restarts_no_timeout() -> None:
     node = Node("primary_a")
     peer = node.primary_b
@@ -52,6 +79,7 @@ def test_a_lost_link_is_opened_again_each_time_and_restarts_no_timeout() -> None
 
 def test_interleaved_packets_of_two_links_are_all_handled_except_a_bad_one() -> None:
     node = Node("primary_a")
+    earlier = int(node.info("cluster_stats_messages_received"))
     streams = {}
     for peer in (node.primary_b, node.primary_c):
         ping = peer.packet(PING)
@@ -61,6 +89,7 @@ def test_interleaved_packets_of_two_links_are_all_handled_except_a_bad_one() -> 
         for peer, stream in streams.items():
             node.deliver(Received(peer.link, stream[part]))
     assert [len(peer.received(PONG)) for peer in streams] == [2, 2]
+    assert int(node.info("cluster_stats_messages_received")) == earlier + 4
 
 
 def test_gossip_carries_addresses_and_unix_times() -> None:
@@ -215,6 +244,20 @@ def test_a_primary_whose_replica_has_left_on_purpose_gets_no_other() -> None:
     assert source_after(node) is node.primary_a
     node.primary_b.declare_failed(node.replica_b)
     assert source_after(node) is node.primary_c
+
+
+def test_a_primary_is_orphaned_if_one_replica_leaves_and_the_other_fails() -> None:
+    node = Node("replica_a1")
+    node.replica_a2.follow(node.primary_b)
+    node.replica_a2.follow(node.primary_a)
+    node.primary_c.declare_failed(node.replica_b)
+    assert source_after(node) is node.primary_b
+
+
+def test_a_further_slot_does_not_make_a_primary_without_replicas_an_orphan() -> None:
+    node = Node("replica_a1")
+    node.primary_c.claim(SLOT_100, NEXT_EPOCH)
+    assert source_after(node) is node.primary_a
 
 
 def test_a_suspected_replica_leaves_no_orphan() -> None:
