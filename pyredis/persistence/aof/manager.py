@@ -271,6 +271,7 @@ class AofManager:
         else:
             self.drop_temporary_incr()
         self._set_state(OFF)
+        self.engine.unblocker.ack_received = True  # recheck WAITAOF clients: no fsync will follow
         self.rewriter.abandon()
 
     def _restart(self) -> None:
@@ -308,8 +309,6 @@ class AofManager:
     def _set_state(self, state: State) -> None:
         """Set ``state``, which nothing else writes, and run the ``on_state_change`` hooks."""
         self.state = state
-        # The reply to WAITAOF depends on the state, and no fsync may follow to wake its clients.
-        self.engine.unblocker.ack_received = True
         self._update_feed()
         for job in self.on_state_change:
             job()
