@@ -77,9 +77,9 @@ def test_shutdown_stops_waiting_at_its_timeout() -> None:
     group = Group()
     primary, _ = lagging(group, shutdown_timeout=3)
     primary.client.send("SHUTDOWN")
-    group.wait(2900)
+    group.wait(2999)
     assert primary.engine.exit_status is None
-    group.wait(200)
+    group.wait(1)
     assert primary.engine.exit_status == 0
     assert primary.logged("Lagging replica 10.0.0.2:6379 reported offset")
 
@@ -252,3 +252,12 @@ def test_shutdown_failover_is_refused_without_a_cluster() -> None:
     reply = primary("SHUTDOWN", "FAILOVER")
     assert reply == b"ERR SHUTDOWN FAILOVER is only supported in cluster mode."
     assert primary.engine.exit_status is None
+
+
+def test_an_aborted_shutdown_leaves_other_blocked_clients_waiting() -> None:
+    primary, _ = lagging(Group())
+    consumer = primary.connect()
+    consumer.send("BLPOP", "queue", 0)
+    primary.connect().send("SHUTDOWN")
+    primary("SHUTDOWN", "ABORT")
+    assert consumer.replies() == []

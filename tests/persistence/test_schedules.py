@@ -112,6 +112,15 @@ def test_a_scheduled_save_and_a_scheduled_rewrite_each_run_once() -> None:
     assert server.children.jobs == ["redis-aof-rewrite", "redis-rdb-bgsave"]
 
 
+def test_a_save_does_not_take_a_running_rewrite_for_an_earlier_background_save() -> None:
+    server = saving_server("")
+    server("BGSAVE")
+    end_child(server)
+    server("BGREWRITEAOF")
+    assert server("SAVE") == b"OK"
+    assert not server.children.killed
+
+
 def test_a_scheduled_save_outlasts_a_failed_fork() -> None:
     server = saving_server("")
     server.feed(("MULTI",), ("BGSAVE",), ("EXEC",))
@@ -184,3 +193,11 @@ def test_each_child_is_counted_and_timed(command: str, counter: str, duration: s
         server.tick(seconds * 1000)
         end_child(server)
         assert (info(server, counter), info(server, duration)) == (str(count), str(seconds))
+
+
+def test_failed_saves_are_counted_until_one_succeeds() -> None:
+    server = saving_server("")
+    for signal, count in ((SIGKILL, "1"), (SIGKILL, "2"), (0, "0")):
+        server("BGSAVE")
+        end_child(server, signal)
+        assert info(server, "rdb_saves_consecutive_failures") == count

@@ -12,6 +12,7 @@ from tests.support.group import Client, Group, Member
 LIMIT = {"client_output_buffer_limit": "replica 64kb 0 0"}
 DISK = {"repl_diskless_sync": "no"}
 KINDS = [pytest.param({}, id="diskless"), pytest.param(DISK, id="disk")]
+INSIDE_SNAPSHOT_BYTES = 250  # more than the handshake, and less than the snapshot
 READONLY = b"READONLY You can't write against a read only replica."
 
 

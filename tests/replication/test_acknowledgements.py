@@ -119,3 +119,13 @@ def test_waitaof_without_replicas_waits_for_the_local_fsync() -> None:
         group.wait(100)
         primary.disk.finish_syncs()
     assert primary.client.replies() == [[1, 0]]
+
+
+def test_one_getack_gets_one_acknowledgement() -> None:
+    group = Group()
+    primary, replica = group.pair()
+    primary.client.pipeline("SET a 1", "WAIT 1 0")
+    wire = group.wire(replica, primary)
+    sent = wire.sent_up
+    primary("SET", "a", 2)
+    assert wire.sent_up == sent

@@ -238,3 +238,41 @@ def test_a_marker_is_created_and_removed_durably() -> None:
     assert disk.done == ["create", "write", "sync", "close", "sync_directory"]
     marker.remove(disk)
     assert disk.done[-2:] == ["remove", "sync_directory"]
+
+
+def test_a_key_in_any_database_shows_that_the_node_has_not_started_empty() -> None:
+    primary = Group().add("primary", startup_guard="yes")
+    primary.client.pipeline("SELECT 3", "SET k 1")
+    primary.restart()
+    peer = primary.connect()
+    peer.send("PSYNC", "a" * 40, 8)
+    assert peer.raw().startswith(b"+FULLRESYNC")
+
+
+@pytest.mark.parametrize(
+    ("is_same_history", "lead", "is_refused"),
+    [(True, -1, False), (True, 1, True), (False, -1, True)],
+)
+def test_only_a_replica_behind_the_loaded_snapshot_has_nothing_to_lose(
+    is_same_history: bool, lead: int, is_refused: bool
+) -> None:
+    primary, replica = Group().pair(startup_guard="yes")
+    primary.client.pipeline("SET k 1", "DEL k")
+    replid, offset = primary.position
+    replica.kill()
+    primary.restart()
+    peer = primary.connect()
+    peer.send("PSYNC", replid if is_same_history else "a" * 40, offset + lead + 1)
+    assert (REFUSAL.encode() in peer.raw()) is is_refused
+
+
+def test_a_refused_replica_holds_the_group_for_five_seconds_after_it_has_left() -> None:
+    group = Group()
+    primary = group.add("primary", startup_guard="yes")
+    peer = primary.connect()
+    peer("PSYNC", "a" * 40, 8)
+    peer("QUIT")
+    group.wait(4999)
+    assert primary.info()["startup_guard"] == "holding"
+    group.wait(1)
+    assert "startup_guard" not in primary.info()

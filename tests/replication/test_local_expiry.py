@@ -106,3 +106,23 @@ def test_write_pause_suspends_local_expiry() -> None:
     assert replica("DBSIZE") == 1
     group.wait(3000)
     assert replica("DBSIZE") == 0
+
+
+def test_local_keys_of_all_databases_are_deleted_after_their_last_millisecond() -> None:
+    group = Group()
+    _, replica = writable_pair(group)
+    for index in (3, 0):
+        replica.client.pipeline(f"SELECT {index}", "SET a 1 PX 100", "SET b 1 PX 100")
+    group.wait(100)
+    assert replica.info("stats")["expired_keys"] == "0"
+    group.wait(1)
+    assert replica.info("keyspace") == {}
+
+
+def test_keys_that_the_primary_has_changed_do_not_keep_others_from_expiring() -> None:
+    group = Group()
+    primary, replica = writable_pair(group)
+    replica.client.pipeline("SET lasting 1 PX 10", "SET longer 1 PX 20", "SET own 1 PX 30")
+    primary.client.pipeline("SET lasting 2", "SET longer 2 PX 5000")
+    group.wait(100)
+    assert replica("DBSIZE") == 2

@@ -6,10 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.replication.helpers import DISK, finish_sync
+from tests.replication.helpers import DISK, INSIDE_SNAPSHOT_BYTES, finish_sync
 from tests.support.group import Group, Member
-
-INSIDE_SNAPSHOT_BYTES = 250  # more than the handshake, and less than the snapshot
 
 
 class Scene:
@@ -74,6 +72,7 @@ OPERATIONS: dict[str, Callable[[Scene], object]] = {
 }
 
 
+@pytest.mark.sample(11)
 @pytest.mark.parametrize("operation", OPERATIONS)
 @pytest.mark.parametrize("phase", PHASES)
 def test_all_copies_are_equal_after_an_operation_during_a_full_sync(

@@ -99,6 +99,16 @@ def test_the_time_that_a_snapshot_takes_is_not_the_silence_of_its_replica(
     assert peer.closed
 
 
+def test_no_ping_moves_the_offset_that_a_failover_waits_for() -> None:
+    primary = old_primary()
+    online_peer(primary, 1)
+    primary("SET", "a", 1)
+    primary("FAILOVER", "TIMEOUT", TIMEOUT_MS)
+    before = offset_of(primary)
+    jump(primary, PING_PERIOD_MS)
+    assert offset_of(primary) == before
+
+
 # min-replicas-to-write
 
 
@@ -296,3 +306,10 @@ def test_a_second_failover_has_its_own_timeout_and_options(options: str, state: 
     assert primary.info()["master_failover_state"] == "waiting-for-sync"
     jump(primary, 1)
     assert primary.info()["master_failover_state"] == state
+
+
+@pytest.mark.parametrize("options", ["TO 127.0.0.1 1", "TIMEOUT 100"])
+def test_a_forced_failover_needs_both_a_target_and_a_timeout(options: str) -> None:
+    primary = old_primary()
+    online_peer(primary, 1)
+    assert b"requires both" in primary("FAILOVER", *options.split(), "FORCE")

@@ -102,3 +102,51 @@ def test_a_promoted_replica_selects_again() -> None:
     other.follow(one)
     check_next_write(group, one, other)
     assert syncs(one, other) == (1, 2)
+
+
+def test_each_of_several_failovers_selects_again() -> None:
+    group = Group()
+    one, other = selected_pair(group)
+    for leaving, index in ((one, 5), (other, 3), (one, 5)):
+        leaving("FAILOVER")
+        promoted = other if leaving is one else one
+        promoted.client.pipeline(f"SELECT {index}", "INCR n")
+        assert leaving.digest() == promoted.digest()
+
+
+def test_a_replica_with_a_file_of_the_primary_continues_in_the_same_database() -> None:
+    group = Group()
+    primary, _ = selected_pair(group)
+    primary("SAVE")
+    copy = group.add("copy")
+    copy.kill()
+    copy.disk.restore(primary.disk.files())
+    copy.settings["replicaof"] = (primary.host, primary.port)
+    copy.boot()
+    check_next_write(group, primary, copy)
+    assert syncs(primary) == (1, 1)
+
+
+def test_the_snapshot_of_a_replica_with_local_writes_names_the_database() -> None:
+    group = Group()
+    primary, replica = selected_pair(group, replica_read_only="no")
+    replica.client.pipeline("SET own 1", "DEL own")
+    below = group.add("below")
+    below.follow(replica)
+    check_next_write(group, primary, replica, below)
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["DEBUG RELOAD", "restart"])
+def test_keys_that_a_load_skips_are_deleted_in_their_databases(restarts: bool) -> None:
+    group = Group()
+    primary, replica = selected_pair(group)
+    primary.client.pipeline("SET b 1 PX 50", "SET c 1 PX 50", "SELECT 5", "SET a 1 PX 50")
+    primary.clock.advance(100)
+    primary("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    if restarts:
+        primary.restart()
+    else:
+        primary("DEBUG", "RELOAD")
+    group.wait_for_links()
+    assert keyspace(replica) == {"db3": "keys=1"}
+    assert syncs(primary) == ((0, 1) if restarts else (1, 0))

@@ -347,7 +347,7 @@ class Group:
             return
         self.wires.remove(wire)
         if closed_by is wire.server:
-            while wire.down and wire.opener.up and not wire.held:
+            while wire.down and wire.opener.up and not wire.held and wire.room != 0:
                 self._down(wire)
         if closed_by is not wire.opener and wire.opener.up:
             wire.opener.deliver(Lost(wire.link, "cut"))
