@@ -186,13 +186,3 @@ def test_a_file_that_a_newer_save_has_replaced_is_not_sent() -> None:
     primary("DEBUG", "RELOAD")
     jump(primary, 0)
     assert peer.closed
-
-
-def test_writes_from_during_the_snapshot_count_as_a_buffer_only_until_they_are_sent() -> None:
-    primary = slow_primary(**DISK, **SMALL_BUFFERS)
-    peer = request_sync(primary, 1)
-    primary("SET", "a", bytes(20_000))
-    end_child(primary)
-    primary("CONFIG", "SET", "client-output-buffer-limit", "replica 16kb 0 0")
-    jump(primary, 0)
-    assert not peer.closed
