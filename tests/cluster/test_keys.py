@@ -28,6 +28,7 @@ def test_the_slot_index_matches_the_keyspace() -> None:
         db.indexed().compact(2)
         slot = slot_of(name)
         assert keys.count(db, slot) == sum(slot_of(key) == slot for key in db.data)
+    assert db.data.keys() == set(db.indexed().scan(0, 10_000)[1])
     assert keys.slots_of(db) == sum({1 << slot_of(key) for key in db.data})
     assert {slot_of(key) for key in keys.some(db, slot, 5)} <= {slot}
     wanted = 1 << slot | 1 << slot_of(names[0])

@@ -308,7 +308,8 @@ def test_the_rank_follows_the_latest_heartbeats(
 def test_the_age_of_the_data_runs_from_the_last_byte_or_the_loss_of_the_link(
     is_link_lost: bool, age_ms: int, stands: bool
 ) -> None:
-    node = synchronized_replica(repl_timeout=1000)
+    # A silent link must not time out here, but the attempts to replace a lost one do.
+    node = synchronized_replica(repl_timeout=60 if is_link_lost else 1000)
     node.wait(1000)
     if is_link_lost:
         node.lose_replication_link()

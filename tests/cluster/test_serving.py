@@ -230,6 +230,7 @@ def test_the_cluster_is_up_as_soon_as_both_failed_primaries_are_replaced() -> No
 
 def test_the_settings_for_a_cluster_that_is_down_take_effect_at_once() -> None:
     node = Node("primary_a")
+    assert node.primary_c.ping().header.is_ok
     node.primary_c.declare_failed(node.primary_b)
     assert node("GET", KEY_A) == DOWN
     assert not node.primary_c.ping().header.is_ok
