@@ -7,7 +7,6 @@ from typing import Any
 from pyredis.cluster.model import events
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.slots import ALL, slot_of
-from pyredis.config.ha_extensions import ALL as EXTENSIONS
 from pyredis.lab.cluster.checks import ClusterChecks
 from tests.lab.checks.stubs import Stub, StubDataNode, StubRun
 
@@ -70,7 +69,7 @@ class ClusterRun(StubRun):
                 cluster_replica_validity_factor=10,
                 cluster_require_full_coverage=True,
                 ha_data_wait=-1,
-                ha_extensions=EXTENSIONS,
+                ha_extensions=frozenset(),
                 repl_diskless_sync_delay=1,
                 repl_ping_replica_period=10,
                 repl_timeout=3,
@@ -83,6 +82,11 @@ class ClusterRun(StubRun):
         for node in (self.d, self.e):
             node.on_change(node)
         self.checkers.checks_made["epoch"] = 0
+
+    def use(self, extension: str) -> None:
+        """Switch an extension on, on all nodes."""
+        for node in self.nodes.values():
+            node.config.ha_extensions |= {extension}
 
     def decide(self, node: StubDataNode, kind: type, **fields: Any) -> None:
         """Make a node report a decision now."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from pyredis.config.ha_extensions import ALL
 from pyredis.lab.sentinel.checks import GroupChecks
 from pyredis.sentinel.model.events import Member, MonitoringStarted, Role
 from tests.lab.checks.stubs import NOW, Stub, StubHost, StubRun
@@ -31,7 +30,7 @@ class GroupView:
         self.settings = Stub(quorum=2, down_after_ms=2000, failover_timeout_ms=5000)
         self.shared = Stub(
             periods=Stub(info_ms=5000, election_ms=3000),
-            settings=Stub(ha_extensions=ALL - {"best-copy"}, ha_data_wait=-1),
+            settings=Stub(ha_extensions=frozenset(), ha_data_wait=-1),
         )
         self.failover = Stub(is_active=False)
 
@@ -58,7 +57,7 @@ class SentinelRun(StubRun):
             node.group = GroupView(self.a.host.address)
             node.clock = Stub(monotonic_us=lambda: self.world.now_us)
             node.sentinel = Stub(
-                settings=Stub(ha_extensions=ALL, my_id=node.name * 9),
+                settings=Stub(ha_extensions=frozenset(), my_id=node.name * 9),
                 groups={"g": node.group},
                 shared=Stub(in_tilt=False, save_error="", current_epoch=0),
             )

@@ -301,35 +301,35 @@ class TestRequestForVotes:
         assert run.result("false-alarm") == SKIPPED
 
     def test_while_the_flag_may_last(self, run: ClusterRun) -> None:
-        flag_a(run, NOW - 4600 * MS)
-        run.decide(run.d, events.ElectionStarted)
-        assert run.result("false-alarm") == PASSED
-
-    def test_after_the_flag_must_have_ended(self, run: ClusterRun) -> None:
-        flag_a(run, NOW - 4600 * MS - 1)
-        run.decide(run.d, events.ElectionStarted)
-        assert run.result("false-alarm") == NEEDLESS
-
-    def test_the_flag_lasts_longer_without_extensions(self, run: ClusterRun) -> None:
-        run.d.config.ha_extensions = ()
         flag_a(run, NOW - 5600 * MS)
         run.decide(run.d, events.ElectionStarted)
         assert run.result("false-alarm") == PASSED
 
-    def test_the_flag_also_ends_without_extensions(self, run: ClusterRun) -> None:
-        run.d.config.ha_extensions = ()
+    def test_after_the_flag_must_have_ended(self, run: ClusterRun) -> None:
         flag_a(run, NOW - 5600 * MS - 1)
         run.decide(run.d, events.ElectionStarted)
         assert run.result("false-alarm") == NEEDLESS
 
+    def test_while_the_flag_may_last_with_fast_detection(self, run: ClusterRun) -> None:
+        run.use("fast-detection")
+        flag_a(run, NOW - 4600 * MS)
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == PASSED
+
+    def test_the_flag_ends_sooner_with_fast_detection(self, run: ClusterRun) -> None:
+        run.use("fast-detection")
+        flag_a(run, NOW - 4600 * MS - 1)
+        run.decide(run.d, events.ElectionStarted)
+        assert run.result("false-alarm") == NEEDLESS
+
     def test_after_a_recent_pause(self, run: ClusterRun) -> None:
-        run.d.resumed_us = NOW - 4600 * MS + 1
+        run.d.resumed_us = NOW - 5600 * MS + 1
         run.decide(run.d, events.ElectionStarted)
         assert run.result("false-alarm") == SKIPPED
 
     def test_after_an_old_pause(self, run: ClusterRun) -> None:
-        run.d.resumed_us = NOW - 4600 * MS
-        run.d.fault_free_us = NOW - 4599 * MS
+        run.d.resumed_us = NOW - 5600 * MS
+        run.d.fault_free_us = NOW - 5599 * MS
         run.decide(run.d, events.ElectionStarted)
         assert run.result("false-alarm") == NEEDLESS
 
@@ -461,7 +461,7 @@ def fail_a_at_90_s(run: ClusterRun) -> None:
     run.liveness.last_healthy_since_us = 0
 
 
-def elect_d(run: ClusterRun, spent_us: int = 3600 * MS) -> None:
+def elect_d(run: ClusterRun, spent_us: int = 5600 * MS) -> None:
     """Let d win at this time after the failure of a."""
     run.world.now_us = run.a.ended_us + spent_us
     run.win(run.d, epoch=6)
@@ -477,18 +477,23 @@ class TestFailoverTime:
         assert run.result("failover-time") == PASSED
 
     def test_beyond_the_limit(self, run: ClusterRun) -> None:
+        elect_d(run, spent_us=5600 * MS + 1)
+        assert run.result("failover-time") == slow("5.600")
+
+    def test_the_limit_is_a_node_timeout_less_with_fast_detection(self, run: ClusterRun) -> None:
+        run.use("fast-detection")
         elect_d(run, spent_us=3600 * MS + 1)
         assert run.result("failover-time") == slow("3.600")
 
     def test_at_the_limit_after_a_power_cut(self, run: ClusterRun) -> None:
         run.a.end = "power off"
-        elect_d(run, spent_us=4600 * MS)
+        elect_d(run, spent_us=6600 * MS)
         assert run.result("failover-time") == PASSED
 
     def test_beyond_the_limit_after_a_power_cut(self, run: ClusterRun) -> None:
         run.a.end = "power off"
-        elect_d(run, spent_us=4600 * MS + 1)
-        assert run.result("failover-time") == slow("4.600")
+        elect_d(run, spent_us=6600 * MS + 1)
+        assert run.result("failover-time") == slow("6.600")
 
     def test_a_paused_primary(self, run: ClusterRun) -> None:
         run.a.state = PAUSED

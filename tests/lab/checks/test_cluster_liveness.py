@@ -7,12 +7,13 @@ from typing import NamedTuple
 import pytest
 
 from pyredis.cluster.model.nodes import Health, KnownNode
+from pyredis.config import ha_extensions
 from pyredis.lab.checks.fault_timeline import FaultTimeline
 from pyredis.lab.cluster.liveness import ClusterLiveness, bounds_ms
 from tests.lab.checks.clusters import SLOT, ClusterRun
 from tests.lab.checks.stubs import DOWN, MS, NOW, PASSED, SKIPPED, UP, S, Stub, StubDataNode
 
-BOUNDS_MS = {"one-owner": 6600, "served": 10_600, "agreement": 15_600}  # with the slack
+BOUNDS_MS = {"one-owner": 6600, "served": 11_600, "agreement": 16_600}  # with the slack
 ELECTION_MS = 23_000  # what an election adds to a bound
 PAUSE_MS = 5000  # what a pause of writes adds
 
@@ -65,21 +66,21 @@ class TestBounds:
     def test_a_short_node_timeout(self, run: ClusterRun) -> None:
         run.a.config.cluster_node_timeout = 100
         plain = bounds_ms(run.a.config)
-        assert plain == {"one-owner": 1250, "served": 3350, "agreement": 8350}
+        assert plain == {"one-owner": 1250, "served": 3400, "agreement": 8400}
         with_election = bounds_ms(run.a.config, needs_election=True)
         assert with_election == {check: bound + 8350 for check, bound in plain.items()}
 
     def test_a_medium_node_timeout(self, run: ClusterRun) -> None:
         run.a.config.cluster_node_timeout = 3000
         plain = bounds_ms(run.a.config)
-        assert plain == {"one-owner": 8500, "served": 14_500, "agreement": 19_500}
+        assert plain == {"one-owner": 8500, "served": 16_000, "agreement": 21_000}
         with_election = bounds_ms(run.a.config, needs_election=True)
         assert with_election == {check: bound + 34_500 for check, bound in plain.items()}
 
     def test_a_long_node_timeout(self, run: ClusterRun) -> None:
         run.a.config.cluster_node_timeout = 8000
         plain = bounds_ms(run.a.config)
-        assert plain == {"one-owner": 22_000, "served": 35_000, "agreement": 40_000}
+        assert plain == {"one-owner": 22_000, "served": 39_000, "agreement": 44_000}
         with_election = bounds_ms(run.a.config, needs_election=True)
         assert with_election == {check: bound + 92_000 for check, bound in plain.items()}
 
@@ -202,15 +203,13 @@ class TestEachProblemMayLastForItsBound:
         assert_fails_after_bound(run, Problem("served", "d is not in the state ok"))
 
     def test_an_importing_node_that_knows_the_owner(self, run: ClusterRun) -> None:
-        run.b.config.ha_extensions = frozenset()
         run.b.cluster.importing = {SLOT: "A"}
         run.b.cluster.is_ok = False
         check_at(run, NOW)
         assert not run.liveness.is_settled()  # Otherwise ``repair`` would begin.
-        assert_fails_after_bound(run, Problem("served", "b is not in the state ok", 1000))
+        assert_fails_after_bound(run, Problem("served", "b is not in the state ok"))
 
     def test_an_importing_node_that_has_missed_the_owner(self, run: ClusterRun) -> None:
-        run.b.config.ha_extensions = frozenset()
         run.b.cluster.importing = {SLOT: "A"}
         run.b.cluster.is_ok = False
         run.b.sees.a.slots = 0
@@ -276,6 +275,7 @@ TO_ELECT = unclaimed(SLOT, ELECTION_MS)
 
 def erase_a(run: ClusterRun) -> None:
     """Let a come back as a new node, and leave d as the only replica that may replace it."""
+    run.use("addresses")  # Redis' rules replace no erased primary.
     run.a.knows_others = False
     run.a.myself.id = "new"
     run.e.config.cluster_replica_no_failover = True
@@ -321,14 +321,14 @@ class TestWhatOnlyAnOperatorCanFixIsExempt:
         check_at(run, NOW)
         assert_never_fails(run)
 
-    def test_not_a_reassigned_slot(self, run: ClusterRun) -> None:
+    def test_not_a_reassigned_slot_with_keep_keys(self, run: ClusterRun) -> None:
+        run.use("keep-keys")
         send(run.b, "CLUSTER SETSLOT 0 NODE C")
         run.b.myself.slots = 0
         check_at(run, NOW)
         assert_fails_after_bound(run, unclaimed("0-3"))
 
-    def test_a_reassigned_slot_without_keep_keys(self, run: ClusterRun) -> None:
-        run.b.config.ha_extensions = ("fast-detection",)
+    def test_a_reassigned_slot(self, run: ClusterRun) -> None:
         send(run.b, "CLUSTER SETSLOT 0 NODE C")
         run.b.myself.slots = 0
         check_at(run, NOW)
@@ -391,12 +391,14 @@ class TestWhatOnlyAnOperatorCanFixIsExempt:
         assert_never_fails(run)
 
     def test_a_node_that_is_not_ok_for_lack_of_a_primary(self, run: ClusterRun) -> None:
+        run.use("addresses")
         run.b.knows_others = False
         run.d.cluster.is_ok = False
         check_at(run, NOW)
         assert_never_fails(run)
 
     def test_not_if_partial_coverage_is_allowed(self, run: ClusterRun) -> None:
+        run.use("addresses")
         run.b.knows_others = False
         run.d.cluster.is_ok = False
         run.d.config.cluster_require_full_coverage = False
@@ -404,6 +406,7 @@ class TestWhatOnlyAnOperatorCanFixIsExempt:
         assert_fails_after_bound(run, Problem("served", "d is not in the state ok", ELECTION_MS))
 
     def test_partial_coverage_without_a_majority(self, run: ClusterRun) -> None:
+        run.use("addresses")
         run.b.knows_others = False
         run.d.cluster.is_ok = False
         run.d.config.cluster_require_full_coverage = False
@@ -420,7 +423,7 @@ class TestWhatOnlyAnOperatorCanFixIsExempt:
 
     def test_the_erasure_is_not_detected_without_addresses(self, run: ClusterRun) -> None:
         erase_a(run)
-        run.b.config.ha_extensions = ("fast-detection",)
+        run.b.config.ha_extensions = frozenset()
         check_at(run, NOW)
         assert_never_fails(run)
 
@@ -460,10 +463,10 @@ class TestWhatOnlyAnOperatorCanFixIsExempt:
         check_at(run, NOW)
         assert_never_fails(run)
 
-    def test_the_replica_has_never_synced_and_has_only_addresses(self, run: ClusterRun) -> None:
+    def test_the_replica_has_never_synced_and_has_all_extensions(self, run: ClusterRun) -> None:
         erase_a(run)
         run.d.cluster.data_age_ms = None
-        run.d.config.ha_extensions = ("addresses",)
+        run.d.config.ha_extensions = ha_extensions.ALL
         check_at(run, NOW)
         assert_never_fails(run)
 

@@ -32,6 +32,7 @@ class TestNewPrimaryKnowsOfMovedKeys:
 
     @pytest.fixture(autouse=True)
     def set_up(self, run: ClusterRun) -> None:
+        run.use("open-slots")
         run.a.state = DOWN
         run.a.ended_us = NOW
         run.a.cluster.migrating = {SLOT: "B"}
