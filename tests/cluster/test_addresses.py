@@ -26,6 +26,7 @@ def test_a_replica_does_not_sync_from_another_node_at_its_primarys_address(
     monkeypatch.setattr(SimNetwork, "readdress", exchange_with_b1)
     run(
         """\
+set ha-extensions addresses
 config *: appendonly yes
 config *: repl-diskless-sync-delay 0
 at 3s a1: SET b 1

@@ -118,7 +118,7 @@ def test_runs_repeat_byte_for_byte() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("extensions", "state"), [("none", "ok"), ("all", "fail")])
+@pytest.mark.parametrize(("extensions", "state"), [("none", "ok"), ("addresses", "fail")])
 def test_an_erased_voter_counts_as_reached_only_in_redis(extensions: str, state: str) -> None:
     run(
         f"config *: ha-extensions {extensions}\nload w to slot 5461 by b1 from 2s until 9s\n"

@@ -89,13 +89,14 @@ def test_a_cluster_that_does_not_serve_again_is_found(monkeypatch: pytest.Monkey
 
     found = failure("at 4s kill a1\nat 4s start a1\n", a1=never_ready)
     assert found.startswith("served: ")
-    assert found.endswith("(the bound is 7.100 s): a1 is not in the state ok")
+    assert found.endswith("(the bound is 7.600 s): a1 is not in the state ok")
 
 
 @pytest.mark.slow
 def test_an_erased_primary_has_to_be_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(election, "why_ineligible", lambda cluster: Ineligibility.NO_FAILOVER)
-    found = failure(f"config *: cluster-replica-validity-factor 0\n{ERASED}")
+    settings = "set ha-extensions addresses\nset cluster-replica-validity-factor 0\n"
+    found = failure(settings + ERASED)
     assert found.startswith("one-owner: ")
     assert found.endswith("no node claims the slots 0-5460")
 

@@ -17,6 +17,7 @@ load y to slot 5461 rate 20 from 2s until 7s mix none
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_a_late_claim_of_the_old_owner_takes_no_keys(seed: int) -> None:
     text = """
+        set ha-extensions keep-keys
         network delay 10ms..20ms
         at 3s reshard 0 to b1 steps 4
         at 3500ms reshard 5461 to c1 steps 4
@@ -31,6 +32,7 @@ def test_a_late_claim_of_the_old_owner_takes_no_keys(seed: int) -> None:
 
 def test_a_slot_can_go_back_at_once() -> None:
     text = """
+        set ha-extensions keep-keys
         at 3s reshard 0 to b1
         at 3100ms reshard 0 to a1
         expect owner 0 == a1
@@ -109,8 +111,10 @@ def test_no_manual_failover_to_a_replica_that_has_not_noticed_a_restart() -> Non
 def test_a_stalled_node_sets_no_fail_from_old_reports(seed: int) -> None:
     text = """
         config *: cluster-replica-no-failover yes
+        config a1: loglevel verbose
         at 3s partition b1 from c1
-        at 5s pause a1
+        expect at 5300ms log a1 contains "as not reachable"
+        at 5400ms pause a1
         at 6s heal
         at 12s resume a1
         expect log a1 lacks "as failing"
@@ -157,9 +161,13 @@ def test_a_power_cut_does_not_undo_a_move_that_needed_no_new_epoch(seed: int) ->
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("at_ms", [4001, 4050, 4101, 4150])
-def test_a_slot_that_is_claimed_during_a_manual_failover_keeps_its_keys(at_ms: int) -> None:
+@pytest.mark.parametrize("extensions", ["none", "keep-keys,open-slots"])
+def test_a_slot_that_is_claimed_during_a_manual_failover_keeps_its_keys(
+    at_ms: int, extensions: str
+) -> None:
     """The claim can reach the replica after its election."""
     text = f"""
+        set ha-extensions {extensions}
         load x to slot 0 rate 20 from 2s until 3s mix none
         at 3200ms reshard 0 to b1 steps 4
         at 3500ms delay b1 -> b2 100ms
@@ -226,6 +234,7 @@ def test_a_takeover_gives_each_side_of_a_partition_a_majority() -> None:
 
 def test_an_election_won_in_its_first_batch_is_not_reported_as_stale() -> None:
     text = """
+        set ha-extensions full-disk
         at 3s kill b1
         at 3s fill-disk a1
         at 4500ms pause b2
@@ -268,8 +277,9 @@ def test_a_stalled_replica_wins_no_election_on_an_old_fail_flag() -> None:
         config a2: cluster-replica-no-failover yes
         config *: cluster-replica-validity-factor 0
         at 3s pause a1
-        at 4800ms resume a1
-        at 5s pause a2
+        at 5300ms resume a1
+        expect at 5400ms a2: CLUSTER NODES contains "master,fail "
+        at 5500ms pause a2
         at 6s a2: CONFIG SET cluster-replica-no-failover no
         at 14s resume a2
         expect a2 INFO replication role == slave
@@ -282,7 +292,6 @@ def test_a_stalled_replica_wins_no_election_on_an_old_fail_flag() -> None:
 def test_with_the_plain_rules_a_late_claim_of_the_source_deletes_moved_keys() -> None:
     """The checks must explain this loss, which is that of Redis."""
     text = """
-        config *: ha-extensions none
         config *: cluster-ping-interval 50   # Only heartbeats spread the new epochs.
         config *: cluster-node-timeout 2000
         load x to slot 0 rate 20 from 2s until 3s mix none

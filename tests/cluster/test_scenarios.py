@@ -27,8 +27,9 @@ def test_scenario(path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-def test_a_scenario_needs_no_extension_that_it_does_not_set(path: Path) -> None:
-    outcome = Runner(CLUSTERS).run(parse_scenario(path.read_text(), path.name), seed=1)
+def test_all_extensions_together_break_no_scenario(path: Path) -> None:
+    scenario = parse_scenario(f"{path.read_text()}set ha-extensions all\n", path.name)
+    outcome = Runner(CLUSTERS).run(scenario, seed=1)
     assert outcome.succeeded, "\n".join(outcome.lines(path.name))
 
 

@@ -145,7 +145,7 @@ def test_only_a_node_with_the_secret_joins_and_a_failover_works(own: str, nodes:
         at 1s x: CLUSTER MEET {{b1}}
         at 1s b1: CLUSTER MEET {{x}}
         at 2500ms kill a1
-        expect a2 INFO replication role == master
+        eventually within 1s a2 INFO replication role == master
         expect b1: CLUSTER INFO contains cluster_known_nodes:{nodes}
         end 5s
     """)

@@ -32,7 +32,7 @@ from tests.lab.losses import (
 )
 from tests.support.scenarios import parse_demanding
 
-NO_WAIT = "config sentinels: ha-data-wait 0\n"
+BEST_COPY_AT_ONCE = "set ha-extensions best-copy\nconfig sentinels: ha-data-wait 0\n"
 B_IS_BEHIND = "at 4s partition a from b\nat 6s kill a\nend 10s\n"
 
 
@@ -74,7 +74,6 @@ def test_skipping_an_eligible_replica_is_a_violation() -> None:
 def test_a_slow_link_does_not_excuse_skipping_a_replica(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyredis.sentinel.rules.selection.sort_key", lambda node: node.name)
     faults = """
-        set ha-extensions none
         at 4s partition a from b
         at 9s throttle c -> s 50kb
         at 12s kill a
@@ -249,7 +248,9 @@ def test_a_primary_of_another_shard_is_not_a_second_primary() -> None:
     ids=["worse priority", "empty", "foreign"],
 )
 def test_priority_justifies_only_a_better_replica_of_the_same_primary(lines: str) -> None:
-    assert "although c had them and could be promoted" in violation(run(GROUP + NO_WAIT + lines))
+    assert "although c had them and could be promoted" in violation(
+        run(GROUP + BEST_COPY_AT_ONCE + lines)
+    )
 
 
 # interrupted-move
@@ -369,16 +370,13 @@ at 7500ms c2: CLUSTER FAILOVER TAKEOVER
 def test_a_second_primary_loses_to_one_that_was_elected_before_its_restart() -> None:
     text = GROUP.replace("config {b,c}: replicaof {a}", "config c: replica-priority 0")
     text = text.replace("until 5s", "until 14s")
-    text += (
-        NO_WAIT
-        + """config *: appendonly yes
+    text += """config *: appendonly yes
 at 100ms b: REPLICAOF a\nat 100ms c: REPLICAOF a
 at 11s kill b\nat 11100ms start b\nat 11500ms kill a
 at 11500ms partition a from s
 at 13s start a\nat 14200ms kill b\nat 14300ms start b\nat 15s heal
 eventually from 15s within 40s a INFO replication master_link_status == up
 end 16s"""
-    )
     assert Cause.TWO_PRIMARIES in causes(run(text))
 
 
@@ -391,7 +389,6 @@ def test_the_plain_rules_prefer_an_empty_replica_with_a_better_priority() -> Non
         sentinels s1 s2 s3
         monitor mymaster n1 quorum 2 down-after 1s failover-timeout 4s
         load w to mymaster rate 5 mix none
-        set ha-extensions none
         at 3s kill {n1,n2}
         at 3100ms erase n2
         at 3200ms start n2

@@ -23,7 +23,6 @@ set repl-diskless-sync-delay 0
 sentinels s t u
 monitor m a quorum 2 down-after 300ms failover-timeout 1s
 load w to m from 0s mix none timeout 200ms
-set ha-extensions all
 """
 
 
@@ -112,7 +111,8 @@ def test_each_group_has_its_own_loss_and_cause() -> None:
 def test_a_promotion_needs_the_fault_and_the_repair_but_not_what_delayed_it() -> None:
     story = story_of(f"{GROUP}at 500ms kill {{t,u}}; at 600ms kill a; at 1200ms start u; end 3s")
     assert promotion(story) == "because of 'kill a' and 'start u' together"
-    short, whole = ([*explain(story, story["end"], is_complete=each)] for each in (False, True))
+    (time_us,) = (each["time"] for each in story["events"] if each.get("rule") == "ReplicaPromoted")
+    short, whole = ([*explain(story, time_us, is_complete=each)] for each in (False, True))
     assert short[-1].endswith("which --all lists")
     assert len(whole) > len(short)
 

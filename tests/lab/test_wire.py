@@ -15,7 +15,6 @@ config b: replicaof {a}
 config *: repl-diskless-sync-delay 0
 sentinels s
 monitor g a quorum 1 down-after 200ms
-set ha-extensions all
 at 1s kill a
 at 3s s: SENTINEL WHY g -> why
 end 3100ms
@@ -52,5 +51,5 @@ def test_reply_to_why_is_printed_in_full(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     run_verbosely(SENTINELS, tmp_path)
-    line = r"\n +last-attempt: .* promoted b\S*, 1\d\d\d ms after the primary stopped answering\n"
+    line = r"\n +last-attempt: .* promoted b\S*, \d{3,4} ms after the primary stopped answering\n"
     assert re.search(line, capsys.readouterr().out)

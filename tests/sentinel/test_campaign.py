@@ -66,11 +66,12 @@ config c: replicaof {a.ip6} {a.port}
 config *: repl-diskless-sync-delay 0
 sentinels s
 monitor mymaster a quorum 1 down-after 1s
+set ha-extensions best-copy
 load x to a rate 20 mix none until 4s
 at 3s partition a -> b
 at 4s power-off a
 expect primary mymaster == c
-end 7s
+end 9s
 """,
     # The writes on c are lost because it was a second primary, not by the failover from a to b.
     "a failover while a replica has restarted as a primary": """\
@@ -104,7 +105,7 @@ at 5s kill b
 at 6500ms heal
 expect primary mymaster == c
 expect lost-writes of y > 0
-end 12s
+end 22s   # The loss shows when a is demoted, an INFO period after it is reached.
 """,
     # The switch goes on as an ordinary failover, which loses what a has accepted meanwhile.
     "a coordinated failover of a primary that is cut off": """\
@@ -119,7 +120,7 @@ at 3200ms s: SENTINEL FAILOVER mymaster COORDINATED
 at 5s heal
 expect primary mymaster == b
 expect lost-writes > 0
-end 9s
+end 19s   # The loss shows when a is demoted, an INFO period after it is reached.
 """,
     # t follows the name and sees a up, so there is no failover from which s could learn.
     "a primary moves that one Sentinel knows by its address": """\
@@ -130,6 +131,7 @@ sentinels s t
 config s: sentinel monitor mymaster {a.ip} {a.port} 2
 config t: sentinel monitor mymaster {a} 2
 config sentinels: sentinel down-after-milliseconds mymaster 3000
+set ha-extensions addresses
 at 3s new-address a
 expect primary mymaster == a
 expect config-epoch mymaster == 0

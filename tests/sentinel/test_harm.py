@@ -111,7 +111,8 @@ def test_the_table_counts_a_gain_and_its_price() -> None:
 @pytest.mark.parametrize(
     "slowness", ["throttle {b,c} -> {s1,s3} 20kb", "delay {b,c} -> {s1,s3} 300ms"]
 )
-def test_slow_links_make_no_healthy_server_seem_down(slowness: str) -> None:
+@pytest.mark.parametrize("extensions", ["none", "all"])
+def test_slow_links_make_no_healthy_server_seem_down(slowness: str, extensions: str) -> None:
     """Polls must not fill a link, and a late INFO from before a promotion must not count."""
     scenario = f"""
         nodes a b c
@@ -119,7 +120,7 @@ def test_slow_links_make_no_healthy_server_seem_down(slowness: str) -> None:
         set repl-diskless-sync-delay 0
         sentinels s1 s2 s3
         monitor mymaster a quorum 2 down-after 1s failover-timeout 5s
-        set ha-extensions all
+        set ha-extensions {extensions}
         at 4s {slowness}
         at 6s kill a
         end 11s

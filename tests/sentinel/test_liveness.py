@@ -47,20 +47,24 @@ def test_a_missing_election_exceeds_the_failover_time(monkeypatch: pytest.Monkey
 def test_a_second_primary_violates_liveness(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconfigure, "primary_looks_sane", lambda group, now_ms: False)
     outcome = run("at 3s c: REPLICAOF NO ONE\nend 4s", timeout="2s")
-    assert failure(outcome) == ("liveness", 69.0)
+    assert failure(outcome) == ("liveness", 49.0)
     assert outcome.violations[0].text.endswith("all Sentinels name a, but c is a primary too")
 
 
 @pytest.mark.slow
 def test_a_replica_of_the_wrong_server_violates_agreement(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(reconfigure, "primary_looks_sane", lambda group, now_ms: False)
-    assert failure(run("at 3s c: REPLICAOF b\nend 4s", timeout="2s")) == ("agreement", 71.0)
+    assert failure(run("at 3s c: REPLICAOF b\nend 4s", timeout="2s")) == ("agreement", 51.0)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["kill", "power-off"])
-def test_an_empty_replica_must_be_promoted_if_no_other_server_returns(fault: str) -> None:
-    outcome = run(f"at 3s kill c\nat 4s {fault} b\nat 4s kill a\nat 5s start c\nend 6s")
+@pytest.mark.parametrize("extensions", ["none", "best-copy"])
+def test_an_empty_replica_must_be_promoted_if_no_other_server_returns(
+    fault: str, extensions: str
+) -> None:
+    steps = f"at 3s kill c\nat 4s {fault} b\nat 4s kill a\nat 5s start c\nend 6s"
+    outcome = run(f"set ha-extensions {extensions}\n{steps}")
     assert outcome.succeeded, outcome.violations[0]
     assert outcome.checks_made["liveness"] == 1
 

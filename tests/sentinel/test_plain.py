@@ -10,8 +10,6 @@ from pyredis.sentinel.server import admin
 from tests.sentinel.scenes import play
 from tests.sentinel.world import NAME, leader, names, ready, why_reply
 
-NONE = "config sentinels: ha-extensions none\n"
-
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_failover_takes_a_tick_for_each_state_and_switches_last(seed: int) -> None:
@@ -64,7 +62,7 @@ def test_a_forced_failover_asks_for_no_vote_and_leaves_the_old_primary_alone() -
 
 
 def test_a_coordinated_failover_loses_no_write() -> None:
-    play(f"""{NONE}
+    play("""
 load w to m rate 50 from 1s until 3500ms mix none
 at 3s s: SENTINEL FAILOVER m COORDINATED
 expect at 3100ms primary m in "b|c"
@@ -89,4 +87,6 @@ at 5700ms start s
 expect at 5800ms s: SENTINEL CONFIG GET ha-extensions contains none
 end 5800ms
 """
-    play(steps, nodes="a b", replicas="b", sentinels="s", down_after="1500ms")
+    play(
+        steps, nodes="a b", replicas="b", sentinels="s", down_after="1500ms", extensions="best-copy"
+    )

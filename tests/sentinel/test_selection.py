@@ -1,4 +1,4 @@
-"""No failover replaces the group's data with older, foreign or no data.
+"""With ``best-copy``, no failover replaces the group's data with older, foreign or no data.
 
 A Sentinel tries to connect only once a second. Where it must find a server again before it acts, a
 test therefore sets ``down-after`` to more than that.
@@ -10,8 +10,9 @@ import pytest
 
 from tests.sentinel.scenes import play
 
+# The leader switches last, when two INFOs a second apart have shown the other replica's progress.
 B_WINS = """
-expect at 9s primary m == b
+eventually from 9s within 2s primary m == b
 expect at 9s b: GET k == new
 end 9s
 """
@@ -40,7 +41,7 @@ expect at 8s b: ROLE contains master
 expect at 8s b: GET k == new
 end 8s
 """
-    play(steps, replicas="b")
+    play(steps, replicas="b", extensions="best-copy")
 
 
 @pytest.mark.sample(1)
@@ -65,7 +66,7 @@ at 4s kill a
 at 5s start c
 {variant}
 """
-    play(steps + AWAY + B_WINS)
+    play(steps + AWAY + B_WINS, extensions="best-copy")
 
 
 @pytest.mark.slow
@@ -87,6 +88,7 @@ expect at 11s b: GET k == new
 end 11s
 """,
         down_after=PATIENT,
+        extensions="best-copy",
     )
 
 
@@ -108,6 +110,7 @@ expect at {at_ms + 2500}ms primary m == c
 end {at_ms + 2500}ms
 """,
         down_after=PATIENT,
+        extensions="best-copy",
     )
 
 
@@ -124,17 +127,20 @@ expect at 9900ms primary m == a
 expect at 13500ms primary m == b
 end 13500ms
 """
-    play(steps, nodes="a b", replicas="b", sentinels="s")
+    play(steps, nodes="a b", replicas="b", sentinels="s", extensions="best-copy")
 
 
 @pytest.mark.slow
 def test_a_replica_that_was_detached_before_the_failure_has_not_taken_over() -> None:
-    play(f"""
+    play(
+        f"""
 at 2s a: SET k old
 at 3s c: REPLICAOF NO ONE
 at 3500ms a: SET k new
 at 4s kill a
-{B_WINS}""")
+{B_WINS}""",
+        extensions="best-copy",
+    )
 
 
 @pytest.mark.slow
@@ -168,6 +174,7 @@ expect at 10s primary m == c
 end 10s
 """,
         down_after=PATIENT,
+        extensions="best-copy",
     )
 
 
@@ -190,7 +197,7 @@ at 3500ms x: SETRANGE k 0 {"x" * 9000}
 at 4s kill a
 {variant}
 """
-    play(steps + AWAY + B_WINS, nodes="a b c x")
+    play(steps + AWAY + B_WINS, nodes="a b c x", extensions="best-copy")
 
 
 def test_a_refused_handover_asks_for_a_priority_that_may_have_been_raised() -> None:
@@ -231,12 +238,12 @@ at 4301ms a: SET other v -> plain
 at 4301ms a: EVAL "return redis.call('SET', 'other', 'v')" 0 -> script
 expect at 5s reply plain contains LOADING
 expect at 5s reply script contains LOADING
-expect at 8s primary m in "b|c"
-expect at 10s a: GET k == v
-expect at 10s agree m
+expect at 8s events +promoted-slave == 1
+eventually from 10s within 12s a: GET k == v   # It is demoted an INFO period after the switch.
+eventually from 10s within 12s agree m
 end 10s
 """
-    play(steps, down_after="5s")
+    play(steps, down_after="5s", extensions="best-copy")
 
 
 @pytest.mark.slow
@@ -253,13 +260,12 @@ expect at 10s primary m == a
 expect at 10s b: GET k == again
 end 10s
 """
-    play(steps, nodes="a b", replicas="b", down_after="5s")
+    play(steps, nodes="a b", replicas="b", down_after="5s", extensions="best-copy")
 
 
 @pytest.mark.slow
 def test_why_names_a_guard_that_holds_the_group() -> None:
     steps = """
-config {s,t,u}: ha-extensions none
 config *: startup-guard yes
 at 2s a: SET k v
 at 4s kill a
@@ -273,7 +279,8 @@ end 15s
 
 @pytest.mark.slow
 def test_a_promotion_is_void_once_the_primary_has_returned() -> None:
-    play(f"""
+    play(
+        f"""
 at 2s kill t
 at 2s kill u
 at 2s partition a from s
@@ -282,7 +289,9 @@ at 4500ms heal
 at 6s a: SET k new
 at 6500ms kill a
 at 7s start t
-{B_WINS}""")
+{B_WINS}""",
+        extensions="best-copy",
+    )
 
 
 def test_a_new_sentinel_accepts_a_replica_that_reaches_the_primary_by_another_address() -> None:
@@ -295,7 +304,7 @@ at 3s kill s
 at 4s kill a
 at 5s start s
 """
-    play(steps + B_WINS, replicas="c", sentinels="s")
+    play(steps + B_WINS, replicas="c", sentinels="s", extensions="best-copy")
 
 
 @pytest.mark.slow
@@ -316,6 +325,7 @@ expect at 10s b: GET k == new
 end 10s
 """,
         down_after=PATIENT,
+        extensions="best-copy",
     )
 
 
@@ -334,6 +344,7 @@ expect at 10s primary m == {winner}
 end 10s
 """,
         down_after=PATIENT,
+        extensions="best-copy",
     )
 
 
@@ -354,6 +365,7 @@ expect at 20s {winner}: GET o == 1
 end 20s
 """,
         down_after=PATIENT,
+        extensions="best-copy",
     )
 
 
@@ -372,6 +384,7 @@ end 9s
 """,
         nodes="a b",
         replicas="b",
+        extensions="best-copy",
     )
 
 
@@ -393,7 +406,7 @@ expect at 12s primary m == b
 expect at 12s b: GET k == {value}
 end 12s
 """
-    play(steps, nodes="a b", replicas="b", sentinels="s")
+    play(steps, nodes="a b", replicas="b", sentinels="s", extensions="best-copy")
 
 
 @pytest.mark.slow
@@ -413,7 +426,8 @@ at 6s kill a
 expect at 9s primary m == b
 expect at 9s b: GET k == new
 end 9s
-""".format("x" * 60_000)
+""".format("x" * 60_000),
+        extensions="best-copy",
     )
 
 
@@ -424,7 +438,8 @@ def test_after_a_long_full_stop_the_first_node_waits_and_the_newest_files_win(
     old: str, new: str, down: str
 ) -> None:
     restart = "at 11s start {s,t,u}" if "s" in down else ""
-    play(f"""
+    play(
+        f"""
 config {{a,b,c}}: appendonly yes
 config {{a,b,c}}: aof-position-enabled yes
 config sentinels: sentinel failover-timeout m 1000   # The first attempt finds no replica.
@@ -439,4 +454,6 @@ expect at 15500ms primary m == a
 expect at 19s primary m == {new}
 expect at 19s {old}: GET k == new
 end 19s
-""")
+""",
+        extensions="best-copy",
+    )

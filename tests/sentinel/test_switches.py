@@ -48,7 +48,8 @@ def test_a_primary_without_masterauth_stays_the_primary_and_why_says_so() -> Non
 expect at 3100ms s: SENTINEL WHY m contains "check the primary's masterauth"
 expect at 3100ms events -failover-abort-master-timeout == 1
 at 3200ms kill a
-expect at 5850ms primary m in "b|c"
+expect at 5850ms events +promoted-slave == 1
+eventually from 5850ms within 2s primary m in "b|c"   # The leader awaits the other replica.
 end 5850ms
 """
     play(NO_MASTERAUTH + PLANNED + steps)
@@ -106,7 +107,8 @@ end 5s
 
 @pytest.mark.slow
 def test_a_primary_that_waits_for_a_frozen_replica_is_demoted() -> None:
-    play("""
+    play(
+        """
 at 2s pause b
 at 2500ms a: SET k v
 at 3s a: FAILOVER TO b
@@ -115,7 +117,9 @@ eventually from 3s within 5s primary m == c
 eventually from 3s within 15s a INFO replication role == slave
 expect at 18s a INFO replication master_failover_state == no-failover
 end 18s
-""")
+""",
+        extensions="early-demotion",
+    )
 
 
 @pytest.mark.slow
@@ -124,7 +128,8 @@ def test_a_sentinel_that_missed_a_switch_back_does_not_demote_the_primary() -> N
 
     Sentinel s knows that b replaced a, and is cut off with b while a is promoted again.
     """
-    play("""
+    play(
+        """
 config {a,b}: replica-priority 1
 at 3s partition s from a
 at 3s cut s a
@@ -140,7 +145,9 @@ expect at 16s a: GET k == new
 expect at 16s log s lacks "+convert-to-slave slave a"
 expect at 16s config-epoch m == 2
 end 16s
-""")
+""",
+        extensions="early-demotion",
+    )
 
 
 @pytest.mark.slow

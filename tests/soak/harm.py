@@ -36,13 +36,14 @@ from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.actions import Action
 from pyredis.lab.scenario.actions.cluster import Repair
 from pyredis.lab.scenario.groups import agreed_primary
-from pyredis.lab.scenario.model import NodeDirective, Scenario, Step
+from pyredis.lab.scenario.model import Scenario, Step
 from pyredis.lab.scenario.render import render
 from pyredis.lab.sentinel.group_view import serves
 from pyredis.lab.simulator import Runner, map_seeds, reduced_gc
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.tools.lab.arguments import positive_int, seed_range
 from tests.lab.campaigns import GENERATORS
+from tests.support.scenarios import with_extensions
 
 EXTENSIONS: Final = {"sentinels": ha_extensions.SENTINEL, "cluster": ha_extensions.CLUSTER}
 _FORMED_US: Final = 2 * US_PER_S  # Earlier steps only set a group up.
@@ -117,8 +118,7 @@ class _BeforeRepair:
 
 def run(scenario: Scenario, seed: int, extensions: str) -> Result:
     """Simulate a scenario with this value of ``ha-extensions`` on all servers."""
-    lines = (NodeDirective(name, f"ha-extensions {extensions}") for name in scenario.servers)
-    scenario = replace(scenario, config=(*scenario.config, *lines))
+    scenario = with_extensions(scenario, extensions)
     with reduced_gc(), Runner().simulation(scenario, seed) as simulation:
         simulation.observer = before_repair = _BeforeRepair(simulation)
         outcome = simulation.run()

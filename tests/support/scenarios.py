@@ -12,12 +12,14 @@ _LOAD = re.compile(r"(?m)^ *load [^#\n]*[^#\s]")
 
 
 def parse_demanding(text: str, source: str = "scenario") -> Scenario:
-    """Parse a scenario in which, unless it says otherwise, all extensions are on, and each client
-    starts at 1 s and also sends the usual mix of commands.
-    """
-    scenario = parse_scenario(_LOAD.sub(_with_defaults, text), source)
-    extensions = (NodeDirective(name, "ha-extensions all") for name in scenario.servers)
-    return replace(scenario, config=(*extensions, *scenario.config))
+    """Parse a scenario whose clients, by default, start at 1 s and also send the usual mix."""
+    return parse_scenario(_LOAD.sub(_with_defaults, text), source)
+
+
+def with_extensions(scenario: Scenario, extensions: str) -> Scenario:
+    """Return the scenario with this value of ``ha-extensions`` on all servers."""
+    lines = (NodeDirective(name, f"ha-extensions {extensions}") for name in scenario.servers)
+    return replace(scenario, config=(*scenario.config, *lines))
 
 
 def _with_defaults(load: re.Match[str]) -> str:
