@@ -7,6 +7,7 @@ import pytest
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.simulator import Runner
+from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.rules import election, reconfigure
 from tests.support.scenarios import parse_demanding
 
@@ -79,3 +80,33 @@ def test_a_group_that_cannot_recover_is_not_checked(obstacle: str) -> None:
     assert outcome.succeeded, outcome.violations[0]
     assert not outcome.checks_made["liveness"]
     assert not outcome.checks_made["failover-time"]
+
+
+@pytest.mark.slow
+def test_a_group_may_stay_down_if_its_leaders_have_discovered_no_replica(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """As in Redis, t does not learn of b from s, and chance may let t lead every attempt."""
+    scenario = parse_demanding("""
+        nodes a b
+        config *: repl-diskless-sync-delay 0
+        sentinels s t
+        monitor mymaster a quorum 2 down-after 1s failover-timeout 2s
+        at 1s b: REPLICAOF a
+        at 2s kill s
+        at 2100ms start s   # Only s asks for INFO again before the primary dies.
+        at 5s kill a
+        expect s: SENTINEL MASTER mymaster contains "num-slaves 1"
+        expect t: SENTINEL MASTER mymaster contains "num-slaves 0"
+        expect log t contains -failover-abort-no-good-slave
+        end 55s
+    """)
+    start_if_needed = election.start_if_needed
+
+    def let_only_t_stand(group: Group, now_ms: int) -> None:
+        if not group.replicas:
+            start_if_needed(group, now_ms)
+
+    monkeypatch.setattr(election, "start_if_needed", let_only_t_stand)
+    outcome = Runner(SENTINELS).run(scenario, 1)
+    assert outcome.succeeded, outcome.violations[0]

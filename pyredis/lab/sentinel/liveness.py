@@ -226,18 +226,21 @@ class GroupLiveness:
             for each in view.nodes
             if each is not primary
             and each.engine.config.replica_priority
-            and not any(self._has_lost_track(view, node, each) for node in view.groups)
+            and not any(self._cannot_find(view, node, each) for node in view.groups)
         ]
         if primary in view.nodes:
             return primary.engine.role == "master" or self._can_replace_demoted(view, replicas)
         failed_us = since_us if primary is None else primary.fault_free_us
         return self._can_promote(view, replicas, failed_us)
 
-    def _has_lost_track(self, view: GroupView, node: SimSentinelNode, server: SimDataNode) -> bool:
-        """Return whether a Sentinel knows a server only at an address that it no longer has."""
+    def _cannot_find(self, view: GroupView, node: SimSentinelNode, server: SimDataNode) -> bool:
+        """Return whether a Sentinel has never known a server at its present address.
+
+        Only the primary's INFO names replicas; as in Redis, Sentinels do not tell each other.
+        """
         seen = view.record.addresses.get(node.sentinel.settings.my_id, {})
-        has_moved = seen.get(server.name, server.host.address) != server.host.address
-        return has_moved and server not in self._views.known(view.groups[node])
+        has_seen = seen.get(server.name) == server.host.address
+        return not has_seen and server not in self._views.known(view.groups[node])
 
     def _can_replace_demoted(self, view: GroupView, replicas: list[SimDataNode]) -> bool:
         """Return whether any replica may succeed a primary that reports the replica role.

@@ -241,6 +241,18 @@ class TestPrimaryThatStaysDown:
         run.world.run(TICK_US)
         assert run.result("liveness") == SKIPPED
 
+    def test_one_sentinel_has_discovered_no_replica(self, run: SentinelRun) -> None:
+        run.t.group.replicas = []
+        run.decide(run.t, GroupReset)
+        run.world.run(TICK_US)
+        assert run.result("liveness") == SKIPPED
+
+    def test_one_replica_that_all_have_discovered_is_enough(self, run: SentinelRun) -> None:
+        run.t.group.replicas = ["b"]
+        run.decide(run.t, GroupReset)
+        run.world.run(TICK_US)
+        assert run.result("liveness") == UNREACHED
+
     def test_all_replicas_are_down(self, run: SentinelRun) -> None:
         run.b.state = DOWN
         run.c.state = DOWN
