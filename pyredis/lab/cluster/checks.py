@@ -63,6 +63,7 @@ class _NodeRecord:
     incarnation: int = 0  # of the process that made the last of these decisions
     last_primary: SimClusterNode | None = None  # whom it followed when it last was a replica
     is_in_manual_failover: bool = False  # It may request votes although its primary is healthy.
+    had_fresh_data: bool = True  # when it last requested votes
     is_unelected: bool = False  # Its last promotion was a TAKEOVER.
 
 
@@ -87,6 +88,7 @@ class ClusterChecks:
 
         for node in run.nodes.values():
             node.on_change = self._on_change
+            node.on_decision = self._note_freshness
         for client in run.clients.values():
             client.on_served = self._on_served
         simulation.for_each_step(self._expect_step)
@@ -120,6 +122,14 @@ class ClusterChecks:
         self._replaced.check_write(node, client.name, reply.time_us)
 
     # Decisions of the nodes
+
+    def _note_freshness(self, node: SimClusterNode, decision: Decision) -> None:
+        """Judge a candidate's data at the moment when it requests votes.
+
+        By the end of the batch, a promotion, a shutdown or a crash may have erased their age.
+        """
+        if isinstance(decision, events.ElectionStarted):
+            self._records[node.name].had_fresh_data = is_fresh(node)
 
     def _on_change(self, node: SimClusterNode) -> None:
         """Run the checks on a node that has just made a decision or changed its cluster view."""
@@ -173,9 +183,7 @@ class ClusterChecks:
         if record.is_in_manual_failover or record.last_primary is None:
             return
         self._false_alarms.on_candidacy(node, record.last_primary)
-        # After a promotion or a crash in the same batch, the age of its data is not known any more.
-        is_same_process = record.incarnation == node.incarnation
-        if is_same_process and node.cluster.myself.is_replica and not is_fresh(node):
+        if not record.had_fresh_data:
             self._run.fail("choice", f"{node.name} requests votes, but its data is too old")
 
     def _on_win(self, node: SimClusterNode, epoch: int) -> None:

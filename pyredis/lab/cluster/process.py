@@ -18,6 +18,7 @@ from pyredis.lab.nodes.server import DataProgram, SimDataNode
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.machine import Decision
     from pyredis.cluster.model.view import Cluster
     from pyredis.lab.nodes.node import OnReply
     from pyredis.lab.world.network import Endpoint
@@ -30,6 +31,7 @@ class SimClusterNode(SimDataNode):
 
     server: ClusterProgram
     on_change: Callable[[SimClusterNode], None] | None = None  # after a decision or view change
+    on_decision: Callable[[SimClusterNode, Decision], None] | None = None  # within its batch
     on_command: Callable[[SimClusterNode, list[bytes]], None] | None = None  # of the operator
     is_watched = False  # ``on_change`` is called after every batch
     vote: tuple[int, str | None] = (0, None)  # the last vote on disk: epoch and candidate
@@ -37,6 +39,12 @@ class SimClusterNode(SimDataNode):
     def make_server(self) -> ClusterProgram:
         """Create the server for a new start of the process."""
         return ClusterProgram(self)
+
+    def record_decision(self, decision: Decision) -> None:
+        """Record a decision that the node is making now, and call the ``on_decision`` hook."""
+        self.decisions.append((self.world.now_us, decision))
+        if self.on_decision is not None:
+            self.on_decision(self, decision)
 
     @property
     def cluster(self) -> Cluster:
@@ -60,7 +68,7 @@ class ClusterProgram(DataProgram):
         self._reported: tuple[object, ...] = ()  # what ``report`` saw last
         super().__init__(node)
         service = self.parts.service
-        service.observers.append(lambda event: node.decisions.append((node.world.now_us, event)))
+        service.observers.append(node.record_decision)
         self._bus = next(links for user, links in self._links if user is service)
         self._bus_port = self.config.cluster_port or self.config.port + BUS_PORT_OFFSET
 

@@ -90,8 +90,14 @@ class ClusterRun(StubRun):
 
     def decide(self, node: StubDataNode, kind: type, **fields: Any) -> None:
         """Make a node report a decision now."""
-        node.record(self.world.now_us, kind, **fields)
+        self.decide_within_batch(node, kind, **fields)
         node.on_change(node)
+
+    def decide_within_batch(self, node: StubDataNode, kind: type, **fields: Any) -> None:
+        """Let a node make a decision in a batch that has not ended yet."""
+        node.record(self.world.now_us, kind, **fields)
+        _, decision = node.decisions[-1]
+        node.on_decision(node, decision)
 
     def vote(self, voter: StubDataNode, candidate: str, epoch: int) -> None:
         """Make a node report its vote for the node with the ID ``candidate``."""

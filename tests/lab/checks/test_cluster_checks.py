@@ -381,12 +381,18 @@ class TestRequestForVotes:
         run.decide(run.d, events.ElectionStarted)
         assert run.result("false-alarm") == TOO_OLD
 
-    def test_by_a_node_that_has_already_won(self, run: ClusterRun) -> None:
+    @pytest.mark.parametrize(("age_ms", "result"), [(32_000, PASSED), (32_001, TOO_OLD)])
+    @pytest.mark.parametrize("has_won", [False, True])
+    def test_by_a_node_that_stops_replicating_in_the_same_batch(
+        self, run: ClusterRun, has_won: bool, age_ms: int, result: str
+    ) -> None:
         run.a.state = DOWN
+        run.d.cluster.data_age_ms = age_ms
+        run.decide_within_batch(run.d, events.ElectionStarted)
         run.d.cluster.data_age_ms = None
-        run.d.myself.is_replica = False
-        run.decide(run.d, events.ElectionStarted)
-        assert run.result("false-alarm") == PASSED
+        run.d.myself.is_replica = not has_won
+        run.d.on_change(run.d)
+        assert run.result("false-alarm") == result
 
     def test_with_validity_factor_0(self, run: ClusterRun) -> None:
         run.a.state = DOWN
