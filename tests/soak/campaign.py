@@ -2,6 +2,7 @@
 
 The report says in what share of the seeds each check had something to compare, and each cause of a
 loss arose. A campaign of 100 seeds or more fails if a check applied in less than 5 % of them.
+For Sentinel and the cluster, every third seed runs with extensions, and the others without.
 
 To shrink the scenario of a seed that fails, with the same --without if there was one:
 

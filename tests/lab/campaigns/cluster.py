@@ -185,8 +185,8 @@ class _ScenarioGenerator(Maintenance):
         time_us = self.soon(self.start_us, 1000)
         if self.theme is Theme.ONE_LOSS:
             losses: list[Episode] = [self.lose_permanently, *(self.lag, self.lose_source) * 2]
-            if "open-slots" in extensions.names:  # otherwise ``moved-write`` does not apply
-                losses += [self.lose_source_permanently] * 3
+            if "open-slots" in extensions.names:  # ``moved-write`` applies to few other seeds.
+                losses = [self.lose_source_permanently]
             yield from self.one_of(*losses)(time_us)
             return
         if self.theme is Theme.POOR_CHOICE:

@@ -41,15 +41,19 @@ class Extensions(NamedTuple):
 
     @classmethod
     def draw(cls, seed: int, own: Sequence[str]) -> Extensions:
-        """Choose all, none, or some of a deployment's ``own`` extensions.
+        """Choose none, all, or some of a deployment's ``own`` extensions.
+
+        Only every third seed has any, so at least half of two or more consecutive seeds run what
+        users get. A seed's last digit selects its theme, so each theme meets each choice.
 
         The choice has its own random numbers, so that a new extension changes no other choice.
         """
         rng = World(seed).stream("extensions")
-        share = rng.randrange(5)
         wait_ms = (-1, -1, -1, 0, 2000)[rng.randrange(5)]
         some = frozenset(name for name in own if rng.randrange(2))
-        return cls((ha_extensions.ALL, ha_extensions.ALL, frozenset(), some, some)[share], wait_ms)
+        if seed % 3:
+            return cls(frozenset(), wait_ms)
+        return cls(ha_extensions.ALL if seed % 9 else some, wait_ms)
 
     def directives(self, servers: Iterable[str]) -> Iterator[NodeDirective]:
         """Yield the lines for the configuration files of these servers."""
