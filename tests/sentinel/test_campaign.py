@@ -212,3 +212,15 @@ end 18s
 """)
     outcome = Runner(SENTINELS).run(scenario, 1)
     assert outcome.succeeded, outcome.violations[0]
+
+
+@pytest.mark.slow
+def test_of_two_servers_that_restarted_as_primaries_the_empty_one_may_be_selected() -> None:
+    """Neither reports a replica's offset, so the run ID decides, as in Redis.
+
+    The checks learn of the loss only when the other one has copied the winner's history.
+    """
+    seed = 450_029
+    outcome = Runner(SENTINELS).run(random_scenario(seed), seed)
+    assert outcome.succeeded, outcome.violations[0]
+    assert any("b was promoted" in each.why for each in outcome.lost)

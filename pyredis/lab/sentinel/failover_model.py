@@ -65,6 +65,22 @@ class SentinelFailoverModel(FailoverModel):
     def __init__(self, run: Simulation) -> None:
         super().__init__(run)
         self._used: set[_Selection] = set()  # those that have explained a promotion
+        self._replids: dict[str, list[tuple[int, str]]] = {}  # by server: since when, and which
+
+    def on_batch(self, node: SimDataNode) -> None:
+        """Also record a change of the server's replication ID."""
+        super().on_batch(node)
+        replid = node.parts.replication.history.replid
+        changes = self._replids.setdefault(node.name, [])
+        if not changes or changes[-1][1] != replid:
+            changes.append((self.run.world.now_us, replid))
+
+    def _replid_at(self, node: SimDataNode, time_us: int) -> str:
+        """Return the replication ID that a server had at an earlier time."""
+        for since_us, replid in reversed(self._replids.get(node.name, [])):
+            if since_us <= time_us:
+                return replid
+        return node.parts.replication.history.replid
 
     def election(self, node: SimDataNode, old: SimDataNode | None, since_us: int) -> ElectionRecord:
         """Return how ``node``, which has just been promoted, was chosen."""
@@ -143,8 +159,21 @@ class SentinelFailoverModel(FailoverModel):
         return {
             each: time_us
             for each, time_us in candidates.items()
-            if not _is_ahead_in_another_history(node, each, selection)
+            if not self._is_ahead_in_another_history(node, each, selection)
         }
+
+    def _is_ahead_in_another_history(
+        self, node: SimDataNode, rival: SimDataNode, selection: _Selection
+    ) -> bool:
+        """Return whether Redis' rule prefers ``node`` by an offset of another history."""
+        offsets = dict(selection.offsets)
+        if not selection.ignores_data or not {node.name, rival.name} <= offsets.keys():
+            return False
+        if offsets[node.name] < offsets[rival.name]:
+            return False
+        history = node.parts.replication.history
+        # By now the rival may have copied the winner, together with its replication ID.
+        return self._replid_at(rival, selection.time_us) not in (history.replid, history.replid2)
 
     def _healthy_replicas(self, node: SimDataNode, selection: _Selection) -> list[SimDataNode]:
         """Return the other replicas that the leader has had no reason to exclude."""
@@ -223,16 +252,3 @@ class SentinelFailoverModel(FailoverModel):
     def _name_of(self, member: Member) -> str:
         """Return the name of the simulated node at a member's address."""
         return self.run.node_at(member.host, str(member.port))
-
-
-def _is_ahead_in_another_history(
-    node: SimDataNode, rival: SimDataNode, selection: _Selection
-) -> bool:
-    """Return whether Redis' rule prefers ``node`` by an offset that says nothing of ``rival``."""
-    offsets = dict(selection.offsets)
-    if not selection.ignores_data or not {node.name, rival.name} <= offsets.keys():
-        return False
-    if offsets[node.name] < offsets[rival.name]:
-        return False
-    history = node.parts.replication.history
-    return rival.parts.replication.history.replid not in (history.replid, history.replid2)
