@@ -75,19 +75,26 @@ class Theme(enum.Enum):
 def random_scenario(seed: int) -> Scenario:
     """Return the random scenario for a seed. It must be run with that seed."""
     theme = next(theme for theme in Theme if seed % 10 in theme.value)
-    return _ScenarioGenerator(World(seed).stream("cluster"), theme).scenario(seed)
+    extensions = Extensions.draw(seed, ha_extensions.CLUSTER)
+    # ``moved-write`` needs this extension and this theme, which would meet in too few seeds.
+    if "open-slots" in extensions.names and seed % 10 == 7:
+        theme = Theme.ONE_LOSS
+    return _ScenarioGenerator(World(seed).stream("cluster"), theme, extensions).scenario(seed)
 
 
 class _ScenarioGenerator(Maintenance):
     """The random generator of one cluster scenario."""
 
-    def __init__(self, rng: Random, theme: Theme) -> None:
+    def __init__(self, rng: Random, theme: Theme, extensions: Extensions) -> None:
         super().__init__(rng)
         self.theme = theme
+        self.extensions = extensions
+        # For ``moved-write``, the source of a migration dies, and its only replica takes over.
+        self.loses_source = theme is Theme.ONE_LOSS and "open-slots" in extensions.names
         # The cost of a run grows with the square of the nodes, and with the rate of their pings.
         count, size = self.one_of(*[(3, 2)] * 7, (3, 3), (3, 3), (5, 2))
         if theme is Theme.ONE_LOSS:
-            count, size = self.one_of((3, 2), (3, 3), (3, 3))
+            count, size = (3, 2) if self.loses_source else self.one_of((3, 2), (3, 3), (3, 3))
         self.timeout_ms = self.one_of(500 if count * size == 6 else 1000, 1000, 1000, 2000)
         if theme is Theme.MOVES:
             self.timeout_ms = self.one_of(1000, 2000, 5000)
@@ -112,14 +119,13 @@ class _ScenarioGenerator(Maintenance):
 
     def scenario(self, seed: int) -> Scenario:
         """Generate the scenario: configuration, network, clients, faults and final repairs."""
-        extensions = Extensions.draw(seed, ha_extensions.CLUSTER)
         config = tuple(self._config())
         self.network = tuple(self._network())
         scenario = Scenario(
             source=f"cluster, seed {seed}",
             title=f"cluster {seed}",
             nodes=self.nodes,
-            config=(*config, *extensions.directives(self.nodes)),
+            config=(*config, *self.extensions.directives(self.nodes)),
             network=self.network,
             loads=tuple(self._loads()),
             expectations=(
@@ -132,7 +138,7 @@ class _ScenarioGenerator(Maintenance):
             is_cluster=True,
             shards=self.shards,
         )
-        episodes = [step for step in self._episodes(extensions) if step.time_us < self.end_us]
+        episodes = [step for step in self._episodes() if step.time_us < self.end_us]
         if self.theme in (Theme.MAINTENANCE, Theme.CRISES):
             episodes += slow_period(seed, self.nodes, self.start_us, self.end_us)
         return with_steps(scenario, [*episodes, *self._repairs()])
@@ -151,10 +157,11 @@ class _ScenarioGenerator(Maintenance):
         # Persistence is the same everywhere, or by role, or drawn for each node.
         usual = self.one_of(*_PERSISTENCE[1:]), self.one_of(*_PERSISTENCE)
         primary, replica = self.one_of(usual[:1] * 2, usual, (None, None))
+        may_bar_replicas = self.theme is not Theme.POOR_CHOICE and not self.loses_source
         for node in self.nodes:
             files = primary if node in self.owners.values() else replica
             own = [*lines, *(self.one_of(*_PERSISTENCE) if files is None else files)]
-            if self.chance(10) and self.theme is not Theme.POOR_CHOICE:
+            if self.chance(10) and may_bar_replicas:
                 own.append("cluster-replica-no-failover yes")
             yield from (NodeDirective(node, line) for line in own)
 
@@ -181,11 +188,11 @@ class _ScenarioGenerator(Maintenance):
                 end_us=self.end_us,
             )
 
-    def _episodes(self, extensions: Extensions) -> Iterator[Step]:
+    def _episodes(self) -> Iterator[Step]:
         time_us = self.soon(self.start_us, 1000)
         if self.theme is Theme.ONE_LOSS:
             losses: list[Episode] = [self.lose_permanently, *(self.lag, self.lose_source) * 2]
-            if "open-slots" in extensions.names:  # ``moved-write`` applies to few other seeds.
+            if self.loses_source:
                 losses = [self.lose_source_permanently]
             yield from self.one_of(*losses)(time_us)
             return
