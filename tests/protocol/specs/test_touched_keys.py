@@ -83,10 +83,10 @@ class RecordingDatabase(Database):
 
     __slots__ = ()
 
-    def changed(self, key: bytes, event: str, count: int = 1) -> None:
+    def changed(self, key: bytes, event: str, *args: Any, **options: Any) -> None:
         if event != "xgroup-createconsumer":  # for ACL purposes, XREADGROUP only reads
             self.data.written.add(key)  # type: ignore[attr-defined]
-        super().changed(key, event, count)
+        super().changed(key, event, *args, **options)
 
 
 def fill(client: EngineClient) -> None:
