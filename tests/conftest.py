@@ -29,7 +29,7 @@ from tests.support import (
     new_client,
 )
 
-pytest_plugins = ["tests.tiers"]
+pytest_plugins = ["tests.tiers", "tests.defects"]
 
 TIMEOUT_S = 120
 

@@ -18,6 +18,7 @@ TIERS: Final = ("quick", "style", "gate", *SHARDS)
 
 HIGH_AVAILABILITY: Final = (
     "tests/persistence/",
+    "tests/durability/",
     "tests/replication/",
     "tests/sentinel/",
     "tests/cluster/",

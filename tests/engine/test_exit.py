@@ -69,7 +69,7 @@ def by_a_load_that_failed(server: SimServer) -> None:
         by_signal,
         by_the_cron,
         by_a_log_that_cannot_be_written,
-        by_a_log_that_fails_unexpectedly,
+        pytest.param(by_a_log_that_fails_unexpectedly, marks=pytest.mark.plants_defect),
         by_a_load_that_failed,
     ],
 )

@@ -207,6 +207,7 @@ def places(workload: Callable[[Callable[[Callable[[], None]], None]], list[str]]
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("name", SETTINGS)
+@pytest.mark.plants_defect
 def test_any_exception_disconnects_at_most_one_client(name: str) -> None:
     table = command_table()
 
@@ -304,6 +305,7 @@ def test_any_exception_in_the_io_layer_disconnects_at_most_one_client() -> None:
 
 @pytest.mark.parametrize("request_", [b"LPOP list 2", b"SPOP set 2"])
 @pytest.mark.parametrize("count", [1, 20])
+@pytest.mark.plants_defect
 def test_write_is_propagated_even_if_its_reply_cannot_be_encoded(
     request_: bytes, count: int
 ) -> None:

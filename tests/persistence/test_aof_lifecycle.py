@@ -351,6 +351,7 @@ def test_debug_loadaof_reloads_the_data() -> None:
     assert again(server)("GET", "z") == b"1"
 
 
+@pytest.mark.plants_defect
 def test_debug_loadaof_loses_no_data_on_an_internal_error(monkeypatch: pytest.MonkeyPatch) -> None:
     server = SimServer(SimDisk(), enable_debug_command="yes")
     server("SET", "a", 1)

@@ -106,6 +106,7 @@ def test_http_request_closes_the_connection() -> None:
         assert node.log.count("Possible SECURITY ATTACK detected") == 1
 
 
+@pytest.mark.plants_defect
 def test_exception_disconnects_only_one_client() -> None:
     node, _ = new_node()
     engine = node.engine
