@@ -121,9 +121,9 @@ def test_slow_links_make_no_healthy_server_seem_down(slowness: str, extensions: 
         sentinels s1 s2 s3
         monitor mymaster a quorum 2 down-after 1s failover-timeout 5s
         set ha-extensions {extensions}
-        at 4s {slowness}
-        at 6s kill a
-        end 11s
+        at 10s {slowness}
+        at 12s kill a   # Redis' rules need an INFO of the last 5 s, and await no slow one.
+        end 17s
     """
     for seed in (1, 2, 3):
         events = [event["text"] for event in record(parse_scenario(scenario), seed).story["events"]]
