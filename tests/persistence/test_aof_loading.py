@@ -11,6 +11,7 @@ from pyredis.protocol.resp import encode_command
 from pyredis.server.inmemory.disk import SimDisk, SimInput
 from tests.support.clocks import TickingClock
 from tests.support.disks import safe_bytes
+from tests.support.lines import encode
 from tests.support.simlog import FOLDER, SET_A, again, info, put, rewrite
 from tests.support.simserver import SimServer
 
@@ -50,6 +51,33 @@ def test_incomplete_last_file_is_truncated(tail: bytes) -> None:
     assert f"!!! Truncating the AOF i2 at offset {len(SET_A)} !!!" in server.log
     assert server.disk.files()[FOLDER + "i2"] == SET_A
     assert again(server)("KEYS", "*") == [b"a"]
+
+
+@pytest.mark.parametrize("commands", [["INCR n"], ["MULTI", "INCR n", "EXEC"]], ids=" ".join)
+@pytest.mark.parametrize("complete_units", [0, 8])
+def test_writes_after_a_tear_at_any_byte_survive_the_next_restart(
+    commands: list[str], complete_units: int
+) -> None:
+    """The loader runs commands that it has seen before on another path than new ones."""
+    unit = encode(*commands)
+    for length in range(1, len(unit) + 1):
+        kept_units = complete_units + (length == len(unit))
+        server = load_parts(unit * complete_units + unit[:length])
+        assert server.disk.files()[FOLDER + "i1"] == unit * kept_units, length
+        assert server("INCR", "n") == kept_units + 1, length
+        assert again(server)("INCR", "n") == kept_units + 2, length
+
+
+@pytest.mark.parametrize("multi", ["MULTI", "multi"])
+@pytest.mark.parametrize("damage", [b"", b"garbage\r\n"])
+@pytest.mark.parametrize("complete_units", [0, 1, 2, 8])
+def test_an_unfinished_transaction_is_cut_off_with_its_multi(
+    multi: str, damage: bytes, complete_units: int
+) -> None:
+    unfinished = encode(multi, "INCR n")
+    complete = (SET_A + unfinished + encode("EXEC")) * complete_units + SET_A
+    server = load_parts(complete + unfinished + damage, aof_load_corrupt_tail_max_size=1000)
+    assert server.disk.files()[FOLDER + "i1"] == complete
 
 
 def test_a_preamble_of_valkey_is_loaded() -> None:
