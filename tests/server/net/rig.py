@@ -32,6 +32,7 @@ class Rig(Host):
         self.config.enable_debug_command = "yes"
         self.engine.host = self
         self.log: list[str] = []
+        self.client_tls: ssl.SSLContext | None = None  # the default of ``connect``
         self.exits: list[int] = []
         self.loop: Any = stack.enter_context(contextlib.closing(asyncio.SelectorEventLoop()))
         self.loop.time = lambda: self.clock.monotonic_ms / 1000
@@ -61,7 +62,7 @@ class Rig(Host):
         end_s = time.monotonic() + PATIENCE_S
         while time.monotonic() < end_s:
             self.turn()
-            with contextlib.suppress(BlockingIOError, ssl.SSLWantReadError):
+            with contextlib.suppress(BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
                 return attempt()
         raise TimeoutError(self.log)
 
@@ -73,10 +74,17 @@ class Rig(Host):
         self.retry(check)
 
     def connect(self, tls: ssl.SSLContext | None = None) -> Client:
+        tls = tls or self.client_tls
         sock = socket.create_connection((HOST, self.config.tls_port if tls else self.config.port))
         sock.setblocking(False)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls:
-            sock = tls.wrap_socket(sock, server_hostname=HOST, do_handshake_on_connect=False)
+            sock = tls.wrap_socket(
+                sock,
+                server_hostname=HOST,
+                do_handshake_on_connect=False,
+                suppress_ragged_eofs=False,
+            )
             self.retry(sock.do_handshake)
         return Client(self, sock)
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 
 from pyredis.engine.context import PreservedContext
-from pyredis.protocol.resp import Error
+from pyredis.protocol.resp import Error, encode_command
 from tests.server.net.rig import HOST, PATIENCE_S, Client, Rig
 from tests.support import free_port
 
@@ -136,8 +136,8 @@ def test_the_cron_keeps_expiring_keys_at_the_current_hz(start: Start) -> None:
         assert client("DBSIZE") == 0
 
 
-def test_what_the_cron_publishes_is_sent_without_any_request(start: Start) -> None:
-    rig = start(hz=4)
+def test_what_the_cron_publishes_is_sent_without_any_request(start_each_transport: Start) -> None:
+    rig = start_each_transport(hz=4)
     client = rig.connect()
     client("CONFIG SET notify-keyspace-events Ex")
     client("SET k v PX 1")
@@ -156,8 +156,8 @@ def test_a_later_client_with_an_earlier_deadline_moves_the_timer(start: Start) -
         assert client.receive() == TIMED_OUT
 
 
-def test_a_client_is_answered_and_read_again_after_each_pause(start: Start) -> None:
-    rig = start(hz=1)
+def test_a_client_is_answered_and_read_again_after_each_pause(start_each_transport: Start) -> None:
+    rig = start_each_transport(hz=1)
     client = rig.connect()
     for _ in range(2):
         assert client("CLIENT PAUSE 250 WRITE") == b"OK"
@@ -227,9 +227,9 @@ def test_a_silent_replica_is_not_closed_as_idle(start: Start) -> None:
 
 @pytest.mark.parametrize("commands", [["BLPOP k 0"], ["CLIENT PAUSE 9000 WRITE", "DEL k"]])
 def test_the_command_of_a_client_that_left_while_waiting_never_runs(
-    start: Start, commands: list[str]
+    start_each_transport: Start, commands: list[str]
 ) -> None:
-    rig = start()
+    rig = start_each_transport()
     leaving, other = rig.connect(), rig.connect()
     block(leaving, *commands)
     leaving.sock.close()
@@ -238,8 +238,10 @@ def test_the_command_of_a_client_that_left_while_waiting_never_runs(
     assert other("LLEN k") == 1
 
 
-def test_of_two_clients_that_kill_each_other_in_one_batch_one_survives(start: Start) -> None:
-    rig = start()
+def test_of_two_clients_that_kill_each_other_in_one_batch_one_survives(
+    start_each_transport: Start,
+) -> None:
+    rig = start_each_transport()
     clients = [rig.connect(), rig.connect()]
     for client in clients:
         arrive(client, "CLIENT KILL TYPE normal", "INCR survivors")
@@ -247,8 +249,8 @@ def test_of_two_clients_that_kill_each_other_in_one_batch_one_survives(start: St
     assert rig.connect()("GET survivors") == b"1"
 
 
-def test_a_client_that_quits_with_replies_off_is_closed(start: Start) -> None:
-    client = start().connect()
+def test_a_client_that_quits_with_replies_off_is_closed(start_each_transport: Start) -> None:
+    client = start_each_transport().connect()
     client.send("CLIENT REPLY OFF", "QUIT")
     assert client.receive() == b""
 
@@ -257,8 +259,10 @@ def test_a_client_that_quits_with_replies_off_is_closed(start: Start) -> None:
 
 
 @needs_full_socket
-def test_a_client_can_fall_behind_twice_and_its_replies_stay_in_order(start: Start) -> None:
-    rig = start()
+def test_a_client_can_fall_behind_twice_and_its_replies_stay_in_order(
+    start_each_transport: Start,
+) -> None:
+    rig = start_each_transport()
     slow, other = slow_reader(rig), rig.connect()
     for _ in range(2):
         fall_behind(slow)
@@ -270,8 +274,26 @@ def test_a_client_can_fall_behind_twice_and_its_replies_stay_in_order(start: Sta
 
 
 @needs_full_socket
-def test_a_killed_client_is_closed_without_waiting_for_its_output(start: Start) -> None:
-    rig = start()
+def test_a_client_that_quits_is_closed_after_all_its_output(start_each_transport: Start) -> None:
+    slow = slow_reader(start_each_transport())
+    slow.send("GET large", "QUIT")
+    catch_up(slow, following=OK)
+    slow.rig.until(lambda: not is_connected(slow))
+
+
+@needs_full_socket
+def test_a_client_that_leaves_with_output_pending_is_closed(start_each_transport: Start) -> None:
+    slow = slow_reader(start_each_transport())
+    fall_behind(slow)
+    slow.sock.close()
+    slow.rig.until(lambda: not is_connected(slow))
+
+
+@needs_full_socket
+def test_a_killed_client_is_closed_without_waiting_for_its_output(
+    start_each_transport: Start,
+) -> None:
+    rig = start_each_transport()
     slow, other = slow_reader(rig), rig.connect()
     slow.send("GET large", "QUIT")
     rig.until(lambda: slow.session.closing)
@@ -282,9 +304,9 @@ def test_a_killed_client_is_closed_without_waiting_for_its_output(start: Start) 
 
 @needs_full_socket
 def test_the_cron_enforces_the_soft_limit_of_a_client_that_gets_no_more_output(
-    start: Start,
+    start_each_transport: Start,
 ) -> None:
-    rig = start(hz=4)
+    rig = start_each_transport(hz=4)
     slow = slow_reader(rig)
     rig.config.set([("client-output-buffer-limit", "normal 0 1000 1")])
     fall_behind(slow)
@@ -294,8 +316,8 @@ def test_the_cron_enforces_the_soft_limit_of_a_client_that_gets_no_more_output(
     assert not is_connected(slow)
 
 
-def test_each_reply_is_measured_anew_against_the_output_limit(start: Start) -> None:
-    rig = start()
+def test_each_reply_is_measured_anew_against_the_output_limit(start_each_transport: Start) -> None:
+    rig = start_each_transport()
     rig.config.set([("client-output-buffer-limit", "normal 100 0 0")])
     client = rig.connect()
     for _ in range(2):
@@ -315,8 +337,10 @@ def serve_others(rig: Rig) -> None:
     rig.engine.end_busy()
 
 
-def test_the_next_request_of_the_busy_client_waits_while_others_are_refused(start: Start) -> None:
-    rig = start()
+def test_the_next_request_of_the_busy_client_waits_while_others_are_refused(
+    start_each_transport: Start,
+) -> None:
+    rig = start_each_transport()
     busy, other = rig.connect(), rig.connect()
 
     def meanwhile(duration_s: float) -> None:
@@ -350,6 +374,18 @@ def test_time_stands_still_for_the_busy_client_when_another_connects(start: Star
 # Work that takes several batches
 
 
+def test_a_request_that_takes_many_reads_arrives_intact(start_each_transport: Start) -> None:
+    rig = start_each_transport()
+    client = rig.connect()
+    value = bytes(range(251)) * 1000
+    unsent = bytearray(encode_command([b"SET", b"k", value]))
+    while unsent:
+        del unsent[: rig.retry(lambda: client.sock.send(unsent))]
+    assert client.receive() == OK
+    is_intact = client("GET k") == value
+    assert is_intact
+
+
 def test_a_long_pipeline_runs_to_its_end_although_the_client_has_half_closed(start: Start) -> None:
     client = start(hz=1).connect()
     client.send(*["DEBUG SLEEP 0.004"] * 20)
@@ -366,9 +402,9 @@ def test_work_from_outside_sees_the_current_time_and_its_output_is_sent(start: S
     assert client.receive().endswith(b"\r\n7\r\n")
 
 
-def test_a_transfer_in_pieces_goes_on_without_any_input(start: Start) -> None:
+def test_a_transfer_in_pieces_goes_on_without_any_input(start_each_transport: Start) -> None:
     """A snapshot is sent to a replica in this way."""
-    rig = start(hz=1)
+    rig = start_each_transport(hz=1)
     client = rig.connect()
     pieces = [b"a", b"b", b"c"]
 
@@ -383,8 +419,8 @@ def test_a_transfer_in_pieces_goes_on_without_any_input(start: Start) -> None:
     assert b"".join(iter(client.receive, b"")) == PONG + b"abc"
 
 
-def test_closing_the_server_ends_its_connections_and_its_cron(start: Start) -> None:
-    rig = start()
+def test_closing_the_server_ends_its_connections_and_its_cron(start_each_transport: Start) -> None:
+    rig = start_each_transport()
     client = rig.connect()
     cycles = rig.engine.stats.cycles
     rig.server.close()
