@@ -2,10 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
-from tests.cluster.scenes import run
+from pyredis.cluster.model.events import ElectionStarted
+from pyredis.cluster.model.view import Cluster
+from pyredis.cluster.rules import election
+from pyredis.lab.cluster.kind import CLUSTERS
+from pyredis.lab.run.simulation import Simulation
+from tests.cluster.rig import SLOT_0
+from tests.cluster.scenes import CLUSTER, run
 from tests.soak import harm
+from tests.support.scenarios import parse_demanding
 
 WRITERS = """
 load x to slot 0 rate 20 from 2s until 7s mix none
@@ -232,30 +241,43 @@ def test_a_takeover_gives_each_side_of_a_partition_a_majority() -> None:
     run(text)
 
 
-def test_an_election_won_in_its_first_batch_is_not_reported_as_stale() -> None:
-    text = """
-        set ha-extensions full-disk
-        at 3s kill b1
-        at 3s fill-disk a1
-        at 4500ms pause b2
-        at 4500ms free-disk a1
-        at 5400ms resume b2
-        end 7s
+def violations_after(decide: Callable[[Cluster], None]) -> list[str]:
+    """Let b1 fail, and return the violations after its replica b2 has decided this in one batch.
+
+    A scenario alone would reach such a batch only with a lucky seed.
     """
-    run(text, 10)
+    scenario = parse_demanding(CLUSTER + "at 3s kill b1\nend 4750ms")
+    simulation = Simulation(scenario, 1, kind=CLUSTERS)
+    node = simulation.nodes["b2"]
+    simulation.world.at(4_550_000, lambda: decide(node.cluster))
+    outcome = simulation.run()
+    assert any(isinstance(decision, ElectionStarted) for _, decision in node.decisions)
+    return [str(violation) for violation in outcome.violations]
+
+
+def test_an_election_won_in_its_first_batch_is_not_reported_as_stale() -> None:
+    """The promotion erases the age of the data before the checks read the batch's decisions."""
+
+    def win(cluster: Cluster) -> None:
+        assert cluster.myself.is_replica
+        election.request_votes(cluster, election.schedule(cluster, delay_ms=0))
+        for voter in cluster.voters():
+            election.on_vote(cluster, voter, cluster.current_epoch)
+        election.run(cluster)
+        assert not cluster.myself.is_replica
+
+    assert violations_after(win) == []
 
 
 def test_a_vote_request_is_checked_against_the_candidates_current_primary() -> None:
-    text = """
-        cluster {a1} {b1,b2,b3} {c1}
-        config {a1,b2,c1}: cluster-node-timeout 1000
-        at 3300ms partition {b1} from {a1,b2,b3,c1}
-        at 7s heal
-        at 7s partition {b1} from {b2,b3}
-        at 7300ms b1: CLUSTER FAILOVER FORCE
-        end 8s
-    """
-    run(text, 3, cluster="")
+    """The failure of the previous primary does not excuse it."""
+
+    def stand_against_a1(cluster: Cluster) -> None:
+        [cluster.myself.primary] = [voter for voter in cluster.voters() if voter.slots & SLOT_0]
+        election.request_votes(cluster, election.schedule(cluster, delay_ms=0))
+
+    violations = violations_after(stand_against_a1)
+    assert "b2 requests votes against the healthy a1" in "".join(violations)
 
 
 def test_a_replica_that_exits_on_a_full_disk_may_lose_its_last_batch() -> None:
