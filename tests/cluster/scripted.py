@@ -156,7 +156,16 @@ class Peer:
     def gossip(self, flags: int, *about: Peer) -> None:
         """Send a heartbeat in which the nodes ``about`` have these flags."""
         entries = [
-            Gossip(each.id.encode(), 0, 0, each.host.encode(), each.port, each.bus_port, flags)
+            Gossip(
+                each.id.encode(),
+                0,
+                0,
+                each.host.encode(),
+                each.port,
+                each.bus_port,
+                flags,
+                each.tls_port,
+            )
             for each in about
         ]
         self.send(messages.PING, Heartbeat(tuple(entries)))

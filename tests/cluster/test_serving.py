@@ -125,6 +125,31 @@ def test_tls_and_plaintext_clients_are_each_given_their_own_port() -> None:
         assert b":%d@" % port in client("CLUSTER", "NODES")
 
 
+@pytest.mark.parametrize("is_new", [False, True], ids=["unreachable", "new"])
+def test_the_tls_port_of_a_silent_node_is_learned_from_gossip(is_new: bool) -> None:
+    node = Node("primary_a")
+    silent = node.replica_a1
+    node.time_out(silent)
+    if is_new:
+        silent.id = "9" * 40
+    silent.tls_port = 7443
+    node.primary_b.gossip(0, silent)
+    secure = node.client.another()
+    secure.session.address = Address("127.0.0.1:50001", "127.0.0.1:6380", tls=True)
+    for client, port in ((node.client, silent.port), (secure, silent.tls_port)):
+        assert f"{silent.id} {silent.host}:{port}@" in client("CLUSTER", "NODES").decode()
+
+
+def test_gossip_passes_on_both_client_ports() -> None:
+    node = Node("primary_a")
+    suspect = node.replica_a1
+    suspect.tls_port = 7443
+    suspect.ping()
+    node.time_out(suspect)  # Every heartbeat mentions the suspected nodes.
+    [entry] = [each for each in node.primary_b.ping().body.gossip if each.node_id == suspect.id]
+    assert (entry.port, entry.other_port) == (suspect.port, suspect.tls_port)
+
+
 # Replicas
 
 
