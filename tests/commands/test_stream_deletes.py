@@ -128,7 +128,7 @@ def test_acked_deletes_if_there_are_no_groups(client: EngineClient) -> None:
 def test_delref_removes_references_to_deleted_entries(two_groups: EngineClient) -> None:
     """DELREF removes an already deleted entry from the pending lists.
 
-    The expected reply, -1, is what Redis' documentation suggests.
+    As in Redis 8.8, XACKDEL does so only if the entry is pending in the group that it names.
     """
     client = two_groups
     client("XDEL", "s", "1-0", "2-0")
@@ -136,6 +136,8 @@ def test_delref_removes_references_to_deleted_entries(two_groups: EngineClient) 
     assert state(client) == (0, 1, 1)
     client("XACK", "s", "g", "2-0")
     assert client("XACKDEL", "s", "g", "DELREF", "IDS", 1, "2-0") == [-1]
+    assert state(client) == (0, 0, 1)
+    assert client("XACKDEL", "s", "h", "DELREF", "IDS", 1, "2-0") == [1]
     assert state(client) == (0, 0, 0)
 
 

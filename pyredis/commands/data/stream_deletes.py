@@ -88,16 +88,16 @@ def xackdel(ctx: Context, key: bytes, name: bytes, *args: bytes) -> Reply:
         return [_NOTHING] * len(ids)
     replies: list[Reply] = []
     length = stream.length
-    acknowledged = forgotten = 0
-    affects_others = policy == DELETE_REFERENCES and len(stream.groups) > 1
+    acknowledged = 0
     for entry_id in exact_ids(ids):
-        pending = group.forget(entry_id)
-        if pending:
-            acknowledged += 1
-        if affects_others and (pending or entry_id not in stream):
-            forgotten += stream.forget(entry_id)
-        replies.append(_delete(stream, entry_id, policy) if pending else _NOTHING)
-    _record_changes(ctx, key, acknowledged or forgotten, has_deleted=stream.length < length)
+        if not group.forget(entry_id):
+            replies.append(_NOTHING)
+            continue
+        acknowledged += 1
+        if policy == DELETE_REFERENCES:
+            stream.forget(entry_id)
+        replies.append(_delete(stream, entry_id, policy))
+    _record_changes(ctx, key, acknowledged, has_deleted=stream.length < length)
     return replies
 
 
