@@ -18,6 +18,7 @@ from compat.replies import is_error, items
 from compat.specs import docs_facts, info_facts
 from pyredis.commands.data.strings import COMPARISONS
 from pyredis.data.structures.lists import List
+from pyredis.data.structures.streams import Stream
 
 
 @dataclass(frozen=True)
@@ -113,6 +114,7 @@ def sent(argv: list[bytes], data: dict[bytes, Any], queued: bool) -> bool:
         or _is_mishandled_set(argv)
         or _from_the_end(argv)
         or _refills_lists(argv, data)
+        or _may_only_forget(argv, data)
     )
 
 
@@ -171,6 +173,19 @@ def _may_only_grow(argv: list[bytes], data: dict[bytes, Any]) -> bool:
         if bits:
             grows |= int(offset) * (int(bits) if scaled else 1) + int(bits) > size_bits
     return grows
+
+
+def _may_only_forget(argv: list[bytes], data: dict[bytes, Any]) -> bool:
+    """Detect XDELEX with DELREF on a stream in which a deleted entry is still pending.
+
+    Redis removes such a reference, but neither counts nor propagates that change.
+    """
+    words = [arg.upper() for arg in argv]
+    if words[:1] != [b"XDELEX"] or b"DELREF" not in words:
+        return False
+    stream = data.get(argv[1])
+    groups = stream.groups.values() if isinstance(stream, Stream) else ()
+    return any(entry_id not in stream for group in groups for entry_id, _ in group.pending.items())
 
 
 def _refills_lists(argv: list[bytes], data: dict[bytes, Any]) -> bool:

@@ -24,7 +24,7 @@ from pyredis.config.config import Config
 from pyredis.data.datatypes.digest import Digest
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.structures.hashes import Hash
-from pyredis.data.structures.sets import Set
+from pyredis.data.structures.sets import HASHTABLE, LISTPACK, Set, is_integer
 from pyredis.data.structures.streams import Stream
 from pyredis.persistence.rdb.payload import dump, restore
 from pyredis.protocol.specs.families import FAMILIES
@@ -64,6 +64,7 @@ def is_defined(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bo
     * the order of SORT BY nosort on a set, and of equal weights in SORT with ALPHA and BY.
 
     In a transaction (``queued``) the data is not known yet, so none of these is sent.
+    ``_has_open_encoding`` describes a further case.
     """
     word = argv[0].upper() if argv else b""
     if word in (b"RANDOMKEY", b"SCAN", b"RESTORE", b"RESTORE-ASKING"):
@@ -75,6 +76,8 @@ def is_defined(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bo
             return False
         if _nosort(words, argv):
             return not queued and not isinstance(data.get(argv[1]), Set)
+    if word in (b"SUNIONSTORE", b"SDIFFSTORE"):
+        return not any(_has_open_encoding(data.get(key)) for key in argv[2:])
     if word == b"XADD" and b"*" in argv[2:]:  # a time-based ID
         return False
     if word in _UNSUBSCRIBES or (
@@ -95,6 +98,20 @@ def _nosort(words: list[bytes], argv: list[bytes]) -> bool:
     return any(
         word == b"BY" and b"*" not in pattern
         for word, pattern in zip(words[2:-1], argv[3:], strict=True)
+    )
+
+
+def _has_open_encoding(source: object) -> bool:
+    """Return whether the order of a hash table can decide the encoding of a set stored from it.
+
+    The result begins as an intset. If integers fill that first, it becomes a hash table. If another
+    member comes earlier, it becomes a listpack.
+    """
+    return (
+        isinstance(source, Set)
+        and source.form == HASHTABLE
+        and any(map(is_integer, source.members))
+        and Set.of(source.members, Config()).form == LISTPACK
     )
 
 

@@ -22,7 +22,7 @@ from compat.replies import parse_all
 from compat.servers import Follower
 from pyredis.commands.table import command_table
 from pyredis.persistence.rdb.payload import dump
-from tests.support import ROOT
+from tests.support import ROOT, EngineClient
 
 SEQUENCES = 60
 
@@ -65,6 +65,35 @@ def test_the_next_client_waits_for_threaded_commands_without_replies(
     lines = ["VADD vectors VALUES 2 1 0 a", "CLIENT REPLY OFF", *searches, "SET k 1", "@2 GET k"]
     (steps,) = read("\n".join(lines))
     tester.run(steps, small=False)
+
+
+@pytest.mark.parametrize("policy", ["KEEPREF", "DELREF", "ACKED"])
+@pytest.mark.parametrize("command", ["XDELEX s", "XACKDEL s reader", "XACKDEL s other"])
+def test_references_to_a_deleted_entry_cause_no_difference(
+    tester: DifferentialTester, command: str, policy: str
+) -> None:
+    (steps,) = read(f"""
+        XADD s 1 a 1
+        XGROUP CREATE s reader 0
+        XGROUP CREATE s other 0
+        XREADGROUP GROUP reader c STREAMS s >
+        XDEL s 1
+        {command} {policy} IDS 1 1
+        XPENDING s reader
+    """)
+    tester.run(steps, small=False)
+
+
+@pytest.mark.parametrize(
+    ("members", "is_defined"), [("1 a", False), ("1 2", True), (f"1 {'a' * 65}", True)]
+)
+def test_a_set_is_not_stored_if_hash_order_decides_its_encoding(
+    client: EngineClient, members: str, is_defined: bool
+) -> None:
+    client("CONFIG", "SET", "set-max-intset-entries", 0, "set-max-listpack-entries", 0)
+    client("SADD", "source", *members.split())
+    argv, data = [b"SUNIONSTORE", b"result", b"source"], client.session.db.data
+    assert undefined.is_defined(argv, data, gone=False, queued=False) == is_defined
 
 
 def test_a_difference_is_found(tester: DifferentialTester) -> None:
