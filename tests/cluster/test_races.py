@@ -39,6 +39,27 @@ def test_a_late_claim_of_the_old_owner_takes_no_keys(seed: int) -> None:
     run(WRITERS + text, seed)
 
 
+@pytest.mark.parametrize(("power_cut_ms", "is_mark_lost"), [(3010, True), (4500, False)])
+def test_a_power_cut_that_loses_the_importing_mark_loses_the_moved_keys(
+    power_cut_ms: int, is_mark_lost: bool
+) -> None:
+    """Redis 8.8 does not sync the mark either, and deletes the keys of a foreign slot at start."""
+    text = f"""
+        config *: appendonly yes
+        config *: appendfsync always
+        load x to slot 0 rate 20 from 2s until 2900ms mix none
+        at 3s reshard 0 to b1 steps 4
+        at {power_cut_ms}ms power-off b1
+        at {power_cut_ms + 100}ms start b1
+        expect at 5s b1: DBSIZE == {0 if is_mark_lost else 1}
+        end 5s
+    """
+    simulation = run(text, seed=2)  # With this seed, a rename that is not synced is lost.
+    key = simulation.clients["x"].ledger.key
+    assert simulation.nodes["b1"].discards_at_start(key) == is_mark_lost
+    assert not simulation.nodes["a1"].discards_at_start(key)
+
+
 def test_a_slot_can_go_back_at_once() -> None:
     text = """
         set ha-extensions keep-keys

@@ -97,6 +97,8 @@ class RestartCheck:
         self._checkers.checks_made["restart"] += 1
         loaded = ledgers(node.engine)
         for client, ledger in last_exit.ledgers.items():
+            if client in self._clients and node.discards_at_start(self._clients[client].ledger.key):
+                continue  # The files are not at fault. The check ``lost-write`` judges this loss.
             kept = from_ledger(loaded.get(client, b""))
             last_kept = kept.bit_length() - 1
             missing = list(numbers(from_ledger(ledger) & ~kept))

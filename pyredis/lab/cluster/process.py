@@ -15,6 +15,7 @@ from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.kinds import decode, encode
 from pyredis.lab.nodes.server import DataProgram, SimDataNode
+from pyredis.protocol.hash_slots import slot_of
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
 if TYPE_CHECKING:
@@ -45,6 +46,17 @@ class SimClusterNode(SimDataNode):
         self.decisions.append((self.world.now_us, decision))
         if self.on_decision is not None:
             self.on_decision(self, decision)
+
+    def discards_at_start(self, key: bytes) -> bool:
+        """Return whether this primary has neither the key's slot nor a mark that it imports it.
+
+        As in Redis, that mark is not synced at once, so a power cut can lose it.
+        """
+        cluster, slot = self.cluster, slot_of(key)
+        if cluster.myself.is_replica or "keep-keys" in cluster.settings.ha_extensions:
+            return False
+        is_foreign = cluster.table.owners[slot] not in (None, cluster.myself)
+        return is_foreign and slot not in cluster.importing
 
     @property
     def cluster(self) -> Cluster:

@@ -80,6 +80,10 @@ class SimDataNode(SimNode):
         stream = self.parts.replication.history
         return stream.replid, stream.offset
 
+    def discards_at_start(self, key: bytes) -> bool:
+        """Return whether the server must delete this key if it finds it in its files."""
+        return False
+
     def count(self, what: str) -> int:
         """Return the "full-syncs" or "partial-syncs" that this node has served, across restarts."""
         full = what == "full-syncs"

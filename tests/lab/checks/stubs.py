@@ -128,6 +128,9 @@ class StubDataNode(StubHost):
         )
         self.server = Stub(engine=self.engine, parts=self.parts)
 
+    def discards_at_start(self, key: bytes) -> bool:
+        return False
+
     def hold(self, *numbers: int, client: str = "w") -> None:
         """Make the server have exactly these writes of a client, out of the numbers 0 to 15."""
         key = f"ledger:{client}".encode()
