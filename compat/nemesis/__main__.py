@@ -1,7 +1,7 @@
 """Test Sentinel, cluster and Raft processes under random faults, and compare with Redis 8.8.
 
     python -m compat.nemesis                             one seed of each kind, on both
-    python -m compat.nemesis --seeds 1..10 --jobs 4      the table in the manual
+    python -m compat.nemesis --seeds 1..4 --jobs 4       a table like that in the manual
     python -m compat.nemesis --kind cluster --side mixed --faults reshard,kill-primary -v
 
 It needs Linux, root and iproute2. All sides get the same schedule of faults, which depends on the
