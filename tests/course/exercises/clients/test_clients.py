@@ -218,13 +218,15 @@ def test_graded_clients_share_nothing_and_cannot_reach_the_simulator(
     ("command", "says"),
     [
         (("EVAL", "return string.find(('a'):rep(99), ('.-'):rep(20) .. 'b')", 0), "CPU time"),
-        (("EVAL", "for i = 1, 9 do redis.call('SETRANGE', i, 5e8, 'x') end", 0), "internal error"),
+        (("SETRANGE", "large", 500_000_000, "x"), "internal error"),
     ],
 )
 def test_an_expensive_command_costs_only_the_later_levels(
     command: tuple[object, ...], says: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(batch, "_SERVERS_CPU_S", 3)
+    # The first allocation must fail, since filling the memory could exceed the CPU time instead.
+    monkeypatch.setattr(batch, "_SERVERS_MEMORY_MB", 400)
     code = f"""
 import lab
 async def increment():
