@@ -30,6 +30,7 @@ class _Exit(NamedTuple):
     """The state of a server when its process ended."""
 
     ledgers: dict[str, bytes]  # by client
+    foreign_ledgers: set[str]  # the clients whose key is in a slot of another server
     disk: NodeDisk
     has_current_files: bool  # they do not date from before its last full sync
     is_aof_delayed: bool  # the AOF buffer was not empty
@@ -62,6 +63,7 @@ class RestartCheck:
         )
         self._exits[node.name] = _Exit(
             ledgers=ledgers(node.engine),
+            foreign_ledgers=self._foreign_ledgers(node),
             disk=node.disk,
             has_current_files=has_current_files,
             is_aof_delayed=aof.feed.buffered_bytes > 0,
@@ -96,8 +98,10 @@ class RestartCheck:
             return
         self._checkers.checks_made["restart"] += 1
         loaded = ledgers(node.engine)
+        # Only a power cut can make the slots of the new process differ from those of the last one.
+        discarded = self._foreign_ledgers(node) if node.lost_power else last_exit.foreign_ledgers
         for client, ledger in last_exit.ledgers.items():
-            if client in self._clients and node.discards_at_start(self._clients[client].ledger.key):
+            if client in discarded:
                 continue  # The files are not at fault. The check ``lost-write`` judges this loss.
             kept = from_ledger(loaded.get(client, b""))
             last_kept = kept.bit_length() - 1
@@ -115,6 +119,11 @@ class RestartCheck:
                     "and shut down cleanly",
                 )
             self._check_fsync_policy(node, client, missing)
+
+    def _foreign_ledgers(self, node: SimDataNode) -> set[str]:
+        """Return the clients whose key a start with the server's present slots would delete."""
+        clients = self._clients.items()
+        return {name for name, client in clients if node.discards_at_start(client.ledger.key)}
 
     def _is_erased(self, node: SimDataNode) -> bool:
         return self._exits[node.name].disk is not node.disk

@@ -214,6 +214,19 @@ class TestRestart:
         run.a.saved_all = True
         assert restart_a(run, is_erased=True) == SKIPPED
 
+    @pytest.mark.parametrize(
+        ("is_foreign_at_exit", "lost_power", "result"),
+        [(True, False, PASSED), (False, True, PASSED), (False, False, unsynced("0.000", "always"))],
+    )
+    def test_only_a_power_cut_may_make_a_slot_foreign(
+        self, run: StubRun, is_foreign_at_exit: bool, lost_power: bool, result: str
+    ) -> None:
+        enable_aof(run.a, "always")
+        run.a.lost_power = lost_power
+        answers = iter([is_foreign_at_exit, True])  # at the exit, and after the start
+        run.a.discards_at_start = lambda key: next(answers)
+        assert restart_a(run) == result
+
     # The fsync policy. The end of a process alone loses nothing that was written.
 
     def test_a_kill_with_everysec(self, run: StubRun) -> None:
