@@ -37,8 +37,11 @@ class GroupRecord:
     tilt_us: int = 0  # the end of the last justified TILT
     tilt_before_sdown_us: int = 0  # the same, of a Sentinel that did not see the primary as SDOWN
     watched_us: dict[str, int] = field(default_factory=dict)  # by Sentinel: start of monitoring
-    # By Sentinel ID: the address of each node that it has known since its last reset.
+    # By Sentinel ID: the address of each node that it has known since its last reset, or that it
+    # has had the time to discover.
     addresses: dict[str, dict[str, str]] = field(default_factory=dict)
+    # By Sentinel ID and replica: since when the primary's INFO would name this unknown replica.
+    discoverable_us: dict[tuple[str, str], int] = field(default_factory=dict)
 
 
 class GroupView(NamedTuple):
@@ -104,6 +107,11 @@ class GroupView(NamedTuple):
             case ["slave", host, port, "connected", *_]:
                 return self.run.node_at(host, port) == primary
         return False
+
+    def is_discoverable(self, node: SimDataNode, group: Group) -> bool:
+        """Return whether one Sentinel's primary is in this view, and has a server as a replica."""
+        primary = self._name_of(group)
+        return self.run.nodes.get(primary) in self.nodes and self.follows(node, primary)
 
     def latest_primary(self) -> SimDataNode | None:
         """Return the primary with the greatest config epoch, or None if no node has its address."""

@@ -166,6 +166,25 @@ class GroupLiveness:
                 if not group.primary.is_down:
                     record.tilt_before_sdown_us = record.tilt_us
         record.addresses = seen
+        self._limit_discovery(record)
+
+    def _limit_discovery(self, record: GroupRecord) -> None:
+        """Record a replica as known to each Sentinel that has had an INFO period to discover it."""
+        now_us = self._world.now_us
+        view = self._views.of(record, self._faults.stable(now_us - PERIOD_US))
+        discoverable_us = {}
+        for node, group in view.groups.items():
+            my_id = node.sentinel.settings.my_id
+            seen = record.addresses[my_id]
+            limit_us = group.shared.periods.info_ms * US_PER_MS + SLACK_US
+            for server in view.nodes:
+                if server.name in seen or not view.is_discoverable(server, group):
+                    continue
+                since_us = record.discoverable_us.get((my_id, server.name), now_us)
+                discoverable_us[my_id, server.name] = since_us
+                if now_us - since_us > limit_us:
+                    seen[server.name] = server.host.address
+        record.discoverable_us = discoverable_us
 
     def _check_recovery(self, running: GroupView, *, is_last: bool = False) -> None:
         """Check that a group has a writable primary and its members agree, once that is due.
@@ -234,7 +253,7 @@ class GroupLiveness:
         return self._can_promote(view, replicas, failed_us)
 
     def _cannot_find(self, view: GroupView, node: SimSentinelNode, server: SimDataNode) -> bool:
-        """Return whether a Sentinel has never known a server at its present address.
+        """Return whether a Sentinel has had no chance to know a server at its present address.
 
         Only the primary's INFO names replicas; as in Redis, Sentinels do not tell each other.
         """

@@ -11,7 +11,7 @@ from pyredis.sentinel.model.events import (
     ReplicaAdded,
 )
 from tests.lab.checks.sentinels import SentinelRun
-from tests.lab.checks.stubs import DOWN, MS, NOW, PASSED, PAUSED, SKIPPED, S, StubDataNode
+from tests.lab.checks.stubs import DOWN, MS, NOW, PASSED, PAUSED, SKIPPED, UP, S, StubDataNode
 
 TICK_US = NOW + S  # the first periodic check; the others follow every second
 # The bounds, with down-after 2 s, failover-timeout 5 s, INFO every 5 s and elections of 3 s
@@ -405,6 +405,35 @@ class TestPrimaryThatStaysDown:
         run.c.host.powered = False
         run.world.run(TICK_US)
         assert run.result("liveness") == UNREACHED
+
+
+class TestUndiscoveredReplicas:
+    """Only t does not know b and c. It asks the primary for INFO every 5 s."""
+
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: SentinelRun) -> None:
+        run.t.group.replicas = []
+        run.decide(run.t, GroupReset)
+
+    def violations_after_a_kill(self, run: SentinelRun, killed_us: int) -> list[str]:
+        run.world.run(killed_us)
+        run.a.state = DOWN
+        run.a.fault_free_us = 50 * S  # so that the bound has passed
+        run.world.run(killed_us + S)
+        return run.violations
+
+    def test_are_an_excuse_within_the_period_and_the_slack(self, run: SentinelRun) -> None:
+        assert not self.violations_after_a_kill(run, TICK_US + 6 * S)
+
+    def test_are_no_excuse_after_that(self, run: SentinelRun) -> None:
+        assert self.violations_after_a_kill(run, TICK_US + 7 * S) == [UNREACHED]
+
+    def test_a_fault_restarts_the_count(self, run: SentinelRun) -> None:
+        run.world.run(TICK_US + 3 * S)
+        run.t.state = PAUSED
+        run.world.run(TICK_US + 4 * S)
+        run.t.state = UP
+        assert not self.violations_after_a_kill(run, TICK_US + 11 * S)
 
 
 class TestForgottenServer:
