@@ -134,7 +134,7 @@ class Leader:
         for at, argv in enumerate(commands):
             db, queued = session.db, session.multi is not None
             gone = bool(db.expires) and min(db.expires.values()) <= self.clock.time_ms
-            fit = _is_comparable(argv, db.data, gone, queued)
+            fit = _is_comparable(argv, db.data, engine.config, gone, queued)
             if not fit or (db.waiting and serves(argv, db.waiting)):
                 commands[at] = argv = [b"PING"]
             check = None if queued else claim(argv, db, engine.config, not self.is_dirty)
@@ -180,13 +180,17 @@ class Leader:
         return [ks.dirty, ks.hits, ks.misses, ks.expired]
 
 
-def _is_comparable(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bool) -> bool:
+def _is_comparable(
+    argv: list[bytes], data: dict[bytes, Any], config: Config, gone: bool, queued: bool
+) -> bool:
     """Return whether a request, with any commands its script calls, is defined on both servers."""
     called, _several = inside(argv)
     return (
-        is_defined(argv, data, gone, queued)
+        is_defined(argv, data, config, gone, queued)
         and sent(argv, data, queued or gone)  # in both cases the data may still change
-        and all(is_defined(each, data, gone, True) and sent(each, data, True) for each in called)
+        and all(
+            is_defined(each, data, config, gone, True) and sent(each, data, True) for each in called
+        )
     )
 
 

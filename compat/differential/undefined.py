@@ -53,7 +53,9 @@ def name(argv: list[bytes]) -> bytes:
     return word
 
 
-def is_defined(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bool) -> bool:
+def is_defined(
+    argv: list[bytes], data: dict[bytes, Any], config: Config, gone: bool, queued: bool
+) -> bool:
     """Return whether a command's effect on this data is defined. Other commands are not sent.
 
     The following are undefined:
@@ -77,7 +79,7 @@ def is_defined(argv: list[bytes], data: dict[bytes, Any], gone: bool, queued: bo
         if _nosort(words, argv):
             return not queued and not isinstance(data.get(argv[1]), Set)
     if word in (b"SUNIONSTORE", b"SDIFFSTORE"):
-        return not any(_has_open_encoding(data.get(key)) for key in argv[2:])
+        return not _has_open_encoding([data.get(key) for key in argv[2:]], config)
     if word == b"XADD" and b"*" in argv[2:]:  # a time-based ID
         return False
     if word in _UNSUBSCRIBES or (
@@ -101,17 +103,19 @@ def _nosort(words: list[bytes], argv: list[bytes]) -> bool:
     )
 
 
-def _has_open_encoding(source: object) -> bool:
-    """Return whether the order of a hash table can decide the encoding of a set stored from it.
+def _has_open_encoding(sources: list[object], config: Config) -> bool:
+    """Return whether the order of a hash table can decide the encoding of a set stored from these.
 
     The result begins as an intset. If integers fill that first, it becomes a hash table. If another
     member comes earlier, it becomes a listpack.
     """
-    return (
-        isinstance(source, Set)
-        and source.form == HASHTABLE
-        and any(map(is_integer, source.members))
-        and Set.of(source.members, Config()).form == LISTPACK
+    sets = [each for each in sources if isinstance(each, Set)]
+    integers = {member for each in sets for member in each.members if is_integer(member)}
+    return len(integers) > config.set_max_intset_entries and any(
+        each.form == HASHTABLE
+        and {is_integer(member) for member in each.members} == {True, False}
+        and Set.of(each.members, config).form == LISTPACK
+        for each in sets
     )
 
 

@@ -21,6 +21,7 @@ from compat.differential.tester import Difference, DifferentialTester
 from compat.replies import parse_all
 from compat.servers import Follower
 from pyredis.commands.table import command_table
+from pyredis.config.config import Config
 from pyredis.persistence.rdb.payload import dump
 from tests.support import ROOT, EngineClient
 
@@ -85,15 +86,18 @@ def test_references_to_a_deleted_entry_cause_no_difference(
 
 
 @pytest.mark.parametrize(
-    ("members", "is_defined"), [("1 a", False), ("1 2", True), (f"1 {'a' * 65}", True)]
+    ("members", "intset_entries", "is_defined"),
+    [("1 a", 0, False), ("1 a", 1, True), ("1 2", 0, True), (f"1 {'a' * 65}", 0, True)],
 )
 def test_a_set_is_not_stored_if_hash_order_decides_its_encoding(
-    client: EngineClient, members: str, is_defined: bool
+    client: EngineClient, members: str, intset_entries: int, is_defined: bool
 ) -> None:
     client("CONFIG", "SET", "set-max-intset-entries", 0, "set-max-listpack-entries", 0)
     client("SADD", "source", *members.split())
     argv, data = [b"SUNIONSTORE", b"result", b"source"], client.session.db.data
-    assert undefined.is_defined(argv, data, gone=False, queued=False) == is_defined
+    config = Config()
+    config.set_max_intset_entries = intset_entries
+    assert undefined.is_defined(argv, data, config, gone=False, queued=False) == is_defined
 
 
 def test_a_difference_is_found(tester: DifferentialTester) -> None:
