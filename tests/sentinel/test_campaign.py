@@ -224,3 +224,27 @@ def test_of_two_servers_that_restarted_as_primaries_the_empty_one_may_be_selecte
     outcome = Runner(SENTINELS).run(random_scenario(seed), seed)
     assert outcome.succeeded, outcome.violations[0]
     assert any("b was promoted" in each.why for each in outcome.lost)
+
+
+@pytest.mark.slow
+def test_after_tilt_an_empty_server_is_preferred_to_a_replica_that_seems_outdated() -> None:
+    """Redis 8.8 also counts from the late SDOWN, promotes c, and loses all writes."""
+    scenario = parse_scenario("""
+        nodes a b c
+        config b: replicaof {a}
+        config *: repl-diskless-sync-delay 0
+        sentinels s t
+        monitor mymaster a quorum 2 down-after 1s failover-timeout 3s
+        load w to mymaster rate 10 from 1s until 14s
+        at 100ms c: REPLICAOF a
+        at 11s pause {s,t}
+        at 14s resume {s,t}
+        at 15s kill {a,c}
+        at 15s erase c
+        at 16s start c   # It returns as a primary, which has no link that could be down.
+        expect primary mymaster == c
+        end 65s
+    """)
+    outcome = Runner(SENTINELS).run(scenario, 1)
+    assert outcome.succeeded, outcome.violations[0]
+    assert {each.cause for each in outcome.lost} == {"passed-over"}

@@ -6,7 +6,8 @@ reachable from before the failover began. The model does not take the leader's w
 replica. But one that the leader itself found eligible counts too, whatever faults it has had.
 
 After a restart of a primary, its replicas can have different histories. Redis still takes the
-greater offset, so the other replica could not have been promoted.
+greater offset, so the other replica could not have been promoted. Nor could a replica that lost its
+link long before the leader's SDOWN, even if only TILT or the leader's restart made that SDOWN late.
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ _RECONNECT_US: Final = 4 * US_PER_S  # time until a replica that has returned is
 # The greatest age of an eligible replica's INFO, with the primary down and with it up.
 _INFO_AGE_ODOWN_US: Final = 5 * US_PER_S
 _INFO_AGE_US: Final = 30 * US_PER_S
+_LINK_DOWN_FACTOR: Final = 10  # A replica may have lost its link 10 x down-after before SDOWN.
 
 
 class _Selection(NamedTuple):
@@ -55,6 +57,23 @@ class _Selection(NamedTuple):
         """Whether the leader chooses as Redis does, by priority and offset alone."""
         return "best-copy" not in self.leader.sentinel.settings.ha_extensions
 
+    @property
+    def down_after_us(self) -> int:
+        """The leader's down-after for the group, or 0 if it no longer monitors it."""
+        group = self.leader.sentinel.groups.get(self.group)
+        return 0 if group is None else group.settings.down_after_ms * US_PER_MS
+
+    @property
+    def sdown_us(self) -> int:
+        """When the leader last marked the primary as SDOWN, or else when the failover started."""
+        times = (
+            time_us
+            for time_us, event in self.leader.decisions
+            if isinstance(event, MarkedSdown)
+            and (event.group, event.member.role) == (self.group, Role.PRIMARY)
+        )
+        return max((each for each in times if each <= self.begun_us), default=self.begun_us)
+
 
 class SentinelFailoverModel(FailoverModel):
     """The rules that explain Sentinel's promotions to the checker of lost writes."""
@@ -66,14 +85,20 @@ class SentinelFailoverModel(FailoverModel):
         super().__init__(run)
         self._used: set[_Selection] = set()  # those that have explained a promotion
         self._replids: dict[str, list[tuple[int, str]]] = {}  # by server: since when, and which
+        # By server: since when, and whether it has lost an established link to its primary.
+        self._link_losses: dict[str, list[tuple[int, bool]]] = {}
 
     def on_batch(self, node: SimDataNode) -> None:
-        """Also record a change of the server's replication ID."""
+        """Also record a change of the server's replication ID, or of its link to a primary."""
         super().on_batch(node)
         replid = node.parts.replication.history.replid
         changes = self._replids.setdefault(node.name, [])
         if not changes or changes[-1][1] != replid:
             changes.append((self.run.world.now_us, replid))
+        is_lost = node.parts.replication.replica.down_since_ms is not None
+        losses = self._link_losses.setdefault(node.name, [])
+        if not losses or losses[-1][1] != is_lost:
+            losses.append((self.run.world.now_us, is_lost))
 
     def _replid_at(self, node: SimDataNode, time_us: int) -> str:
         """Return the replication ID that a server had at an earlier time."""
@@ -190,23 +215,21 @@ class SentinelFailoverModel(FailoverModel):
             and each.engine.config.replica_priority != 0
             and self.faults.fault_free_since_us(each, [selection.leader]) <= max(0, healthy_by_us)
             and each.last_command_us <= healthy_by_us
+            and not self._is_outdated(each, selection)
         ]
+
+    def _is_outdated(self, node: SimDataNode, selection: _Selection) -> bool:
+        """Return whether a replica had been without its link for too long when it was judged."""
+        limit_us = selection.sdown_us - _LINK_DOWN_FACTOR * selection.down_after_us
+        for since_us, is_lost in reversed(self._link_losses.get(node.name, [])):
+            if since_us <= selection.time_us:
+                return is_lost and since_us < limit_us
+        return False
 
     def _suspected_us(self, selection: _Selection) -> int:
         """Return the earliest time at which a fault can have caused this failover's SDOWN."""
-        group = selection.leader.sentinel.groups.get(selection.group)
-        down_after_us = 0 if group is None else group.settings.down_after_ms * US_PER_MS
-        times = (
-            time_us
-            for time_us, event in selection.leader.decisions
-            if isinstance(event, MarkedSdown)
-            and (event.group, event.member.role) == (selection.group, Role.PRIMARY)
-        )
-        sdown_us = max(
-            (each for each in times if each <= selection.begun_us), default=selection.begun_us
-        )
         # SDOWN takes one down-after. The rest allows for the next PING, and for a new link.
-        return sdown_us - 2 * down_after_us - US_PER_S
+        return selection.sdown_us - 2 * selection.down_after_us - US_PER_S
 
     def _sentinels(self) -> list[SimSentinelNode]:
         return [cast(SimSentinelNode, self.run.servers[name]) for name in self.run.monitors()]

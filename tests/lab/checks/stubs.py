@@ -119,6 +119,7 @@ class StubDataNode(StubHost):
             divergence=Stub(is_detected=False),
             address=None,
             link_up=False,
+            replica=Stub(down_since_ms=None),
             incoming_snapshot=None,
             failover=Stub(active=False),
         )

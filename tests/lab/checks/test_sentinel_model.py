@@ -172,6 +172,25 @@ class TestPromotion:
         election = election_of_b(run)
         assert election == NO_OTHER_CANDIDATE
 
+    @pytest.mark.parametrize(
+        ("lost_us", "restored_us", "expected"),
+        [
+            (68 * S, NOW, C_WAS_CANDIDATE),
+            (68 * S - 1, NOW, NO_OTHER_CANDIDATE),
+            (68 * S - 1, 80 * S, C_WAS_CANDIDATE),
+        ],
+    )
+    def test_a_link_may_be_down_for_ten_times_down_after_before_sdown(
+        self, run: SentinelRun, lost_us: int, restored_us: int, expected: ElectionRecord
+    ) -> None:
+        model = failover(run)
+        for time_us, down_since_ms in ((lost_us, lost_us // 1000), (restored_us, None)):
+            run.world.now_us = time_us
+            run.c.replication.replica.down_since_ms = down_since_ms
+            model.on_batch(run.c)
+        run.world.now_us = NOW
+        assert model.election(run.b, old=run.a, since_us=0) == expected
+
     def test_old_faults_and_routes_to_others_do_not_matter(self, run: SentinelRun) -> None:
         run.route(run.c, run.s).fault_free_us = 86 * S
         run.c.last_command_us = 86 * S
