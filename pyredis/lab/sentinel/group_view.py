@@ -118,6 +118,18 @@ class GroupView(NamedTuple):
         latest = max(self.groups.values(), key=lambda group: group.config_epoch)
         return self.run.nodes.get(self._name_of(latest))
 
+    def left_behind(self) -> dict[SimSentinelNode, Group]:
+        """Return the Sentinels that monitor an unused address, while others have found the primary.
+
+        Only those with the latest config epoch count, since a hello message corrects the rest.
+        """
+        epoch = max(group.config_epoch for group in self.groups.values())
+        latest = {node: each for node, each in self.groups.items() if each.config_epoch == epoch}
+        lost = {
+            node: each for node, each in latest.items() if self._name_of(each) not in self.run.nodes
+        }
+        return lost if lost != latest else {}
+
     def _name_of(self, group: Group) -> str:
         return self.run.node_at(group.announced_primary.host, str(group.announced_primary.port))
 

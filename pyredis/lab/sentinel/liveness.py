@@ -238,6 +238,10 @@ class GroupLiveness:
             each.state is not ProcessState.DOWN or each.fault_free_us > since_us for each in missing
         ):
             return False
+        if left_behind := view.left_behind():
+            # The primary has moved, and only the Sentinels that know its host name have followed.
+            # As in Redis, they neither correct the others nor vote for them.
+            return self._can_recover(view._replace(groups=left_behind), since_us)
         primary = view.latest_primary()
         # One Sentinel may win every election, so each must be able to find the replica.
         replicas = [

@@ -407,6 +407,27 @@ class TestPrimaryThatStaysDown:
         assert run.result("liveness") == UNREACHED
 
 
+class TestMovedPrimary:
+    """It has a new address, which some Sentinels have not found. The quorum is 2."""
+
+    @pytest.mark.parametrize("name", ["s", "u"])
+    def test_too_few_are_left_behind_to_elect_a_leader(self, run: SentinelRun, name: str) -> None:
+        getattr(run, name).group.primary.host = "gone"
+        run.world.run(TICK_US)
+        assert run.result("liveness") == SKIPPED
+
+    def test_enough_are_left_behind(self, run: SentinelRun) -> None:
+        run.t.group.primary.host = run.u.group.primary.host = "gone"
+        run.world.run(TICK_US)
+        assert run.violations == [outage("s names a, t names gone:6379, u names gone:6379")]
+
+    def test_a_later_config_epoch_must_correct_them(self, run: SentinelRun) -> None:
+        run.u.group.primary.host = "gone"
+        run.s.group.config_epoch = 1
+        run.world.run(TICK_US)
+        assert run.violations == [outage("s names a, t names a, u names gone:6379")]
+
+
 class TestUndiscoveredReplicas:
     """Only t does not know b and c. It asks the primary for INFO every 5 s."""
 
