@@ -248,3 +248,28 @@ def test_after_tilt_an_empty_server_is_preferred_to_a_replica_that_seems_outdate
     outcome = Runner(SENTINELS).run(scenario, 1)
     assert outcome.succeeded, outcome.violations[0]
     assert {each.cause for each in outcome.lost} == {"passed-over"}
+
+
+@pytest.mark.slow
+def test_a_primary_is_deposed_for_its_predecessor_which_is_still_a_primary() -> None:
+    """Redis 8.8 also promotes c, a and b in turn, and loses what c has accepted meanwhile."""
+    scenario = parse_scenario("""
+        nodes a b c
+        config {b,c}: replicaof {a}
+        config *: repl-diskless-sync-delay 0
+        config b: replica-priority 150
+        sentinels s
+        monitor mymaster a quorum 1 down-after 1s failover-timeout 1s
+        load w to c rate 10 from 9500ms until 10500ms
+        at 3s s: SENTINEL FAILOVER mymaster
+        expect at 6500ms primary mymaster == c
+        at 6500ms s: SENTINEL FAILOVER mymaster
+        expect at 9s primary mymaster == a
+        at 9s b: CONFIG SET replica-priority 50
+        at 10600ms kill a
+        expect primary mymaster == b
+        end 25s
+    """)
+    outcome = Runner(SENTINELS).run(scenario, 1)
+    assert outcome.succeeded, outcome.violations[0]
+    assert {each.cause for each in outcome.lost} == {"two-primaries"}

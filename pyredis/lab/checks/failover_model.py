@@ -148,6 +148,10 @@ class FailoverModel:
         """
         return None
 
+    def was_selected(self, name: str, since_us: int, until_us: int) -> bool:
+        """Return whether a failover last chose a server in this period, whatever its role was."""
+        return False
+
     def has_keys_on_one_node(self, client: SimClient) -> bool:
         """Return whether all keys of a simulated client must now be on one and the same primary."""
         return True

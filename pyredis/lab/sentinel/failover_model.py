@@ -125,6 +125,12 @@ class SentinelFailoverModel(FailoverModel):
         selection = self._selection(node, since_us + 1) or self._promoted_by_restart(node)
         return None if selection is None else self._election(node, selection)
 
+    def was_selected(self, name: str, since_us: int, until_us: int) -> bool:
+        """Return whether the latest selection of a server by any Sentinel was in this period."""
+        node = self.run.nodes.get(name)
+        selection = None if node is None else self._selection(node, since_us)
+        return selection is not None and selection.time_us < until_us
+
     def _promoted_by_restart(self, node: SimDataNode) -> _Selection | None:
         """Return the selection whose leader took a restart of ``node`` for its promotion, or None.
 

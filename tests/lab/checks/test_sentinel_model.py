@@ -123,6 +123,14 @@ class TestPromotion:
         election = election_of_b(run, selections=[], commands=[FAILOVER])
         assert election == ElectionRecord({"c": NOW}, FAILOVER, is_handover=True)
 
+    def test_a_selection_counts_only_for_its_server_and_time(self, run: SentinelRun) -> None:
+        model = failover(run)
+        assert model.was_selected("b", 91 * S, 91 * S + 1)
+        assert not model.was_selected("b", 0, 91 * S)
+        assert not model.was_selected("b", 91 * S + 1, NOW)
+        assert not model.was_selected("c", 0, NOW)
+        assert not model.was_selected("gone:6379", 0, NOW)
+
     def test_the_last_selection_counts(self, run: SentinelRun) -> None:
         election = election_of_b(
             run, selections=[selects("b", primary=member("c")), selects("b", 92 * S)]
