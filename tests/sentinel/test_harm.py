@@ -15,7 +15,7 @@ from pyredis.sentinel.model.attachment import Delay
 from pyredis.sentinel.model.events import SdownReason
 from pyredis.sentinel.model.failover import Selection
 from tests.soak import harm
-from tests.soak.harm import Effect, Result, Verdict, Write
+from tests.soak.harm import Result, Verdict, Write
 
 pytestmark = pytest.mark.slow
 
@@ -99,12 +99,18 @@ def test_a_tick_without_a_reply_is_lost_only_between_two_lost_ones(
     assert result.loses(Write("w", 1)) is is_lost
 
 
-def test_the_table_counts_a_gain_and_its_price() -> None:
-    scenario = pair(f"{BOTH_CRASH}at 8s start a")
-    plain, extended = (harm.run(scenario, 1, name) for name in ("none", "best-copy"))
-    assert list(harm.effects(plain, extended)) == [Effect.SAVES, Effect.LONGER]
-    assert list(harm.effects(extended, plain)) == [Effect.COSTS, Effect.SHORTER]
-    assert not list(harm.effects(plain, plain))
+def test_the_table_gives_sums() -> None:
+    writes = [Write("w", tick) for tick in range(120)]
+    large = Result(set(), set(writes[:117]), set(writes[110:]), set(), 2_000_000, "")
+    small = Result(set(), set(writes[:3]), set(writes[:1]), set(), 3_000_000, "")
+    assert harm.table_row("x", [large, small]) == "| x | 120 | 8 | 5 |"
+
+
+def test_the_table_counts_the_whole_loss_of_a_switch_just_before_the_load_ends() -> None:
+    """The old primary accepts writes for ten seconds, unless an extension demotes it earlier."""
+    scenario = harm.prolonged(pair("at 8s s: SENTINEL FAILOVER m"))
+    plain, extended = (harm.run(scenario, 1, name) for name in ("none", "early-demotion"))
+    assert len(plain.lost) > 5 * max(10, len(extended.lost))
 
 
 @pytest.mark.gate

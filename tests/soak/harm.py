@@ -2,7 +2,7 @@
 
     python -m tests.soak harm sentinels --seeds 1..500
     python -m tests.soak harm cluster --seeds 7..7 --show      print the scenario instead
-    python -m tests.soak harm cluster --seeds 1..100 --table   the gains and losses of each one
+    python -m tests.soak harm cluster --seeds 1..100 --table   the losses and outages with each one
 
 Each client follows every write with a WAIT for all replicas. A seed shows *harm* if, with
 ``ha-extensions all``, a confirmed write is lost that ``none`` keeps, or a group stays down that
@@ -18,7 +18,7 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from enum import Enum
@@ -52,9 +52,9 @@ _PATIENCE_S: Final = 60  # how long after its scenario a group may still recover
 _LONG_SHIFTS_MS: Final = (2000, -1000, 12_000, 1000, 4000, -300, -3000, 22_000)
 # Whether a vote is split depends on where a fault falls within the second between two PINGs.
 _SHIFTS_MS: Final = (*_LONG_SHIFTS_MS, *range(50, 1000, 50))
-# The table ignores smaller differences, which any change of timing causes.
-_WRITES_MIN: Final = 3
-_OUTAGE_MIN_US: Final = 500 * US_PER_MS
+_OUTAGE_MIN_US: Final = 500 * US_PER_MS  # Any change of timing causes shorter ones.
+# Redis' Sentinels demote a replaced primary after ten seconds, and it loses writes until then.
+_AFTERMATH_US: Final = 15 * US_PER_S
 
 
 def draw(kind: str, seed: int) -> Scenario:
@@ -254,44 +254,45 @@ def _search(kind: str, seeds: Sequence[int], jobs: int) -> int:
 # The table
 
 
-class Effect(Enum):
-    """How a run differs from that with ``none``. The values are the table's headings."""
-
-    SAVES = "fewer writes lost"
-    COSTS = "more writes lost"
-    SHORTER = "shorter outage"
-    LONGER = "longer outage"
+def prolonged(scenario: Scenario) -> Scenario:
+    """Return the scenario with clients that go on writing, so that its last fault shows in full."""
+    loads = tuple(load._replace(end_us=load.end_us + _AFTERMATH_US) for load in scenario.loads)
+    return replace(scenario, loads=loads, end_us=scenario.end_us + _AFTERMATH_US)
 
 
-def effects(plain: Result, extended: Result) -> Iterator[Effect]:
-    """Yield what an extension has gained or lost in one scenario."""
-    saved = len(plain.lost) - len(extended.lost)
-    if abs(saved) >= _WRITES_MIN:
-        yield Effect.SAVES if saved > 0 else Effect.COSTS
-    saved_us = plain.outage_us - extended.outage_us
-    if abs(saved_us) >= _OUTAGE_MIN_US:
-        yield Effect.SHORTER if saved_us > 0 else Effect.LONGER
+def table_row(label: str, results: Sequence[Result]) -> str:
+    """Return a row of the table, with the sums over these runs."""
+    lost = sum(len(each.lost) for each in results)
+    confirmed = sum(len(each.lost & each.confirmed) for each in results)
+    outage_s = sum(each.outage_us for each in results) / US_PER_S
+    return f"| {label} | {lost:,} | {confirmed:,} | {outage_s:,.0f} |"
 
 
 def _run_each(kind: str, seed: int) -> dict[str, Result]:
-    scenario = draw(kind, seed)
-    return {name: run(scenario, seed, name) for name in ("none", *EXTENSIONS[kind], "all")}
+    """Return the runs of one scenario, by the labels of their rows."""
+    scenario = prolonged(draw(kind, seed))
+    results = {
+        "`none`": run(scenario, seed, "none"),
+        "`none`, with other random numbers": run(scenario, seed + 1, "none"),
+    }
+    for name in (*EXTENSIONS[kind], "all"):
+        results[f"`{name}`"] = run(scenario, seed, name)
+    return results
 
 
 def _print_table(kind: str, seeds: Sequence[int], jobs: int) -> int:
-    counts = {name: Counter[Effect]() for name in (*EXTENSIONS[kind], "all")}
+    rows: dict[str, list[Result]] = defaultdict(list)
     status = 0
     for seed, results in zip(seeds, map_seeds(partial(_run_each, kind), seeds, jobs), strict=True):
-        for name, counter in counts.items():
-            counter.update(effects(results["none"], results[name]))
-        for result in results.values():
+        for label, result in results.items():
+            rows[label].append(result)
             if result.violation:
-                print(f"seed {seed}: {Verdict.FAILED.value}: {result.violation}")
+                print(f"seed {seed}: {Verdict.FAILED.value}: {label}: {result.violation}")
                 status = 1
-    print("| extension |", " | ".join(each.value for each in Effect), "|")
-    print("|---|" + "--:|" * len(Effect))
-    for name, counter in counts.items():
-        print(f"| `{name}` |", " | ".join(str(counter[each]) for each in Effect), "|")
+    print("| extensions | lost writes | of those, confirmed by WAIT | seconds without service |")
+    print("|---|--:|--:|--:|")
+    for label, row in rows.items():
+        print(table_row(label, row))
     return status
 
 
