@@ -3,6 +3,7 @@
     python -m compat.scenarios                       all, against the recording of Redis
     python -m compat.scenarios 'more/cluster-*' -v   matching scenarios, showing every run
     python -m compat.scenarios my.txt                a scenario file; Redis runs it now
+    python -m compat.scenarios 'more/*-old' --real   real processes of pyredis, not the simulator
     python -m compat.scenarios --record              run new and changed scenarios on Redis
 
 The exit status is 1 if a scenario is not recorded, or differs without a reason in known.py.
@@ -20,9 +21,9 @@ from pathlib import Path
 from compat.scenarios import recording
 from compat.scenarios.cases import Case, cases, make_case
 from compat.scenarios.known import KNOWN
-from compat.scenarios.measure import Run, on_redis, sample, simulated
+from compat.scenarios.measure import Run, on_pyredis, sample, sample_redis, simulated
 from compat.scenarios.recording import Recorded
-from compat.scenarios.verdict import differences, typical
+from compat.scenarios.verdict import differences, step_differences, typical
 from pyredis.lab.simulator import reduced_gc
 
 
@@ -32,7 +33,7 @@ def record(chosen: list[Case], is_fresh: bool, jobs: int) -> None:
     kept = {name: each for name, each in recording.load().items() if texts.get(name) == each.text}
     with ProcessPoolExecutor(jobs) as pool:
         running = {
-            pool.submit(sample, partial(on_redis, case.text)): case
+            pool.submit(sample_redis, case.text, with_steps=case.has_steps): case
             for case in chosen
             if not case.obstacle and (is_fresh or case.name not in kept)
         }
@@ -50,24 +51,30 @@ def record(chosen: list[Case], is_fresh: bool, jobs: int) -> None:
 def compare(chosen: list[Case], recorded: dict[str, Recorded], options: argparse.Namespace) -> bool:
     """Print a line for each scenario, and the totals. Return whether all is as expected."""
     agreed = compared = unexpected = 0
-    print(f"{'':38}{'simulator: promoted, outage, lost':>36}{'Redis':>36}")
-    for name, text, obstacle in chosen:
+    side, run_ours = ("pyredis", on_pyredis) if options.real else ("simulator", simulated)
+    print(f"{'':38}{f'{side}: promoted, outage, lost':>36}{'Redis':>36}")
+    for case in chosen:
+        name, text, obstacle = case
         if obstacle or name not in recorded or recorded[name].text != text:
             print(f"{name:38}not compared: {obstacle or 'it needs --record'}")
             unexpected += not obstacle
             continue
-        ours = sample(partial(simulated, text, extensions=options.extensions))
+        run_once = partial(run_ours, text, extensions=options.extensions)
+        ours = sample(run_once, with_steps=case.has_steps)
         theirs = recorded[name].runs
         found = differences(ours, theirs)
         verdict = f"  DIFFERS: {', '.join(found)}" if found else ""
         print(
             f"{name:38}{shown(typical(ours)):>36}{shown(typical(theirs)):>36}{verdict}", flush=True
         )
+        for step, counts in step_differences(ours, theirs).items():
+            print(f"    {step}: {counts}")
         for note in (typical(ours).problem, typical(theirs).problem, found and KNOWN.get(name)):
             if note:
                 print(f"    {note}")
-        for side, runs in (("simulator", ours), ("Redis", theirs)) if options.verbose else ():
-            print(f"    {side}: {'; '.join(' '.join(shown(run).split()) for run in runs)}")
+        for label, runs in ((side, ours), ("Redis", theirs)) if options.verbose else ():
+            print(f"    {label}: {'; '.join(' '.join(shown(run).split()) for run in runs)}")
+            print(f"        median steps: {typical(runs).steps}")
         compared += 1
         agreed += not found
         unexpected += bool(found) and name not in KNOWN
@@ -90,7 +97,8 @@ def main() -> int:
     add("--record", action="store_true", help="update the recording instead of comparing")
     add("--fresh", action="store_true", help="with --record: also repeat what is recorded")
     add("--jobs", type=int, default=8, help="with --record: scenarios at a time (default: 8)")
-    add("--extensions", default="none", help="the simulator's ha-extensions (default: none)")
+    add("--real", action="store_true", help="run pyredis as real processes, not in the simulator")
+    add("--extensions", default="none", help="pyredis' ha-extensions (default: none)")
     add("-v", "--verbose", action="store_true", help="print every run")
     options = parser.parse_args()
     files = [name for name in options.names if name.endswith(".txt")]
@@ -104,7 +112,7 @@ def main() -> int:
     for case in (make_case(name, Path(name).read_text("utf-8")) for name in files):
         chosen.append(case)
         if not case.obstacle:
-            recorded[case.name] = Recorded(case.text, sample(partial(on_redis, case.text)))
+            recorded[case.name] = Recorded(case.text, sample_redis(case.text, with_steps=True))
     with reduced_gc():
         return 0 if compare(chosen, recorded, options) else 1
 

@@ -27,6 +27,11 @@ class Case(NamedTuple):
     text: str  # without expectations
     obstacle: str  # why Redis cannot run it, or ""
 
+    @property
+    def has_steps(self) -> bool:
+        """Whether the steps are compared too: in ``more/``, and in a file that the user names."""
+        return self.name.startswith("more/") or self.name.endswith(".txt")
+
 
 def cases() -> Iterator[Case]:
     """Yield all scenarios. One that repeats an earlier one is left out."""
