@@ -5,12 +5,14 @@ from the caller's address. So both ends see each other as if they were connected
 server is down the proxy does not listen, and connections are refused.
 
 On a blocked route, data waits and is retried with exponential backoff, as in TCP. One thing differs
-from a real partition: a new connection is accepted, and then receives no data.
+from a real partition: a new connection is accepted, and then receives no data. If the caller
+closes it before the route opens, what it has sent is dropped.
 """
 
 from __future__ import annotations
 
 import asyncio
+import select
 import socket
 import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -113,8 +115,12 @@ class ProxyLink:
         upstream.bind((address, 0))
         try:
             # The handshake needs both directions: SYN, and then SYN-ACK.
+            is_blocked = self._network.is_blocked
+            is_held_up = is_blocked(source, target) or is_blocked(target, source)
             await self._transit(source, target, 0, _FIRST_SYN_RETRY_S)
             await self._transit(target, source, 0, _FIRST_SYN_RETRY_S)
+            if is_held_up and _has_hung_up(downstream):
+                return  # In a real network, the caller would never have got to send anything.
             await self._network.loop.sock_connect(
                 upstream, (proxy.host.private_address, proxy.port)
             )
@@ -183,3 +189,10 @@ class ProxyLink:
             left_s -= retry_s
             retry_s *= 2
         await asyncio.sleep(network.transit_us(source, target, size) / US_PER_S)
+
+
+def _has_hung_up(sock: socket.socket) -> bool:
+    """Return whether the other end has closed a connection, even if data is still unread."""
+    poll = select.poll()
+    poll.register(sock, select.POLLRDHUP)
+    return bool(poll.poll(0))
