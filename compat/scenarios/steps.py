@@ -25,7 +25,8 @@ _OTHER_EVENTS = {
     "election planned": "Start of election delayed",
     "election begun": "Starting a failover election",
     "election won": "Failover election won",
-    "election impossible": "Currently unable to failover",
+    # Redis also logs that it waits for votes, but only if they arrive one by one.
+    "election impossible": "Currently unable to failover: (?!Waiting)",
     "vote granted": "Failover auth granted",
     "vote denied": "Failover auth denied",
     "manual failover requested": "Manual failover requested by replica",
