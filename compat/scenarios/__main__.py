@@ -15,13 +15,12 @@ import argparse
 import sys
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from fnmatch import fnmatch
-from functools import partial
 from pathlib import Path
 
 from compat.scenarios import recording
 from compat.scenarios.cases import Case, cases, make_case
 from compat.scenarios.known import KNOWN
-from compat.scenarios.measure import Run, on_pyredis, sample, sample_redis, simulated
+from compat.scenarios.measure import Run, sample_pyredis, sample_redis, sample_simulator
 from compat.scenarios.recording import Recorded
 from compat.scenarios.verdict import differences, step_differences, typical
 from pyredis.lab.simulator import reduced_gc
@@ -51,7 +50,8 @@ def record(chosen: list[Case], is_fresh: bool, jobs: int) -> None:
 def compare(chosen: list[Case], recorded: dict[str, Recorded], options: argparse.Namespace) -> bool:
     """Print a line for each scenario, and the totals. Return whether all is as expected."""
     agreed = compared = unexpected = 0
-    side, run_ours = ("pyredis", on_pyredis) if options.real else ("simulator", simulated)
+    side = "pyredis" if options.real else "simulator"
+    sample_ours = sample_pyredis if options.real else sample_simulator
     print(f"{'':38}{f'{side}: promoted, outage, lost':>36}{'Redis':>36}")
     for case in chosen:
         name, text, obstacle = case
@@ -59,8 +59,7 @@ def compare(chosen: list[Case], recorded: dict[str, Recorded], options: argparse
             print(f"{name:38}not compared: {obstacle or 'it needs --record'}")
             unexpected += not obstacle
             continue
-        run_once = partial(run_ours, text, extensions=options.extensions)
-        ours = sample(run_once, with_steps=case.has_steps)
+        ours = sample_ours(text, with_steps=case.has_steps, extensions=options.extensions)
         theirs = recorded[name].runs
         found = differences(ours, theirs)
         verdict = f"  DIFFERS: {', '.join(found)}" if found else ""

@@ -20,6 +20,8 @@ from pyredis.lab.world.world import US_PER_S
 from pyredis.testbed.run import RealRun, Setup
 
 RUNS_MIN, RUNS_MAX = 3, 7
+_REAL_SYNC_US = 2000
+"""About what an fsync takes on a real disk. Whether elections collide depends on that."""
 _PROMOTION = re.compile("MASTER MODE enabled|Failover election won|Taking over the master")
 _LINE_PREFIX = re.compile(r"^\d+:[MSXC] \d+ \w+ \d+ [\d:.]+ [-.*#] ")
 """What a real process writes before the text: its ID and role, the time, and the level."""
@@ -66,11 +68,14 @@ def _on_processes(scenario: Scenario, seed: int, setup: Setup) -> Run:
     return _measure(run.run(), run.clients, logs.lines)
 
 
-def simulated(text: str, seed: int, extensions: str = "none") -> Run:
-    """Run a scenario in the simulator."""
+def simulated(text: str, seed: int, extensions: str = "none", sync_us: int | None = None) -> Run:
+    """Run a scenario in the simulator. ``sync_us`` replaces its usual duration of an fsync."""
     scenario = _with_extensions(text, extensions)
     logs = _Logs()
     with Runner(KINDS[scenario.kind]).simulation(scenario, seed, logs.trace) as run:
+        if sync_us is not None:
+            for server in run.servers.values():
+                server.sync_us = sync_us
         measured = _measure(run.run(), run.clients.values(), logs.lines)
     # The simulator does not call a write lost while a server that is down may have it in its files.
     # On real processes only the primaries can be asked.
@@ -149,6 +154,18 @@ def sample(run: Callable[[int], Run], *, with_steps: bool) -> list[Run]:
     if not _are_alike(runs):
         runs += (measured(seed) for seed in range(RUNS_MIN + 1, RUNS_MAX + 1))
     return runs
+
+
+def sample_simulator(text: str, *, with_steps: bool, extensions: str = "none") -> list[Run]:
+    """Return the runs of the simulator. For the steps, its disks are as slow as real ones."""
+    sync_us = _REAL_SYNC_US if with_steps else None
+    run = partial(simulated, text, extensions=extensions, sync_us=sync_us)
+    return sample(run, with_steps=with_steps)
+
+
+def sample_pyredis(text: str, *, with_steps: bool, extensions: str = "none") -> list[Run]:
+    """Return the runs of real processes of pyredis."""
+    return sample(partial(on_pyredis, text, extensions=extensions), with_steps=with_steps)
 
 
 def sample_redis(text: str, *, with_steps: bool) -> list[Run]:

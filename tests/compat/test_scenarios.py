@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 import pytest
 
 from compat.scenarios import recording
 from compat.scenarios.cases import cases, make_case
 from compat.scenarios.known import KNOWN
-from compat.scenarios.measure import Run, aliases, sample, simulated
+from compat.scenarios.measure import Run, aliases, sample, sample_simulator
 from compat.scenarios.steps import Line, count_steps
 from compat.scenarios.verdict import differences, step_differences
 from pyredis.lab.scenario.parser import parse_scenario
@@ -22,14 +20,14 @@ GROUP = "nodes a b c\nconfig {b,c}: replicaof {a}\n"
 @pytest.mark.parametrize("name", [name for name in RECORDED if name.startswith("more/")])
 def test_the_simulator_agrees_with_redis(name: str) -> None:
     text, theirs = RECORDED[name]
-    ours = sample(partial(simulated, text), with_steps=True)
+    ours = sample_simulator(text, with_steps=True)
     assert not differences(ours, theirs), (step_differences(ours, theirs), ours, theirs)
 
 
 @pytest.mark.slow
 def test_the_extensions_differ_from_redis() -> None:
     text, theirs = RECORDED["cluster-extensions/addresses"]
-    ours = sample(partial(simulated, text, extensions="all"), with_steps=False)
+    ours = sample_simulator(text, with_steps=False, extensions="all")
     assert "outage" in differences(ours, theirs)
 
 
