@@ -18,8 +18,8 @@ _SENTINEL_EVENT = re.compile(r"[+-][a-z][a-z-]+( (master|slave|sentinel)(?= ))?"
 _OTHER_EVENTS = {
     "full sync": "MASTER <-> REPLICA sync: Finished with success",
     "partial sync": "Successful partial resynchronization",
-    "FAIL agreed": "Marking node .* as failing",
-    "FAIL received": "FAIL message received",
+    # A node logs only the first of these, and chance decides which one that is.
+    "FAIL": "Marking node .* as failing|FAIL message received",
     "FAIL cleared": "Clear FAIL state",
     "cluster down": "Cluster state changed: fail",
     "election planned": "Start of election delayed",

@@ -7,6 +7,11 @@ from statistics import median, median_low, multimode
 
 from compat.scenarios.measure import Run, loss_tolerance, outage_tolerance_s
 
+_CANDIDATES = "+try-failover master"
+"""The one step that may be rarer than on Redis. A second Sentinel becomes a candidate while the
+request of the first is under way, and that takes longer on a real machine than in the simulator.
+An attempt that is really missing shows in the epochs and the leaders."""
+
 
 def differences(ours: Sequence[Run], theirs: Sequence[Run]) -> list[str]:
     """Return what differs from Redis, whose runs are ``theirs``; an empty list if they agree.
@@ -38,7 +43,8 @@ def step_differences(ours: Sequence[Run], theirs: Sequence[Run]) -> dict[str, st
     found = {}
     for name in _step_names([*ours, *theirs]):
         our, their = _counts(ours, name), _counts(theirs, name)
-        if not min(their) <= median_low(our) <= max(their):
+        least = 0 if name == _CANDIDATES else min(their)
+        if not least <= median_low(our) <= max(their):
             found[name] = f"{our}, on Redis {their}"
     return found
 

@@ -108,6 +108,11 @@ def test_what_varies_on_redis_is_the_tolerance_of_a_step(
     assert differences(runs(ours), runs(theirs)) == ([] if agree else ["steps"])
 
 
+def test_there_may_be_fewer_candidates_than_on_redis_but_not_more() -> None:
+    few, many = ([Run("b", 1, 0, {"+try-failover master": count})] for count in (1, 3))
+    assert (differences(few, many), differences(many, few)) == ([], ["steps"])
+
+
 def steps_of(log: str) -> dict[str, int]:
     """Return the steps in lines of the form ``server text``, after s and t have started."""
     start = [Line(0, name, f"Sentinel ID is {name * 40}") for name in "st"]
