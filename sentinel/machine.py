@@ -5,7 +5,9 @@ A driver (``server/service.py``, in a real process and in the simulator) runs it
 in ``server/admin.py``. They can queue actions too, so the driver performs ``take()`` before it
 sends their replies.
 
-Each step runs the rules of the groups that are due (``scheduler.py``).
+Only a ``Tick`` runs the rules of the groups that are due (``scheduler.py``). The driver delivers
+it after all other events of a batch, so that no rule acts while the answer that it waits for is
+unread.
 """
 
 from collections.abc import Iterable
@@ -30,7 +32,6 @@ from pyredis.sentinel.rules import election, epochs
 from pyredis.sentinel.rules.tilt import Tilt
 from pyredis.sentinel.scheduler import Scheduler, receive_hello
 
-LATE_MS = 20  # delays up to this are normal on a busy host, and are ignored
 SAVE_DELAY_MS = 200  # minimum time between two writes that only record discovered members
 SAVE_RETRY_MS = 5000  # time from a failed write to the next attempt
 
@@ -53,10 +54,8 @@ class Sentinel:
         self.tilt = Tilt(self.shared)
         self._scheduler = Scheduler(self.shared)
         self._save_ms = 0  # the earliest time for a write that ``save_soon`` has asked for
-        self._last_run_ms = 0  # the time of the last call of ``run_rules``
+        self._last_run_ms = 0  # the time of the last call of ``finish``
         self._iteration_ms = NEVER  # when the event loop should next complete an iteration
-        self._read_ms = NEVER  # when all links should next have been read
-        self._discounted_ms = 0  # time up to this instant has been taken off the links' silence
         self._due_ms: int | None = None  # the last result of ``deadline``
 
     # Driver interface
@@ -86,7 +85,7 @@ class Sentinel:
         for group in self.groups.values():
             primary = group.as_member(group.primary)
             group.emit(MonitoringStarted(group.name, primary, group.settings.quorum))
-        self.run_rules(now_ms)
+        self.handle(now_ms, Tick())
 
     def handle(self, now_ms: int, event: Event) -> None:
         """Process one event, and leave the resulting actions queued for ``take``."""
@@ -112,7 +111,8 @@ class Sentinel:
             self.shared.scripts.started(event)
         else:
             assert type(event) is Tick
-        self.run_rules(now_ms)
+            self._scheduler.tick(now_ms)
+        self.finish(now_ms)
 
     def deadline(self) -> int | None:
         """Return when the driver must deliver the next ``Tick``, or None if no timer is pending."""
@@ -154,49 +154,30 @@ class Sentinel:
         settings = GroupSettings(quorum, periods.down_after_ms, periods.failover_timeout_ms)
         group = self.groups[name] = Group(now_ms, self.shared, name, host, port, settings)
         extensions.attach(group)
+        self._scheduler.add(group, now_ms)
         return group
 
-    def on_loop_iteration(self, now_ms: int, period_ms: int, *, has_read_all: bool) -> None:
+    def on_loop_iteration(self, now_ms: int, period_ms: int) -> None:
         """Record an iteration of the event loop; the next one is due in ``period_ms``.
 
-        An overloaded process can meet its deadlines while replies wait unread in its sockets
-        (``has_read_all`` is false). That time does not count as silence of the servers. A single
-        long iteration also causes TILT. A backlog over many iterations does not, because the
-        simultaneous failure of many primaries produces one.
+        Idle ticks are left out, so ``deadline`` alone would hide up to a second of a stall.
         """
         self.check_clocks(now_ms)
         self._iteration_ms = now_ms + period_ms
-        if has_read_all:
-            self._read_ms = self._iteration_ms
 
     def check_clocks(self, now_ms: int) -> None:
-        """Detect time in which this process did not run, or did not read its links.
-
-        Call this before checking any timeout. A long gap starts TILT mode (``rules/tilt.py``).
-
-        The gap is also subtracted from each server's silence: its replies may be waiting unread.
-        """
+        """Start or end TILT mode (``rules/tilt.py``). Call this before acting on any input."""
         due_ms = self._due_ms if self.groups else None
         if due_ms is not None:
             due_ms = min(due_ms, self._iteration_ms)
         if self.tilt.check(now_ms, self._clock.now_ms(), due_ms):
             for group in self.groups.values():
                 group.schedule_rules()
-        new_ms = now_ms - self._discounted_ms  # each interval is subtracted once
-        late_ms = min(self.tilt.stalled_ms, new_ms)
-        unread_ms = min(now_ms - self._read_ms, new_ms)
-        if max(late_ms, unread_ms) > LATE_MS:
-            self._due_ms = self._discounted_ms = now_ms
-            # A server that is already down stays down: only a reply shows that it is back.
-            members = (each for group in self.groups.values() for each in group.members())
-            for link in dict.fromkeys(each.link for each in members if not each.is_down):
-                # A refused connection is an answer, so a backlog does not explain that silence.
-                link.discount_stall(now_ms, late_ms if link.is_refused else max(late_ms, unread_ms))
 
-    def run_rules(self, now_ms: int) -> None:
-        """Run the rules of every group that is scheduled or due, then scripts and delayed saves."""
+    def finish(self, now_ms: int) -> None:
+        """End a step or a command: plan the changed groups' ticks, start scripts and late saves."""
         self._last_run_ms = now_ms
-        self._scheduler.run(now_ms)
+        self._scheduler.plan(now_ms)
         self.shared.scripts.run_due(now_ms)
         if self.shared.has_unsaved and now_ms >= self._save_ms:
             self._save_ms = now_ms + SAVE_DELAY_MS
@@ -235,7 +216,6 @@ class Sentinel:
         vote (``election.vote``). Otherwise they are "" and 0.
         """
         self.check_clocks(now_ms)
-        self.run_rules(now_ms)  # include an SDOWN that is due in this very millisecond
         for group in self.groups.values():
             if group.primary.is_at(host, port):
                 break
@@ -254,5 +234,5 @@ class Sentinel:
             else:
                 group.record_refusal(candidate, epoch, Refusal.EPOCH_TOO_LARGE)
             vote = group.vote
-        self.run_rules(now_ms)
+        self.finish(now_ms)
         return is_down, vote.leader, vote.epoch

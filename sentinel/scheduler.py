@@ -40,35 +40,46 @@ class Scheduler:
 
     @property
     def deadline_ms(self) -> int | None:
-        """When ``run`` must be called next; None if no group is monitored."""
+        """When ``tick`` must be called next; None if no group is monitored."""
         timers = self._timers
         while timers and not self._is_valid(timers[0]):
             heapq.heappop(timers)
         return timers[0].deadline_ms if timers else None
 
-    def run(self, now_ms: int) -> None:
-        """Run the rules of the groups that are due, and plan the next run of those that changed."""
-        timers, changed = self._timers, self._shared.due_groups
+    def add(self, group: Group, now_ms: int) -> None:
+        """Make the rules of a new group due at once."""
+        self._set_deadline(group, now_ms)
+
+    def tick(self, now_ms: int) -> None:
+        """Run the rules of the groups that are due."""
+        timers = self._timers
         while timers and timers[0].deadline_ms <= now_ms:
             entry = heapq.heappop(timers)
             if self._is_valid(entry):
-                entry.group.schedule_rules()
+                self._run_rules(entry.group, now_ms)
+
+    def plan(self, now_ms: int) -> None:
+        """Make the groups that have changed due at the next tick. Run the eager ones at once."""
+        changed = self._shared.due_groups
         while changed:
             group = changed.pop(0)
             if not group.rules_are_due or not self._is_monitored(group):
                 continue
-            if group.deadline_ms <= now_ms or group.extensions.is_eager:
-                at_ms = self._run_rules(group, now_ms)
+            if group.extensions.is_eager:
+                self._run_rules(group, now_ms)
             else:
-                at_ms = min(group.deadline_ms, self._tick_from(now_ms, now_ms + 1))
-            group.rules_are_due = False
-            if at_ms != group.deadline_ms:
-                group.deadline_ms = at_ms
-                self._sequence += 1
-                heapq.heappush(timers, _Timer(at_ms, self._sequence, group))
+                group.rules_are_due = False
+                next_ms = self._tick_from(now_ms, now_ms + 1)
+                self._set_deadline(group, min(group.deadline_ms, next_ms))
 
-    def _run_rules(self, group: Group, now_ms: int) -> int:
-        """Run a group's rules. Return when they must run next."""
+    def _set_deadline(self, group: Group, at_ms: int) -> None:
+        if at_ms != group.deadline_ms:
+            group.deadline_ms = at_ms
+            self._sequence += 1
+            heapq.heappush(self._timers, _Timer(at_ms, self._sequence, group))
+
+    def _run_rules(self, group: Group, now_ms: int) -> None:
+        """Run a group's rules, and plan their next run."""
         extensions = group.extensions
         for _ in range(_ROUNDS_MAX):
             group.rules_are_due = False
@@ -83,8 +94,9 @@ class Scheduler:
         due_ms = min(probes_ms, extensions.due_ms, work_ms, now_ms + _SLEEP_MAX_MS)
         tick_ms = self._tick_from(now_ms, max(now_ms + 1, due_ms))
         if extensions.is_eager:  # Its deadlines do not wait for a tick.
-            return min(tick_ms, max(now_ms + 1, extensions.due_ms))
-        return tick_ms
+            tick_ms = min(tick_ms, max(now_ms + 1, extensions.due_ms))
+        group.rules_are_due = False
+        self._set_deadline(group, tick_ms)
 
     def _tick_from(self, now_ms: int, at_ms: int) -> int:
         """Return the time of the first tick at or after ``at_ms``."""

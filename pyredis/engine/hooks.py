@@ -24,6 +24,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.machine import LinkUser
     from pyredis.data.keyspace.unit import Feed
     from pyredis.engine.calls import Call
     from pyredis.engine.sessions.session import Gate, Session
@@ -110,6 +111,8 @@ class Hooks:
         self.on_memory_limit: Job = lambda: None  # called when a command has used up the headroom
         self.poll_clients: Callable[[], None] = lambda: None  # set by the shell, for busy scripts
         self.enable_nagle: Callable[[Session], None] = lambda session: None  # set by the shell
+        # Set by a shell whose disk is slow; see ``StateMachineComponent.send_now``.
+        self.send_link_actions: Callable[[LinkUser], None] = lambda user: None
         # Raises OSError. With ``everything``, settings that have their default are written too.
         self.rewrite_config: Callable[..., None] | None = None
 

@@ -95,6 +95,13 @@ class StateMachineComponent:
         actions, self.link_actions = self.link_actions, []
         return actions
 
+    def send_now(self) -> None:
+        """Perform the buffered link actions now, so that they do not wait for a write to disk.
+
+        None of them may reveal anything that this write is to make durable.
+        """
+        self.engine.send_link_actions(self)
+
     def _next_deadline(self) -> int | None:
         self._due_ms = self.deadline()
         return self._due_ms

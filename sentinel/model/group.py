@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyredis.base.timers import NEVER
 from pyredis.sentinel.model import events
 from pyredis.sentinel.model.attachment import Extensions
 from pyredis.sentinel.model.events import AbortReason, GroupEvent, Member, Role, SdownReason
@@ -87,7 +88,7 @@ class Group:
 
         # scheduler.py
         self.rules_are_due = False  # something has changed since the rules last ran
-        self.deadline_ms = 0  # when they run next
+        self.deadline_ms = NEVER  # when they run next
 
         # configuration.py: the group's lines in the file, and the state that they were made from
         self.saved_lines: list[tuple[str, str]] = []

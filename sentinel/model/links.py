@@ -204,11 +204,6 @@ class Link:
         """Return how long a valid reply to PING has been outstanding, or 0 if none is."""
         return 0 if self.ping_pending_since_ms is None else now_ms - self.ping_pending_since_ms
 
-    def discount_stall(self, now_ms: int, stalled_ms: int) -> None:
-        """Subtract ``stalled_ms``, in which this Sentinel was not reading, from the silence."""
-        if self.ping_pending_since_ms is not None:
-            self.ping_pending_since_ms = min(now_ms, self.ping_pending_since_ms + stalled_ms)
-
     def request(self, name: str, *args: bytes | str, on_reply: OnReply | None = None) -> None:
         """Send a command, applying ``rename-command``. Do nothing while disconnected."""
         if self.is_open:

@@ -27,7 +27,6 @@ class Tilt:
         self.since_ms = 0  # when the last stall or clock jump was detected
         self.cause: TiltEntered | None = None  # that stall or jump
         self.count = 0  # how often TILT has begun
-        self.stalled_ms = 0  # by how much the present step is late
         self._shared = shared
         self._clock_offset_ms: int | None = None  # wall clock minus monotonic, at the last step
 
@@ -39,14 +38,14 @@ class Tilt:
         """
         last_offset_ms = self._clock_offset_ms
         self._clock_offset_ms = wall_ms - now_ms
-        self.stalled_ms = 0 if due_ms is None else max(0, now_ms - due_ms)
         if due_ms is not None and last_offset_ms is not None:
             # Both clocks run at the same rate, so their offset changes only if one of them jumps.
             jump_ms = abs(self._clock_offset_ms - last_offset_ms)
-            gap_ms = max(self.stalled_ms, jump_ms)
+            stalled_ms = now_ms - due_ms
+            gap_ms = max(stalled_ms, jump_ms)
             trigger_ms = self._shared.periods.tilt_trigger_ms
             if gap_ms > trigger_ms:
-                reason = TiltReason.STALL if self.stalled_ms > jump_ms else TiltReason.CLOCK_JUMP
+                reason = TiltReason.STALL if stalled_ms > jump_ms else TiltReason.CLOCK_JUMP
                 return self._enter(now_ms, TiltEntered(reason, gap_ms, trigger_ms))
         if self._shared.in_tilt and now_ms >= self.ends_ms:
             self._shared.in_tilt = False

@@ -6,7 +6,6 @@ file is durably rewritten before a vote is sent.
 
 import os
 import random
-from functools import partial
 
 from pyredis.base.interfaces.system import SystemClock
 from pyredis.config.config import Config
@@ -72,17 +71,13 @@ class SentinelProcess(Program):
     def begin(self) -> None:
         """Start monitoring, and report that the process is ready."""
         self.server.batch(self.node.start)
-        self.server.batch(self._note_poll)  # the links may be behind from their first event on
-        self.engine.cron_jobs.append(self._note_poll)
+        self.engine.cron_jobs.append(self._note_iteration)
         self.ready()
 
-    def _note_poll(self) -> None:
-        """Tell the state machine that the event loop is running, and whether input is unread."""
+    def _note_iteration(self) -> None:
+        """Tell the state machine that the event loop is running."""
         service = self.node.service
-        has_read_all = self.server.driver_of(service).has_caught_up()
-        service.machine.on_loop_iteration(
-            service.now_ms, 1000 // self.config.hz, has_read_all=has_read_all
-        )
+        service.machine.on_loop_iteration(service.now_ms, 1000 // self.config.hz)
 
     # The shell of the service
 
@@ -112,8 +107,10 @@ class SentinelProcess(Program):
         os._exit(status)
 
     def _deliver(self, event: Event) -> None:
-        """Pass an event to the service, in a batch of its own."""
-        self.server.batch(partial(self.node.service.deliver, event))
+        """Pass an event to the service. The next batch performs its actions."""
+        self.engine.begin_batch()
+        self.engine.run(self.node.service.deliver, event)
+        self.server.wake()
 
     def _script_ended(self, job: int, status: int, signal: int) -> None:
         self._deliver(ScriptEnded(job, status, signal))

@@ -91,8 +91,8 @@ class Service(StateMachineComponent):
         return self.machine.deadline()
 
     def finish(self) -> None:
-        """Apply the rules after a command. The actions wait for the end of the batch."""
-        self.machine.run_rules(self.now_ms)
+        """Tell the state machine that a command has run. Its actions wait for the batch's end."""
+        self.machine.finish(self.now_ms)
 
     def _end(self) -> None:
         """Save and flush at shutdown, because the current batch will not reach its end."""

@@ -111,7 +111,6 @@ def test_a_leader_saves_its_vote_before_it_promotes_and_the_result_before_it_ann
         server.until(has_all_replies)  # No time must pass while the replica gets no CPU.
         return bool(server.find("send", event))
 
-    # A Sentinel takes a long step of its clock for a stall, which does not count as silence.
     server.until(lambda: has_published(b"+elected-leader"), step_ms=20)
     server.until(lambda: has_published(b"+promoted-slave"), step_ms=100)
     for text in b"+elected-leader", b"\r\nONE\r\n":

@@ -191,7 +191,8 @@ def test_clients_never_see_an_empty_dataset_when_loading_fails() -> None:
     loop.call_soon(
         load_data, loop, shell, server.node, lambda level, text: None, lambda: statuses.append(-1)
     )
-    loop.call_soon(lambda: shell._on_ready([(connection.fd, READABLE)]))
+    loop.call_soon(shell._poller._mark, connection.fd, READABLE)
+    loop.call_soon(shell._run_batch)
     loop.run_forever()
     assert statuses
     assert set(statuses) == {1}

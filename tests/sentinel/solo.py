@@ -332,6 +332,15 @@ class Solo:
         self.inbox.append(event)
         self._exchange()
 
+    def deliver_with_request(self, event: Event, command: str) -> None:
+        """Deliver a link event and then a client's command, in one batch."""
+        engine = self._node.engine
+        engine.begin_batch()
+        self._node.service.deliver(event)
+        engine.feed(self.client.another().session, f"{command}\r\n".encode())
+        engine.end_batch()
+        self._exchange()
+
     def _exchange(self) -> None:
         """Carry requests and replies until none is left."""
         engine, service = self._node.engine, self._node.service

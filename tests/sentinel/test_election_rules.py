@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from pyredis.base.interfaces.machine import Tick
 from pyredis.protocol.client.replies import Failure
 from pyredis.sentinel import scheduler, toolkit
 from pyredis.sentinel.extensions import best_copy
@@ -60,15 +61,12 @@ def test_a_sentinel_in_tilt_denies_that_the_primary_is_down(rig: Rig) -> None:
     assert rig.primary.is_down
 
 
-def test_a_reply_includes_an_sdown_that_is_due_now(rig: Rig) -> None:
+def test_a_question_is_answered_before_an_overdue_tick(rig: Rig) -> None:
     rig.primary.link.ping_pending_since_ms = rig.now - DOWN_AFTER_MS
-    rig.group.deadline_ms = rig.now
-    rig.group.schedule_rules()
+    rig.now = rig.group.deadline_ms
+    assert not ask(rig, rig.primary).is_down
+    rig.machine.handle(rig.now, Tick())
     assert ask(rig, rig.primary).is_down
-    rig.clear()
-    ask(rig, rig.primary)
-    assert not rig.group.rules_are_due
-    assert ask(rig, rig.replica1, epoch=1, candidate="x") == Answer(is_down=False)
 
 
 def test_odown_needs_our_own_sdown_and_recent_answers(rig: Rig) -> None:

@@ -406,19 +406,6 @@ def test_a_seed_reproduces_its_run() -> None:
     assert commands[0] == commands[1]
 
 
-def test_a_stall_is_discounted_once_however_many_events_are_queued() -> None:
-    world = ready()
-    world.freeze(world.data[0])
-    world.run(1200)
-    machine, link = world.sentinels[0].machine, world.sentinels[0].group.primary.link
-    since_ms, due_ms = link.ping_pending_since_ms, machine.deadline()
-    assert due_ms is not None
-    world.now_ms = due_ms + 50
-    for _ in range(3):
-        machine.check_clocks(world.now_ms)
-    assert link.ping_pending_since_ms == since_ms + 50
-
-
 @pytest.mark.parametrize("command", ["RESET", "REMOVE"])
 def test_writes_resume_when_the_group_is_reset_or_removed(command: str) -> None:
     world = ready()

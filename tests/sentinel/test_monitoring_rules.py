@@ -368,20 +368,6 @@ def test_an_order_aborts_a_failover_command_and_keeps_the_first_error(rig: Rig) 
 # Stalls
 
 
-def test_a_stall_is_discounted_except_for_servers_that_are_down(rig: Rig) -> None:
-    due_ms = rig.machine.deadline()
-    assert due_ms is not None
-    rig.replica1.link.ping_pending_since_ms = rig.replica2.link.ping_pending_since_ms = (
-        rig.replica2.down_since_ms
-    ) = 1
-    rig.machine.check_clocks(due_ms + 20)
-    assert rig.replica1.link.ping_pending_since_ms == 1
-    rig.machine.check_clocks(due_ms + 300)
-    silences = [node.link.ping_pending_since_ms for node in rig.group.nodes()]
-    assert silences == [None, 301, 1]
-    assert rig.events == []
-
-
 def test_tilt_begins_once_and_aborts_no_failover(rig: Rig) -> None:
     rig.stand()
     rig.clear()
@@ -525,7 +511,7 @@ def test_a_removed_group_is_left_alone(rig: Rig) -> None:
     identity.probe(rig.group, rig.now, "10.0.0.2", 1)
     identity.run_probes(rig.group, rig.now)
     admin.remove(rig.machine, rig.now, NAME)
-    rig.machine.run_rules(rig.now)
+    rig.machine.finish(rig.now)
     assert rig.shared.outbox.connections == {}
     assert rig.machine.deadline() is None
     rig.shared.save_soon()

@@ -156,47 +156,13 @@ def test_replies_of_any_type_are_tolerated(body: bytes) -> None:
     assert sentinel.group.config_epoch == 0
 
 
-@pytest.mark.parametrize(
-    ("busy_ms", "loop_turns", "is_tilt"),
-    [(1800, False, False), (2500, False, True), (9000, True, False)],
-)
-def test_time_without_reading_the_links_counts_as_a_stall(
-    busy_ms: int, loop_turns: bool, is_tilt: bool
-) -> None:
-    """The Sentinel meets every deadline, but is too busy to read the replies to its PINGs."""
+@pytest.mark.parametrize(("busy_ms", "is_tilt"), [(2100, False), (2101, True)])
+def test_a_long_iteration_of_the_event_loop_starts_tilt(busy_ms: int, is_tilt: bool) -> None:
     world = World(sentinels=1, quorum=1)
     world.run(3000)
     machine = world.sentinels[0].machine
-    machine.on_loop_iteration(world.now_ms, 100, has_read_all=True)
-    for now_ms in range(world.now_ms, world.now_ms + busy_ms, 10):
-        if loop_turns:
-            machine.on_loop_iteration(now_ms, 100, has_read_all=False)
+    machine.on_loop_iteration(world.now_ms, 100)
+    for now_ms in range(world.now_ms, world.now_ms + busy_ms + 1):  # No deadline is missed.
         machine.step(now_ms, Tick())
         machine.deadline()
-        assert not any(each.is_down for each in machine.groups[NAME].members())
     assert machine.shared.in_tilt == is_tilt
-
-
-def test_a_backlog_does_not_hide_a_refused_connection() -> None:
-    world = World(sentinels=1, quorum=2)
-    world.run(3000)
-    sentinel = world.sentinels[0]
-    sentinel.machine.on_loop_iteration(world.now_ms, 100, has_read_all=True)
-    world.kill(world.data[0])
-    for _ in range(13):
-        world.run(100)
-        sentinel.machine.on_loop_iteration(world.now_ms, 100, has_read_all=False)
-        sentinel.serve()
-    assert sentinel.group.primary.is_down
-
-
-def test_a_stall_does_not_clear_sdown() -> None:
-    world = World(sentinels=1, quorum=2)
-    world.run(3000)
-    sentinel = world.sentinels[0]
-    world.kill(world.data[0])
-    assert world.run(2000, lambda: sentinel.group.primary.is_down)
-    sentinel.machine.on_loop_iteration(world.now_ms, 10, has_read_all=True)
-    sentinel.machine.step(world.now_ms + 1500, Tick())
-    sentinel.machine.on_loop_iteration(world.now_ms + 1500, 10, has_read_all=True)
-    assert sentinel.group.primary.is_down

@@ -75,15 +75,6 @@ def test_both_groups_notice_the_return_of_a_shared_peer(solo: Solo) -> None:
     assert len(solo.events.texts("-sdown")) == 2
 
 
-def test_a_stall_is_taken_off_the_silence_of_a_shared_peer_once(solo: Solo) -> None:
-    [peer] = solo.peers
-    peer.kill()
-    solo.run(2 * TICK_MS)
-    silence_ms = 2 * TICK_MS + solo.due_ms - solo.now_ms
-    solo.stall(50)
-    assert solo.state(peer)["last-ping-sent"] == str(silence_ms)
-
-
 @pytest.mark.parametrize("command", ["REMOVE", "RESET"])
 def test_a_command_for_one_group_does_not_disturb_the_election_of_the_other(
     solo: Solo, command: str

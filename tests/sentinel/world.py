@@ -263,7 +263,7 @@ class SentinelHost(Server):
 
     def serve(self) -> None:
         """Let the Sentinel react to a client's command, and perform the resulting actions."""
-        self.machine.run_rules(self.world.now_ms)
+        self.machine.finish(self.world.now_ms)
         self.perform(self.machine.take())
 
     def perform(self, actions: list[Any]) -> None:

@@ -12,7 +12,11 @@ for its driver (``server/net/driver.py`` for real sockets, ``lab/nodes/links.py`
 which performs them at the end of the batch (one event loop iteration).
 
 A ``Persist`` is complete before the link actions and replies of its batch are sent. So a vote is on
-disk before another node learns of it, unless the write fails: see ``Persist``.
+disk before another node learns of it, unless the write fails: see ``Persist``. A component may send
+the link actions that precede a ``Persist`` before it writes (``send_now``).
+
+A batch delivers all link events first, and then at most one ``Tick``. So a state machine that checks
+its timeouts only at a ``Tick`` never acts on one whose answer has already arrived.
 
 A *link* is an outbound connection, identified by a number that the state machine chooses. Each
 component has its own driver, so different state machines may use the same numbers. A closed or lost

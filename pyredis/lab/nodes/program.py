@@ -13,7 +13,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from pyredis.base.interfaces.machine import Address
+from pyredis.base.interfaces.machine import Address, LinkUser
 from pyredis.config.config import Config
 from pyredis.config.file import CommandLine
 from pyredis.engine.limits import PROTECTED_MODE, TOO_MANY_CLIENTS, check_output
@@ -87,6 +87,7 @@ class EngineProgram:
         self.end_batch = engine.end_batch
         # Each component numbers its links independently, so each needs its own ``SimLinks``.
         self._links = [(user, SimLinks(node, user.deliver)) for user in self.parts.link_users]
+        engine.send_link_actions = self._send_link_actions
 
     @property
     def hz(self) -> int:
@@ -131,6 +132,15 @@ class EngineProgram:
                 return links
         _, first = self._links[0]
         return first
+
+    def _send_link_actions(self, user: LinkUser) -> None:
+        """Perform a component's link actions in the middle of a batch."""
+        node = self._sim_node
+        if node.now_us > node.world.now_us:
+            return  # The batch has already waited for the disk, so they leave at its end.
+        links = next(links for each, links in self._links if each is user)
+        for action in user.take_actions():
+            links.perform(action)
 
     # Connections
 

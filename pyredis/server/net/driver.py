@@ -2,9 +2,8 @@
 
 A state machine (replication, Sentinel or cluster) requests ``Connect``, ``Send``, ``Hold``,
 ``Resume`` and ``Close``, and receives the events ``Connected``, ``Received`` and ``Lost``;
-``pyredis/base/interfaces/machine.py`` defines the contract. Each event is delivered in its own
-batch, from an event loop callback. It is never delivered from inside ``perform``, which runs at the
-end of a batch and must not start another.
+``pyredis/base/interfaces/machine.py`` defines the contract. Events are delivered only by
+``serve``, at the start of a batch. Those that occur elsewhere, as in ``perform``, wait for it.
 
 Host names are resolved in the background (``resolver.py``), again for each link, and all addresses
 of a name are tried in turn. A lookup outlives its link: if an attempt times out because DNS is
@@ -49,7 +48,7 @@ from pyredis.base.interfaces.machine import (
 from pyredis.base.system.sockets import error_text, keep_alive
 from pyredis.server.net.connection import close_notify, end_input, format_address, has_given_up
 from pyredis.server.net.listeners import Listener
-from pyredis.server.net.poller import WRITABLE, Poller, Ready
+from pyredis.server.net.poller import WRITABLE, Poller
 from pyredis.server.net.resolver import Resolver
 from pyredis.server.net.tls import Contexts
 
@@ -57,8 +56,6 @@ if TYPE_CHECKING:
     from pyredis.config.config import Config
     from pyredis.engine.engine import LogFn
 
-BATCH_MAX = 128
-"""The most links that are served at once, so that a burst of events cannot stall the timers."""
 READ_BYTES: Final = 28 << 10
 """The read size: together with a partial request from the last read, it fits the fast path."""
 
@@ -73,6 +70,8 @@ LOG_AGAIN_S: Final = 60
 
 _CLOSED: Final = "Connection closed by peer"
 
+_LinkEvent = Connected | Accepted | Received | Lost
+
 AddressInfo = tuple[Any, ...]
 """One answer of ``getaddrinfo``: family, kind, protocol, canonical name, address."""
 
@@ -85,23 +84,24 @@ class Driver:
         config: Config,
         tls: Contexts,
         loop: asyncio.AbstractEventLoop,
+        request_batch: Callable[[], None],
         deliver: Callable[[Event], None],
         log: LogFn,
     ) -> None:
-        """Create a driver that passes each link event to ``deliver``, outside of any batch."""
+        """Create a driver. It calls ``request_batch`` when ``serve`` has events for ``deliver``."""
         self.config = config
         self.tls = tls
         self.loop = loop
+        self.request_batch = request_batch
         self.deliver = deliver
         self.log = log
         self.resolver = Resolver(loop)
         self.late_answers: dict[str, tuple[str, ...]] = {}  # by name; see ``LATE_ANSWER_S``
         self._links: dict[int, Link] = {}
-        self._poller = Poller(loop, self._on_ready, BATCH_MAX)
+        self._poller = Poller(loop, request_batch)
         self._watched: dict[int, Link] = {}  # by descriptor
         self._listeners: list[Listener] = []
-        self._is_drained = True  # the last batch had room for all links that were ready
-        self._unserved = 0  # events to serve until every link has had a turn; see ``has_caught_up``
+        self._events: deque[_LinkEvent] = deque()  # reported, but not delivered yet
         self._last_inbound_number = 0
         self._log_again_s = 0.0  # when an accept error may be logged again
 
@@ -124,6 +124,7 @@ class Driver:
             action = Connect(self._last_inbound_number, "", 0, tls=listener.tls)
             link = self._add_link(action, self.tls.for_bus)
             link.adopt(sock)
+            self.request_batch()
             if (old := self._links.get(link.number + UNPROVEN_MAX)) and old.awaits_handshake:
                 old.report_lost("The TLS handshake has not ended")
 
@@ -132,6 +133,22 @@ class Driver:
         if now_s >= self._log_again_s:
             self._log_again_s = now_s + LOG_AGAIN_S
             self.log("warning", f"Error accepting a connection from another node: {reason}")
+
+    def serve(self) -> None:
+        """Read the links that are ready, and deliver all events. Call this inside a batch."""
+        for fd, events in self._poller.take():
+            if (link := self._watched.get(fd)) is not None:
+                try:
+                    link.on_ready(events)
+                    self._poller.rearm(link.fd)
+                except Exception as error:
+                    self._failed(link.number, error)
+        while self._events:
+            event = self._events.popleft()
+            if event.link in self._links:  # Otherwise the state machine has closed the link.
+                if isinstance(event, Lost):
+                    self._links.pop(event.link).close()
+                self.deliver(event)
 
     def perform(self, actions: Iterable[Action]) -> None:
         """Perform a state machine's network actions. Failures are reported later, as ``Lost``."""
@@ -165,16 +182,6 @@ class Driver:
         link = self._links.get(number)
         return 0 if link is None else link.unsent_bytes
 
-    def has_caught_up(self) -> bool:
-        """Return whether every link with input has been read since this last returned True.
-
-        Ready links are served in order, so new input that keeps arriving does not matter.
-        """
-        if not self._is_drained and self._unserved > 0:
-            return False
-        self._unserved = len(self._watched)
-        return True
-
     def abort_link(self, number: int, reason: str) -> None:
         """Close a link locally, and report it to the state machine as ``Lost``."""
         if (link := self._links.get(number)) is not None:
@@ -206,29 +213,15 @@ class Driver:
             del self._watched[link.fd]
             self._poller.remove(link.fd)
 
-    def _on_ready(self, ready: Ready) -> None:
-        """Serve a batch of ready links."""
-        self._is_drained = len(ready) < BATCH_MAX
-        self._unserved -= len(ready)
-        for link, events in [(self._watched.get(fd), events) for fd, events in ready]:
-            if link is not None and self._watched.get(link.fd) is link:
-                try:
-                    link.on_ready(events)
-                    self._poller.rearm(link.fd)
-                except Exception as error:
-                    self._failed(link.number, error)
-
     def _failed(self, number: int, error: Exception) -> None:
         """Log an internal error, and report the link on which it occurred as ``Lost``."""
         self.loop.call_exception_handler({"message": "Link to another node", "exception": error})
-        self.loop.call_soon(self.report, Lost(number, "internal error, see the log"))
+        self.report(Lost(number, "internal error, see the log"))
+        self.request_batch()
 
-    def report(self, event: Event) -> None:
-        """Deliver an event to the state machine, unless it has already closed that link."""
-        if event.link in self._links:  # type: ignore[union-attr]
-            if isinstance(event, Lost):
-                self._links.pop(event.link).close()
-            self.deliver(event)
+    def report(self, event: _LinkEvent) -> None:
+        """Queue an event for ``serve`` to deliver."""
+        self._events.append(event)
 
     def _add_link(self, action: Connect, context: ssl.SSLContext | None) -> Link:
         """Create a link, which uses ``context`` if the action asks for TLS."""
@@ -457,13 +450,12 @@ class Link:
     # Ending
 
     def report_lost(self, reason: str, *, is_refused: bool = False) -> None:
-        """Report the link as ``Lost``, once, from a separate event loop callback."""
+        """Report the link as ``Lost``, once."""
         if not self._is_lost:
             self._is_lost = True
             self._stop_watching()
-            self._loop.call_soon(
-                self._driver.report, Lost(self.number, reason, is_refused=is_refused)
-            )
+            self._driver.report(Lost(self.number, reason, is_refused=is_refused))
+            self._driver.request_batch()
 
     def close(self) -> None:
         """Close the socket. Output that the kernel has not accepted yet is discarded."""

@@ -1,14 +1,16 @@
 """Collects the sockets that are ready, so that they can be served together as one batch.
 
-The event loop (uvloop or asyncio) calls back once for each ready socket. The poller only notes each
-of them, and passes them on together in the loop's next iteration. So a server can execute all
-requests, write the AOF once, and then send all replies, as Redis' event loop does.
+The event loop (uvloop or asyncio) calls back once for each ready socket. A poller only notes each
+of them, and has a batch scheduled, which begins after the last of these callbacks. So a server can
+read all input, run its timers, write the AOF once, and then send all replies, as Redis' event loop
+does.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from math import inf
 
 from pyredis.base.system.sockets import ready_now
 
@@ -22,54 +24,59 @@ Ready = list[tuple[int, int]]
 _OVERDUE_S = 0.1  # a batch that has not begun after this time is scheduled again
 
 
+class BatchScheduler:
+    """Calls a function once for any number of requests, after the loop has reported its input."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, run_batch: Callable[[], None]) -> None:
+        self._loop = loop
+        self._run_batch = run_batch
+        self._overdue_s = -inf  # the loop's time by which the scheduled batch should have begun
+
+    def request(self) -> None:
+        """Schedule a batch, unless one is scheduled."""
+        # If the loop has failed to call ``_begin``, as for lack of memory, no socket would ever be
+        # served again. So a batch that is long overdue is scheduled anew.
+        now_s = self._loop.time()
+        if now_s > self._overdue_s:
+            # With ``call_soon``, asyncio would report each socket once more after it has been read.
+            self._loop.call_later(0, self._begin)
+            self._overdue_s = now_s + _OVERDUE_S
+
+    def request_after_poll(self) -> None:
+        """Schedule a batch that includes all input that has arrived by now. For timers to call."""
+        # uvloop runs the callbacks that a timer schedules before it polls the sockets again.
+        self._loop.call_soon(self.request)
+
+    def _begin(self) -> None:
+        self._overdue_s = -inf
+        self._run_batch()
+
+
 class Poller:
     """A set of file descriptors that are watched for readiness."""
 
-    def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        on_ready: Callable[[Ready], None],
-        batch_max: int | None = None,
-    ) -> None:
-        """Create a poller that calls ``on_ready`` with each batch.
-
-        If more than ``batch_max`` descriptors are ready, those that have waited longest are served
-        first, and the loop runs its timers before the next batch.
-        """
+    def __init__(self, loop: asyncio.AbstractEventLoop, request_batch: Callable[[], None]) -> None:
+        """Create a poller that calls ``request_batch`` when there is something to ``take``."""
         self._loop = loop
-        self._on_ready = on_ready
-        self._batch_max = batch_max
+        self._request_batch = request_batch
         self._ready: dict[int, int] = {}  # events by descriptor, in the order of arrival
-        self._scheduled_s = 0.0  # the loop's time when the last batch was scheduled
         self._readers: set[int] = set()
         self._writers: set[int] = set()
 
     def _mark(self, fd: int, event: int) -> None:
-        if fd not in self._ready:
-            if not self._ready:
-                self._schedule()
-            self._ready[fd] = event
+        if fd in self._ready:
+            self._ready[fd] |= event
+            self._request_batch()  # The last batch may have failed before it called ``take``.
             return
-        self._ready[fd] |= event
-        if self._loop.time() > self._scheduled_s + _OVERDUE_S:
-            # The descriptor has long been waiting for its batch, so ``_wake`` may have raised an
-            # exception. No socket would then be served again. A needless call does no harm.
-            self._schedule()
+        if not self._ready:
+            self._request_batch()
+        self._ready[fd] = event
 
-    def _schedule(self) -> None:
-        # With ``call_soon``, asyncio would report each socket once more after it has been read.
-        self._loop.call_later(0, self._wake)
-        self._scheduled_s = self._loop.time()
-
-    def _wake(self) -> None:
-        batch = list(self._ready.items())
+    def take(self) -> Ready:
+        """Return the descriptors that the loop has reported since the last call."""
+        ready = list(self._ready.items())
         self._ready.clear()
-        if self._batch_max is not None and len(batch) > self._batch_max:
-            self._ready.update(batch[self._batch_max :])
-            del batch[self._batch_max :]
-            self._schedule()
-        if batch:  # empty if the ready descriptors have been removed meanwhile
-            self._on_ready(batch)
+        return ready
 
     def add(self, fd: int) -> None:
         """Start watching a descriptor for input."""

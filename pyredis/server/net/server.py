@@ -1,9 +1,12 @@
 """The network layer around the engine: sockets, timers, and the order of work in a batch.
 
-The poller reports the ready sockets, which are served together as one *batch*: read the clock, read
-and execute each client's input, run the end-of-batch work (such as the AOF write), send all
-replies, and close the clients marked for closing. Two timers run between batches: the cron, ``hz``
-times a second, and one for the engine's next deadline.
+All work is done in *batches* (``Server._run_batch``), in the order of Redis' event loop: read the
+clock, serve the input of other nodes and of clients, run the timers that are due, write the AOF,
+send all replies, and close the clients marked for closing. Input comes before timers, so a process
+that was kept waiting does not act on a timeout whose answer has already arrived.
+
+A batch is scheduled by a ready socket, by the cron's timer ``hz`` times a second, and by a timer
+for the engine's next deadline.
 
 This module does I/O only; it knows nothing about individual commands.
 """
@@ -27,11 +30,11 @@ from pyredis.engine.sessions.session import Session
 from pyredis.server.net.connection import READ_BYTES, Connection, TLSConnection, format_address
 from pyredis.server.net.driver import LOG_AGAIN_S, Driver
 from pyredis.server.net.listeners import Listener, ListenError, listen_tcp, listen_unix
-from pyredis.server.net.poller import READABLE, WRITABLE, Poller, Ready
+from pyredis.server.net.poller import READABLE, WRITABLE, BatchScheduler, Poller, Ready
 from pyredis.server.net.tls import Contexts, TLSError, user_names
 
 if TYPE_CHECKING:
-    from pyredis.base.interfaces.machine import Event, LinkUser
+    from pyredis.base.interfaces.machine import LinkUser
     from pyredis.engine.engine import LogFn
     from pyredis.node.node import Node
 
@@ -62,23 +65,25 @@ class Server:
         self.log = log
         self.on_exit = on_exit
         self.connections: dict[int, Connection] = {}
-        self._poller = Poller(loop, self._on_ready)
+        self._batches = BatchScheduler(loop, self._run_batch)
+        self._poller = Poller(loop, self._batches.request)
         self.tls = Contexts(config)
         # Each component numbers its links independently, so each has its own driver.
-        self._drivers = [
-            (user, Driver(config, self.tls, loop, partial(self._on_event, user), log))
-            for user in node.link_users
-        ]
+        self._drivers = [(user, self._new_driver(user)) for user in node.link_users]
         self._listeners: list[Listener] = []
         self._tcp_bound: tuple[tuple[str, ...], int] | None = None  # (bind, port) of the listeners
         self._tls_loaded_ms = self.engine.monotonic_ms
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms: int | None = None
         self._cron: asyncio.TimerHandle | None = None
+        self._is_cron_due = False
         self._sweep: list[Connection] = []
         self._closed = False
-        self._batch_scheduled = False  # a batch is due in the loop's next turn
         self._log_again_s = 0.0  # when an accept error may be logged again
+
+    def _new_driver(self, user: LinkUser) -> Driver:
+        deliver = partial(self.engine.run, user.deliver)
+        return Driver(self.config, self.tls, self.loop, self._batches.request, deliver, self.log)
 
     # Startup and shutdown
 
@@ -109,6 +114,7 @@ class Server:
         config.subscribe(("tls-port", "tls-auth-clients"), self._relisten_tls)
         self._cron = self.loop.call_later(1 / config.hz, self._on_cron)
         self.engine.poll_clients = self._serve_while_busy
+        self.engine.send_link_actions = self._send_link_actions
         self.engine.enable_nagle = enable_nagle
 
     def close(self) -> None:
@@ -145,8 +151,8 @@ class Server:
         return next(driver for each, driver in self._drivers if each is user)
 
     def wake(self) -> None:
-        """Schedule the end-of-batch work (output, link actions, timers) without client input."""
-        self.loop.call_soon(self._finish)
+        """Schedule a batch, for its end-of-batch work (output, link actions, timers)."""
+        self._batches.request()
 
     def _open_tcp(self, port: int, *, tls: bool = False) -> list[Listener]:
         config = self.config
@@ -310,15 +316,20 @@ class Server:
 
     # The batch
 
-    def _on_ready(self, ready: Ready) -> None:
-        """Serve a batch of ready sockets."""
+    def _run_batch(self) -> None:
+        """Serve all input that has arrived, then the timers, and send the output."""
         engine = self.engine
         stats = engine.stats
         writable: list[Connection] = []
         clock_ns = engine.clock_ns
         start_ns = clock_ns()
         engine.begin_batch()
-        serve(engine, self._inputs(ready, writable), self._failed)
+        for _, driver in self._drivers:
+            driver.serve()
+        if ready := self._poller.take():
+            serve(engine, self._inputs(ready, writable), self._failed)
+        if self._is_cron_due:
+            self._run_cron()
         self._finish(writable)
         spent_ns = clock_ns() - start_ns
         stats.cycles += 1
@@ -377,10 +388,6 @@ class Server:
     def _failed(self, session: Session) -> None:
         self.engine.jobs.on_failure(session, "serving a client")
 
-    def _on_event(self, user: LinkUser, event: Event) -> None:
-        """Deliver a link event to the component that owns the link, in a batch of its own."""
-        self.batch(partial(user.deliver, event))
-
     def batch(self, what: Callable[[], None]) -> None:
         """Call ``what`` in a batch of its own, then send the resulting output."""
         self.engine.begin_batch()
@@ -423,10 +430,9 @@ class Server:
         engine = self.engine
         engine.end_batch()
         self._send_all(writable)
-        if engine.with_output and not self._batch_scheduled:
+        if engine.with_output:
             # Output is left only while a snapshot goes to a replica, one piece in each batch.
-            self._batch_scheduled = True
-            self.loop.call_soon(self._continue_batch)
+            self._batches.request()
         for user, driver in self._drivers:
             if actions := user.take_actions():
                 driver.perform(actions)
@@ -437,6 +443,9 @@ class Server:
             deadline_ms = None  # the cron will do what is due
         if deadline_ms != self._timer_ms:
             self._set_timer(deadline_ms)
+
+    def _send_link_actions(self, user: LinkUser) -> None:
+        self.driver_of(user).perform(user.take_actions())
 
     def _send_all(self, writable: Iterable[Connection], running: Session | None = None) -> None:
         """Send pending output, and close the clients marked for closing except ``running``."""
@@ -486,11 +495,6 @@ class Server:
             elif wire is not None and (session.closing == "now" or wire.drained):
                 engine.jobs.run_for_client(session, self._drop, wire)
 
-    def _continue_batch(self) -> None:
-        self._batch_scheduled = False
-        self.engine.begin_batch()
-        self._finish()
-
     def _send_rest(self, connection: Connection) -> None:
         """Send the remaining output of a connection that has become writable."""
         if connection.session.closing != "now":
@@ -528,22 +532,21 @@ class Server:
     def _on_timer(self) -> None:
         self._timer = None
         self._timer_ms = None
-        self.engine.begin_batch()
-        self._finish()
+        self._batches.request_after_poll()
 
     def _on_cron(self) -> None:
         self._cron = self.loop.call_later(1 / self.config.hz, self._on_cron)
-        engine, stats = self.engine, self.engine.stats
+        self._is_cron_due = True
+        self._batches.request_after_poll()
+
+    def _run_cron(self) -> None:
+        self._is_cron_due = False
+        engine = self.engine
         start_ns = engine.clock_ns()
-        engine.begin_batch()
         engine.cron()
-        spent_ns = engine.clock_ns() - start_ns
-        stats.cron_ns += spent_ns
-        stats.cycles += 1
-        stats.cycles_ns += spent_ns
+        engine.stats.cron_ns += engine.clock_ns() - start_ns
         self._sweep_clients()
         self._reload_tls()
-        self._finish()
 
     def _sweep_clients(self) -> None:
         """Check output limits and idle timeouts of some clients; each gets a turn once a second."""

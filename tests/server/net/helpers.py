@@ -11,6 +11,7 @@ from typing import Any
 from pyredis.base.interfaces.machine import Connect, Connected, Event
 from pyredis.config.config import Config
 from pyredis.server.net.driver import Driver
+from pyredis.server.net.poller import BatchScheduler
 from pyredis.server.net.tls import Contexts
 from tests.support import PyredisProcess, WireClient
 from tests.support.systems import unix_module
@@ -41,6 +42,7 @@ class Bench:
             self.config,
             Contexts(self.config),
             loop,
+            BatchScheduler(loop, lambda: self.driver.serve()).request,
             self._deliver,
             lambda level, text: self.logged.append(text),
         )

@@ -55,7 +55,8 @@ class Rig(Host):
     def wait(self, duration_ms: int, step_ms: int = 50) -> None:
         for _ in range(duration_ms // step_ms):
             self.clock.advance(step_ms)
-            self.turn()
+            for _ in range(3):  # for a timer, for the poll that it awaits, and for its batch
+                self.turn()
 
     def retry(self, attempt: Callable[[], Any]) -> Any:
         """Run the event loop until an operation on a client's socket does not block."""

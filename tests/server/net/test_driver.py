@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import itertools
 import socket
 import ssl
 import struct
@@ -31,7 +30,6 @@ from pyredis.base.interfaces.machine import (
     Resume,
     Send,
 )
-from pyredis.server.net.driver import BATCH_MAX
 from pyredis.server.net.listeners import Listener
 from pyredis.server.net.tls import TLSError
 from tests.server.net.helpers import Bench, local_host
@@ -215,24 +213,6 @@ def resolver(
 
     monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
     return names
-
-
-@pytest.mark.slow
-def test_busy_driver_does_not_starve_links(bench: Bench) -> None:
-    """Refused links that reconnect immediately fill every batch, but none of them waits long."""
-    driver, port, count = bench.driver, free_port(), 2 * BATCH_MAX
-    numbers, answers = itertools.count(count), []
-
-    def reconnect(event: Any) -> None:
-        driver.perform([Connect(next(numbers), "127.0.0.1", port)])
-        answers.append(driver.has_caught_up())
-
-    driver.deliver = reconnect
-    driver.perform([Connect(number, "127.0.0.1", port) for number in range(count)])
-    assert driver.has_caught_up()
-    for _ in range(20):
-        bench.turns(1)
-    assert answers.count(True) >= 2
 
 
 def test_closed_links_emit_no_events(bench: Bench) -> None:

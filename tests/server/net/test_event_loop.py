@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import select
 import socket
 import ssl
 import time
@@ -12,6 +13,7 @@ from typing import Any
 import pytest
 import trustme
 
+from pyredis.replication.replica import State
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.net.startup import load_data
 from pyredis.server.net.tls import TLSError, user_names
@@ -54,6 +56,40 @@ def test_a_blocked_client_times_out_between_two_crons(start: Callable[..., Rig])
         assert client.session.blocked
         rig.wait(1, 1)
         assert client.receive() == b"*-1\r\n"
+
+
+def test_input_that_has_arrived_is_served_before_an_overdue_timeout(
+    start: Callable[..., Rig],
+) -> None:
+    rig = start()
+    consumer, producer = rig.connect(), rig.connect()
+    consumer.send("BLPOP k 0.25")
+    rig.until(lambda: consumer.session.blocked)
+    producer.send("RPUSH k v")
+    assert select.select([producer.session.wire.sock], [], [], PATIENCE_S)[0]
+    rig.wait(1000, 1000)
+    assert consumer.receive() == b"*2\r\n$1\r\nk\r\n$1\r\nv\r\n"
+
+
+def test_links_and_clients_share_a_batch_that_ends_with_the_cron(start: Callable[..., Rig]) -> None:
+    rig = start()
+    client, seen = rig.connect(), []
+    with socket.create_server((HOST, 0)) as listener:
+        assert client(f"REPLICAOF {HOST} {listener.getsockname()[1]}") == b"OK"
+        replica = rig.node.replication.replica
+        rig.until(lambda: replica.state is State.RECEIVE_PING_REPLY)
+        primary = rig.stack.enter_context(listener.accept()[0])
+    primary.sendall(b"+PONG\r\n")
+    client.send("CLIENT SETNAME late")
+    for fd in rig.server.sockets()[1:]:
+        assert select.select([fd], [], [], PATIENCE_S)[0]
+    rig.engine.cron_jobs.append(lambda: seen.append((replica.state, client.session.name)))
+    cycles = rig.engine.stats.cycles
+    rig.wait(1000, 1000)
+    [(state, name)] = seen
+    assert state is not State.RECEIVE_PING_REPLY
+    assert name == b"late"
+    assert rig.engine.stats.cycles <= cycles + 2  # The timers may request a second, idle batch.
 
 
 def test_only_ordinary_clients_are_closed_when_idle(start: Callable[..., Rig]) -> None:

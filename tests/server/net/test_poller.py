@@ -7,15 +7,15 @@ import contextlib
 import signal
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
 
 from pyredis.local import wait_until
 from pyredis.protocol.resp import encode_command
 from pyredis.server.net.connection import READ_BYTES, Connection
-from pyredis.server.net.poller import READABLE, Poller, Ready
-from tests.server.net.helpers import running, until_closed
+from pyredis.server.net.poller import READABLE, BatchScheduler, Poller, Ready
+from tests.server.net.helpers import LOOPS, running, until_closed
 from tests.support import PyredisProcess, new_client
 
 pytestmark = pytest.mark.linux("stops the server with a signal")
@@ -50,24 +50,31 @@ def sockets() -> Iterator[list[tuple[socket.socket, ...]]]:
         yield [tuple(map(stack.enter_context, socket.socketpair())) for _ in range(5)]
 
 
-@pytest.mark.parametrize(("batch_max", "sizes"), [(None, [5, 5]), (2, [2] * 5)])
-def test_descriptors_that_stay_ready_take_turns(
-    sockets: list[tuple[socket.socket, ...]], batch_max: int | None, sizes: list[int]
+@pytest.mark.parametrize("new_loop", LOOPS.values(), ids=list(LOOPS))
+def test_the_batch_of_a_timer_includes_all_input_that_has_arrived(
+    sockets: list[tuple[socket.socket, ...]], new_loop: Callable[[], asyncio.AbstractEventLoop]
 ) -> None:
     batches: list[Ready] = []
-    everyone = {(ours.fileno(), READABLE) for ours, _ in sockets}
-    with contextlib.closing(asyncio.SelectorEventLoop()) as loop:
-        poller = Poller(loop, batches.append, batch_max)
-        for ours, theirs in sockets:
-            poller.add(ours.fileno())
+
+    def run_batch() -> None:
+        batches.append(poller.take())
+        loop.stop()
+
+    def on_timer() -> None:
+        for _, theirs in sockets:  # after the loop's last poll, as in a process that was preempted
             theirs.send(b"x")
+        scheduler.request_after_poll()
+
+    with contextlib.closing(new_loop()) as loop:
+        scheduler = BatchScheduler(loop, run_batch)
+        poller = Poller(loop, scheduler.request)
+        for ours, _ in sockets:
+            poller.add(ours.fileno())
+        loop.call_later(0.001, on_timer)
+        loop.run_forever()
+        everyone = {(ours.fileno(), READABLE) for ours, _ in sockets}
         assert set(poller.ready()) == everyone
-        for _ in range(10):
-            loop.call_soon(loop.stop)
-            loop.run_forever()
-    assert list(map(len, batches[: len(sizes)])) == sizes
-    served = [event for batch in batches for event in batch]
-    assert set(served[:5]) == set(served[5:12]) == everyone
+    assert set(batches[0]) == everyone
 
 
 @pytest.mark.parametrize("last_input", [b"PING\r\n", b"BLPOP k 0\r\n", b"*2\r\n$3\r\nGET"])

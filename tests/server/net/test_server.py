@@ -459,7 +459,8 @@ def test_no_reply_is_sent_before_the_aof_is_written() -> None:
     connection.unsent.append(b"an earlier reply")
     connection.want_write = True
     theirs.sendall(encode_command([b"SET", b"a", b"1"]))
-    server._on_ready([(connection.fd, READABLE | WRITABLE)])
+    server._poller._mark(connection.fd, READABLE | WRITABLE)
+    server._run_batch()
     assert sim.engine.exit_status == 1
     assert theirs.recv(100) == b"an earlier reply"
     server.close()
