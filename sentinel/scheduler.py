@@ -19,13 +19,15 @@ from pyredis.sentinel.rules import detection, epochs, hello, monitoring, timer
 
 _ROUNDS_MAX: Final = 100
 _SLEEP_MAX_MS: Final = 1000
+_TURNS: Final = 1 << 30
 
 
 class _Timer(NamedTuple):
     """A planned run of a group's rules. It is void if the group has another deadline by now."""
 
     deadline_ms: int
-    sequence: int  # orders the timers with one deadline
+    turn: int  # orders the groups of one tick
+    sequence: int  # makes the timers distinct
     group: Group
 
 
@@ -48,6 +50,10 @@ class Scheduler:
 
     def add(self, group: Group, now_ms: int) -> None:
         """Make the rules of a new group due at once."""
+        # Redis visits its groups in the order of a hash table, which differs between processes. If
+        # all Sentinels began their elections in one order, each would vote for itself in the same
+        # group and the same last epoch, and that group would get no leader.
+        group.turn = self._shared.rng.randrange(_TURNS)
         self._set_deadline(group, now_ms)
 
     def tick(self, now_ms: int) -> None:
@@ -76,7 +82,7 @@ class Scheduler:
         if at_ms != group.deadline_ms:
             group.deadline_ms = at_ms
             self._sequence += 1
-            heapq.heappush(self._timers, _Timer(at_ms, self._sequence, group))
+            heapq.heappush(self._timers, _Timer(at_ms, group.turn, self._sequence, group))
 
     def _run_rules(self, group: Group, now_ms: int) -> None:
         """Run a group's rules, and plan their next run."""

@@ -87,9 +87,9 @@ def rank(group: Group, now_ms: int) -> int:
 
 
 def request_votes(group: Group, now_ms: int) -> None:
-    """Ask the peers that have not been asked in the epoch in which we have voted for ourselves."""
-    epoch = group.failover.epoch
-    if group.vote == (group.my_id, epoch):
+    """Ask the peers that have not been asked in this epoch, unless our own vote is a rival's."""
+    epoch = group.shared.current_epoch
+    if group.vote.epoch < epoch or group.vote.leader == group.my_id:
         for peer in group.peers.values():
             if peer.asked_epoch < epoch or peer.asked_ms < peer.link.commands.since_ms:
                 election.ask(group, now_ms, peer)

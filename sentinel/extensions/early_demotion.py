@@ -38,7 +38,8 @@ class EarlyDemotion(Extension):
         group, old = self.group, self.group.failover.old_primary
         if transition is Transition.PROMOTED and old is not None:
             toolkit.switch_now(group, now_ms)
-            if not old.writes_paused:  # else a planned switch releases it, once the peers know
+            # A planned switch releases a paused primary itself, once the peers know.
+            if old.link.is_open and not old.writes_paused:
                 reason = ReconfigurationReason.WRONG_ROLE
                 node_commands.point_at(group, now_ms, old, group.primary, reason)
 
@@ -109,7 +110,7 @@ def is_outdated(group: Group, node: MonitoredNode) -> bool:
         return node.awaits_demotion
     followed = group.find(*node.report.primary)
     is_stray = followed is not None and followed.was_primary and not node.awaits_demotion
-    return is_stray and node.up_since_ms > group.switched_ms and group.follows_another(node)
+    return is_stray and node.up_since_ms >= group.switched_ms and group.follows_another(node)
 
 
 def is_in_majority(group: Group, now_ms: int) -> bool:

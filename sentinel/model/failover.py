@@ -111,6 +111,7 @@ class Failover:
     state_ms: int = 0  # when the current state was entered
     mode: Mode = Mode.AUTOMATIC
     epoch: int = 0  # of the election
+    first_epoch: int = 0  # in which the attempt began; ``election.cast_own_vote`` can move it on
     started_ms: int = 0
     target: MonitoredNode | None = None  # the replica selected for promotion
     old_primary: MonitoredNode | None = None  # the primary when the attempt began

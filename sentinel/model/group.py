@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.shared import Shared
 
 VOTE_HISTORY_MAX = 64
-PAUSE_MAX_MS = 7000  # no leader pauses the primary's writes for longer (``coordinated.py``)
 
 _ABORTS = {
     AbortReason.NOT_ELECTED: Transition.NOT_ELECTED,
@@ -89,6 +88,7 @@ class Group:
         # scheduler.py
         self.rules_are_due = False  # something has changed since the rules last ran
         self.deadline_ms = NEVER  # when they run next
+        self.turn = 0  # within a tick, the groups run in the order of this number
 
         # configuration.py: the group's lines in the file, and the state that they were made from
         self.saved_lines: list[tuple[str, str]] = []
@@ -169,39 +169,32 @@ class Group:
         awaits_lookup = names.is_pending(host) and not is_answered
         return bool(host) and not awaits_lookup and not self.primary.is_at(host, port)
 
-    def may_send_hello(self, now_ms: int, member: Instance) -> bool:
+    def may_send_hello(self, member: Instance) -> bool:
         """Return whether a hello message may be published on a member now.
 
         PUBLISH counts as a write. During a planned switch it would wait, and our PINGs behind it.
         """
         if not isinstance(member, MonitoredNode):
             return True
-        if member is self.primary:
-            has_leader = self.vote.leader != self.my_id and self.vote.epoch > self.config_epoch
-            may_be_paused = has_leader and now_ms - self.voted_ms < PAUSE_MAX_MS
-        else:
-            may_be_paused = member.report.is_failing_over
+        may_be_paused = member is not self.primary and member.report.is_failing_over
         return not (may_be_paused or member.writes_paused) and self.extensions.admits(member)
 
     def exchange_primary(self, now_ms: int, new: MonitoredNode) -> None:
-        """Make ``new`` the primary and the old one a replica. Both keep their connections."""
+        """Make ``new`` the primary and the old one a replica, and start afresh with each server.
+
+        Redis creates all entries anew. Here they keep their connections.
+        """
         old = self.primary
         self.replicas.pop(new.name, None)
         self.primary = new
         self.replicas[old.name] = old
         self.switched_ms = now_ms
-        if not new.link.commands.is_in_use:
-            # The promotion has closed it, and the next attempt may come later than SDOWN.
-            new.link.reconnect(now_ms)
         for node in (old, new):
-            if node.link.ping_pending_since_ms is not None:
-                node.link.ping_pending_since_ms = now_ms  # it gets a full down-after-milliseconds
-            node.down_since_ms = node.rebooted_ms = node.promoted_ms = None
-            node.role_since_ms = node.follows_since_ms = now_ms
+            node.rebooted_ms = node.promoted_ms = None
             node.was_primary = node.awaits_demotion = node is old
             node.report = node.report._replace(is_primary=node is new, replica_offset=0)
         for node in self.nodes():
-            node.info_requested_ms = DUE_NOW
+            node.start_afresh(now_ms)
         self.schedule_rules()
 
     def new_node(self, now_ms: int, host: str, port: int) -> MonitoredNode:
@@ -284,10 +277,9 @@ class Group:
         primary.link.reconnect(now_ms)
         primary.link.ping_pending_since_ms = now_ms
         primary.down_since_ms = None
-        primary.run_id = ""
+        primary.run_id = primary.shown_run_id = ""
         primary.aliases.clear()
         primary.report = primary.report._replace(replicas=())
-        primary.info_requested_ms = DUE_NOW
         self.emit(events.GroupReset(self.name))
         self.schedule_rules()
 
@@ -305,12 +297,14 @@ class Group:
         if new.is_primary != old.is_primary:
             node.role_since_ms = node.follows_since_ms = now_ms
             node.promoted_ms = seen_ms if new.is_primary and not node.awaits_demotion else None
+        if node.shown_run_id not in ("", new.run_id):
+            self.notify("notice", "+reboot", node)
+            if node is self.primary and self.settings.reboot_down_after_ms:
+                node.rebooted_ms = now_ms
+        node.shown_run_id = new.run_id
         if new.run_id != node.run_id:
             if node.run_id:
-                self.notify("notice", "+reboot", node)
                 node.aliases.clear()  # they were proven for the old process only
-                if node is self.primary and self.settings.reboot_down_after_ms:
-                    node.rebooted_ms = now_ms
             node.run_id = new.run_id
             node.has_shared_history = False
             node.promoted_ms = None

@@ -106,6 +106,7 @@ class MonitoredNode(Instance):
     def __init__(self, now_ms: int, name: str, link: Link) -> None:
         super().__init__(now_ms, name, link)
         self.report = Report()
+        self.shown_run_id = ""  # ``run_id``, if an INFO has confirmed it since the last switch
         self.info = b""  # the text of the last INFO
         self.info_ms: int | None = None  # when it arrived
         self.info_asked_ms = 0  # when it was requested
@@ -123,6 +124,23 @@ class MonitoredNode(Instance):
         self.commanded_ms = 0  # when ``transact`` was last called
         self.command_error = ""  # its error reply to our last SLAVEOF or FAILOVER; empty if none
         self._report_at_reply: Report | None = None  # None until it has replied to ``transact``
+
+    def start_afresh(self, now_ms: int) -> None:
+        """Restart all waits that concern this server, because its group has a new primary."""
+        link = self.link
+        if not link.commands.is_in_use:
+            # The promotion has closed the target's link, and the next attempt may come after SDOWN.
+            link.reconnect(now_ms)
+        if link.ping_pending_since_ms is not None:
+            link.ping_pending_since_ms = now_ms
+        if self.is_down:
+            self.down_since_ms = None
+            self.up_since_ms = now_ms
+        # The replicas still follow the old primary. The leader gets ``failover-timeout`` to change
+        # that, a few at a time, before any other Sentinel corrects them.
+        self.role_since_ms = self.follows_since_ms = now_ms
+        self.shown_run_id = ""
+        self.info_requested_ms = DUE_NOW
 
     def address_of(self, replica: MonitoredNode) -> tuple[str, int]:
         """Return the address under which this primary lists a replica; FAILOVER TO needs it."""
@@ -191,7 +209,7 @@ class Peer(Instance):
         self.announced_ms = now_ms  # the last hello with the address that we use
         self.asked_ms = DUE_NOW  # when we last sent IS-MASTER-DOWN-BY-ADDR
         self.asked_epoch = 0  # in which that requested a vote; 0 if it requested none
-        self.answered_ms = now_ms
+        self.answered_ms = DUE_NOW  # when it last answered that
         self.reports_sdown = False  # its last reply reported the primary as SDOWN
         self.reported_vote = Vote()  # its last vote that we know of
 

@@ -14,7 +14,7 @@ no use to clients, so it counts as silent.
 
 **Reconnecting.** A lost connection is reopened once per ping period (Redis:
 ``sentinelReconnectInstance``). An open connection that stays silent is replaced after a while,
-because it may be half-open.
+because it may be half-open, and so is an attempt that gets no answer.
 
 **Host names.** A link connects to IP addresses only, and tries those of a name in turn
 (``names.py``). The lookup is not part of a connection attempt, and silence counts from the end of
@@ -45,7 +45,6 @@ HELLO_CHANNEL: Final = b"__sentinel__:hello"
 PENDING_MAX: Final = 100  # limit of unanswered requests, per group that uses the link
 REPLY_MAX_BYTES: Final = 16 << 20
 ERROR_MAX: Final = 200  # error replies are truncated to this many characters
-CONNECT_TIMEOUT_MS: Final = 3000  # an attempt that takes longer is given up and repeated
 _VALID_ERRORS: Final = ("LOADING", "MASTERDOWN")
 
 OnReply = Callable[[int, Reply], None]
@@ -71,6 +70,7 @@ class Connection:
         self._on_reply = on_reply
         self._reader = ReplyReader()
         self._unread_bytes = 0
+        self._queued: list[tuple[bytes, OnReply | None]] = []  # requests made while connecting
 
     @property
     def is_in_use(self) -> bool:
@@ -92,12 +92,22 @@ class Connection:
         self._number = None
         self.is_open = False
         self.pending.clear()
+        self._queued.clear()
 
     def request(self, command: bytes, on_reply: OnReply | None = None) -> None:
-        """Send an encoded command. Without ``on_reply``, its reply is discarded."""
+        """Send an encoded command, or queue it while connecting. ``on_reply`` gets its reply."""
         assert self._number is not None
-        self._outbox.send(self._number, command)
-        self.pending.append(on_reply)
+        if self.is_open:
+            self._outbox.send(self._number, command)
+            self.pending.append(on_reply)
+        else:
+            self._queued.append((command, on_reply))
+
+    def send_queued(self) -> None:
+        """Send the requests that were made while the connection was being opened."""
+        for command, on_reply in self._queued:
+            self.request(command, on_reply)
+        self._queued.clear()
 
     def receive(self, now_ms: int, data: bytes) -> None:
         """Parse received bytes, and call the callback of each complete reply.
@@ -187,8 +197,10 @@ class Link:
 
     @property
     def is_disconnected(self) -> bool:
-        """Whether the command connection or the Pub/Sub connection is closed."""
-        return not self.is_open or (self.messages is not None and not self.messages.is_open)
+        """Whether either connection is closed. As in Redis, one that is being opened is not."""
+        if self.is_open and self.messages is not None:
+            return not self.messages.is_in_use
+        return not self.commands.is_in_use
 
     @property
     def is_overloaded(self) -> bool:
@@ -205,8 +217,8 @@ class Link:
         return 0 if self.ping_pending_since_ms is None else now_ms - self.ping_pending_since_ms
 
     def request(self, name: str, *args: bytes | str, on_reply: OnReply | None = None) -> None:
-        """Send a command, applying ``rename-command``. Do nothing while disconnected."""
-        if self.is_open:
+        """Send a command, applying ``rename-command``. Do nothing without a connection."""
+        if self.commands.is_in_use:
             self.commands.request(self._command(name, *args), on_reply)
 
     def ping(self, now_ms: int) -> None:
@@ -277,7 +289,7 @@ class Link:
                 return at_ms
             self.reconnect(now_ms)
         elif commands.is_in_use:
-            at_ms = commands.since_ms + CONNECT_TIMEOUT_MS
+            at_ms = commands.since_ms + self._periods.link_age_ms
             if now_ms < at_ms:
                 return at_ms
             commands.close()
@@ -291,7 +303,7 @@ class Link:
         self._attempt_ip = addresses[self._attempts % len(addresses)]
         self._attempts += 1
         commands.open(now_ms, self._attempt_ip, self.port)
-        return now_ms + CONNECT_TIMEOUT_MS
+        return now_ms + self._periods.link_age_ms
 
     def _maintain_messages(self, now_ms: int) -> int:
         messages = self.messages
@@ -338,6 +350,9 @@ class Link:
             self.ping(now_ms)
             if self._sentinel_id:
                 self.request("INFO", "server", on_reply=self._on_info_reply)
+            connection.send_queued()
+            if self.messages is not None:
+                self._maintain_messages(now_ms)
             if self.on_open is not None:
                 self.on_open()
         self._schedule_rules()

@@ -61,9 +61,14 @@ def _kill_script_if_busy(node: MonitoredNode) -> None:
         node.link.request("SCRIPT", "KILL")
 
 
+def has_answered(group: Group, now_ms: int, peer: Peer) -> bool:
+    """Return whether a peer has answered within five ask periods (5 s); older answers expire."""
+    return now_ms - peer.answered_ms < 5 * group.shared.periods.ask_ms
+
+
 def confirms_sdown(group: Group, now_ms: int, peer: Peer) -> bool:
-    """Return whether a peer has reported SDOWN within the last five ask periods (5 s)."""
-    return peer.reports_sdown and now_ms - peer.answered_ms < 5 * group.shared.periods.ask_ms
+    """Return whether a peer has recently reported SDOWN, even if that was before a switch."""
+    return peer.reports_sdown and has_answered(group, now_ms, peer)
 
 
 def check_odown(group: Group, now_ms: int) -> None:

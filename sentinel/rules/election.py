@@ -16,9 +16,9 @@ from pyredis.base.quorum import majority
 from pyredis.sentinel.model import events
 from pyredis.sentinel.model.failover import Mode, Transition
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import MonitoredNode, Peer
+from pyredis.sentinel.model.instances import Peer
 from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Tally, Vote, is_down_reply
-from pyredis.sentinel.rules import epochs
+from pyredis.sentinel.rules import detection, epochs
 
 DESYNC_MS = 1000  # the most that is added at random to a wait, so that retries do not collide
 
@@ -58,8 +58,8 @@ def start(group: Group, now_ms: int, mode: Mode) -> None:
     attempt.mode = mode
     attempt.started_ms = now_ms
     attempt.old_primary = group.primary
-    attempt.epoch = new_epoch(group)
-    epochs.advance(group, attempt.epoch)
+    attempt.epoch = attempt.first_epoch = new_epoch(group)
+    epochs.begin(group, attempt.epoch)
     _postpone_next_attempt(group, now_ms)
     primary = group.as_member(group.primary)
     voters = count_voters(group)
@@ -77,13 +77,13 @@ def new_epoch(group: Group) -> int:
 
 
 def ask_peers(group: Group, now_ms: int, *, at_once: bool = False) -> None:
-    """While the primary is SDOWN, ask each peer once a second whether it agrees.
+    """While the primary is SDOWN, ask each peer whether it agrees, a second after its last answer.
 
     Redis: ``sentinelAskMasterStateToOtherSentinels``.
     """
     if group.primary.is_down:
         for peer in group.peers.values():
-            if at_once or now_ms - peer.asked_ms >= group.shared.periods.ask_ms:
+            if at_once or now_ms - peer.answered_ms >= group.shared.periods.ask_ms:
                 ask(group, now_ms, peer)
 
 
@@ -94,24 +94,19 @@ def ask(group: Group, now_ms: int, peer: Peer) -> None:
     """
     if not peer.link.is_open or peer.link.is_overloaded:
         return
-    if group.failover.is_undecided:  # We request votes until we have promoted a replica.
-        candidate, epoch = group.my_id, group.failover.epoch
-        peer.asked_epoch = epoch
-    else:
-        candidate, epoch = NO_CANDIDATE, group.shared.current_epoch  # "*" requests no vote.
-        peer.asked_epoch = 0
+    # We request votes until we have promoted a replica. ``NO_CANDIDATE`` is "*", and requests none.
+    candidate = group.my_id if group.failover.is_undecided else NO_CANDIDATE
+    epoch = group.shared.current_epoch
     peer.asked_ms = now_ms
-    primary = group.primary
-    arguments = group.host_of(primary), str(primary.port), str(epoch), candidate
-    on_reply = partial(_on_reply, group, peer, primary, peer.asked_epoch)
+    peer.asked_epoch = 0 if candidate == NO_CANDIDATE else epoch
+    arguments = group.host_of(group.primary), str(group.primary.port), str(epoch), candidate
+    on_reply = partial(_on_reply, group, peer, peer.asked_epoch)
     peer.link.request("SENTINEL", "is-master-down-by-addr", *arguments, on_reply=on_reply)
 
 
-def _on_reply(
-    group: Group, peer: Peer, primary: MonitoredNode, epoch: int, now_ms: int, reply: Any
-) -> None:
-    """Record a peer's answer to ``ask``, unless ``primary`` has been replaced in the meantime."""
-    if primary is not group.primary or not is_down_reply(reply):
+def _on_reply(group: Group, peer: Peer, epoch: int, now_ms: int, reply: Any) -> None:
+    """Record a peer's answer to ``ask``."""
+    if not is_down_reply(reply):
         return
     is_down, voted_for, vote_epoch = reply
     peer.answered_ms = now_ms
@@ -170,9 +165,10 @@ def votes_needed(voters: int, quorum: int) -> int:
     return max(majority(voters), quorum)
 
 
-def tally(group: Group) -> Tally:
+def tally(group: Group, now_ms: int) -> Tally:
     """Count the votes, ours and the peers', that were cast in the epoch of our attempt."""
-    votes = [group.vote] + [peer.reported_vote for peer in group.peers.values()]
+    peers = [peer for peer in group.peers.values() if detection.has_answered(group, now_ms, peer)]
+    votes = [group.vote] + [peer.reported_vote for peer in peers]
     # ``leader`` is empty in a vote from before a restart, of which only the epoch was saved.
     chosen = [each.leader for each in votes if each.leader and each.epoch == group.failover.epoch]
     return Tally(tuple(chosen), votes_needed(count_voters(group), group.settings.quorum))
@@ -185,8 +181,12 @@ def cast_own_vote(group: Group, now_ms: int) -> None:
     # epoch no longer count then.
     epoch = group.shared.current_epoch
     group.failover.epoch = epoch
-    if group.vote.epoch < epoch:  # We have not voted in this epoch yet.
+    if group.vote.epoch >= epoch:  # We have already voted in this epoch.
+        return
+    if votes := tally(group, now_ms).votes:
         # If a rival already has votes, a vote for ourselves could leave nobody with a majority.
-        votes = tally(group).votes
-        most_voted = max(votes, key=votes.count) if votes else group.my_id
-        vote(group, now_ms, epoch, most_voted)
+        vote(group, now_ms, epoch, max(votes, key=votes.count))
+    elif group.vote.epoch < group.failover.first_epoch:
+        # We vote for ourselves unasked only once in an attempt. If all candidates did so again in
+        # each epoch that they move to, no vote would ever be left for another.
+        vote(group, now_ms, epoch, group.my_id)

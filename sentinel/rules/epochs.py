@@ -30,11 +30,26 @@ def advance(group: Group, epoch: int) -> None:
     """Raise the current epoch to ``epoch``, save it and report it. Ignore a smaller epoch."""
     if adopt(group.shared, epoch):
         group.shared.save()
-        group.emit(EpochAdvanced(group.name, epoch))
-        # If we are a candidate in any group, we must now ask for votes in the new epoch.
-        for each in group.shared.groups:
-            if each.failover.is_undecided:
-                each.schedule_rules()
+        _report(group, epoch)
+
+
+def begin(group: Group, epoch: int) -> None:
+    """Raise the current epoch for an election of our own. It is saved later, with our vote.
+
+    So our vote requests need not wait for the disk, and fewer peers become rivals meanwhile. That
+    is safe because a request is not a vote. If we crash before the write, nobody has counted a vote
+    of ours in this epoch, and we are still free to cast one.
+    """
+    if adopt(group.shared, epoch):
+        _report(group, epoch)
+
+
+def _report(group: Group, epoch: int) -> None:
+    group.emit(EpochAdvanced(group.name, epoch))
+    # If we are a candidate in any group, we must now ask for votes in the new epoch.
+    for each in group.shared.groups:
+        if each.failover.is_undecided:
+            each.schedule_rules()
 
 
 def admit(shared: Shared, epoch: int) -> bool:

@@ -29,7 +29,7 @@ def wait_start(group: Group, now_ms: int) -> None:
     """Count the votes, until we win or time is up. Redis: ``sentinelFailoverWaitStart``."""
     attempt = group.failover
     election.cast_own_vote(group, now_ms)
-    tally = election.tally(group)
+    tally = election.tally(group, now_ms)
     # An operator's SENTINEL FAILOVER needs no votes.
     if tally.winner == group.my_id or attempt.mode is Mode.FORCED:
         group.emit(events.Elected(group.name, attempt.epoch, tally))
@@ -53,9 +53,9 @@ def select_slave(group: Group, now_ms: int) -> None:
 
 
 def send_slaveof_noone(group: Group, now_ms: int) -> None:
-    """Send the command once the link is open. Redis: ``sentinelFailoverSendSlaveOfNoOne``."""
+    """Send the command once there is a link. Redis: ``sentinelFailoverSendSlaveOfNoOne``."""
     target = group.target
-    if target.link.is_open:
+    if not target.link.is_disconnected:
         node_commands.promote(group, now_ms, target)
         group.change_state(now_ms, Transition.PROMOTION_SENT)
     elif _has_timed_out(group, now_ms):
@@ -63,17 +63,26 @@ def send_slaveof_noone(group: Group, now_ms: int) -> None:
 
 
 def wait_promotion(group: Group, now_ms: int) -> None:
-    """Wait until the target's INFO reports the primary role.
+    """Give up if ``on_info`` has not seen the promotion in time."""
+    if _has_timed_out(group, now_ms):
+        detail = f"{group.target.name} was not promoted in time"
+        group.abort(now_ms, AbortReason.PROMOTION_TIMEOUT, detail)
+
+
+def on_info(group: Group, now_ms: int, node: MonitoredNode) -> None:
+    """Advance the failover if a replica's INFO shows that it has obeyed our SLAVEOF.
 
     The reply to SLAVEOF is not used: it can be lost although the command has taken effect.
     """
-    target = group.target
-    is_info_fresh = target.info_ms is not None and target.info_ms >= group.failover.state_ms
-    if is_info_fresh and target.report.is_primary:
+    attempt, report = group.failover, node.report
+    if attempt.state is State.WAIT_PROMOTION and node is attempt.target and report.is_primary:
         commit(group, now_ms)
-    elif _has_timed_out(group, now_ms):
-        detail = f"{target.name} was not promoted in time"
-        group.abort(now_ms, AbortReason.PROMOTION_TIMEOUT, detail)
+    if node.reconf is Reconf.SENT and group.target.is_at(*report.primary):
+        node.reconf = Reconf.IN_PROGRESS
+        group.notify_reconf("notice", "+slave-reconf-inprog", node)
+    if node.reconf is Reconf.IN_PROGRESS and report.is_synced:
+        node.reconf = Reconf.DONE
+        group.notify_reconf("notice", "+slave-reconf-done", node)
 
 
 def commit(group: Group, now_ms: int) -> None:
@@ -93,21 +102,42 @@ def commit(group: Group, now_ms: int) -> None:
 
 def reconf_slaves(group: Group, now_ms: int) -> None:
     """Point the other replicas at the target. Redis: ``sentinelFailoverReconfNextSlave``."""
-    for node in remaining_replicas(group):
-        _track_progress(group, now_ms, node)
-    remaining = remaining_replicas(group)
-    waiting = [node for node in remaining if node.reconf is Reconf.NONE and node.link.is_open]
+    # A replica may be unable to serve reads while it synchronizes, so only a few do at a time. One
+    # that fails meanwhile keeps its turn, and can hold up the others until ``failover-timeout``.
+    syncing = _replicas(group, Reconf.SENT, Reconf.IN_PROGRESS)
+    room = group.settings.parallel_syncs - len(syncing)
+    if room > 0:
+        _give_up_on_unresponsive(group, now_ms)
+        waiting = _connected(_replicas(group, Reconf.NONE))
+        _point_at_target(group, now_ms, waiting[:room], ReconfigurationReason.NEW_PRIMARY)
     if _has_timed_out(group, now_ms):
         group.notify_reconf("warning", "+failover-end-for-timeout")
+        waiting = _connected(_replicas(group, Reconf.NONE, Reconf.IN_PROGRESS))
         _point_at_target(group, now_ms, waiting, ReconfigurationReason.FAILOVER_TIMEOUT)
         end(group, now_ms)
-    elif remaining:
-        # A replica may be unable to serve reads while it synchronizes, so only a few do at a time.
-        syncing = [node for node in remaining if node.reconf is not Reconf.NONE]
-        room = max(0, group.settings.parallel_syncs - len(syncing))
-        _point_at_target(group, now_ms, waiting[:room], ReconfigurationReason.NEW_PRIMARY)
-    elif not group.target.is_down:  # For a target that is down, we wait until the timeout.
+    elif not remaining_replicas(group) and not group.target.is_down:
         end(group, now_ms)
+
+
+def remaining_replicas(group: Group) -> list[MonitoredNode]:
+    """Return the replicas that the leader still waits for. One that is down is corrected later."""
+    unfinished = _replicas(group, Reconf.NONE, Reconf.SENT, Reconf.IN_PROGRESS)
+    return [node for node in unfinished if not node.is_down]
+
+
+def _replicas(group: Group, *stages: Reconf) -> list[MonitoredNode]:
+    """Return the replicas that are to follow the target, and are at one of these stages."""
+    return [
+        node
+        for node in group.replicas.values()
+        if node not in (group.failover.target, group.failover.old_primary)
+        and group.may_reconfigure(node)
+        and node.reconf in stages
+    ]
+
+
+def _connected(nodes: list[MonitoredNode]) -> list[MonitoredNode]:
+    return [node for node in nodes if not node.link.is_disconnected]
 
 
 def _point_at_target(
@@ -118,30 +148,14 @@ def _point_at_target(
         node.reconf = Reconf.SENT
 
 
-def remaining_replicas(group: Group) -> list[MonitoredNode]:
-    """Return the replicas that the leader still waits for. One that is down is corrected later."""
-    return [
-        node
-        for node in group.replicas.values()
-        if node not in (group.failover.target, group.failover.old_primary)
-        and group.may_reconfigure(node)
-        and node.reconf is not Reconf.DONE
-        and not node.is_down
-    ]
-
-
-def _track_progress(group: Group, now_ms: int, node: MonitoredNode) -> None:
-    """Advance a replica from SENT to IN_PROGRESS to DONE, as its INFO shows each step."""
-    if node.reconf is Reconf.SENT and group.target.is_at(*node.report.primary):
-        node.reconf = Reconf.IN_PROGRESS
-        group.notify_reconf("notice", "+slave-reconf-inprog", node)
-    if node.reconf is Reconf.IN_PROGRESS and node.report.is_synced:
-        node.reconf = Reconf.DONE
-        group.notify_reconf("notice", "+slave-reconf-done", node)
-    timeout_ms = group.shared.periods.reconf_timeout_ms
-    if node.reconf is Reconf.SENT and now_ms - node.commanded_ms > timeout_ms:
-        node.reconf = Reconf.DONE  # A replica that does not react must not hold up the others.
-        group.notify_reconf("notice", "-slave-reconf-sent-timeout", node)
+def _give_up_on_unresponsive(group: Group, now_ms: int) -> None:
+    """Repeat the command to each replica that has not reacted in time, and stop waiting for it."""
+    reason = ReconfigurationReason.NEW_PRIMARY
+    for node in _replicas(group, Reconf.SENT):
+        if now_ms - node.commanded_ms > group.shared.periods.reconf_timeout_ms:
+            group.notify_reconf("notice", "-slave-reconf-sent-timeout", node)
+            node_commands.point_at(group, now_ms, node, group.target, reason)
+            node.reconf = Reconf.DONE
 
 
 def end(group: Group, now_ms: int) -> None:

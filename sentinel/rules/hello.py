@@ -19,7 +19,7 @@ from pyredis.sentinel.rules import epochs
 def send(group: Group, now_ms: int, member: Instance, on_reply: OnReply | None = None) -> None:
     """Send our hello message to a server or a peer. Redis: ``sentinelSendHello``."""
     member.hello_due_ms = now_ms + group.shared.periods.hello_ms
-    if not group.may_send_hello(now_ms, member):
+    if not group.may_send_hello(member):
         return
     host, port = group.shared.own_address(member.link)
     hello = Hello(
@@ -75,8 +75,6 @@ def switch_primary(
     epochs.set_config_epoch(group, epoch)
     # Failure detection starts afresh, and the next failover need not wait.
     group.odown_since_ms = group.last_attempt_ms = None
-    for peer in group.peers.values():
-        peer.reports_sdown = False
     group.shared.save()  # A restart must not bring back the old primary.
     old_member, new_member = group.as_member(old), group.as_member(new)
     group.emit(events.PrimarySwitched(group.name, old_member, new_member, old_epoch, epoch, reason))

@@ -6,7 +6,7 @@ from pyredis.protocol.client.replies import Reply
 from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Instance, MonitoredNode
-from pyredis.sentinel.rules import hello, reconfigure
+from pyredis.sentinel.rules import failover, hello, reconfigure
 
 
 def send_periodic_commands(group: Group, now_ms: int) -> None:
@@ -51,5 +51,6 @@ def _on_info(group: Group, node: MonitoredNode, asked_ms: int, now_ms: int, repl
     group.record_info(now_ms, node, reply)
     identity.on_info(group, now_ms, node)  # The replicas that a primary lists become members.
     if node in group.replicas.values() and not group.shared.in_tilt:
+        failover.on_info(group, now_ms, node)
         reconfigure.fix_server(group, now_ms, node)
     group.schedule_rules()

@@ -24,7 +24,7 @@ def point_at(
     reason: ReconfigurationReason,
 ) -> None:
     """Make a server a replica of ``primary``. It loses any writes that ``primary`` lacks."""
-    if node.link.is_open and group.may_reconfigure(node):
+    if node.link.commands.is_in_use and group.may_reconfigure(node):
         _send_slaveof(group, now_ms, node, group.host_of(primary), str(primary.port))
         server, followed = group.as_member(node), group.as_member(primary)
         group.emit(ReconfigurationSent(group.name, server, followed, group.config_epoch, reason))

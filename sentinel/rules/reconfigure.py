@@ -13,6 +13,8 @@ from pyredis.sentinel.rules import node_commands
 
 def fix_server(group: Group, now_ms: int, node: MonitoredNode) -> None:
     """Correct a server that should be a replica of our primary, if its INFO says otherwise."""
+    if node is group.failover.target:  # We are promoting it ourselves.
+        return
     if node.report.is_primary:
         # If it has just been promoted, a hello message will tell us within four periods.
         reason = ReconfigurationReason.WRONG_ROLE
@@ -25,7 +27,7 @@ def fix_server(group: Group, now_ms: int, node: MonitoredNode) -> None:
         return
     # The wait begins again when the server is marked as down: it may have been promoted meanwhile.
     has_lasted = now_ms - max(since_ms, node.last_down_ms) > wait_ms
-    if has_lasted and not group.failover.is_active and primary_looks_sane(group, now_ms):
+    if has_lasted and primary_looks_sane(group, now_ms):
         node_commands.point_at(group, now_ms, node, group.primary, reason)
 
 

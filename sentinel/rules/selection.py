@@ -15,7 +15,7 @@ def why_ineligible(group: Group, now_ms: int, replica: MonitoredNode) -> Ineligi
     periods = group.shared.periods
     if replica.is_down:
         return Ineligibility.DOWN
-    if not replica.link.is_open:
+    if replica.link.is_disconnected:
         return Ineligibility.DISCONNECTED
     if now_ms - replica.link.valid_reply_ms > 5 * periods.ping_ms:
         return Ineligibility.NO_RECENT_PING

@@ -2,8 +2,8 @@
 
 A *group* is a primary, its replicas and the other Sentinels (the *peers*) that monitor them. Most
 replies and messages only record facts, on which the rules act at the next tick. So a failover
-advances by one state per tick. Only a vote request, a hello message and a misconfigured replica's
-INFO are acted on at once.
+advances by one state per tick. Only a vote request, a hello message and a replica's INFO are acted
+on at once.
 
 Three kinds of call can be skipped at first. ``group.extensions`` does nothing with ``ha-extensions
 none``. ``group.emit`` reports a decision to the log and the simulator. ``group.schedule_rules``

@@ -130,7 +130,7 @@ def _obstacle(group: Group, now_ms: int) -> str:
     if group.primary.is_down or group.failover.is_active:
         return ""
     voters = 1 + sum(not peer.is_down for peer in group.peers.values())
-    if voters < (needed := election.tally(group).needed):
+    if voters < (needed := election.tally(group, now_ms).needed):
         lack = f"this Sentinel can get {voters} of the {needed} votes that it needs (see sentinels)"
     elif not select(group, now_ms, Mode.AUTOMATIC).eligible:
         lack = _no_replica(group)
@@ -172,7 +172,7 @@ def _progress(group: Group, now_ms: int) -> tuple[Requirement, str]:
     failover = group.failover
     state = f"{failover.state.value} for {seconds(now_ms - failover.state_ms)}"
     if failover.state is State.WAIT_START and failover.mode is not Mode.FORCED:
-        tally = election.tally(group)
+        tally = election.tally(group, now_ms)
         received = tally.votes.count(group.shared.settings.my_id)
         text = f"{state}: {received} of {tally.needed} required votes in epoch {failover.epoch}"
         if (voters := 1 + len(toolkit.responsive_peers(group, now_ms))) < tally.needed:

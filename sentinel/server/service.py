@@ -5,9 +5,9 @@
     timers           -->  ``deliver(Tick())`` at the end of a batch, if the deadline has passed
 
 A batch is the work of one iteration of the event loop. Actions are performed once, at its end,
-before replies and link traffic are sent. So the file is written once for all changes of a batch,
-and no vote is revealed before it is on disk. A command that reports the result of the write calls
-``flush`` itself.
+before replies are sent. So the file is written once for all changes of a batch, and no vote is
+revealed before it is on disk. Only the messages from before the first of these changes leave ahead
+of the write. A command that reports the result of the write calls ``flush`` itself.
 
 The real process and the simulator each provide a ``Shell`` for DNS and scripts.
 """
@@ -108,6 +108,7 @@ class Service(StateMachineComponent):
 
     def write_state(self, action: Persist[Lines]) -> None:
         """Rewrite the configuration file. Raise OSError on failure."""
+        self.send_now()  # What precedes the write, such as a vote request, does not depend on it.
         self._write_file(action.content)
         self.machine.saved()
         self.engine.log("notice", "Sentinel new configuration saved on disk")

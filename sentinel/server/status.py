@@ -11,7 +11,7 @@ from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Instance, MonitoredNode, Peer, Reconf
-from pyredis.sentinel.rules.detection import confirms_sdown
+from pyredis.sentinel.rules.detection import confirms_sdown, has_answered
 
 Fields = dict[bytes, bytes]
 
@@ -23,7 +23,7 @@ def fields(group: Group, now_ms: int, instance: Instance) -> Fields:
         pairs += _node(now_ms, instance)
         pairs += _primary(group) if instance is group.primary else _replica(instance)
     elif isinstance(instance, Peer):
-        pairs += _peer(now_ms, instance)
+        pairs += _peer(group, now_ms, instance)
     return {name.encode(): encode(str(value)) for name, value in pairs}
 
 
@@ -70,7 +70,7 @@ def _common(group: Group, now_ms: int, instance: Instance) -> Pairs:
     yield "name", group.name if instance is group.primary else instance.name
     yield "ip", group.host_of(instance)
     yield "port", instance.port
-    yield "runid", instance.run_id
+    yield "runid", instance.shown_run_id if isinstance(instance, MonitoredNode) else instance.run_id
     yield "flags", ",".join(flags(group, now_ms, instance))
     yield "link-pending-commands", len(link.commands.pending)
     yield "link-refcount", len(link.users)
@@ -118,9 +118,10 @@ def _replica(node: MonitoredNode) -> Pairs:
     yield "replica-announced", int(report.is_announced)
 
 
-def _peer(now_ms: int, peer: Peer) -> Pairs:
+def _peer(group: Group, now_ms: int, peer: Peer) -> Pairs:
     yield "last-hello-message", now_ms - peer.last_hello_ms
-    yield "voted-leader", peer.reported_vote.leader or "?"
+    leader = peer.reported_vote.leader if has_answered(group, now_ms, peer) else ""
+    yield "voted-leader", leader or "?"
     yield "voted-leader-epoch", peer.reported_vote.epoch
 
 

@@ -93,6 +93,22 @@ def test_what_a_hello_teaches_is_durable_before_the_next_reply(server: RecordedS
         assert {f"monitor group {HOST} {new_port} 1", "config-epoch group 2"} <= saved(moment)
 
 
+def test_a_candidate_requests_votes_before_it_saves_its_own_and_reveals_that_only_after(
+    server: RecordedServer, peer: RecordedServer
+) -> None:
+    dead_port = free_port()
+    start(peer, dead_port, f"myid {OTHER_ID}")
+    voter = f"known-sentinel group {HOST} {peer.port} {OTHER_ID}"
+    start(server, dead_port, voter, "down-after-milliseconds group 200")
+    own_id = server("SENTINEL", "MYID")
+    server.connect()("SUBSCRIBE", "+vote-for-leader")
+    server.until(lambda: server.find("send", b"__sentinel__:hello"), step_ms=1)  # It is connected.
+    server.until(lambda: server.find("send", b"+vote-for-leader\r\n$42"), step_ms=20)
+    request = server.first("send", b"\r\n1\r\n$40\r\n" + own_id)
+    assert "leader-epoch group 0" in saved(request)
+    assert "leader-epoch group 1" in saved(server.first("send", b"+vote-for-leader\r\n$42"))
+
+
 def test_a_leader_saves_its_vote_before_it_promotes_and_the_result_before_it_announces(
     server: RecordedServer, peer: RecordedServer
 ) -> None:

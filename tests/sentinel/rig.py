@@ -13,7 +13,7 @@ from pyredis.protocol.requests import RequestReader
 from pyredis.sentinel.model.actions import Publish
 from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.group import Group
-from pyredis.sentinel.model.instances import Instance, MonitoredNode
+from pyredis.sentinel.model.instances import Instance, MonitoredNode, Peer
 from pyredis.sentinel.model.links import OnReply
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import election, failover
@@ -95,6 +95,12 @@ class Rig:
         node.report = node.report._replace(**facts)
         node.info_ms = self.now
         node.info_asked_ms = self.now
+        failover.on_info(self.group, self.now, node)
+
+    def report_vote(self, peer: Peer, vote: Vote) -> None:
+        """Deliver a peer's answer that carries a vote."""
+        peer.reported_vote = vote
+        peer.answered_ms = self.now
 
     def fail_primary(self) -> None:
         """Make the primary SDOWN and ODOWN, with a fresh INFO of each replica."""
@@ -142,13 +148,14 @@ def reach(rig: Rig, state: State, mode: Mode = Mode.AUTOMATIC) -> None:
         if mode is Mode.AUTOMATIC:
             rig.fail_primary()
         rig.stand(mode)
-        rig.peer1.reported_vote = Vote(rig.my_id, failover.epoch)
+        rig.report_vote(rig.peer1, Vote(rig.my_id, failover.epoch))
     for _ in State:
         if failover.state is state:
             break
+        if failover.state is State.WAIT_PROMOTION:
+            rig.report(rig.replica1, is_primary=True)
+            continue
         for node in rig.group.replicas.values():
-            rig.report(
-                node, is_primary=node is rig.replica1 and failover.state is State.WAIT_PROMOTION
-            )
+            rig.report(node, is_primary=False)
         rig.step()
     assert failover.state is state

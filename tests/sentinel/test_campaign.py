@@ -220,8 +220,24 @@ def test_of_two_servers_that_restarted_as_primaries_the_empty_one_may_be_selecte
 
     The checks learn of the loss only when the other one has copied the winner's history.
     """
-    seed = 450_029
-    outcome = Runner(SENTINELS).run(random_scenario(seed), seed)
+    scenario = parse_scenario("""
+        nodes a b c
+        config c: appendonly yes
+        set repl-diskless-sync-delay 0
+        sentinels s
+        monitor m a quorum 1 down-after 2s
+        load w to a rate 10 from 1s until 3s
+        at 0s kill s
+        at 100ms b: REPLICAOF {a}
+        at 100ms c: REPLICAOF {a}
+        at 1s start s
+        at 4s kill {a,b,c}
+        at 4s erase b
+        at 4100ms start {b,c}
+        at 9s start a
+        end 30s
+    """)
+    outcome = Runner(SENTINELS).run(scenario, seed=1)
     assert outcome.succeeded, outcome.violations[0]
     assert any("b was promoted" in each.why for each in outcome.lost)
 

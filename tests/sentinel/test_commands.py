@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.base.interfaces.machine import Lost
 from pyredis.local import free_port
 from pyredis.sentinel.model.actions import Resolved
 from tests.sentinel.groups import redis_sentinel
@@ -156,6 +157,9 @@ def test_member_fields_match_redis_sentinel(both: DifferentialClient) -> None:
     """
     hello = f"127.0.0.1,2,{'a' * 40},7,{NAME},127.0.0.1,1,0"
     both("PUBLISH", "__sentinel__:hello", hello)
+    service = both.ours.node.service
+    for link in list(service.machine.shared.outbox.connections):  # Nothing listens on these ports.
+        service.deliver(Lost(link, is_refused=True))
     for request in (f"MASTER {NAME}", "MASTERS", f"SENTINELS {NAME}"):
         replies = [side("SENTINEL", *request.split()) for side in (both.real, both.ours)]
         flat = [reply if isinstance(reply[0], bytes) else reply[0] for reply in replies]

@@ -11,13 +11,14 @@ from pyredis.protocol.client.replies import Failure
 from pyredis.sentinel import scheduler, toolkit
 from pyredis.sentinel.extensions import best_copy
 from pyredis.sentinel.model import identity
-from pyredis.sentinel.model.events import SwitchReason, VoteReceived
+from pyredis.sentinel.model.events import VoteReceived
 from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.model.links import PENDING_MAX
 from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import detection, election, hello
-from pyredis.sentinel.rules.hello import Hello, switch_primary
+from pyredis.sentinel.rules.hello import Hello
+from pyredis.sentinel.server.status import fields
 from tests.sentinel.rig import (
     DESYNC_MS,
     DOWN_AFTER_MS,
@@ -177,14 +178,6 @@ def test_the_age_of_a_slow_answer_counts_from_its_arrival(rig: Rig) -> None:
     assert detection.confirms_sdown(rig.group, rig.now, rig.peer1)
 
 
-def test_an_answer_about_the_previous_primary_is_ignored(rig: Rig) -> None:
-    rig.fail_primary()
-    election.ask_peers(rig.group, rig.now)
-    switch_primary(rig.group, rig.now, rig.replica1, 1, SwitchReason.NEWER_CONFIG)
-    rig.reply(rig.peer1, ASK, [1, b"*", 0])
-    assert not rig.peer1.reports_sdown
-
-
 def test_a_reply_carries_a_vote_and_its_epoch(rig: Rig) -> None:
     rig.fail_primary()
     election.ask_peers(rig.group, rig.now)
@@ -221,20 +214,39 @@ def test_no_vote_is_cast_in_an_epoch_before_the_current_one(rig: Rig) -> None:
     assert election.vote(rig.group, rig.now, 9, "y") == Vote("y", 9)
 
 
-def test_a_candidate_votes_for_the_one_that_is_ahead_and_follows_the_epoch(rig: Rig) -> None:
-    rig.peer1.reported_vote = Vote("x", 1)
+def test_a_candidate_votes_for_the_one_that_is_ahead(rig: Rig) -> None:
+    rig.report_vote(rig.peer1, Vote("x", 1))
     rig.stand()
     assert rig.group.vote == ("x", 1)
+
+
+@pytest.mark.parametrize("is_ahead", [True, False])
+def test_a_candidate_follows_the_epoch_and_keeps_its_vote_until_a_peer_has_voted(
+    rig: Rig, is_ahead: bool
+) -> None:
+    rig.stand()
     rig.shared.current_epoch = 4
     election.cast_own_vote(rig.group, rig.now)
-    assert rig.group.vote == (rig.my_id, 4)
-    assert rig.group.failover.epoch == 4
+    assert (rig.group.failover.epoch, rig.group.vote) == (4, (rig.my_id, 1))
+    vote = Vote(rig.my_id if is_ahead else "x", 4)
+    rig.report_vote(rig.peer1, vote)
+    election.cast_own_vote(rig.group, rig.now)
+    assert rig.group.vote == vote
+
+
+@pytest.mark.parametrize(("age_ms", "votes"), [(REPLY_VALID_MS - 1, 2), (REPLY_VALID_MS, 1)])
+def test_the_vote_of_a_silent_peer_expires(rig: Rig, age_ms: int, votes: int) -> None:
+    rig.stand()
+    rig.report_vote(rig.peer1, Vote(rig.my_id, 1))
+    assert len(election.tally(rig.group, rig.now + age_ms).votes) == votes
+    shown = fields(rig.group, rig.now + age_ms, rig.peer1)
+    assert (shown[b"voted-leader"] == b"?", shown[b"voted-leader-epoch"]) == (votes == 1, b"1")
 
 
 def test_of_two_rivals_a_candidate_votes_for_the_one_with_more_votes() -> None:
     rig = Rig(sentinels=4)
     for peer, rival in zip(rig.group.peers.values(), "xyy", strict=True):
-        peer.reported_vote = Vote(rival, 1)
+        rig.report_vote(peer, Vote(rival, 1))
     rig.stand()
     assert rig.group.vote == ("y", 1)
 
@@ -255,15 +267,16 @@ def candidate_in_epoch_5() -> Rig:
 
 def test_a_vote_of_an_earlier_or_a_later_epoch_does_not_count() -> None:
     rig = candidate_in_epoch_5()
-    rig.peer1.reported_vote = Vote(rig.my_id, 4)
-    rig.peer2.reported_vote = Vote("x", 6)
-    assert election.tally(rig.group).votes == (rig.my_id,)
+    rig.report_vote(rig.peer1, Vote(rig.my_id, 4))
+    rig.report_vote(rig.peer2, Vote("x", 6))
+    assert election.tally(rig.group, rig.now).votes == (rig.my_id,)
 
 
 def test_the_votes_of_our_epoch_can_elect_another_candidate() -> None:
     rig = candidate_in_epoch_5()
-    rig.peer1.reported_vote = rig.peer2.reported_vote = Vote("x", 5)
-    assert election.tally(rig.group).winner == "x"
+    for peer in (rig.peer1, rig.peer2):
+        rig.report_vote(peer, Vote("x", 5))
+    assert election.tally(rig.group, rig.now).winner == "x"
 
 
 def test_the_wait_after_an_attempt_is_logged_once(rig: Rig) -> None:
@@ -349,7 +362,7 @@ def test_a_hello_with_a_new_primary_ends_our_failover(rig: Rig) -> None:
 
 
 def test_a_peer_that_still_announces_its_old_address_moves_only_if_that_is_silent(rig: Rig) -> None:
-    rig.peer1.reported_vote = Vote("x", 3)
+    rig.report_vote(rig.peer1, Vote("x", 3))
     rig.peer1.announced_ms = rig.now
     scheduler.receive_hello(rig.group, rig.now + 2 * HELLO_PERIOD_MS - 1, hello_of(rig, port=1))
     assert not rig.events

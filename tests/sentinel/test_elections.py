@@ -69,9 +69,23 @@ def test_thirty_groups_fail_over_at_once(seed: int, delay_ms: int) -> None:
     world.run(2500)
     for primary in world.data[::2]:
         world.kill(primary)
-    world.run(DOWN_AFTER_MS + 4000 + 2 * SPLIT_VOTE_MS)
+    world.run(DOWN_AFTER_MS + 4000 + SPLIT_VOTE_MS)
     assert world.served() == 30
     assert len(world.elected) <= 60
+
+
+def test_groups_that_fail_together_elect_leaders_over_slow_links() -> None:
+    """All Sentinels stand for all groups. Redis elects a leader in 11 of 12 such groups."""
+    elected = 0
+    for seed in range(6):
+        world = ManyGroups(seed, 4, delay_ms=0)
+        world.run(2500)
+        world.delay_ms = lambda: 200  # type: ignore[method-assign]
+        for primary in world.data[::2]:
+            world.kill(primary)
+        world.run(DOWN_AFTER_MS + FAILOVER_TIMEOUT_MS + 1000)
+        elected += len(set(world.elected))
+    assert elected >= 23
 
 
 def test_a_voter_waits_while_the_failover_is_in_progress() -> None:

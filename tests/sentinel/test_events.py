@@ -128,9 +128,10 @@ def test_sdown_has_its_reason(reason: SdownReason) -> None:
 def test_a_split_vote_is_reported_with_its_tally() -> None:
     rig = Rig()
     rig.stand()
+    rig.now += ELECTION_TIMEOUT_MS + DESYNC_MS
     for peer in (rig.peer1, rig.peer2):
-        peer.reported_vote = Vote(peer.run_id, 1)
-    rig.step(ELECTION_TIMEOUT_MS + DESYNC_MS)
+        rig.report_vote(peer, Vote(peer.run_id, 1))
+    rig.step()
     tally = only(events.ElectionLost, rig.decisions).tally
     assert len(set(tally.votes)) == 3
     assert tally.needed == 2

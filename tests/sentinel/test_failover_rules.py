@@ -198,21 +198,23 @@ def test_the_selection_waits_only_briefly_for_info(mode: Mode) -> None:
 @pytest.mark.parametrize("state", [State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION])
 def test_a_promotion_times_out(rig: Rig, state: State) -> None:
     reach(rig, state)
-    rig.replica1.link.commands.is_open = False
+    rig.replica1.link.close()
     rig.step()
     assert rig.group.failover.state is state
     rig.step(FAILOVER_TIMEOUT_MS + 1)
     assert rig.events[-1] == "-failover-abort-slave-timeout"
 
 
-def test_an_info_from_before_the_order_does_not_show_a_promotion(rig: Rig) -> None:
+def test_only_an_info_of_the_target_after_the_order_shows_a_promotion(rig: Rig) -> None:
     reach(rig, State.SEND_SLAVEOF_NOONE)
-    rig.now += 100  # The INFO below is older than the order, but not than the attempt.
-    reach(rig, State.WAIT_PROMOTION)
     rig.report(rig.replica1, is_primary=True)
-    rig.replica1.info_ms = rig.now - 1
     rig.step()
+    rig.step()
+    rig.report(rig.replica2, is_primary=True)
+    rig.report(rig.replica1, is_primary=False)
     assert rig.group.failover.state is State.WAIT_PROMOTION
+    rig.report(rig.replica1, is_primary=True)  # No tick is needed.
+    assert rig.group.failover.state is State.RECONF_SLAVES
 
 
 def test_the_error_of_a_replica_that_rejects_the_order_is_kept(rig: Rig) -> None:
@@ -240,7 +242,7 @@ def test_reconfiguration_skips_unreachable_replicas_and_ends_at_its_timeout() ->
     replicas = rig.group.nodes()[2:]
     unreachable, slow, _ = replicas
     reach(rig, State.RECONF_SLAVES)
-    unreachable.link.commands.is_open = False
+    unreachable.link.close()
     rig.step()
     assert [node.reconf for node in replicas] == [Reconf.NONE, Reconf.SENT, Reconf.NONE]
     rig.step()
@@ -252,12 +254,16 @@ def test_reconfiguration_skips_unreachable_replicas_and_ends_at_its_timeout() ->
     assert not rig.group.failover.is_active
 
 
-def test_a_replica_that_ignores_its_order_does_not_hold_up_the_end(rig: Rig) -> None:
+def test_a_replica_that_ignores_its_order_is_given_up_only_while_a_turn_is_free(rig: Rig) -> None:
     reach(rig, State.RECONF_SLAVES)
     rig.step()
     rig.clear()
     rig.step(RECONF_TIMEOUT_MS + 1)
-    assert rig.events[:3] == ["-slave-reconf-sent-timeout", "+failover-end", "+switch-master"]
+    rig.group.settings.parallel_syncs = 2
+    rig.step(RECONF_TIMEOUT_MS)
+    assert rig.events == []
+    rig.step(RECONF_TIMEOUT_MS + 1)
+    assert rig.events[:3] == ["-slave-reconf-sent-timeout", "+slave-reconf-sent", "+failover-end"]
 
 
 def test_a_replica_is_reconfigured_when_its_link_to_the_target_is_up(rig: Rig) -> None:
@@ -372,9 +378,10 @@ def is_corrected(rig: Rig) -> bool:
     return "+convert-to-slave" in rig.events
 
 
-def test_no_replica_is_corrected_during_a_failover(rig: Rig) -> None:
-    rig.stand()
-    assert not is_corrected(rig)
+@pytest.mark.parametrize("state", [State.WAIT_START, State.WAIT_PROMOTION])
+def test_only_the_target_is_not_corrected_during_a_failover(rig: Rig, state: State) -> None:
+    reach(rig, state, Mode.FORCED)
+    assert is_corrected(rig) == (state is State.WAIT_START)
 
 
 def test_no_replica_is_corrected_while_the_primary_is_down(rig: Rig) -> None:

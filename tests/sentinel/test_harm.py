@@ -68,10 +68,10 @@ def test_a_failover_that_redis_would_make_a_moment_later_is_explained(
 ) -> None:
     """The primary returns after a hasty extension has replaced it, but before Redis does so."""
     faults = """
-        at 3200ms pause a
-        at 3200ms kill b
-        at 3200ms erase b
-        at 3200ms start b
+        at 3300ms pause a
+        at 3300ms kill b
+        at 3300ms erase b
+        at 3300ms start b
         at 5s resume a
     """
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sentinel.solo import DOWN_AFTER_MS, FAILOVER_TIMEOUT_MS, TICK_MS, Solo
+from tests.sentinel.solo import FAILOVER_TIMEOUT_MS, TICK_MS, Solo
 
 PROMOTED = "+promoted-slave"
 PROMOTION_SENT = "+failover-state-wait-promotion"
@@ -37,6 +37,15 @@ def test_the_result_of_an_earlier_election_ends_an_attempt_to_replace_the_same_p
     _, winner = solo.replicas
     solo.peers[0].announce(winner, EPOCH - 1)
     assert solo.state(winner)["flags"] == "master"
+
+
+def test_a_later_election_that_has_confirmed_the_primary_ends_an_attempt() -> None:
+    """The others would ignore the result, and the group would have two primaries."""
+    solo = failing_over("+selected-slave")
+    solo.peers[0].announce(solo.primary, EPOCH + 1)
+    solo.run(FAILOVER_TIMEOUT_MS)
+    assert solo.replicas[0].received.texts("SLAVEOF") == []
+    assert f"sentinel config-epoch m {EPOCH + 1}" in solo.shell.saved
 
 
 @pytest.mark.parametrize("state", ["+elected-leader", PROMOTED])
@@ -122,11 +131,22 @@ def test_no_attempt_starts_during_a_failover_that_outlasts_twice_its_timeout() -
     assert solo.now_ms - started_ms > 2 * 300
 
 
-def test_a_replica_that_dies_after_its_order_holds_up_the_next_until_it_is_sdown() -> None:
-    solo = failing_over("+slave-reconf-sent", replicas=3)
-    _, second, third = solo.replicas
+def test_a_replica_that_dies_after_its_order_holds_up_the_next_for_the_failover_timeout() -> None:
+    solo = failing_over("+slave-reconf-sent", replicas=4)
+    _, second, third, fourth = solo.replicas
     second.kill()
-    assert solo.time_until("SLAVEOF", third) == DOWN_AFTER_MS
+    assert solo.time_until("SLAVEOF", third) == FAILOVER_TIMEOUT_MS
+    assert fourth.received.times("SLAVEOF") == [solo.now_ms]
+
+
+def test_a_replica_that_is_sdown_but_connected_takes_its_turn() -> None:
+    solo = Solo(replicas=3)
+    _, second, third = solo.replicas
+    second.is_silent = True
+    solo.wait_for("+sdown slave")
+    solo.primary.kill()
+    solo.wait_for("SLAVEOF", second)
+    assert solo.time_until("SLAVEOF", third) == FAILOVER_TIMEOUT_MS
 
 
 def test_a_failover_whose_promoted_replica_dies_ends_at_its_timeout() -> None:

@@ -6,7 +6,6 @@ import pytest
 
 from pyredis.base.interfaces.machine import Address, Close, Connect, Send
 from pyredis.sentinel.model.actions import Outbox
-from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS
 from pyredis.sentinel.model.settings import Periods
 from tests.sentinel.links import LinkHarness
 from tests.sentinel.solo import TICK_MS, Solo
@@ -15,8 +14,12 @@ from tests.sentinel.solo import TICK_MS, Solo
 def test_the_first_commands_on_a_connection() -> None:
     harness = LinkHarness(password="pw")
     assert harness.run_rules() == [Connect]
-    assert harness.connect() == ["AUTH user pw", "zz SETNAME sentinel-12345678-cmd", "PING"]
-    assert harness.run_rules() == [Connect]
+    assert harness.connect() == [
+        "AUTH user pw",
+        "zz SETNAME sentinel-12345678-cmd",
+        "PING",
+        Connect,
+    ]
     hello = "SUBSCRIBE __sentinel__:hello"
     assert harness.connect() == ["AUTH user pw", "zz SETNAME sentinel-12345678-pubsub", hello]
     assert (harness.link.ip, harness.link.local_ip) == ("10.0.0.1", "10.0.0.9")
@@ -103,7 +106,7 @@ def test_a_connection_attempt_times_out() -> None:
     """A connection attempt is given up in time, as the host name may have a new address by then."""
     harness = LinkHarness()
     assert harness.run_rules() == [Connect]
-    assert harness.run_rules(CONNECT_TIMEOUT_MS - 1) == []
+    assert harness.run_rules(Periods.link_age_ms - 1) == []
     assert harness.run_rules(1) == [Close, Connect]
 
 
@@ -203,3 +206,15 @@ def test_sends_are_merged_but_never_overtake_another_action() -> None:
     outbox.actions.append(Close(3))
     outbox.send(1, b"d")
     assert outbox.take() == [Send(1, b"ac"), Send(2, b"b"), Close(3), Send(1, b"d")]
+
+
+@pytest.mark.parametrize("succeeds", [True, False])
+def test_a_request_waits_for_a_connection_that_is_being_opened(succeeds: bool) -> None:
+    harness = LinkHarness(password="pw")
+    harness.run_rules()
+    assert not harness.link.is_disconnected
+    harness.link.request("INFO")
+    assert harness.take() == []
+    if not succeeds:
+        harness.run_rules(Periods.link_age_ms)
+    assert harness.connect()[2:] == ["PING", *["INFO"] * succeeds, Connect]

@@ -17,9 +17,9 @@ from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, Scri
 from pyredis.sentinel.model.events import ReconfigurationReason, SwitchReason
 from pyredis.sentinel.model.holdings import has_taken_over
 from pyredis.sentinel.model.instances import MonitoredNode
-from pyredis.sentinel.model.links import CONNECT_TIMEOUT_MS, PENDING_MAX, REPLY_MAX_BYTES
+from pyredis.sentinel.model.links import PENDING_MAX, REPLY_MAX_BYTES
 from pyredis.sentinel.model.messages import Hello
-from pyredis.sentinel.rules import election, monitoring, node_commands
+from pyredis.sentinel.rules import monitoring, node_commands
 from pyredis.sentinel.rules.hello import switch_primary
 from pyredis.sentinel.server import admin
 from tests.sentinel.links import LinkHarness
@@ -60,12 +60,12 @@ def test_an_overloaded_link_gets_no_more_requests(rig: Rig) -> None:
 
 
 def test_no_hello_is_sent_where_paused_writes_could_block_it(rig: Rig) -> None:
-    election.vote(rig.group, rig.now, 1, "x")
     rig.replica1.writes_paused = True
     rig.report(rig.replica2, failover="waiting-for-sync")
     rig.group.send_hello_now()
     monitoring.send_periodic_commands(rig.group, rig.now)
     assert [each for each in rig.group.members() if rig.sent(each, "PUBLISH")] == [
+        rig.primary,
         rig.peer1,
         rig.peer2,
     ]
@@ -92,7 +92,7 @@ def test_a_switch_restarts_the_silence_of_the_new_primary_and_requests_info(rig:
 def test_a_new_run_id_is_a_reboot(rig: Rig, period_ms: int) -> None:
     rig.group.settings.reboot_down_after_ms = period_ms
     rig.replica1.aliases.add(("10.0.0.2", 1))
-    rig.replica2.run_id = ""
+    rig.replica2.start_afresh(rig.now)
     for node in rig.group.nodes():
         reply_to_info(rig, node, None if node is rig.primary else rig.primary, f"new{node.port}")
     assert rig.events == ["+reboot"] * 2
@@ -337,7 +337,7 @@ def test_only_the_last_attempt_shows_a_closed_port(rig: Rig) -> None:
     link.lost(rig.now, link.messages)
     assert link.is_refused
     assert rig.group.rules_are_due
-    for later_ms in (1000, 1000 + CONNECT_TIMEOUT_MS):
+    for later_ms in (1000, 1000 + rig.shared.periods.link_age_ms):
         link.maintain(rig.now + later_ms, 1000)
     assert not link.is_refused
     assert count(rig, Connect) == 2

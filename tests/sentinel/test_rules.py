@@ -98,15 +98,6 @@ def test_a_primary_that_follows_an_unknown_server_is_replaced() -> None:
     assert world.run(15_000, lambda: world.primary() is not primary)
 
 
-def test_answers_about_the_old_primary_do_not_count() -> None:
-    world = ready()
-    world.kill(world.primary())
-    assert world.run(5000, lambda: all("+switch-master" in names(one) for one in world.sentinels))
-    assert all(
-        not peer.reports_sdown for one in world.sentinels for peer in one.group.peers.values()
-    )
-
-
 # Replica selection
 
 
@@ -130,7 +121,7 @@ def test_sdown_reports_of_peers_expire() -> None:
 
 DEFECTS = {
     Ineligibility.DOWN: lambda rig: setattr(rig.replica1, "down_since_ms", rig.now),
-    Ineligibility.DISCONNECTED: lambda rig: setattr(rig.replica1.link.commands, "is_open", False),
+    Ineligibility.DISCONNECTED: lambda rig: rig.replica1.link.close(),
     Ineligibility.NO_RECENT_PING: lambda rig: setattr(
         rig.replica1.link, "valid_reply_ms", rig.now - REPLY_VALID_MS - 1
     ),
@@ -257,7 +248,9 @@ def test_members_are_rediscovered_after_a_reset() -> None:
     assert reset(one.machine, world.now_ms, "my*") == 1
     one.serve()
     assert not one.group.peers
-    assert not one.group.replicas
+    world.run(5000)
+    assert one.group.peers
+    assert not one.group.replicas  # As in Redis, the primary's next INFO is not brought forward.
     assert world.run(5000, world.is_ready)
 
 
@@ -279,9 +272,7 @@ def test_why_there_is_no_failover(sentinels: int, kill: int, answer: bytes) -> N
     if kill:
         world.kill(world.primary())
     world.run(3000)
-    found = why_reply(world.sentinels[0])[b"failover"]
-    assert isinstance(found, bytes)
-    assert answer in found
+    assert any(answer in why_reply(one)[b"failover"] for one in world.sentinels if one.is_up)
 
 
 def test_a_primary_that_replies_noauth_is_distinguished_from_a_dead_one() -> None:

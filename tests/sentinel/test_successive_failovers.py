@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sentinel.rig import HELLO_PERIOD_MS
+from tests.sentinel.rig import HELLO_PERIOD_MS, INFO_PERIOD_MS, REPLY_VALID_MS
 from tests.sentinel.solo import ASK, DOWN_AFTER_MS, FAILOVER_TIMEOUT_MS, TICK_MS, Server, Solo
 from tests.support.sentinel_node import ID
 
@@ -39,11 +39,12 @@ def test_a_second_failover_takes_every_step_again_without_a_wait(part: str) -> N
     solo = after_a_failover(part)
     first, second, third = solo.replicas
     [peer] = solo.peers
+    solo.run(REPLY_VALID_MS)  # The peer's report about the old primary expires.
     first.kill()
     peer.confirms = peer.votes = False
     solo.do(f"DEBUG ask-period {2 * TICK_MS}")
     assert solo.time_until("+sdown master") == DOWN_AFTER_MS
-    assert solo.events.texts("+odown") == [], "the peer's report was about the old primary"
+    assert solo.events.texts("+odown") == []
     assert solo.events.texts("-odown") == [], "the new primary has never been ODOWN"
     assert peer.received.texts(ASK)[-1] == f"{ASK} {first.address} 1 *"
 
@@ -58,6 +59,40 @@ def test_a_second_failover_takes_every_step_again_without_a_wait(part: str) -> N
     assert solo.events.texts("+failover-end") == [f"+failover-end master m {first.address}"]
     assert third.follows is second
     assert "sentinel config-epoch m 2" in solo.shell.saved
+
+
+def test_a_report_about_the_old_primary_counts_against_the_new_one() -> None:
+    solo = after_a_failover("voter")
+    solo.peers[0].is_silent = True
+    solo.replicas[0].kill()
+    assert solo.time_until("+odown") == DOWN_AFTER_MS
+
+
+def test_after_a_switch_the_leader_has_a_failover_timeout_to_reconfigure_the_replicas() -> None:
+    solo = Solo(replicas=3, peers=1, quorum=2)
+    new, *others = solo.replicas
+    solo.run(2 * FAILOVER_TIMEOUT_MS)  # The replicas have followed the old primary for that long.
+    solo.do(f"DEBUG info-period {TICK_MS}")
+    new.follows = None
+    solo.peers[0].announce(new, epoch=1)
+    assert solo.time_until("SLAVEOF", others[0]) == FAILOVER_TIMEOUT_MS + TICK_MS
+    assert others[1].received.times("SLAVEOF") == [solo.now_ms]
+
+
+def test_a_switch_forgets_the_run_ids_and_the_sdown_of_all_servers() -> None:
+    solo = Solo(replicas=2, peers=1, quorum=2)
+    old, (new, dead) = solo.primary, solo.replicas
+    solo.peers[0].confirms = False
+    for server in old, dead:
+        server.kill()
+    solo.wait_for("+sdown slave")
+    solo.peers[0].announce(new, epoch=1)
+    assert (solo.state(dead)["runid"], solo.state(dead)["flags"]) == ("", "slave,disconnected")
+    assert solo.time_until(f"+sdown slave {dead.host}") == DOWN_AFTER_MS
+    old.is_up, old.run_id = True, "e" * 40
+    solo.run(INFO_PERIOD_MS)
+    assert solo.state(old)["runid"] == old.run_id
+    assert solo.events.texts("+reboot") == []
 
 
 def test_a_former_primary_is_reconfigured_and_promoted_like_any_replica() -> None:

@@ -36,9 +36,9 @@ expect at 3300ms s: SENTINEL WHY m contains "{cause}"
 at 3300ms a: SET k v -> write
 expect at 3350ms reply write == OK
 {leader}
-at 6s kill a
-expect at 9s events +promoted-slave == 1
-end 9s
+at 14s kill a  # After a reset, the replicas are found with the primary's next INFO.
+expect at 17s events +promoted-slave == 1
+end 17s
 """)
 
 
@@ -140,11 +140,11 @@ expect at 10s a: ROLE contains master
 at 10s a: SET k new
 at 11s heal
 at 11s partition {s,b} from {c,t,u}
-expect at 16s a: ROLE contains master
-expect at 16s a: GET k == new
-expect at 16s log s lacks "+convert-to-slave slave a"
-expect at 16s config-epoch m == 2
-end 16s
+expect at 24s a: ROLE contains master
+expect at 24s a: GET k == new
+expect at 24s log s lacks "+convert-to-slave slave a"
+expect at 24s config-epoch m == 2
+end 24s
 """,
         extensions="early-demotion",
     )

@@ -105,7 +105,8 @@ def test_an_old_connection_that_brings_errors_is_kept() -> None:
 def test_a_silent_subscription_is_kept_until_it_is_15_seconds_old() -> None:
     solo = Solo(PATIENT, replicas=0)
     solo.primary.errors["PUBLISH"] = "NOPERM"
-    assert solo.time_until("SUBSCRIBE", solo.primary) == 15_000
+    solo.wait_for("SUBSCRIBE", solo.primary)
+    assert solo.primary.received.intervals("SUBSCRIBE") == {15_000}
 
 
 def test_sdown_alone_does_not_shorten_the_info_period() -> None:
@@ -374,15 +375,34 @@ def test_each_state_of_the_promotion_has_a_whole_failover_timeout(state: str) ->
     assert solo.named_primary() is solo.primary
 
 
-def test_a_replica_that_rejects_its_order_holds_up_the_next_for_the_reconf_timeout() -> None:
-    solo = Solo(replicas=3)
+@pytest.mark.parametrize(("parallel_syncs", "wait_ms"), [(1, FAILOVER_TIMEOUT_MS), (2, SHORT_MS)])
+def test_a_replica_that_rejects_its_order_holds_up_the_end(
+    parallel_syncs: int, wait_ms: int
+) -> None:
+    solo = Solo(f"sentinel parallel-syncs m {parallel_syncs}", replicas=2)
     solo.do(f"DEBUG slave-reconf-timeout {SHORT_MS}")
-    _, second, third = solo.replicas
-    second.errors["SLAVEOF"] = third.errors["SLAVEOF"] = "NOPERM"
+    solo.replicas[1].errors["SLAVEOF"] = "NOPERM"
     solo.do("FAILOVER m")
-    solo.wait_for("SLAVEOF", second)
-    assert solo.time_until("SLAVEOF", third) == SHORT_MS + TICK_MS
-    assert solo.time_until("+failover-end") == SHORT_MS + TICK_MS
+    solo.wait_for("+promoted-slave")
+    start_ms = solo.now_ms + (TICK_MS if parallel_syncs == 2 else 0)  # the order, or the state
+    solo.wait_for("+failover-end")
+    assert solo.now_ms - start_ms == wait_ms + TICK_MS
+
+
+def test_a_replica_to_which_the_sentinel_may_not_subscribe_is_not_eligible() -> None:
+    solo = Solo()
+    solo.replicas[0].errors["SUBSCRIBE"] = "NOPERM"
+    solo.restart()
+    solo.primary.kill()
+    solo.wait_for("-failover-abort-no-good-slave")
+
+
+def test_an_unanswered_question_is_repeated_at_each_tick() -> None:
+    solo = Solo(peers=1, quorum=2)
+    solo.peers[0].is_silent = True
+    solo.primary.kill()
+    solo.run(DOWN_AFTER_MS + 5 * TICK_MS)
+    assert solo.peers[0].received.intervals(ASK) == {TICK_MS}
 
 
 def test_a_replica_that_synchronizes_holds_up_the_next_for_the_failover_timeout() -> None:

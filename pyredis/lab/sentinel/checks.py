@@ -47,6 +47,7 @@ from pyredis.sentinel.model.events import (
 from pyredis.sentinel.model.failover import Mode
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.machine import Decision
     from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.simulation import Simulation
     from pyredis.sentinel.model.group import Group
@@ -66,6 +67,7 @@ class GroupChecks:
 
         faults = FaultTimeline(run.servers, run.network)
         sentinels = [cast(SimSentinelNode, run.servers[name]) for name in run.monitors()]
+        self._sentinels = sentinels
         self._liveness = GroupLiveness(run, faults, sentinels)
         self._votes = VoteChecks(run.checkers)
         self._majority = MajorityCheck(run, len(sentinels))
@@ -94,10 +96,12 @@ class GroupChecks:
             for each in self._run.nodes.values()
             if each.incarnation and each.engine.role == "slave"
         )
-        read = self._decisions_read.get(node.name, 0)
+        # A candidate's requests leave before its batch ends, and a power cut may never let it end.
+        for each in self._sentinels:
+            if (unread := self._unread(each)) or each is node:
+                self._votes.note_candidacies(each, [event for _, event in unread])
+        decisions = self._unread(node)
         self._decisions_read[node.name] = len(node.decisions)
-        decisions = node.decisions[read:]
-        self._votes.note_candidacies(node, [event for _, event in decisions])
         for time_us, event in decisions:
             if isinstance(event, VoteGranted):
                 self._majority.on_vote(node, event)
@@ -112,6 +116,10 @@ class GroupChecks:
             if group.config_epoch > 0:  # The first primary is configured, not elected.
                 self._epochs.check_primary(group, self._primary_name(group))
         self._epochs.forget_removed_groups(node)
+
+    def _unread(self, node: SimSentinelNode) -> list[tuple[int, Decision]]:
+        """Return a Sentinel's decisions that have not been checked yet, with their times."""
+        return node.decisions[self._decisions_read.get(node.name, 0) :]
 
     def _on_event(
         self, node: SimSentinelNode, group: Group, event: GroupEvent, time_us: int

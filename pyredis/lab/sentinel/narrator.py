@@ -298,7 +298,8 @@ def _ballots(groups: list[Group], names: Names) -> Iterator[State]:
                 for voter, vote in votes.items()
                 if vote.leader == group.my_id and vote.epoch == epoch
             ]
-            yield {"epoch": epoch, "voters": voters, "needed": election.tally(group).needed}
+            needed = election.votes_needed(election.count_voters(group), group.settings.quorum)
+            yield {"epoch": epoch, "voters": voters, "needed": needed}
 
 
 def _timers(node: SentinelNode, clock: Clock, names: Names) -> Iterator[Timer]:

@@ -2,8 +2,8 @@
 
 It is an ordinary simulated server (``pyredis/lab/nodes/program.py``) that drives the state machine
 of ``sentinel/machine.py``. Its configuration file is on a simulated disk, which loses unsynced data
-in a power failure. Messages leave at the end of a batch, after every sync, so a vote that a power
-failure erases was never sent.
+in a power failure. As in a real process, a candidate's vote requests leave before its file is
+written. A vote leaves after the sync, so one that a power failure erases was never sent.
 """
 
 from __future__ import annotations
