@@ -13,9 +13,7 @@ can lose a write. ``--mixed`` runs groups of pyredis and Redis, one for each lin
 Arguments after ``--`` are passed to ``pyredis lab run --real``. A scenario passes, passes late
 (within ``--patience``), fails, or is refused with a reason. The exit status is 1 if one fails.
 
-Without ``--patience``, an expectation may be 2 seconds late, or 30 after a split vote. On real
-processes only chance prevents a split vote, as in Redis, and it costs twice ``failover-timeout``.
-It also changes the epochs, so a run that then misses its ``config-epoch`` gets a second attempt.
+Without ``--patience``, an expectation may be 2 seconds late. No run is repeated.
 """
 
 from __future__ import annotations
@@ -40,9 +38,7 @@ Run = tuple[Path, str]
 
 FOLDERS = (SHIPPED, *(ROOT / "tests" / each / "scenarios" for each in ("", "cluster", "soak")))
 _LARGE = 15  # servers
-_LATE_MAX_S = 2
-_SPLIT_VOTE_S = 30
-_SPLIT_VOTE = re.compile(r"lost the election in epoch .*; similarly")  # several have lost
+_PATIENCE_S = 2
 _PROGRESS = re.compile(r"\d+ of [\d.]+ s: \d+ of \d+ servers running, \d+ writes acknowledged")
 
 
@@ -55,12 +51,6 @@ def mixtures(path: Path, options: argparse.Namespace) -> list[str]:
     return [f"redis-server{sentinels}" if options.redis else ""]
 
 
-def is_too_late(story: str) -> bool:
-    """Return whether a run has missed a time by more than is usual, and had no split vote."""
-    delays_s = map(float, re.findall(r"late by ([\d.]+) s", story))
-    return max(delays_s, default=0) > _LATE_MAX_S and not _SPLIT_VOTE.search(story)
-
-
 def judge(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]:
     """Run a scenario; returns the verdict and its reasons."""
     scenario = parse_scenario(path.read_text())
@@ -70,29 +60,17 @@ def judge(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]
         return "refused", [str(error)]
     command = [str(Path(sys.executable).with_name("pyredis")), "lab", "run", str(path), "--real"]
     command += ["--trust", *(f"--server={each}" for each in servers.split())]
-    has_patience = any(each.startswith("--patience") for each in options)
-    if not has_patience:
-        command.append(f"--patience={_SPLIT_VOTE_S}")
+    command.append(f"--patience={_PATIENCE_S}")  # A later value in ``options`` replaces it.
     done = subprocess.run([*command, *options], capture_output=True, text=True)
     errors = [each for each in done.stderr.splitlines() if not _PROGRESS.fullmatch(each)]
     if errors or not done.stdout:
         return "FAILS", errors
     lines = [each.strip() for each in done.stdout.splitlines()]
     late = [each for each in lines if each.startswith("late by")]
-    if done.returncode or (not has_patience and is_too_late(done.stdout)):
+    if done.returncode:
         # No seed repeats a run of real processes, so its story is the only record of the cause.
         return "FAILS", lines
     return "late" if late else "holds", late
-
-
-def judge_with_retry(options: list[str], path: Path, servers: str) -> tuple[str, list[str]]:
-    """Like ``judge``, with a second attempt if a split vote has changed an expected epoch."""
-    verdict, reasons = judge(options, path, servers)
-    has_wrong_epoch = any(re.match("FAILED .*: expect config-epoch ", each) for each in reasons)
-    if not has_wrong_epoch or not any(map(_SPLIT_VOTE.search, reasons)):
-        return verdict, reasons
-    verdict, later_reasons = judge(options, path, servers)
-    return verdict, [*reasons, f"second attempt after a split vote: {path.stem}", *later_reasons]
 
 
 def judge_all(runs: list[Run], options: argparse.Namespace) -> Iterator[tuple[Run, str, list[str]]]:
@@ -102,7 +80,7 @@ def judge_all(runs: list[Run], options: argparse.Namespace) -> Iterator[tuple[Ru
     # A large group needs more than a core. Beside other runs, its nodes and theirs would time out.
     for part, jobs in ((small, options.jobs), (large, 1)):
         with ThreadPoolExecutor(jobs) as pool:
-            yield from pool.map(lambda run: (run, *judge_with_retry(options.rest, *run)), part)
+            yield from pool.map(lambda run: (run, *judge(options.rest, *run)), part)
 
 
 def main() -> int:

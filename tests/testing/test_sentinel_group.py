@@ -41,8 +41,6 @@ def test_a_failover_happens_after_the_timeout_and_not_before(group: SentinelGrou
     group.time.advance(seconds=20)
     assert group.primary is old
     group.time.advance(seconds=15)
-    assert any("+try-failover" in line for each in group.sentinels for line in each.log)
-    group.settle()  # After a split vote, the next attempt comes six minutes later.
     assert group.primary is not old
     assert client.append("key", "!") == 6
     old.restart()

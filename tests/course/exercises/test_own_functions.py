@@ -23,7 +23,7 @@ config {b,c}: replicaof {a}
 config *: repl-diskless-sync-delay 0
 config b: replica-priority 10
 sentinels s t u
-monitor mymaster a quorum 2 down-after 500ms failover-timeout 3s  # A split vote costs twice that.
+monitor mymaster a quorum 2 down-after 500ms
 at 4s kill a
 eventually from 4s within 4s primary mymaster == c  # The switch waits for two INFOs of b.
 end 8s
