@@ -26,8 +26,8 @@ _INTEGRAL_MAX: Final = float(1 << 62)
 _SCORE_BYTES_MAX: Final = 127  # no server writes longer ones
 _MEMBER: Final = "sorted set with a member"
 _BATCH: Final = 512
-_LISTED_ENTRY_BYTES: Final = 32 + 64  # of a small sorted set: a float and a tuple
-_BLOCK_ENTRY_BYTES: Final = 32 + 18  # of a large one: a float, and block slots with spare capacity
+_ENTRY_BYTES: Final = 32 + 64  # a float and a tuple
+_SLOT_BYTES: Final = 9  # an entry's share of the lists in a SortedList, with their spare capacity
 
 
 def _encode_zset(value: ZSet, encoder: Encoder) -> Iterator[bytes]:
@@ -146,9 +146,10 @@ class ZSetType(CollectionType[ZSet]):
             digest.xor_pair(member, format_grisu(score) if is_short else b"%.17g" % score)
 
     def frame_bytes(self, value: ZSet) -> int:
-        entry_bytes = _LISTED_ENTRY_BYTES if isinstance(value.order, list) else _BLOCK_ENTRY_BYTES
-        size = instance_bytes(ZSet) + object_bytes(value.scores) + object_bytes(value.order)
-        return size + len(value) * entry_bytes + index_bytes(value.index)
+        order = value.order
+        order_bytes = object_bytes(order) if isinstance(order, list) else len(order) * _SLOT_BYTES
+        size = instance_bytes(ZSet) + object_bytes(value.scores) + order_bytes
+        return size + len(value) * _ENTRY_BYTES + index_bytes(value.index)
 
     def columns(self, value: ZSet) -> tuple[Iterable[bytes], ...]:
         return (value.scores,)

@@ -14,9 +14,9 @@ safe: a value passed here has no other references, and values never share contai
 ``pending`` and ``freed`` count values (Redis' "objects"). Small values passed to ``add`` are freed
 immediately and not counted.
 
-Cost: about 0.1 us per element and 0.4 us per key; a slice overruns its budget by at most one chunk.
-Clearing a whole dict is ten times faster, so a database that holds only strings is cleared in one
-step once it is small enough.
+Cost: about 0.1 us per element, several times that in a sorted container, and 0.4 us per key; a
+slice overruns its budget by at most one chunk. Clearing a whole dict is ten times faster, so a
+database that holds only strings is cleared in one step once it is small enough.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _OWN_PACKAGES: Final = (
     "pyredis.data.structures.",
     "pyredis.modules.",
 )  # their objects share no containers
-_SORTED_DICT: Final = "SortedDict"  # by name, since its library is imported on first use
+_SORTED: Final = ("SortedDict", "SortedList")  # by name: their library is imported on first use
 
 
 class LazyFree:
@@ -175,7 +175,7 @@ def _free_chunk(part: Any) -> list[Any]:
 def _containers(value: Any, depth: int = _PARTS_DEPTH) -> Iterator[Any]:
     """Yield the non-empty containers that a value consists of."""
     kind = type(value)
-    if kind in _CONTAINERS or kind.__name__ == _SORTED_DICT:
+    if kind in _CONTAINERS or kind.__name__ in _SORTED:
         if value:
             yield value
     elif depth and (kind in BY_CLASS or kind.__module__.startswith(_OWN_PACKAGES)):

@@ -7,11 +7,13 @@ in C, so this module uses:
     scores  dict, member -> score                        ZSCORE, membership
     order   sorted entries (score, member)               ranks, ranges, both ends
 
-Up to LIST_MAX entries, `order` is a plain list of tuples, which is smaller and needs no block
-lookup. Beyond that it is permanently converted to `Blocks` (blocks.py). Tuples compare by score and
-then by the bytes of the member, which is Redis' order.
+Tuples compare by score and then by the bytes of the member, which is Redis' order. Up to LIST_MAX
+entries, `order` is a plain list. Inserting into it moves all later entries, so a larger set is
+permanently converted to a `SortedList` of the library sortedcontainers. That is a list of short
+sorted lists, with a tree of their lengths for finding ranks. Both kinds of `order` are indexed and
+sliced alike; only searching and inserting differ.
 
-"O(log n)" below counts comparisons; a write also moves a few hundred pointers.
+"O(log n)" below counts comparisons; a write also moves up to two thousand pointers.
 
 An entry is (score, member). A rank is a zero-based index from the lowest entry. Rank intervals are
 half-open and lie within 0 .. len. A score is never NaN (the caller rejects it) but may be infinite,
@@ -20,9 +22,9 @@ scores as integers, while a large set replies "-0". The members of a Raft group 
 encodings for one set. So there, commands always drop the sign, and a set that is loaded with the
 score -0 counts as large.
 
-With 100 000 members of 12 bytes, an entry uses 139 bytes: 45 for the member, 24 for the score, 52
-for the slot in `scores` (30 to 60, depending on the dict's load) and 18 in `order`. A KeyIndex adds
-8.
+With 100 000 members of 12 bytes, an entry uses 186 bytes: 45 for the member, 24 for the score, 52
+for the slot in `scores` (30 to 60, depending on the dict's load) and 65 for the tuple and its slot
+in `order`. A KeyIndex adds 8.
 
 The `skiplist` flag determines what OBJECT ENCODING reports. It is set permanently once the set
 exceeds the listpack limits. Its only other effects are on ZSCAN and the sign of zero.
@@ -37,12 +39,17 @@ from itertools import compress, islice
 from math import inf, isnan, nextafter
 from operator import eq, itemgetter
 from random import Random
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from pyredis.data.structures.blocks import Blocks, Entry
+from pyredis.base.starting import load
 from pyredis.data.structures.index import KeyIndex
 from pyredis.data.structures.weight import weight, weights
 from pyredis.protocol.doubles import parse_range_double
+
+if TYPE_CHECKING:
+    from sortedcontainers import SortedList
+
+Entry = tuple[float, bytes]
 
 # Results of `ZSet.add`. Only SAME is falsy.
 SAME: Final = 0
@@ -50,7 +57,7 @@ MOVED: Final = 1
 NEW: Final = 2
 
 _EXCLUSIVE: Final = ord("(")
-LIST_MAX: Final = 1024  # measured: above this size a plain list is no faster than Blocks
+LIST_MAX: Final = 1024  # about the length of one of the lists in a SortedList
 
 
 @dataclass(slots=True)
@@ -106,6 +113,11 @@ def in_order(scores: Iterable[float], members: Iterable[bytes]) -> tuple[list[fl
     return rising, [names[place] for place in places]
 
 
+def _sorted_list(entries: Iterable[Entry]) -> SortedList:
+    """Return the `order` of a large set. Many servers have none, and never import the library."""
+    return load("sortedcontainers").SortedList(entries)
+
+
 class ZSet:
     """A sorted set. Read `scores` directly, but modify it only through the methods."""
 
@@ -114,7 +126,7 @@ class ZSet:
     def __init__(self) -> None:
         """Create an empty set."""
         self.scores: dict[bytes, float] = {}
-        self.order: list[Entry] | Blocks = []
+        self.order: list[Entry] | SortedList = []
         self.skiplist = False
         self.payload: int | None = None  # bytes used by the elements; see weight.py
         self.index: KeyIndex | None = None  # built by the first ZSCAN of a large set
@@ -143,10 +155,8 @@ class ZSet:
         zset = cls()
         zset.scores = scores
         zset.skiplist = skiplist
-        if len(scores) <= LIST_MAX:
-            zset.order = sorted(zip(scores.values(), scores, strict=True))
-        else:
-            zset.order = Blocks(*in_order(scores.values(), scores))
+        entries = zip(scores.values(), scores, strict=True)
+        zset.order = sorted(entries) if len(scores) <= LIST_MAX else _sorted_list(entries)
         return zset
 
     def copy(self) -> ZSet:
@@ -176,17 +186,9 @@ class ZSet:
         """Set a member's score; return NEW, MOVED (it had another score) or SAME. O(log n)."""
         if not self.skiplist:
             score += 0.0  # turns -0.0 into 0.0
-        scores = self.scores
-        order = self.order
-        old = scores.get(member)
+        old = self.scores.get(member)
         if old is None:
-            scores[member] = score
-            if isinstance(order, list):
-                insort(order, (score, member))
-                if len(order) > LIST_MAX:
-                    self.order = Blocks(*in_order(scores.values(), scores))
-            else:
-                order.add(score, member)
+            self._insert(score, member)
             if self.index is not None:
                 self.index.add(member)
             if self.payload is not None:
@@ -194,17 +196,22 @@ class ZSet:
             return NEW
         if old == score:
             return SAME
-        scores[member] = score
         # The new entry takes over the old one's bytes object, else each member that moved
         # would be held twice: once by `scores` and once, as the request's copy, by `order`.
-        if isinstance(order, list):
-            place = bisect_left(order, (old, member))
-            member = order[place][1]
-            del order[place]
+        _, member = self.order.pop(self._count_before(old, member))
+        self._insert(score, member)
+        return MOVED
+
+    def _insert(self, score: float, member: bytes) -> None:
+        """Store the score of a member that has no entry in `order`."""
+        order = self.order
+        if not isinstance(order, list):
+            order.add((score, member))
+        elif len(order) < LIST_MAX:
             insort(order, (score, member))
         else:
-            order.add(score, order.remove(old, member))
-        return MOVED
+            self.order = _sorted_list([*order, (score, member)])
+        self.scores[member] = score
 
     def remove(self, member: bytes) -> bool:
         """Remove a member; return whether it was there. O(log n)."""
@@ -215,7 +222,7 @@ class ZSet:
         if isinstance(order, list):
             del order[bisect_left(order, (score, member))]
         else:
-            order.remove(score, member)
+            order.remove((score, member))
         if self.index is not None:
             self.index.discard(member)
         if self.payload is not None:
@@ -224,11 +231,7 @@ class ZSet:
 
     def pop(self, highest: bool) -> Entry:
         """Remove and return the lowest or highest entry; the set must not be empty. O(log n)."""
-        order = self.order
-        if isinstance(order, list):
-            member = order.pop(-1 if highest else 0)[1]
-        else:
-            member = order.pop_last() if highest else order.pop(0, 0)
+        _, member = self.order.pop(-1 if highest else 0)
         if self.index is not None:
             self.index.discard(member)
         if self.payload is not None:
@@ -236,7 +239,10 @@ class ZSet:
         return self.scores.pop(member), member
 
     def pop_many(self, highest: bool, count: int) -> list[Entry]:
-        """Remove and return up to `count` entries from one end, outermost first. O(count)."""
+        """Remove and return up to `count` entries from one end, outermost first.
+
+        O(count log n).
+        """
         length = len(self.scores)
         if count > length:
             count = length
@@ -247,18 +253,13 @@ class ZSet:
         return self.remove_rank_range(0, count)
 
     def remove_rank_range(self, start: int, stop: int) -> list[Entry]:
-        """Remove and return the k entries of a rank interval, lowest first. O(log n + k)."""
+        """Remove and return the k entries of a rank interval, lowest first. O(k log n)."""
         if start >= stop:
             return []
         scores = self.scores
-        order = self.order
         index = self.index
-        if isinstance(order, list):
-            entries = order[start:stop]
-            del order[start:stop]
-        else:
-            entries = order.entries(start, stop)
-            order.remove_range(start, stop)
+        entries = self.order[start:stop]
+        del self.order[start:stop]
         for _, member in entries:
             del scores[member]
             if index is not None:
@@ -291,15 +292,11 @@ class ZSet:
 
     def range_by_rank(self, start: int, stop: int) -> list[Entry]:
         """Return the k entries of a rank interval. O(log n + k)."""
-        order = self.order
-        return order[start:stop] if isinstance(order, list) else order.entries(start, stop)
+        return self.order[start:stop]
 
     def members_by_rank(self, start: int, stop: int) -> list[bytes]:
         """Return the k members of a rank interval. O(log n + k)."""
-        order = self.order
-        if isinstance(order, list):
-            return [member for _, member in order[start:stop]]
-        return order.members_between(start, stop)
+        return [member for _, member in self.order[start:stop]]
 
     def score_bounds(
         self, low: float, excludes_low: bool, high: float, excludes_high: bool
@@ -350,7 +347,8 @@ class ZSet:
         order = self.order
         if isinstance(order, list):
             return bisect_left(order, (score, member))
-        return order.rank(score, member)
+        count: int = order.bisect_left((score, member))
+        return count
 
     def sample(self, rng: Random) -> Entry:
         """Return a uniformly random entry. The set must not be empty. O(log n)."""
@@ -404,7 +402,5 @@ class ZSet:
         assert all(held[member] == id(member) for _, member in order), "a member is stored twice"
         if not self.skiplist:
             assert all(str(score) != "-0.0" for score in self.scores.values())
-        if isinstance(self.order, Blocks):
-            self.order._check()
         if self.index is not None:
             self.index._check(self.scores.keys())

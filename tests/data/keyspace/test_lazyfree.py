@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import deque
 
 import pytest
+from sortedcontainers import SortedList
 
 from pyredis.data.keyspace.database import Value
 from pyredis.data.keyspace.lazyfree import LazyFree
-from pyredis.data.structures.blocks import Blocks
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.lists import List
 from pyredis.data.structures.sets import Set
@@ -25,8 +25,8 @@ def _large(kind: type) -> tuple[Value, list[object]]:
         return made, [made.items]
     if kind is ZSet:
         zset = ZSet.of([(name, float(n)) for n, name in enumerate(names)], 128, 64)
-        assert isinstance(zset.order, Blocks)
-        return zset, [zset.scores, zset.order.scores, zset.order.members, *zset.order.members]
+        assert isinstance(zset.order, SortedList)
+        return zset, [zset.scores, zset.order]
     if kind is Set:
         held = Set()
         held.members = dict.fromkeys(names)

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
+from sortedcontainers import SortedList
 
-from pyredis.data.structures.blocks import Blocks, Entry
 from pyredis.data.structures.zset import (
     LEX_MAX,
     LEX_MIN,
@@ -19,17 +19,24 @@ from pyredis.data.structures.zset import (
     MOVED,
     NEW,
     SAME,
+    Entry,
     LexBound,
     ZSet,
-    in_order,
     parse_lex_bound,
     parse_score_bound,
 )
+from tests.support.steps import at_most_lines
 
 members = st.sampled_from([b"", b"\0", b"a", b"a\0", b"\xff", *(b"m%02d" % n for n in range(45))])
 scores = st.sampled_from([-inf, -2.5, -1.0, 0.0, 5e-324, 0.1, 1.0, 3.0, 1e300, inf])
 parts = st.integers(0, 12)  # twelfths of the set, so that ranks are in range for any size
 seeds = st.integers(0, 99)
+
+
+class ShortLists(SortedList):  # type: ignore[misc]
+    """A ``SortedList`` in which a few entries already fill several lists."""
+
+    DEFAULT_LOAD_FACTOR = 4
 
 
 class ZSetModel(RuleBasedStateMachine):
@@ -52,14 +59,12 @@ class ZSetModel(RuleBasedStateMachine):
         for _, member in entries:
             del self.model[member]
 
-    @initialize(
-        pairs=st.dictionaries(members, scores, max_size=50), block_max=st.sampled_from([4, 8, 0])
-    )
-    def build(self, pairs: dict[bytes, float], block_max: int) -> None:
+    @initialize(pairs=st.dictionaries(members, scores, max_size=50), is_large=st.booleans())
+    def build(self, pairs: dict[bytes, float], is_large: bool) -> None:
         self.zset, self.model = ZSet.of(pairs, 12, 64), dict(pairs)
         assert self.zset.skiplist == (len(pairs) > 12)
-        if block_max:
-            self.zset.order = Blocks(*in_order(pairs.values(), pairs), block_max)
+        if is_large:
+            self.zset.order = ShortLists(self.zset.order)
 
     @rule(pairs=st.lists(st.tuples(members, scores), min_size=3, max_size=30))
     def add(self, pairs: list[tuple[bytes, float]]) -> None:
@@ -154,21 +159,42 @@ class TestZSetModel(ZSetModel.TestCase):  # type: ignore[misc, valid-type]
 
 
 def build(*pairs: tuple[bytes, float]) -> ZSet:
-    """Build a set that uses tiny blocks if it has more than six entries."""
+    """Build a set that is stored like a large one if it has more than six entries."""
     zset = ZSet.of(pairs, 128, 64)
     if len(zset) > 6:
-        zset.order = Blocks(*in_order(zset.scores.values(), zset.scores), 8)
+        zset.order = ShortLists(zset.order)
     return zset
 
 
-def test_a_list_becomes_blocks_and_each_zero_keeps_its_sign() -> None:
+def test_a_list_becomes_a_sorted_list_and_each_zero_keeps_its_sign() -> None:
     rng, zset = random.Random(1), ZSet.taking({}, skiplist=True)
     for number in range(LIST_MAX + 1):
         assert isinstance(zset.order, list)
         zset.add(b"%d" % number, rng.choice([-1.0, -0.0, 0.0, rng.random()]))
-    assert isinstance(zset.order, Blocks)
+    assert isinstance(zset.order, SortedList)
     zset._check()
     assert all(str(score) == str(zset.scores[member]) for score, member in zset)
+
+
+def test_ranks_and_ranges_of_a_large_set_are_logarithmic_also_between_writes() -> None:
+    compared = 0
+
+    class Member(bytes):
+        def __gt__(self, other: bytes) -> bool:  # Python asks a subclass first, also for `<`
+            nonlocal compared
+            compared += 1
+            return bytes.__gt__(self, other)
+
+    names = [b"%06d" % number for number in range(1 << 16)]
+    zset = ZSet.of(dict.fromkeys(names, 0.0), 128, 64)
+    with at_most_lines(800):
+        assert zset.add(names[10_000], 1.0) == MOVED
+        assert zset.remove(names[20_000])
+        assert zset.rank(Member(names[40_000])) == 39_998
+        assert zset.members_by_rank(50_000, 50_002) == names[50_002:50_004]
+        assert zset.score_bounds(0.0, True, 1.0, False) == (len(zset) - 1, len(zset))
+        assert zset.remove_rank_range(30_000, 30_001) == [(0.0, names[30_002])]
+    assert 0 < compared <= 20
 
 
 @pytest.mark.parametrize("size", [5, 40])
