@@ -110,6 +110,29 @@ def test_randomkey_returns_live_keys(client: EngineClient) -> None:
     assert {client("RANDOMKEY") for _ in range(50)} == {b"b", b"c"}
 
 
+@pytest.mark.parametrize("live_key", [None, b"live"])
+def test_randomkey_passes_any_number_of_expired_keys(
+    client: EngineClient, live_key: bytes | None
+) -> None:
+    for number in range(1000):
+        client("SET", number, 1, "PX", 1)
+    if live_key:
+        client("SET", live_key, 1)
+    client.clock.advance(2)
+    assert client("RANDOMKEY") == live_key
+
+
+def test_randomkey_finds_the_live_key_among_many_that_cannot_be_deleted(
+    client: EngineClient,
+) -> None:
+    for number in range(1000):
+        client("SET", number, 1, "PX", 1)
+    client("SET", "live", 1)
+    client.clock.advance(2)
+    client.engine.ks.may_expire = False
+    assert {client("RANDOMKEY") for _ in range(5)} == {b"live"}
+
+
 def test_randomkey_terminates_when_expired_keys_cannot_be_deleted(client: EngineClient) -> None:
     client("SET", "a", 1)
     client("PEXPIRE", "a", 1)

@@ -190,7 +190,7 @@ def scan(ctx: Context, cursor: bytes, *args: bytes) -> Reply:
     flags="readonly",
     tips="request_policy:all_shards response_policy:special nondeterministic_output",
     since="1.0.0",
-    complexity="O(1), once the first call has indexed all keys.",
+    complexity="O(1) for each expired key that it meets, once the first call has indexed all keys.",
 )
 def randomkey(ctx: Context) -> Reply:
     """Picks a key at random."""

@@ -423,13 +423,18 @@ class Database:
     def random_key(self, rng: Rng) -> bytes | None:
         """Return a uniformly random key, or None if there is none. The first use costs O(n).
 
-        The key is not expired, unless 100 samples in a row were expired.
+        Expired keys are passed over, and deleted if this server may. If it may not, and all keys
+        have a TTL, the search might never end. As in Redis, it then returns the 100th expired key.
         """
-        for _ in range(_RANDOM_KEY_TRIES):
+        tries_left = _RANDOM_KEY_TRIES
+        while True:
             key = self.indexed().sample(rng)
             if key is None or self.peek(key) is not None:
-                break
-        return key
+                return key
+            if key in self.data and len(self.expires) == len(self.data):
+                tries_left -= 1
+                if not tries_left:
+                    return key
 
     def live_keys(self) -> list[bytes]:
         """Return a new list of all keys that are not expired. O(n)."""
