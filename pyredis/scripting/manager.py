@@ -164,7 +164,16 @@ class Scripting:
 
     def forget_functions(self) -> None:
         """Discard the Lua state of the function libraries, after they have been flushed."""
+        if self.engine.loading:
+            return  # if the load fails, the earlier libraries return, and need their state
+        self._discard(self._functions)
         self._functions = None
+
+    def _discard(self, sandbox: Sandbox | None) -> None:
+        """Free a Lua state. It is a reference cycle, and the server never collects old cycles."""
+        # No client can flush while a script runs, but a test that controls the server can.
+        if sandbox is not None and self.run is None:
+            sandbox.close()
 
     # Cache
 
@@ -206,6 +215,7 @@ class Scripting:
         self.scripts = {}
         self._by_text = {}
         self._evictable = {}
+        self._discard(self._eval)
         self._eval = None
 
     # Running

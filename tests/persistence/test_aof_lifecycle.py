@@ -361,6 +361,16 @@ def test_debug_loadaof_loses_no_data_on_an_internal_error(monkeypatch: pytest.Mo
 
 
 @pytest.mark.slow
+def test_functions_survive_a_failed_debug_loadaof_that_has_flushed_them() -> None:
+    server = SimServer(SimDisk(), enable_debug_command="yes")
+    library = "#!lua name=lib\nredis.register_function('f', function() return 1 end)"
+    server("FUNCTION", "FLUSH")
+    server("FUNCTION", "LOAD", library)
+    server.disk.append("appendonlydir/appendonly.aof.1.incr.aof").write(b"*1\r\n$4\r\nNOPE\r\n")
+    assert server("DEBUG", "LOADAOF").startswith(b"ERR Error trying to load the AOF")
+    assert server("FCALL", "f", 0) == 1
+
+
 def test_other_clients_get_a_loading_error_during_debug_loadaof() -> None:
     server = SimServer(
         SimDisk(), TickingClock(), enable_debug_command="yes", busy_reply_threshold=1

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import sys
+import weakref
 from hashlib import sha1
 from itertools import product
 from typing import Any
 
 import pytest
 
+from pyredis.base.starting import importing
 from pyredis.protocol.client.info import parse_info
 from tests.scripting.helpers import BUSY, KILLED, commands, corpus, slow_pair, watched
 from tests.support import DifferentialClient, EngineClient, Listener, PyredisProcess
@@ -387,3 +389,33 @@ def test_client_tracking_follows_the_keys_that_a_script_reads(client: EngineClie
     client("EVAL", "redis.call('MGET', 'read', 7) redis.call('SET', 'written', 1)", 1, "declared")
     writer("MSET", "declared", 1, "written", 1, "read", 1, 7, 1)
     assert client.replies() == [[b"invalidate", [b"read"]], [b"invalidate", [b"7"]]]
+
+
+@pytest.mark.parametrize("group", ["SCRIPT", "FUNCTION"])
+def test_a_flush_frees_the_lua_state_without_the_garbage_collector(
+    client: EngineClient, group: str
+) -> None:
+    """A server makes no full collections, so an old reference cycle would stay forever."""
+    scripting = client.node.scripting
+    if group == "SCRIPT":
+        script = scripting.cache(b"return redis.call('PING')", keep=True)
+        assert client("EVALSHA", script.name, 0) == b"PONG"
+    else:
+        code = "redis.register_function('f', function() return redis.call('PING') end)"
+        client("FUNCTION", "LOAD", f"#!lua name=lib\n{code}")
+        assert client("FCALL", "f", 0) == b"PONG"
+        script = scripting.libraries.functions[b"f"]
+    sandbox = weakref.ref(script.sandbox)
+    del script
+    with importing():  # pauses the garbage collector
+        assert client(group, "FLUSH") == b"OK"
+        assert sandbox() is None
+
+
+def test_a_running_script_survives_a_flush_from_outside() -> None:
+    """``pyredis.testing`` can flush the script cache at any time."""
+    caller, *_ = slow_pair()
+    scripting = caller.node.scripting
+    scripting.on_slow_script = lambda run: scripting.flush()
+    assert caller("EVAL", "for i = 1, 3e6 do end return 1", 0) == 1
+    assert not scripting.scripts
