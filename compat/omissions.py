@@ -44,16 +44,13 @@ REASONS: Final = {
         "mptcp, repl-mptcp, rdma-bind, rdma-completion-vector, rdma-port, rdma-rx-size"
     ),
     "A full sync uses one connection; the primary buffers the stream meanwhile.": (
-        "replica-full-sync-buffer-limit, dual-channel-replication-enabled"
+        "replica-full-sync-buffer-limit"
     ),
     "announced-version selects what the server reports.": "extended-redis-compatibility",
     "A cluster has one database, as in Redis.": "cluster-databases",
     "They need Valkey's extensions of the cluster bus. The bus here is that of Redis.": (
         "cluster-announce-client-ipv4, cluster-announce-client-ipv6, "
         "cluster-announce-client-port, cluster-announce-client-tls-port"
-    ),
-    "All published RDB versions are read. A later one is refused, since it could be misread.": (
-        "rdb-version-check"
     ),
 }
 """For each reason: commands, ``command TOKEN`` or ``command *`` for options, and directives."""
@@ -102,8 +99,9 @@ NOT_IN_REDIS: Final = {
         availability-zone cluster-blacklist-ttl cluster-config-save-behavior
         cluster-manual-failover-timeout commandlog-execution-slower-than
         commandlog-large-reply-max-len commandlog-large-request-max-len commandlog-reply-larger-than
-        commandlog-request-larger-than commandlog-slow-execution-max-len import-mode log-format
-        log-timestamp-format primaryauth primaryuser tls-auto-reload-interval unixsocketgroup
+        commandlog-request-larger-than commandlog-slow-execution-max-len
+        dual-channel-replication-enabled import-mode log-format log-timestamp-format primaryauth
+        primaryuser rdb-version-check tls-auto-reload-interval unixsocketgroup
     """,
     "pyredis": """
         announced-version aof-position-enabled auto-failover-on-shutdown cluster-secret ha-data-wait

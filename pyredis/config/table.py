@@ -382,6 +382,11 @@ class Settings:
     )
     rdbchecksum: bool = yes_no(default=True, change=AT_START)
     rdb_version: int = number(10, 9, 12, note="The format version in which snapshots are written.")
+    rdb_version_check: str = choice(
+        "strict",
+        "strict",
+        note="All published versions are read, also those of Redis. A later one is refused.",
+    )
     rdb_save_incremental_fsync: bool = yes_no(default=True)
     rdb_del_sync_files: bool = yes_no(default=False)
     rdb_key_save_delay: int = number(0, INT_MIN, hidden=True)
@@ -438,6 +443,9 @@ class Settings:
     )
     repl_diskless_load: str = choice(
         "disabled", "disabled on-empty-db swapdb flushdb", debug=True, not_loading=True
+    )
+    dual_channel_replication_enabled: str = choice(
+        "no", "no", note="A full sync uses one connection."
     )
     repl_ping_replica_period: int = number(10, 1, aliases=("repl-ping-slave-period",))
     repl_timeout: int = number(60, 1)

@@ -32,6 +32,7 @@ from pyredis.engine.engine import Engine, LogFn
 from pyredis.engine.host import Host
 from pyredis.node.node import DataNode, Node
 from pyredis.persistence.loading import LoadError
+from pyredis.protocol.specs.families import why_not_loaded
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Children, Clock, Disk, Rng
@@ -173,4 +174,4 @@ def _rename(table: Table, words: tuple[str, ...]) -> None:
 
 
 def _refuse_module(words: tuple[str, ...]) -> None:
-    raise ConfigError("Redis modules are native code and cannot be loaded into this server")
+    raise ConfigError(f"Module not loaded: {why_not_loaded(words[0])}")

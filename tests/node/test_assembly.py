@@ -12,7 +12,7 @@ import pytest
 
 from pyredis.base.interfaces.system import Disk, ManualClock
 from pyredis.config.config import Config
-from pyredis.config.file import CommandLine
+from pyredis.config.file import CommandLine, FatalConfigError
 from pyredis.server.assembly import (
     DataKind,
     Ports,
@@ -67,6 +67,38 @@ def test_a_rewritten_configuration_is_used_after_a_restart() -> None:
     client("CONFIG", "SET", "maxmemory", "2000000000")
     client("CONFIG", "REWRITE")
     assert start(disk, files=files).engine.config.maxmemory == 2_000_000_000
+
+
+@pytest.mark.parametrize(
+    ("name", "default", "other"),
+    [("dual-channel-replication-enabled", "no", "yes"), ("rdb-version-check", "strict", "relaxed")],
+)
+def test_valkeys_stock_file_is_accepted_but_no_feature_that_is_missing(
+    name: str, default: str, other: str
+) -> None:
+    assert start(SimDisk(), f"{name} {default}")("PING") == b"PONG"
+    with pytest.raises(FatalConfigError, match=f"one of the following: {default}"):
+        start(SimDisk(), f"{name} {other}")
+
+
+@pytest.mark.parametrize(
+    ("path", "reason"),
+    [
+        ("./modules/redisbloom/redisbloom.so", "bf is built in"),
+        ("./modules/redisearch/redisearch.so", "search is built in"),
+        ("./modules/redisjson/rejson.so", "ReJSON is built in"),
+        ("./modules/redistimeseries/redistimeseries.so", "timeseries is built in"),
+        ("/usr/lib/valkey/libjson.so", "ReJSON is built in"),
+        ("/usr/lib/valkey/libsearch.so", "search is built in"),
+        ("libvalkey_bloom.dylib", "bf is built in"),
+        ("librejson.so", "ReJSON is built in"),
+        ("vset.so", "vectorset is built in"),
+        ("/opt/redisbloom/redisgears.so", "native code"),
+    ],
+)
+def test_loadmodule_says_whether_the_module_is_built_in(path: str, reason: str) -> None:
+    with pytest.raises(FatalConfigError, match=reason):
+        start(SimDisk(), f"loadmodule {path} argument")
 
 
 def test_a_node_with_a_corrupt_or_missing_file_does_not_start() -> None:

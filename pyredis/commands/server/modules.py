@@ -14,7 +14,7 @@ from pyredis.commands.help import help_reply
 from pyredis.commands.server.config import allowed
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Reply
-from pyredis.protocol.specs.families import FAMILIES, MODULES
+from pyredis.protocol.specs.families import FAMILIES, MODULES, why_not_loaded
 from pyredis.protocol.specs.registry import CommandGroup
 from pyredis.protocol.specs.releases import Release
 
@@ -35,11 +35,8 @@ def _guard(ctx: Context) -> None:
 
 
 def _refuse(ctx: Context, path: bytes) -> Reply:
-    ctx.engine.log(
-        "warning",
-        f"Module {path.decode('utf-8', 'replace')} not loaded: modules are native code and "
-        "cannot be loaded into this server",
-    )
+    name = path.decode("utf-8", "replace")
+    ctx.engine.log("warning", f"Module {name} not loaded: {why_not_loaded(name)}")
     raise Error("ERR Error loading the extension. Please check the server logs.")
 
 

@@ -170,6 +170,29 @@ FAMILIES: Final = (
 MODULES: Final = tuple(dict.fromkeys(family.module for family in FAMILIES if family.module))
 """The names of all modules. ``Release.modules`` has those that a server reports."""
 
+_LIBRARIES: Final = {
+    "redisbloom": "bf",
+    "libvalkey_bloom": "bf",
+    "rejson": "ReJSON",
+    "librejson": "ReJSON",
+    "libjson": "ReJSON",
+    "redisearch": "search",
+    "libsearch": "search",
+    "redistimeseries": "timeseries",
+    "vset": "vectorset",
+}
+"""The module for each library of Redis and Valkey, by its file name without the suffix."""
+
+
+def why_not_loaded(path: str) -> str:
+    """Return the reason why ``loadmodule`` and MODULE LOAD refuse the library at this path."""
+    file_name = path.rpartition("/")[2]
+    module = _LIBRARIES.get(file_name.partition(".")[0])
+    if module is None:
+        return "modules are native code and cannot be loaded into this server"
+    return f"the module {module} is built into this server, so remove the request to load it"
+
+
 _UPPER_CASE: Final = frozenset(VECTOR_SETS.commands() + SEARCH.commands())
 
 
