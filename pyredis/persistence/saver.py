@@ -3,11 +3,12 @@
 The keyspace counts changes in ``ks.dirty``. The changes made since the last successful save are
 those that a crash would lose. A *save point* (seconds, changes) triggers when there are at least
 that many unsaved changes and the last successful save is older than that many seconds. The cron
-checks the save points and forks a child to write the file.
+checks the save points and forks a child to write the file. As in Redis, these times are compared in
+whole seconds, so ``save 1 1`` saves every other second.
 
-After a failed save, the next automatic attempt waits five seconds. If save points are configured,
-writes are refused until a save succeeds (stop-writes-on-bgsave-error), so that clients do not
-assume that their data is being persisted.
+After a failed save, the next automatic attempt comes in the sixth second after the last. If save
+points are configured, writes are refused until a save succeeds (stop-writes-on-bgsave-error), so
+that clients do not assume that their data is being persisted.
 
 Files and child processes are accessed through ``Disk`` and ``Children``. A server without a disk
 (in a test, for example) saves nothing and replies to SAVE and BGSAVE with an error.
@@ -40,7 +41,7 @@ if TYPE_CHECKING:
 
 CHILD_TITLE: Final = "redis-rdb-bgsave"
 ALL: Final = frozenset(("data", "functions"))
-RETRY_DELAY_MS: Final = 5000
+RETRY_DELAY_S: Final = 5
 RAFT_FOLDER: Final = "raft"
 _IN_PROGRESS: Final = "ERR Background save already in progress"
 _OTHER_CHILD: Final = (
@@ -400,18 +401,24 @@ class Saver:
     # Save points and child exit
 
     def cron(self) -> None:
-        """Start a background save if a save point is reached or a save is scheduled."""
+        """Start a child if one is due.
+
+        Only one runs at a time, so the order matters. It is that of Redis: a scheduled AOF rewrite,
+        a save point, an automatic AOF rewrite, a scheduled save.
+        """
         if self.loading is not None or self.disk is None or self.child.purpose:
             return
+        self.aof.rewriter.start_if_scheduled()
         self._check_save_points()
+        self.aof.rewriter.start_if_needed()
         if self.scheduled and self._may_try() and self.start():
             self.scheduled = False
 
     def _check_save_points(self) -> None:
         changes = self.changes
-        age_ms = self.engine.monotonic_ms - self._saved_ms
+        age_s = self._whole_seconds_since(self._saved_ms)
         for point in self.engine.config.save:
-            if changes >= point.changes and age_ms > point.seconds * 1000 and self._may_try():
+            if changes >= point.changes and age_s > point.seconds and self._may_try():
                 self.engine.log(
                     "notice", f"{point.changes} changes in {point.seconds} seconds. Saving..."
                 )
@@ -420,8 +427,11 @@ class Saver:
 
     def _may_try(self) -> bool:
         return not self.child.purpose and (
-            self.last_ok or self.engine.monotonic_ms - self._tried_ms > RETRY_DELAY_MS
+            self.last_ok or self._whole_seconds_since(self._tried_ms) > RETRY_DELAY_S
         )
+
+    def _whole_seconds_since(self, monotonic_ms: int) -> int:
+        return self.engine.monotonic_ms // 1000 - monotonic_ms // 1000
 
     def _child_ended(self, end: ChildEnd) -> None:
         engine = self.engine

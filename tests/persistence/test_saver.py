@@ -171,7 +171,7 @@ def test_nothing_is_saved_without_save_points() -> None:
     assert server.log == []
 
 
-def test_failed_save_is_retried_after_five_seconds(server: Server) -> None:
+def test_failed_save_is_retried_in_the_sixth_second(server: Server) -> None:
     server("CONFIG", "SET", "save", "1 1")
     server("SET", "a", "1")
     server.disk.faults["write"] = errno.ENOSPC
@@ -179,7 +179,7 @@ def test_failed_save_is_retried_after_five_seconds(server: Server) -> None:
     server.children.finish()
     server.tick(100)
     assert server.logged("Background saving error")
-    server.tick(4900)
+    server.tick(5899)  # Redis waits for more than five whole seconds
     assert len(server.children.jobs) == 1
     del server.disk.faults["write"]
     server.tick(1)
@@ -628,7 +628,7 @@ def test_a_scheduled_save_also_waits_after_a_failure(server: Server) -> None:
     server.feed(("MULTI",), ("BGSAVE",), ("EXEC",))
     server.tick()
     server.children.fork_error = 0
-    server.tick(5000)
+    server.tick(5999 - server.engine.monotonic_ms)
     assert not server.children.at_work
     server.tick(1)
     assert server.children.at_work

@@ -69,8 +69,19 @@ def test_the_time_of_a_save_point_counts_from_the_last_save(command: str) -> Non
     server(command)
     end_child(server)
     change(server, 1)
-    assert not starts_child(server, MINUTE_MS)
-    assert starts_child(server, 1000)  # Redis compares whole seconds
+    assert not starts_child(server, MINUTE_MS + 999)  # Redis compares whole seconds
+    assert starts_child(server, 1)
+
+
+def test_a_save_point_of_one_second_saves_every_other_second() -> None:
+    server = saving_server("1 1")
+    started_ms = []
+    for time_ms in range(100, 7000, 100):
+        change(server, 1)
+        if starts_child(server, 100):
+            started_ms.append(time_ms)
+        server.children.finish()
+    assert started_ms == [2000, 4000, 6000]
 
 
 def test_changes_during_a_background_save_count_for_the_next_one() -> None:
@@ -127,8 +138,18 @@ def test_a_scheduled_save_outlasts_a_failed_fork() -> None:
     server.children.fork_error = errno.EAGAIN
     server.tick(DAY_MS)
     server.children.fork_error = 0
-    assert not starts_child(server, 5000)
-    assert starts_child(server, 1000)
+    assert not starts_child(server, 5999)
+    assert starts_child(server, 1)
+
+
+def test_a_save_point_precedes_an_automatic_rewrite_which_precedes_a_scheduled_save() -> None:
+    server = SimServer(SimDisk(), auto_aof_rewrite_min_size=0)
+    server("CONFIG", "SET", "save", "60 1")
+    server.feed(("MULTI",), ("SET", "k", bytes(1000)), ("BGSAVE",), ("EXEC",))
+    server.tick(DAY_MS)
+    for _ in range(3):
+        end_child(server)
+    assert server.children.jobs == ["redis-rdb-bgsave", "redis-aof-rewrite", "redis-rdb-bgsave"]
 
 
 # Automatic rewrites

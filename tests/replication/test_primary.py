@@ -121,6 +121,21 @@ def test_backlog_is_freed_after_its_ttl_without_replicas() -> None:
     assert replica("GET", "a") == b"1"
 
 
+@pytest.mark.parametrize("is_promoted", [False, True])
+def test_the_backlogs_ttl_runs_from_the_last_replica_or_the_promotion(is_promoted: bool) -> None:
+    """Redis frees the backlog in the first or second whole second after the TTL."""
+    group = Group()
+    primary, replica = group.pair(repl_backlog_ttl=3)
+    group.wait(5000)
+    replica("REPLICAOF", "NO", "ONE")
+    group.settle()
+    alone = replica if is_promoted else primary
+    group.wait(3000)
+    assert alone.info()["repl_backlog_active"] == "1"
+    group.wait(1000)
+    assert alone.info()["repl_backlog_active"] == "0"
+
+
 def test_a_ttl_of_zero_keeps_the_backlog() -> None:
     group = Group()
     primary, replica = group.pair(repl_backlog_ttl=0)

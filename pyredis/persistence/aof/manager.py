@@ -67,7 +67,6 @@ class AofManager:
         engine.config.subscribe(("aof-disable-auto-gc",), self.files.delete_history)
         engine.config.subscribe(("dir",), self._move)
         engine.on_data_replaced.append(self._restart)
-        engine.cron_jobs.append(self.cron)
 
     def connect(self, disk: Disk) -> None:
         """Set the server's working directory, which contains the AOF directory."""
@@ -435,8 +434,3 @@ class AofManager:
         if self.files.disk is None:
             raise Error(_NO_DISK)
         return self.rewriter.request(in_transaction=in_transaction)
-
-    def cron(self) -> None:
-        """Start an AOF rewrite if one is due, unless the server is loading."""
-        if self.files.disk is not None and not self.engine.loading:
-            self.rewriter.cron()

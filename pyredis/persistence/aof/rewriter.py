@@ -9,7 +9,8 @@
 
 After a failure at any step, the files in the manifest still contain the whole dataset, although
 there may be more of them. After three consecutive failures, retries back off exponentially: 1, 2,
-4, ... up to 60 minutes.
+4, ... up to 60 minutes. Unlike in Redis, a rewrite that cannot start counts as a failure too. Redis
+tries again in every cron, although each attempt that fails in step 3 leaves a file behind.
 
 The new incremental file must contain only commands that the base does not reflect. The fork, which
 happens between two batches of commands, is the boundary, so the buffer is flushed before it.
@@ -266,15 +267,16 @@ class AofRewriter:
 
     # Automatic rewrites
 
-    def cron(self) -> None:
-        """Start a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough."""
+    def start_if_scheduled(self) -> None:
+        """Start the scheduled rewrite, if there is one and it need not wait."""
+        if self.scheduled and not self._is_backing_off():
+            self.begin()
+
+    def start_if_needed(self) -> None:
+        """Start a rewrite if an fsync has failed or the AOF has grown enough."""
         engine = self._engine
         manager = self._manager
-        if self._process.purpose:
-            return
-        if self.scheduled:
-            if not self._is_backing_off():
-                self.begin()
+        if self._process.purpose or self.scheduled:
             return
         # Differs from Redis: a failed fsync may have left a gap in the file, so rewrite it.
         if (

@@ -17,7 +17,7 @@ from pyredis.data.keyspace.field_expiry import delete_all_expired
 from pyredis.engine.sessions.pubsub import PubSub
 from pyredis.persistence.functions import Policy
 from pyredis.persistence.loading import SLICE_NS, LoadError, Loading
-from pyredis.persistence.saver import RETRY_DELAY_MS
+from pyredis.persistence.saver import RETRY_DELAY_S
 from pyredis.persistence.store import StoreError, store
 from pyredis.protocol.resp import encode_command
 from pyredis.raft.server.clients import close_listeners
@@ -313,4 +313,4 @@ class Dataset:
 
     def _postpone_snapshot(self, reason: str) -> None:
         self._engine.log("warning", f"Raft: cannot take a snapshot: {reason}")
-        self._snapshot_retry_ms = self._engine.monotonic_ms + RETRY_DELAY_MS
+        self._snapshot_retry_ms = self._engine.monotonic_ms + RETRY_DELAY_S * 1000

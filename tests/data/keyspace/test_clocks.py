@@ -81,7 +81,7 @@ def test_save_point_is_reached_on_time(jump_ms: int) -> None:
     server = Server(save="60 1")
     server("SET", "a", "1")
     server.client.clock.time_ms += jump_ms
-    server.tick(60_000)
+    server.tick(60_999)
     assert not server.children.jobs
     server.tick(1)
     assert len(server.children.jobs) == 1
