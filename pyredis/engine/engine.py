@@ -294,7 +294,8 @@ class Engine(Hooks):
         monotonic_ms = self.ks.monotonic_ms
         for session in sessions:
             session.queued = False
-            session.last_ms = monotonic_ms
+            if not session.unsent_bytes:  # otherwise the output only waits behind older output
+                session.last_ms = monotonic_ms
             if session.measured_pieces:
                 session.measured_bytes = session.measured_pieces = 0
         if self.client_memory.limit_bytes:

@@ -1,4 +1,4 @@
-"""Refusing connections, and closing those that exceed a buffer limit or violate the protocol."""
+"""Refusing connections, and closing those that exceed a limit or violate the protocol."""
 
 from __future__ import annotations
 
@@ -84,6 +84,21 @@ def check_output(engine: Engine, session: Session) -> None:
             "ASAP for overcoming of output buffer limits.",
         )
         session.out.clear()
+        engine.close(session, "now")
+
+
+def check_idle(engine: Engine, session: Session) -> None:
+    """Close a client that has neither sent nor received a byte for longer than ``timeout``.
+
+    As in Redis, clients that wait for the server are exempt: blocked ones, subscribers and
+    monitors. So are the links of replication, which have a timeout of their own.
+    """
+    timeout_ms = engine.config.timeout * 1000
+    if not timeout_ms or engine.monotonic_ms - session.last_ms <= timeout_ms:
+        return
+    is_waiting = session.blocked or session.is_preempted or session.monitor
+    if session.kind == "normal" and not is_waiting:
+        engine.log("verbose", "Closing idle client")
         engine.close(session, "now")
 
 

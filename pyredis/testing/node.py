@@ -22,7 +22,7 @@ from pyredis.config.config import TABLE, Config, ConfigError, encode
 from pyredis.config.file import CommandLine, FatalConfigError
 from pyredis.engine.host import Host
 from pyredis.engine.hotpath import serve
-from pyredis.engine.limits import TOO_MANY_CLIENTS, check_output
+from pyredis.engine.limits import TOO_MANY_CLIENTS, check_idle, check_output
 from pyredis.node.node import DataNode, Node
 from pyredis.node.shutdown import ShutdownOptions
 from pyredis.protocol.resp import Error
@@ -605,11 +605,8 @@ class InProcessNode:
                 check_output(engine, session)
                 session.unsent_bytes = 0
         if engine.config.timeout:
-            oldest_ms = engine.ks.monotonic_ms - engine.config.timeout * 1000
             for session in engine.sessions.values():
-                is_waiting = session.blocked or session.monitor or session.kind != "normal"
-                if session.last_ms < oldest_ms and not is_waiting:
-                    engine.close(session, "now")
+                check_idle(engine, session)
 
     def _serve_while_busy(self, engine: Engine) -> None:
         """Serve the other clients from inside a slow script, so that they can kill it."""

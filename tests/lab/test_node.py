@@ -9,10 +9,11 @@ import pytest
 
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.nodes.server import SimDataNode
-from pyredis.lab.world.network import SimNetwork
+from pyredis.lab.world.network import Endpoint, SimNetwork
 from pyredis.lab.world.trace import Trace
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.client.replies import NO_ANSWER, Reply
+from tests.lab.programs import Program
 
 
 class Lab:
@@ -285,6 +286,47 @@ def test_idle_clients_are_closed() -> None:
     lab.run_ms(3000)
     assert other.state is ProcessState.UP
     assert len(lab.node.engine.sessions) <= 1  # only the replica remains
+
+
+def remote_client(lab: Lab, *requests: str, reads: bool = True) -> tuple[Program, Endpoint]:
+    """Connect a program on another host to the server, and send inline requests."""
+    program = Program(reads)
+    endpoint = lab.network.connect(program, lab.network.host("client"), "a", 6379)
+    lab.run_ms(100)
+    endpoint.send("".join(f"{request}\r\n" for request in requests).encode())
+    return program, endpoint
+
+
+@pytest.mark.parametrize(
+    ("request_text", "is_closed"),
+    [
+        ("PING", True),
+        ("REPLCONF listening-port 1", True),
+        ("SUBSCRIBE news", False),
+        ("SSUBSCRIBE news", False),
+        ("MONITOR", False),
+        ("BLPOP list 0", False),
+    ],
+)
+def test_the_same_clients_time_out_as_in_redis(request_text: str, is_closed: bool) -> None:
+    lab = Lab("timeout 1")
+    _, endpoint = remote_client(lab, request_text)
+    lab.run_ms(900)
+    assert endpoint.open
+    lab.run_ms(300)
+    assert endpoint.open is not is_closed
+
+
+def test_a_client_is_idle_only_once_it_stops_reading_a_long_reply() -> None:
+    lab = Lab("timeout 1")
+    lab("SETRANGE", "large", "3000000", "x")
+    _, endpoint = remote_client(lab, "GET large", reads=False)
+    for _ in range(4):
+        lab.run_ms(800)
+        assert lab.node.engine.sessions
+        endpoint.acknowledge(1000)
+    lab.run_ms(1300)
+    assert not lab.node.engine.sessions
 
 
 def test_shutdown_during_loading_stops_the_load() -> None:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.base.interfaces.machine import Address
 from pyredis.config.config import Config
 from pyredis.config.file import CommandLine
-from pyredis.engine.limits import PROTECTED_MODE, TOO_MANY_CLIENTS, check_output
+from pyredis.engine.limits import PROTECTED_MODE, TOO_MANY_CLIENTS, check_idle, check_output
 from pyredis.engine.sessions.session import Session
 from pyredis.lab.nodes.calls import BlockingCall
 from pyredis.lab.nodes.children import SimChildren
@@ -51,7 +51,8 @@ class EngineProgram:
         """Build the server from its configuration file. Raises FatalConfigError or StartError."""
         self._sim_node = node
         self._local: dict[str, Session] = {}
-        self._unsent: dict[Endpoint, None] = {}  # endpoints with unsent bytes
+        # The endpoints with unsent bytes, and how many bytes each had sent when last examined.
+        self._unsent: dict[Endpoint, int] = {}
         self._drained: list[Session] = []  # in this batch
         self._timer_ms: int | None = None
         self._exits = False
@@ -186,6 +187,7 @@ class EngineProgram:
         session = endpoint.state
         if type(session) is Session:
             session.unsent_bytes = 0
+            session.last_ms = self.engine.monotonic_ms
             self._drained.append(session)  # No output may leave before the end of the batch.
 
     # Batches
@@ -236,7 +238,7 @@ class EngineProgram:
                 wire.send(data)
                 if wire.unsent_bytes:
                     session.unsent_bytes = wire.unsent_bytes
-                    self._unsent[wire] = None
+                    self._unsent.setdefault(wire, session.sent_bytes - wire.unsent_bytes)
                     return
             elif wire is not None:
                 self._deliver_replies(wire, session, data)
@@ -272,15 +274,21 @@ class EngineProgram:
         self.engine.cron()
         for endpoint in list(self._unsent):
             session = endpoint.state
-            if type(session) is Session and not session.closing:
-                session.unsent_bytes = endpoint.unsent_bytes
+            if type(session) is Session and session.closing != "now":
+                self._note_progress(endpoint, session)
                 check_output(self.engine, session)
-        timeout_ms = self.engine.config.timeout * 1000
-        if timeout_ms:
+        if self.engine.config.timeout:
             for session in self.engine.sessions.values():
-                is_remote = type(session.wire) is Endpoint
-                if is_remote and _is_idle(session, self.engine.monotonic_ms, timeout_ms):
-                    self.engine.close(session, "now")
+                if type(session.wire) is Endpoint and session.closing != "now":
+                    check_idle(self.engine, session)
+
+    def _note_progress(self, endpoint: Endpoint, session: Session) -> None:
+        """Learn how much of a session's output has left. A client that reads is not idle."""
+        session.unsent_bytes = endpoint.unsent_bytes
+        sent_bytes = session.sent_bytes - endpoint.unsent_bytes
+        if sent_bytes > self._unsent[endpoint]:
+            self._unsent[endpoint] = sent_bytes
+            session.last_ms = self.engine.monotonic_ms
 
     def _on_timer(self, deadline_ms: int) -> None:
         if not self._has_ended and deadline_ms == self._timer_ms:
@@ -319,9 +327,3 @@ class EngineProgram:
 
 def _nothing() -> None:
     """Do nothing. Scheduling this forces an event loop iteration, which runs the due timers."""
-
-
-def _is_idle(session: Session, monotonic_ms: int, timeout_ms: int) -> bool:
-    if session.blocked or session.closing or session.monitor or session.subscriptions:
-        return False
-    return session.replica is None and monotonic_ms - session.last_ms > timeout_ms

@@ -22,7 +22,7 @@ from pyredis.base.interfaces.machine import Address
 from pyredis.base.system.sockets import keep_alive
 from pyredis.config.config import TABLE, Config, ConfigError
 from pyredis.engine.hotpath import serve
-from pyredis.engine.limits import PROTECTED_MODE, TOO_MANY_CLIENTS, check_output
+from pyredis.engine.limits import PROTECTED_MODE, TOO_MANY_CLIENTS, check_idle, check_output
 from pyredis.engine.sessions.session import Session
 from pyredis.server.net.connection import READ_BYTES, Connection, TLSConnection, format_address
 from pyredis.server.net.driver import LOG_AGAIN_S, Driver
@@ -495,6 +495,8 @@ class Server:
         """Send the remaining output of a connection that has become writable."""
         if connection.session.closing != "now":
             size = connection.flush(writable=True)
+            if size:
+                connection.session.last_ms = self.engine.monotonic_ms
             connection.session.sent_bytes += size
             self.engine.stats.output_bytes += size
             self.engine.stats.writes += 1
@@ -557,23 +559,9 @@ class Server:
 
     def _check_client(self, session: Session) -> None:
         """Close a client that exceeds its output buffer limit or the idle ``timeout``."""
-        engine = self.engine
-        timeout_ms = self.config.timeout * 1000
         if session.unsent_bytes:
-            check_output(engine, session)
-        if (
-            timeout_ms
-            and engine.monotonic_ms - session.last_ms > timeout_ms
-            and not session.blocked
-            and _may_time_out(session)
-        ):
-            self.log("verbose", "Closing idle client")
-            engine.close(session, "now")
-
-
-def _may_time_out(session: Session) -> bool:
-    # A replica may be silent during a full synchronization, and has its own timeout.
-    return session.kind == "normal" and not session.monitor
+            check_output(self.engine, session)
+        check_idle(self.engine, session)
 
 
 def enable_nagle(session: Session) -> None:

@@ -203,6 +203,41 @@ def test_the_idle_time_of_a_waiting_client_begins_with_its_reply(
     assert not is_connected(client)
 
 
+@needs_full_socket
+def test_a_client_is_not_idle_while_it_reads_a_long_reply(start: Start) -> None:
+    rig = start(timeout=1, hz=4)
+    slow = slow_reader(rig)
+    fall_behind(slow)
+    rig.wait(1000, 250)
+    unsent_bytes = slow.session.unsent_bytes
+    while slow.session.unsent_bytes == unsent_bytes:
+        assert slow.receive()
+    rig.wait(1000, 250)
+    assert is_connected(slow)
+
+
+@needs_full_socket
+def test_output_that_cannot_be_sent_does_not_end_the_idle_time(start: Start) -> None:
+    rig = start(timeout=1, hz=4)
+    stalled, writer = slow_reader(rig), rig.connect()
+    stalled("HELLO 3")
+    stalled("CLIENT TRACKING on BCAST")
+    stalled.send(*["GET large"] * 4)
+    rig.until(lambda: stalled.session.unsent_bytes)
+    stalled.session.wire.flush = lambda writable=False: 0  # the kernel may enlarge its buffers
+    for _ in range(5):
+        assert is_connected(stalled)
+        writer("INCR n")
+        rig.wait(250)
+    assert not is_connected(stalled)
+
+
+def test_a_client_is_not_idle_between_the_time_slices_of_its_pipeline(start: Start) -> None:
+    rig = start(timeout=1, hz=4)
+    client = rig.connect()
+    assert client("CLIENT REPLY OFF", *["DEBUG SLEEP 0.2"] * 20, "CLIENT REPLY ON") == b"OK"
+
+
 def test_a_monitor_of_a_quiet_server_is_not_closed_as_idle(start: Start) -> None:
     rig = start(timeout=1, hz=1)
     monitor = rig.connect()

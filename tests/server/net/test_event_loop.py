@@ -58,6 +58,7 @@ def test_a_blocked_client_times_out_between_two_crons(start: Callable[..., Rig])
 
 def test_only_ordinary_clients_are_closed_when_idle(start: Callable[..., Rig]) -> None:
     rig = start(timeout=2, hz=4)
+    rig.engine.log = rig.note
     idle, busy, blocked, subscriber, monitor = clients = [rig.connect() for _ in range(5)]
     blocked.send("BLPOP k 0")
     assert subscriber("SUBSCRIBE c")
