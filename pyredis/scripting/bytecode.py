@@ -5,7 +5,8 @@ Tail calls. An error message names the line that called the failing function: "s
 frame before a function written in Lua can fail. (In Redis, redis.call is a C function, which leaves
 its caller on the stack.) A tail call is the instruction TAILCALL A B, always followed by RETURN A.
 An ordinary CALL A B with a variable number of results, followed by the same RETURN A, is equivalent
-but keeps the frame. The two differ only in the opcode.
+but keeps the frame. The two differ only in the opcode. The price is that tail recursion uses the
+stack, which holds about 16,000 frames.
 
 Stack overflow in vararg functions (CVE-2014-5461). For a function that takes ``...``, Lua 5.1 first
 reserves stack space for its registers and only then fills in the named parameters that the caller
