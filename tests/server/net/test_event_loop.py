@@ -94,6 +94,7 @@ def test_links_and_clients_share_a_batch_that_ends_with_the_cron(start: Callable
 
 def test_only_ordinary_clients_are_closed_when_idle(start: Callable[..., Rig]) -> None:
     rig = start(timeout=2, hz=4)
+    rig.engine.log = rig.note
     idle, busy, blocked, subscriber, monitor = clients = [rig.connect() for _ in range(5)]
     blocked.send("BLPOP k 0")
     assert subscriber("SUBSCRIBE c")
