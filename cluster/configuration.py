@@ -211,16 +211,18 @@ def _find_myself(cluster: Cluster, rows: list[list[str]]) -> None:
 def _read_node(cluster: Cluster, words: list[str]) -> int:
     """Load the line of one node, and return its config epoch."""
     node_id, address, flag_words, primary_id, ping, pong, epoch, _link, *rest = words
-    int(ping), int(pong)  # validated only: these times mean nothing after a restart
     node = cluster.nodes[node_id]
+    # Only the presence of these times matters: ``resume`` sets them to that of the start.
+    node.ping_pending_since_ms = 0 if int(ping) else None
+    node.pong_ms = 0 if int(pong) else None
     _read_address(node, address, is_tls=cluster.settings.tls_cluster)
     bits = sum(_FLAGS[word] for word in flag_words.split(","))
     node.is_replica = bool(bits & messages.REPLICA)
     node.no_failover = bool(bits & messages.NOFAILOVER)
     if bits & messages.NOADDR:
         node.host = ""
-    if bits & messages.FAILED and node is not cluster.myself and node.health is Health.OK:
-        health.set_health(cluster, node, Health.FAIL)
+    if node is not cluster.myself and node.health is Health.OK:
+        health.adopt_flags(cluster, node, bits)
     if node.is_replica and primary_id not in ("-", node_id):
         node.primary = _node_by_id(cluster, primary_id)
         node.primary.had_replicas = True
@@ -288,8 +290,12 @@ def resume(cluster: Cluster) -> None:
     myself.shard_id = myself.shard_id or cluster.new_id()
     if cluster.settings.cluster_announce_ip:
         myself.host = cluster.settings.cluster_announce_ip
-    for node in cluster.fail_nodes:
+    for node in cluster.nodes.values():
         node.health_since_ms = cluster.now_ms
+        if node.ping_pending_since_ms is not None:
+            node.ping_pending_since_ms = cluster.now_ms
+        if node.pong_ms is not None:
+            node.pong_ms = cluster.now_ms
     if myself.primary is not None and myself.primary.host:
         cluster.actions.append(ReplicateFrom(*cluster.data_address(myself.primary)))
     cluster.save(is_urgent=True)  # the ID must survive a restart

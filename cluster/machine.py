@@ -8,8 +8,8 @@
 
 ``perform`` first writes ``machine.take_persist()``, and only then sends anything.
 
-``now_ms`` comes from a monotonic clock. If the deadline has passed, the driver must also tick
-before it serves clients, so that none is served from an outdated view.
+``now_ms`` comes from a monotonic clock. Timers run only in a ``Tick``, which a driver delivers
+after all messages that have arrived, however late it is.
 
 Client commands call the functions of ``server/admin.py``, ``server/status.py`` and
 ``rules/redirects.py``. These can produce actions too, which must be performed before the reply is
@@ -24,15 +24,23 @@ from __future__ import annotations
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-from pyredis.base.interfaces.machine import Accepted, Connected, Event, Lost, Persist, Received
+from pyredis.base.interfaces.machine import (
+    Accepted,
+    Connected,
+    Event,
+    Lost,
+    Persist,
+    Received,
+    Send,
+    Tick,
+)
 from pyredis.base.quorum import epoch_limit
-from pyredis.base.timers import NEVER, SHORTEST_MS
+from pyredis.base.timers import NEVER
 from pyredis.cluster import configuration
 from pyredis.cluster.extensions import EXTENSIONS
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import OVERFLOW, Action
 from pyredis.cluster.model.events import FailoverMode
-from pyredis.cluster.model.failover import ManualState
 from pyredis.cluster.model.packets import StreamError
 from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS, Cluster, ServerQueries
 from pyredis.cluster.rules import availability, cron, dispatch, epochs, heartbeats, manual_failover
@@ -71,6 +79,7 @@ class Machine:
         cluster.now_ms = self._cron_ms = now_ms
         cluster.writable_ms = now_ms + availability.START_MS
         configuration.resume(cluster)
+        self._run_timers()
         return self.finish()
 
     def step(self, now_ms: int, event: Event) -> list[Action]:
@@ -85,12 +94,16 @@ class Machine:
             peer, local = (text.rpartition(":")[0].strip("[]") for text in ends)
             cluster.bus.accept(now_ms, event.link, peer, local)
         elif type(event) is Connected and (link := links.get(event.link)) and link.peer:
-            link.is_open = True
+            cluster.bus.on_connected(link)
+            if link.number in cluster.after_save:  # Only ``take_persist`` releases a vote.
+                cluster.save(is_urgent=True)
             heartbeats.ping(cluster, link.peer)
         elif type(event) is Lost and event.link in links:
             if event.reason == OVERFLOW:
                 cluster.bus.overflows += 1
             cluster.drop_link(links[event.link], is_closed=True)
+        elif type(event) is Tick:
+            self._run_timers()
         return self.finish()
 
     def at(self, now_ms: int) -> Cluster:
@@ -100,24 +113,29 @@ class Machine:
 
     def deadline(self) -> int | None:
         """Return the time at which the next ``Tick`` is due; None before the start."""
-        due_ms = min(
-            self._cron_ms, self._rules_ms, self.cluster.save_at_ms, self.cluster.sync_at_ms
-        )
-        return None if self._cron_ms == NEVER else due_ms
+        cluster = self.cluster
+        timer_ms = min(self._cron_ms, self._rules_ms, cluster.manual_failover.poll_ms)
+        write_ms = min(cluster.save_at_ms, cluster.sync_at_ms)
+        return None if self._cron_ms == NEVER else min(timer_ms, write_ms)
 
     def finish(self) -> list[Action]:
-        """Run the rules that are due, and return the pending actions, in order."""
+        """Let the rules react to the changes, and return the pending actions, in order."""
+        self._settle()
+        actions = list(self.cluster.actions)
+        self.cluster.actions.clear()
+        return actions
+
+    def _run_timers(self) -> None:
+        """Run those that are due: the poll of a manual failover, the extensions, and the cron."""
         cluster, now_ms = self.cluster, self.cluster.now_ms
+        if now_ms >= cluster.manual_failover.poll_ms:
+            manual_failover.poll_offset(cluster)
         if now_ms >= self._rules_ms or now_ms >= self._cron_ms:
             cluster.schedule_rules()
         self._settle()
         if now_ms >= self._cron_ms:
             self._cron_ms = now_ms + cron.PERIOD_MS
             cron.run(cluster)
-            self._settle()
-        actions = list(cluster.actions)
-        cluster.actions.clear()
-        return actions
 
     def _settle(self) -> None:
         """Let the extensions and the rules react to changes, until they make no more."""
@@ -128,9 +146,6 @@ class Machine:
             cluster.rules_are_due = False
             due_ms = min([extension.advance() for extension in cluster.extensions], default=NEVER)
             cron.after_change(cluster)
-            # The replication offset changes without an event, so it is polled.
-            if cluster.manual_failover.state is ManualState.CATCHING_UP:
-                due_ms = min(due_ms, cluster.now_ms + SHORTEST_MS)
             self._rules_ms = max(due_ms, cluster.now_ms + 1)
         raise AssertionError("the rules do not converge")
 
@@ -142,14 +157,19 @@ class Machine:
         cluster, now_ms = self.cluster, self.cluster.now_ms
         if cluster.save_at_ms > now_ms and cluster.sync_at_ms > now_ms:
             return None
-        votes = tuple(cluster.after_save.values())
+        votes = self._take_votes()
         is_synced = cluster.must_sync or cluster.sync_at_ms <= now_ms
         later_ms = min(cluster.sync_at_ms, now_ms + SYNC_DELAY_MS)
         cluster.sync_at_ms = NEVER if is_synced else later_ms
         cluster.save_at_ms = NEVER
         cluster.must_sync = False
-        cluster.after_save.clear()
         return Persist(configuration.write(cluster), votes, is_synced)
+
+    def _take_votes(self) -> tuple[Send, ...]:
+        """Remove and return the unsent votes, except those whose link is still connecting."""
+        waiting, links = self.cluster.after_save, self.cluster.bus.links
+        ready = [number for number in waiting if number not in links or links[number].is_open]
+        return tuple(waiting.pop(number) for number in ready)
 
     def not_saved(self, action: Persist[str]) -> None:
         """Schedule a retry of a failed ``nodes.conf`` write; its votes stay unsent until then."""
@@ -184,6 +204,6 @@ class Machine:
         # The role in the header decides: it may be an old request from its time as our replica.
         is_request = message.type == messages.MFSTART and not message.header.is_replica
         if is_request and sender is not None and sender is myself.primary:
-            is_idle = cluster.manual_failover.state is ManualState.IDLE
-            if is_idle and not cluster.settings.cluster_replica_no_failover:
+            is_running = cluster.manual_failover.is_running
+            if not is_running and not cluster.settings.cluster_replica_no_failover:
                 manual_failover.request(cluster, sender, FailoverMode.DEFAULT)

@@ -57,7 +57,7 @@ class FastDetection(Extension):
             if node.health is Health.OK and node.host:
                 if cluster.node_timeout_ms >= TIMEOUT_MIN_MS:
                     health.check_timeout(cluster, node)
-                    due_ms = min(due_ms, since_ms + cluster.node_timeout_ms)
+                    due_ms = min(due_ms, since_ms + cluster.node_timeout_ms + 1)
                 health.check_fail(cluster, node)  # the reports may have come first
             if node.health is Health.PFAIL:
                 must_poll |= self._poll_ms(node) <= cluster.now_ms

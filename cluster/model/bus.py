@@ -37,6 +37,7 @@ class Link:
         self.peer = peer  # the peer of an outbound link; None if inbound
         self.sender: KnownNode | None = None  # the peer of an inbound link, once it is known
         self.is_open = peer is None
+        self.queued: list[Send] = []  # what was sent while it was still connecting
         self.host = host  # the address of the other end
         self.local_host = ""  # the address of our end
         self.reader = PacketReader()
@@ -61,6 +62,12 @@ class Bus:
         peer.link = self.links[self._count] = Link(self._count, now_ms, self._wall_ms(), peer, host)
         self._actions.append(Connect(self._count, host, peer.bus_port, tls))
         return peer.link
+
+    def on_connected(self, link: Link) -> None:
+        """Mark an outbound link as open, and send what has been waiting for that."""
+        link.is_open = True
+        self._actions += link.queued
+        link.queued.clear()
 
     def accept(self, now_ms: int, number: int, host: str, local_host: str) -> None:
         """Register an inbound link."""
@@ -96,9 +103,13 @@ class Bus:
             if self.dropped_type not in (message.type, DROP_ALL):
                 yield message
 
-    def send(self, links: Iterable[Link], message: Message) -> None:
-        """Send a message on each of ``links``."""
-        self._actions += self.prepare(links, message)
+    def send(self, links: list[Link], message: Message) -> None:
+        """Send a message on each of ``links``. One that is still connecting keeps it till then."""
+        for link, send in zip(links, self.prepare(links, message), strict=True):
+            if link.is_open:
+                self._actions.append(send)
+            else:
+                link.queued.append(send)
 
     def prepare(self, links: Iterable[Link], message: Message) -> list[Send]:
         """Encode and count a message, and return its ``Send`` actions without queuing them."""

@@ -47,7 +47,7 @@ class MarkedPfail(ClusterDecision):
 
 @dataclass(frozen=True, slots=True)
 class MarkedFail(ClusterDecision):
-    """This node has counted a majority of failure reports, including its own if it is a voter."""
+    """This node has counted a majority of failure reports, including its own as a primary."""
 
     log_level = "notice"
     node_id: str

@@ -9,6 +9,7 @@ from __future__ import annotations
 from enum import Enum
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.timers import NEVER
 from pyredis.cluster.model.actions import ResumeWrites
 
 if TYPE_CHECKING:
@@ -26,6 +27,18 @@ class Election:
         self.rank = rank  # the one that ``start_ms`` allows for
         self.epoch: int | None = None  # None until votes are requested
         self.votes: set[str] = set()  # voter IDs
+
+
+class Obstacle(Enum):
+    """Why a replica has not replaced its primary yet. The values are the texts of the log."""
+
+    DATA_TOO_OLD = (
+        "Disconnected from master for longer than allowed. "
+        "Please check the 'cluster-replica-validity-factor' configuration option."
+    )
+    DELAY = "Waiting the delay before I can start a new failover."
+    VOTES = "Waiting for votes, but majority still not reached."
+    EXPIRED = "Failover attempt expired."
 
 
 class ManualState(Enum):
@@ -55,6 +68,12 @@ class ManualFailover:
         self.peer: KnownNode | None = None  # our primary or our replica
         self.since_ms = 0
         self.offset: int | None = None  # the paused primary's final replication offset
+        self.poll_ms = NEVER  # in CATCHING_UP: when to compare our offset with that one
+
+    @property
+    def is_running(self) -> bool:
+        """Whether this node takes part in a manual failover."""
+        return self.state is not ManualState.IDLE
 
     @property
     def is_electing(self) -> bool:
@@ -72,6 +91,7 @@ class ManualFailover:
         if self.state is ManualState.PAUSING:
             cluster.actions.append(ResumeWrites())
         self.state = state
+        self.poll_ms = cluster.now_ms if state is ManualState.CATCHING_UP else NEVER
         cluster.schedule_rules()
 
     def begin(self, cluster: Cluster, state: ManualState, peer: KnownNode) -> None:
@@ -84,5 +104,5 @@ class ManualFailover:
 
     def end(self, cluster: Cluster) -> None:
         """End the manual failover, if there is one (``resetManualFailover``)."""
-        if self.state is not ManualState.IDLE:
+        if self.is_running:
             self.transition(cluster, ManualState.IDLE)

@@ -101,7 +101,7 @@ class KnownNode(Peer):
         # Failure detection (health.py)
         self.health = Health.OK
         self.health_since_ms = 0
-        self.failure_reports: dict[str, int] = {}  # voter ID -> time received
+        self.failure_reports: dict[str, int] = {}  # a primary's ID -> time received
 
         # Our last vote for one of its replicas (votes.py, rule 4)
         self.voted_ms: int | None = None
@@ -155,7 +155,7 @@ class KnownNode(Peer):
 
     @property
     def is_voter(self) -> bool:
-        """Whether the node is a primary with slots, whose failure reports and votes count."""
+        """Whether the node is a primary with slots, whose vote counts."""
         return self.slots != 0
 
     @property

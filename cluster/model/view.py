@@ -26,7 +26,7 @@ from pyredis.cluster.model.events import (
     VoteReceived,
     VoteRefused,
 )
-from pyredis.cluster.model.failover import Election, ManualFailover
+from pyredis.cluster.model.failover import Election, ManualFailover, Obstacle
 from pyredis.cluster.model.messages import (
     EXT_DATA,
     MYSELF,
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 VOTE_HISTORY_MAX = 50
 SAVE_DELAY_MS = 500
-"""The longest delay before saving a change that other nodes would resend."""
+"""The longest delay before saving a current epoch in which this node has not voted."""
 
 SYNC_DELAY_MS = 500
 """The delay between a write of ``nodes.conf`` that is not urgent and its durable repetition."""
@@ -127,6 +127,8 @@ class Cluster:
         self.manual_failover = ManualFailover()
         self.vote_history: deque[str] = deque(maxlen=VOTE_HISTORY_MAX)  # for CLUSTER WHY
         self.last_win = ""  # the last election that this node has won, for CLUSTER WHY
+        self.obstacle: Obstacle | None = None  # the one that was logged last (obstacles.py)
+        self.obstacle_logged_ms = 0
 
         # Slots (claims.py; owners change only through ``assign``)
         self.table = SlotTable()
@@ -185,18 +187,20 @@ class Cluster:
         self.save(is_urgent=is_urgent)
 
     def save(self, *, is_urgent: bool = False) -> None:
-        """Schedule a write of ``nodes.conf``; if urgent, synced before this step sends anything."""
-        delay_ms = 0 if is_urgent else SAVE_DELAY_MS
+        """Have ``nodes.conf`` written before this step sends anything; if urgent, also synced."""
         self.must_sync = self.must_sync or is_urgent
-        self.save_at_ms = min(self.save_at_ms, self.now_ms + delay_ms)
+        self.save_at_ms = self.now_ms
         self.rules_are_due = True
+
+    def save_later(self) -> None:
+        """Have ``nodes.conf`` written soon, without delaying what this step sends."""
+        self.save_at_ms = min(self.save_at_ms, self.now_ms + SAVE_DELAY_MS)
 
     def assign(self, slots: int, node: KnownNode | None) -> None:
         """Assign ``slots`` to ``node``, or unassign them. Every change of owner goes through here.
 
-        A change of our own slots is written to ``nodes.conf`` before it is announced. New slots are
-        also synced: a slot forgotten in a power failure would go to any old claim, and its keys
-        would be lost.
+        New slots of our own are synced before they are announced: a slot forgotten in a power
+        failure would go to any old claim, and its keys would be lost.
         """
         if not slots:
             return
@@ -206,23 +210,22 @@ class Cluster:
             # See ``rules/replica_migration.py``.
             node.had_replicas |= any(each.primary is not None for each in self.nodes.values())
         self.table.assign(slots, node)
+        # If a lost slot came back with this mark, ASK and MOVED would send clients in a circle.
         for slot in [slot for slot in self.migrating if not contains(myself.slots, slot)]:
             del self.migrating[slot]
         if shard.slots != before:
             self.notify_routes()
-            if not myself.is_replica:
-                self.save_at_ms = self.now_ms
         self.changed(is_urgent=node is myself)
 
     def routing_changed(self) -> None:
         """Record a change of our role or open slots: save it now, and update client routing."""
         self.notify_routes()
-        self.save_at_ms = self.now_ms
         self.changed()
 
     def role_changed(self, action: Action) -> None:
         """Record a change of our role or primary, for which ``action`` sets up replication."""
         self.routing_changed()
+        self.save(is_urgent=True)
         self.actions.append(action)
         self.manual_failover.end(self)
         self.must_announce = True
@@ -313,14 +316,14 @@ class Cluster:
     def send(
         self, nodes: Iterable[KnownNode], kind: int, body: Body = None, message_flags: int = 0
     ) -> None:
-        """Send one message to each of ``nodes`` that has an open link; skip the others."""
-        links = [node.link for node in nodes if node.link is not None and node.link.is_open]
+        """Send one message to each of ``nodes`` that has a link; skip the others."""
+        links = [node.link for node in nodes if node.link is not None]
         if links:
             self.bus.send(links, self.message(kind, body, message_flags))
 
     def send_after_save(self, node: KnownNode, kind: int) -> None:
         """Queue a message that is sent only after ``nodes.conf`` has been written."""
-        if node.link is not None and node.link.is_open:
+        if node.link is not None:
             (send,) = self.bus.prepare([node.link], self.message(kind))
             self.after_save[send.link] = send
 

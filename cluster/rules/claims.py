@@ -84,6 +84,8 @@ def accept(
     for extension in cluster.extensions:
         lost = extension.on_loss(claimant, lost, is_first_hand=is_first_hand)
     cluster.assign(won, claimant)
+    if won:  # A voter that forgot this claim could vote for an outdated one (``votes.py``, rule 5).
+        cluster.save(is_urgent=True)
     if lost:
         give_up(cluster, claimant, lost)
 

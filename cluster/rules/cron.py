@@ -28,6 +28,7 @@ from pyredis.cluster.rules import (
     heartbeats,
     manual_failover,
     members,
+    obstacles,
     replica_migration,
 )
 
@@ -40,14 +41,18 @@ def run(cluster: Cluster) -> None:
     """Do the periodic work of a node."""
     cluster.cron_runs += 1
     members.advance_handshakes(cluster)
-    for node in cluster.nodes.values():
-        if node is not cluster.myself and node.host:  # The host is empty if it is unknown.
-            watch(cluster, node)
+    # The host is empty if it is unknown.
+    others = [node for node in cluster.nodes.values() if node is not cluster.myself and node.host]
+    for node in others:  # This comes first, because gossip omits a replica without a link.
+        if node.link is None:
+            cluster.connect(node)
+    for node in others:
+        watch(cluster, node)
     if cluster.cron_runs % RANDOM_PING_RUNS == 0:
         ping_at_random(cluster)
     manual_failover.check_timeout(cluster)
     if cluster.myself.is_replica:
-        manual_failover.check_offset(cluster)
+        obstacles.log(cluster)
         election.run(cluster)
         replica_migration.migrate(cluster)
     if not cluster.is_ok:  # No message tells us that a delay before ``ok`` is over.
@@ -56,9 +61,7 @@ def run(cluster: Cluster) -> None:
 
 def after_change(cluster: Cluster) -> None:
     """React to a change of the view at once, instead of at the next run of the cron."""
-    is_caught_up = manual_failover.check_offset(cluster)
-    has_votes = cluster.election is not None and len(cluster.election.votes) > 0
-    if is_caught_up or has_votes:
+    if cluster.election is not None and cluster.election.votes:
         election.run(cluster)
     availability.update(cluster)
     if cluster.must_announce:  # Our role or config epoch has changed.
@@ -67,16 +70,15 @@ def after_change(cluster: Cluster) -> None:
 
 
 def watch(cluster: Cluster, node: KnownNode) -> None:
-    """Keep a link to ``node``, ping it when that is due, and notice when it does not answer."""
-    link = node.link or cluster.connect(node)
+    """Ping ``node`` when that is due, and notice when it does not answer."""
     silent_since_ms = node.silent_since_ms()
     if silent_since_ms is None:  # No ping is waiting for its answer.
         if _is_ping_due(cluster, node):
             heartbeats.ping(cluster, node)
         return
     # Perhaps only the link is broken, so we try a new one, at most once per node timeout.
-    now_ms, timeout_ms = cluster.now_ms, cluster.node_timeout_ms
-    if now_ms - silent_since_ms > timeout_ms // 2 and now_ms - link.since_ms > timeout_ms:
+    now_ms, timeout_ms, link = cluster.now_ms, cluster.node_timeout_ms, node.link
+    if link and now_ms - silent_since_ms > timeout_ms // 2 and now_ms - link.since_ms > timeout_ms:
         cluster.drop_link(link)
     health.check_timeout(cluster, node)
 

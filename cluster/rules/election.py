@@ -18,7 +18,7 @@ from typing import Final
 from pyredis.base.quorum import majority
 from pyredis.cluster.model import events, messages
 from pyredis.cluster.model.events import Ineligibility
-from pyredis.cluster.model.failover import Election, ManualState
+from pyredis.cluster.model.failover import Election
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import epochs, heartbeats, roles
@@ -33,7 +33,7 @@ def run(cluster: Cluster) -> None:
     if why_ineligible(cluster) is not None:
         return
     # A manual failover has no delay, even if the primary has failed before it could answer.
-    is_manual = cluster.manual_failover.state is not ManualState.IDLE
+    is_manual = cluster.manual_failover.is_running
     election = cluster.election
     if election is None or cluster.now_ms > retry_ms(cluster, election):
         delay_ms = FIXED_DELAY_MS + cluster.rng.randrange(RANDOM_DELAY_MS)
@@ -120,8 +120,11 @@ def _update_rank(cluster: Cluster, election: Election) -> None:
     """Wait longer if we have heard of more siblings with a larger offset since ``schedule``."""
     new_rank = rank(cluster)
     if new_rank > election.rank:
-        election.start_ms += (new_rank - election.rank) * RANK_DELAY_MS
+        added_ms = (new_rank - election.rank) * RANK_DELAY_MS
+        election.start_ms += added_ms
         election.rank = new_rank
+        text = f"Replica rank updated to #{new_rank}, added {added_ms} milliseconds of delay."
+        cluster.log("notice", text)
 
 
 def schedule(cluster: Cluster, delay_ms: int) -> Election:
@@ -150,7 +153,7 @@ def request_votes(cluster: Cluster, election: Election) -> None:
     needed = votes_needed(cluster)
     cluster.emit(events.ElectionStarted(election.primary.id, election.epoch, needed))
     # FORCEACK asks the voters to agree although they do not flag our primary FAIL.
-    flags = messages.FORCEACK if cluster.manual_failover.is_electing else 0
+    flags = messages.FORCEACK if cluster.manual_failover.is_running else 0
     cluster.send(cluster.nodes.values(), messages.AUTH_REQUEST, message_flags=flags)
 
 

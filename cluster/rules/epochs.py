@@ -28,7 +28,7 @@ def adopt(cluster: Cluster, epoch: int) -> None:
     """Raise the current epoch to ``epoch`` if that is larger."""
     if epoch > cluster.current_epoch:
         cluster.current_epoch = epoch
-        cluster.save()
+        cluster.save_later()
 
 
 def observe(cluster: Cluster, sender: KnownNode, epoch: int) -> None:
@@ -54,9 +54,13 @@ def record_vote(cluster: Cluster, candidate: KnownNode) -> None:
 
 
 def start_election(cluster: Cluster) -> int:
-    """Increment the current epoch for an election of this node, and return it."""
-    cluster.current_epoch += 1
-    cluster.save(is_urgent=True)
+    """Increment the current epoch for an election of this node, and return it.
+
+    The vote request does not wait for the disk: until it arrives, other candidates take the same
+    epoch. That is safe because a candidate has no vote. If it forgets the epoch in a crash and asks
+    again, each voter still votes only once in it.
+    """
+    adopt(cluster, cluster.current_epoch + 1)
     return cluster.current_epoch
 
 
@@ -67,7 +71,7 @@ def observe_config_epoch(cluster: Cluster, node: KnownNode, epoch: int) -> None:
     """Raise another primary's config epoch. A smaller ``epoch`` comes from a late message."""
     if epoch > node.config_epoch:
         node.config_epoch = epoch
-        cluster.changed()
+        cluster.changed(is_urgent=True)
 
 
 def set_own_config_epoch(cluster: Cluster, epoch: int) -> None:

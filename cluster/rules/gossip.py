@@ -4,7 +4,7 @@ Each PING, PONG and MEET describes a tenth of the nodes that its sender knows, a
 chosen at random. All nodes flagged PFAIL are added. Gossip has three purposes:
 
 - Discovery: a node that is known to one member is soon known to all.
-- Failure detection: the flags sent by a primary with slots are its failure reports (``health.py``).
+- Failure detection: the flags sent by a primary are its failure reports (``health.py``).
 - Fewer pings: a node that has just answered another member need not be pinged. Times are sent in
   wall-clock seconds, so this only works between nodes whose clocks agree.
 
@@ -52,7 +52,7 @@ def collect(cluster: Cluster, receiver: KnownNode | None) -> tuple[Gossip, ...]:
         for node in drawn
         if node not in (cluster.myself, receiver)
         and node.health is not Health.PFAIL  # All of these are added below.
-        and (node.slots or node.is_connected)
+        and (node.slots or node.link is not None)
     ]
     return describe(cluster, [node for node in chosen[:wanted] + cluster.pfail_nodes if node.host])
 
@@ -88,11 +88,11 @@ def on_gossip(cluster: Cluster, sender: KnownNode, gossip: tuple[Gossip, ...]) -
         elif node is cluster.myself:
             continue
         elif entry.reports_failure:
-            if sender.is_voter:
+            if not sender.is_replica:
                 health.add_report(cluster, node, sender)
         else:
-            # The sender reaches the node, which withdraws any earlier failure report of the sender.
-            health.remove_report(cluster, node, sender)
+            if not sender.is_replica:  # It reaches the node, and so withdraws any earlier report.
+                health.remove_report(cluster, node, sender)
             if node.health is Health.OK:
                 _adopt_pong_time(cluster, node, entry)
             else:
@@ -111,15 +111,20 @@ def _adopt_pong_time(cluster: Cluster, node: KnownNode, entry: Gossip) -> None:
 
 
 def _add_node(cluster: Cluster, entry: Gossip) -> None:
+    """Add a node that the sender knows, with the sender's flags for it."""
     is_well_formed = messages.is_id(entry.node_id) and messages.is_word(entry.host)
     is_reachable = not entry.flags & (messages.NOADDR | messages.HANDSHAKE)
     if is_well_formed and is_reachable and not members.is_forgotten(cluster, entry.node_id):
         node = KnownNode(entry.node_id, entry.host, entry.port, entry.bus_port)
         node.other_port = entry.other_port
         node.is_replica = bool(entry.flags & messages.REPLICA)
+        node.no_failover = bool(entry.flags & messages.NOFAILOVER)
         # If the node supports ping extensions, even our first PING can tell it our host name.
         node.supports_extensions = bool(entry.flags & messages.EXTENSIONS)
         members.add(cluster, node)
+        health.adopt_flags(cluster, node, entry.flags)
+        # The flag may be of any age, so the node's first PONG clears it.
+        node.health_since_ms -= health.fail_hold_ms(cluster) + 1
 
 
 def _update_address(cluster: Cluster, node: KnownNode, entry: Gossip) -> None:

@@ -33,7 +33,7 @@ def ping(cluster: Cluster, peer: Peer) -> None:
 def announce(cluster: Cluster, nodes: Iterable[KnownNode]) -> None:
     """Send ``nodes`` an unsolicited PONG with our current header (``clusterBroadcastPong``)."""
     for node in nodes:
-        if node.link is not None and node.link.is_open:
+        if node.link is not None:
             send(cluster, node.link, node, messages.PONG)
 
 

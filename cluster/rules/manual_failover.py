@@ -6,18 +6,20 @@
     ELECTION      the replica holds the usual election (``election.py``), without the delay
 
 So no write is lost. Both nodes return to IDLE when their role changes, or after five seconds.
-FORCE, for a primary that is unreachable, begins with ELECTION. TAKEOVER skips the election too.
+FORCE, for a primary that is unreachable, begins with ELECTION, which the next cron holds. TAKEOVER
+skips the election too.
 
 Redis: ``clusterHandleManualFailover``. Specification: the page of CLUSTER FAILOVER.
 """
 
+from pyredis.base.timers import SHORTEST_MS
 from pyredis.cluster.model import events, messages
 from pyredis.cluster.model.actions import PauseWrites
 from pyredis.cluster.model.events import FailoverMode
 from pyredis.cluster.model.failover import ManualState
 from pyredis.cluster.model.nodes import KnownNode
 from pyredis.cluster.model.view import Cluster
-from pyredis.cluster.rules import epochs, heartbeats, roles
+from pyredis.cluster.rules import election, epochs, heartbeats, roles
 
 
 def request(cluster: Cluster, primary: KnownNode, mode: FailoverMode) -> None:
@@ -55,19 +57,25 @@ def on_paused_offset(cluster: Cluster, primary: KnownNode, offset: int) -> None:
         failover.transition(cluster, ManualState.CATCHING_UP)
 
 
-def check_offset(cluster: Cluster) -> bool:
-    """Move on to ELECTION once we have the primary's last write. Return whether we are there."""
+def poll_offset(cluster: Cluster) -> None:
+    """In CATCHING_UP, hold the election if we have the primary's last write.
+
+    This is a timer, so it runs after all messages that have arrived. If one is a vote request from
+    another shard, we take the next epoch: in the same one, only one of the two could win.
+    """
     failover = cluster.manual_failover
-    if failover.state is ManualState.CATCHING_UP and cluster.server.offset() == failover.offset:
+    if cluster.server.offset() == failover.offset:
         cluster.emit(events.ManualFailoverCaughtUp(cluster.server.offset()))
         failover.transition(cluster, ManualState.ELECTION)
-    return failover.is_electing
+        election.run(cluster)
+    else:
+        failover.poll_ms = cluster.now_ms + SHORTEST_MS  # The offset changes without an event.
 
 
 def check_timeout(cluster: Cluster) -> None:
     """Abort a manual failover that has taken too long. Both nodes keep their roles."""
     failover = cluster.manual_failover
     limit_ms = cluster.settings.cluster_manual_failover_timeout
-    if failover.state is not ManualState.IDLE and cluster.now_ms > failover.since_ms + limit_ms:
+    if failover.is_running and cluster.now_ms > failover.since_ms + limit_ms:
         cluster.emit(events.ManualFailoverTimedOut(limit_ms))
         failover.end(cluster)

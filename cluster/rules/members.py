@@ -210,9 +210,14 @@ def ban_ms(cluster: Cluster) -> int:
     return 1000 * cluster.settings.cluster_blacklist_ttl
 
 
+def ban(cluster: Cluster, node_id: str) -> None:
+    """Ban an ID for a while, so that gossip does not add it again."""
+    cluster.forgotten[node_id] = cluster.now_ms + ban_ms(cluster)
+
+
 def forget(cluster: Cluster, node: KnownNode) -> None:
-    """Remove a node, and ban its ID for a while so that gossip does not add it again."""
-    cluster.forgotten[node.id] = cluster.now_ms + ban_ms(cluster)
+    """Remove a node, and ban its ID."""
+    ban(cluster, node.id)
     remove(cluster, node)
 
 
@@ -237,7 +242,6 @@ def leave_shard(cluster: Cluster) -> None:
     cluster.role_changed(StopReplicating())
     cluster.actions.append(DropData())
     cluster.emit(RoleChanged(None, RoleReason.COMMAND))
-    cluster.save(is_urgent=True)
 
 
 def reset(cluster: Cluster, *, is_hard: bool) -> None:

@@ -8,8 +8,9 @@ five seconds, a replica of another primary moves to it if
 3. its primary has the most replicas, and among such replicas it has the smallest ID. All nodes
    compute the same, so only one moves, without any agreement.
 
-A primary *should have replicas* (``had_replicas``) if it has some, or if another primary had some
-when it got its first slot. No message carries this flag, so the nodes may disagree on it.
+A primary *should have replicas* (``had_replicas``) if it has some, if it was a replica itself, or
+if another primary had some when it got its first slot. No message carries this flag, so the nodes
+may disagree on it.
 
 Redis: ``clusterHandleSlaveMigration``. Specification: "Replica migration algorithm".
 """
@@ -29,9 +30,9 @@ def migrate(cluster: Cluster) -> None:
     myself, settings = cluster.myself, cluster.settings
     if not cluster.is_ok or not settings.cluster_allow_replica_migration:  # Rule 1
         return
-    # Rule 2. The last replica of a primary stays, even with a barrier of 0.
+    # Rule 2.
     healthy = [node for node in cluster.replicas(myself.shard) if node.health is Health.OK]
-    if len(healthy) <= max(1, settings.cluster_migration_barrier):
+    if len(healthy) <= settings.cluster_migration_barrier:
         return
     working: dict[KnownNode, list[KnownNode]] = {}  # each primary's replicas that are not FAIL
     for node in cluster.nodes.values():
@@ -45,12 +46,12 @@ def migrate(cluster: Cluster) -> None:
     cluster.orphaned_ms = orphaned_ms
     if not orphaned_ms:
         return
-    # Rule 3.
+    # Rule 3. The last replica of a primary stays, even with a barrier of 0.
     most = max(len(replicas) for replicas in working.values())
     spare_ids = [node.id for nodes in working.values() if len(nodes) == most for node in nodes]
     orphan = min(orphaned_ms, key=lambda node: orphaned_ms[node])
     waited_ms = cluster.now_ms - orphaned_ms[orphan]
-    if myself.id == min(spare_ids) and waited_ms > DELAY_MS:
+    if most > 1 and myself.id == min(spare_ids) and waited_ms > DELAY_MS:
         cluster.emit(ReplicaMigrated(myself.shard.id, orphan.id, waited_ms))
         cluster.orphaned_ms.clear()
         roles.become_replica(cluster, orphan, RoleReason.REPLICA_MIGRATION)

@@ -53,6 +53,7 @@ def set_primary_of(cluster: Cluster, node: KnownNode, primary: KnownNode | None)
     # A primary whose last replica has left on purpose needs no new one (``replica_migration.py``).
     if old is not None and not cluster.replicas(old):
         old.had_replicas = False
+    node.had_replicas = old is not None and not is_replica  # A promoted replica should get some.
     if primary is not None:
         primary.had_replicas = True
         node.shard_id = primary.shard_id or node.shard_id
@@ -94,9 +95,8 @@ def _record_replica(cluster: Cluster, node: KnownNode, primary: KnownNode) -> No
 
 
 def _record_replica_of_unknown_primary(cluster: Cluster, node: KnownNode) -> None:
-    """Record ``node`` as a replica without slots, whose primary we do not know yet."""
+    """Record ``node`` as a replica without slots, whose new primary we do not know yet."""
     cluster.assign(node.slots, None)
-    if not node.is_replica or node.primary is not None:
+    if not node.is_replica:
         node.is_replica = True
-        node.primary = None
         cluster.changed()

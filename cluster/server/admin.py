@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.cluster.model import slots
 from pyredis.cluster.model.actions import ReplicateFrom
 from pyredis.cluster.model.events import FailoverMode, RoleReason, SlotImported
-from pyredis.cluster.model.nodes import Health, KnownNode
+from pyredis.cluster.model.nodes import Handshake, Health, KnownNode
 from pyredis.cluster.model.packets import EPOCH_END
 from pyredis.cluster.rules import (
     claims,
@@ -40,6 +40,11 @@ def find(cluster: Cluster, node_id: bytes, error: str = "ERR Unknown node {}") -
     if node is None:
         raise Error(error.format(c_string(node_id).decode("utf-8", "surrogateescape")))
     return node
+
+
+def find_handshake(cluster: Cluster, node_id: bytes) -> Handshake | None:
+    """Return the handshake that CLUSTER NODES lists with this temporary ID, if any."""
+    return cluster.handshakes.get(node_id.decode("latin-1"))
 
 
 def slot_number(arg: bytes) -> int:
@@ -261,8 +266,13 @@ def _printable(text: bytes) -> str:
 def forget(cluster: Cluster, node_id: bytes) -> Reply:
     """Remove a node and ban its ID for a while: CLUSTER FORGET node-id.
 
-    Bans spread between nodes, so an ID that is already banned is not an error.
+    Bans spread between nodes, so an ID that is already banned is not an error. The ID of a
+    handshake ends that handshake.
     """
+    if handshake := find_handshake(cluster, node_id):
+        members.end_handshake(cluster, handshake)
+        members.ban(cluster, handshake.id)
+        return OK
     if members.is_forgotten(cluster, node_id.decode("latin-1")):
         return OK
     node = find(cluster, node_id)

@@ -129,7 +129,7 @@ def first_unmet(cluster: Cluster) -> tuple[Ineligibility | Wait, str]:
 
 
 def _pfail(cluster: Cluster, node: KnownNode) -> str:
-    count = health.count_agreeing_voters(cluster, node)
+    count = health.count_agreeing(cluster, node)
     voters = cluster.voters()
     silence = seconds(cluster.now_ms - (node.ping_pending_since_ms or cluster.now_ms))
     line = f"{name(node)} has not answered for {silence}; "

@@ -1,8 +1,7 @@
 """The glue between a data node and the cluster state machine: events in, actions performed.
 
     links     -->  ``deliver``; the resulting Send, Connect and Close actions run after the batch
-    time      -->  ``deliver(Tick())`` once the deadline has passed: before a batch, so that no
-                   client is served from an outdated view, and after it
+    time      -->  ``deliver(Tick())`` once the deadline has passed, after the batch's input
     commands  -->  ``commands.py`` calls the state machine, then ``finish``
     keys      -->  ``admission.py`` checks them before a command runs
 
@@ -111,7 +110,6 @@ class Service(StateMachineComponent):
         engine = self.engine
         self._authenticator = Authenticator(engine) if engine.config.cluster_secret else None
         engine.set_gate(GateOrder.REDIRECT, self.admission.check, wanted=True)
-        engine.on_batch_start.append(self.catch_up)
         engine.before_reply.set(BeforeReplyOrder.CONFIG, self.persist, wanted=True)
         engine.cron_jobs.append(self._limit_links)
         engine.jobs.on_exit.append(self._end)
@@ -175,8 +173,13 @@ class Service(StateMachineComponent):
         limit = self.engine.config.cluster_link_sendbuf_limit
         if limit:
             for number in list(self.cluster.bus.links):
-                if self.shell.unsent_bytes(number) > limit:
+                if self.unsent_bytes(number) > limit:
                     self.shell.give_up(number, OVERFLOW)
+
+    def unsent_bytes(self, number: int) -> int:
+        """Return the size of a link's output that is waiting, also for the link to open."""
+        queued = self.cluster.bus.links[number].queued
+        return self.shell.unsent_bytes(number) + sum(len(send.data) for send in queued)
 
     # Actions
 
@@ -352,7 +355,7 @@ class Service(StateMachineComponent):
 
     def send_buffer(self, link: int) -> tuple[int, int]:
         """Return the allocated and used bytes of a link's send buffer, which are equal here."""
-        unsent = self.shell.unsent_bytes(link)
+        unsent = self.unsent_bytes(link)
         return unsent, unsent
 
 
@@ -418,7 +421,7 @@ class ClusterNode(DataNode):
 
     def bus_buffers(self) -> list[int]:
         """Return the size of each bus link's send buffer, in bytes."""
-        return [self.service.shell.unsent_bytes(link) for link in self.service.cluster.bus.links]
+        return [self.service.unsent_bytes(link) for link in self.service.cluster.bus.links]
 
     def flush(self) -> None:
         """Write the append-only file, then ``nodes.conf``."""

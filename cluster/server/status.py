@@ -11,7 +11,7 @@ from pyredis.cluster.model import slots
 from pyredis.cluster.model.messages import TYPE_NAMES
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules.health import count_reports
-from pyredis.cluster.server.admin import find, slot_number
+from pyredis.cluster.server.admin import find, find_handshake, slot_number
 from pyredis.commands.args import integer, syntax_error
 from pyredis.protocol.resp import Error, Replies, Reply, Verbatim, Wire, encode
 
@@ -44,6 +44,8 @@ def nodes(cluster: Cluster, *, is_tls: bool = False) -> Reply:
 
 def replicas(cluster: Cluster, node_id: bytes, *, is_tls: bool = False) -> Reply:
     """Return the CLUSTER NODES lines of a primary's replicas: CLUSTER REPLICAS node-id."""
+    if find_handshake(cluster, node_id):
+        return []
     node = find(cluster, node_id)
     if node.is_replica:
         raise Error("ERR The specified node is not a master")
@@ -53,7 +55,9 @@ def replicas(cluster: Cluster, node_id: bytes, *, is_tls: bool = False) -> Reply
 
 
 def count_failure_reports(cluster: Cluster, node_id: bytes) -> Reply:
-    """Return how many voters report a node as failing: CLUSTER COUNT-FAILURE-REPORTS node-id."""
+    """Return how many primaries report a node as failing: CLUSTER COUNT-FAILURE-REPORTS node-id."""
+    if find_handshake(cluster, node_id):
+        return 0
     return count_reports(cluster, find(cluster, node_id))
 
 

@@ -13,6 +13,7 @@ from pyredis.cluster.rules import (
     availability,
     health,
     replica_migration,
+    roles,
 )
 from pyredis.cluster.rules.redirects import Request, redirect, stable_slots
 from tests.cluster.rig import (
@@ -125,6 +126,32 @@ def test_no_replica_moves_if_its_sibling_has_failed() -> None:
     fail(rig, rig.replica_a2)
     run_migration(rig)
     assert rig.replica_a1.primary is rig.primary_a
+
+
+def test_with_a_barrier_of_zero_a_replica_leaves_a_suspected_sibling_behind() -> None:
+    rig = spare_replica()
+    rig.cluster.settings.cluster_migration_barrier = 0
+    fail(rig, rig.replica_a2, how=Health.PFAIL)
+    run_migration(rig)
+    assert rig.replica_a1.primary is rig.primary_b
+
+
+def test_no_replica_waits_for_a_dead_sibling_to_move() -> None:
+    rig = spare_replica()
+    assert rig.slotless.id < rig.replica_a1.id
+    roles.set_primary_of(rig.cluster, rig.slotless, rig.primary_a)
+    fail(rig, rig.slotless)
+    run_migration(rig)
+    assert rig.replica_a1.primary is rig.primary_b
+
+
+def test_a_promoted_replica_should_have_replicas_and_a_demoted_primary_not() -> None:
+    rig = Rig("primary_c")
+    roles.set_primary_of(rig.cluster, rig.replica_a1, None)
+    roles.set_primary_of(rig.cluster, rig.primary_a, rig.replica_a1)
+    roles.set_primary_of(rig.cluster, rig.replica_b, None)
+    assert rig.replica_b.had_replicas
+    assert not rig.primary_a.had_replicas
 
 
 def test_no_replica_moves_to_a_primary_that_never_had_one() -> None:

@@ -366,16 +366,15 @@ def test_an_owner_that_follows_its_own_replica_is_replaced_unless_that_is_old_ne
     assert rig.replica_a2.primary == owner
 
 
-@pytest.mark.parametrize("name", ["slotless", "replica_a2"])
 @pytest.mark.parametrize("follows_itself", [False, True])
-def test_a_replica_of_an_unknown_node_or_of_itself_has_no_primary(
-    name: str, follows_itself: bool
+def test_a_replica_of_an_unknown_node_or_of_itself_gets_no_new_primary(
+    follows_itself: bool,
 ) -> None:
     rig = Rig("primary_a")
-    node = rig.node(name)
-    rig.receive(node, PONG, primary_id=node.id if follows_itself else UNKNOWN_ID)
-    assert node.is_replica
-    assert node.primary is None
+    for node, primary in ((rig.slotless, None), (rig.replica_b, rig.primary_b)):
+        rig.receive(node, PONG, primary_id=node.id if follows_itself else UNKNOWN_ID)
+        assert node.is_replica
+        assert node.primary is primary
     assert rig.is_saved
 
 
@@ -585,9 +584,9 @@ def test_two_nodes_without_shard_ids_are_not_taken_for_one_shard() -> None:
 
 def test_a_replica_of_an_unknown_node_can_become_a_primary() -> None:
     rig = Rig("primary_a")
-    rig.receive(rig.replica_b, PONG, primary_id=UNKNOWN_ID)
-    rig.receive(rig.replica_b, PONG, config_epoch=NEXT_EPOCH, slots=SLOTS_B)
-    assert rig.replica_b.slots == SLOTS_B
+    rig.receive(rig.slotless, PONG, primary_id=UNKNOWN_ID)
+    rig.receive(rig.slotless, PONG, config_epoch=NEXT_EPOCH, slots=SLOTS_B)
+    assert rig.slotless.slots == SLOTS_B
 
 
 def test_an_owner_that_follows_an_unknown_node_loses_its_slots() -> None:

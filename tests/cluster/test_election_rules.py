@@ -81,12 +81,13 @@ def test_a_candidate_first_sends_its_offset_to_its_siblings() -> None:
     assert not rig.sent_to(AUTH_REQUEST)
 
 
-def test_a_candidate_syncs_its_new_epoch_and_asks_all_nodes() -> None:
+def test_a_candidate_asks_all_nodes_without_waiting_for_its_disk() -> None:
     rig = candidate()
     run_election(rig)
     run_election(rig, after_ms=DELAY_MAX_MS)
     assert rig.cluster.current_epoch == NEXT_EPOCH
-    assert rig.cluster.must_sync
+    assert rig.is_saved
+    assert rig.machine.take_persist() is None
     assert rig.sent_to(AUTH_REQUEST) == rig.others
 
 

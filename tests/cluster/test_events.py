@@ -33,10 +33,10 @@ def test_a_failover_is_explained_by_its_events(world: World) -> None:
     for member in (voter, other, new):
         assert len(member.decided(events.MarkedFail, events.FailReceived)) == 1
     for member in (voter, other):
-        assert member.decided(events.MarkedPfail) == [events.MarkedPfail(old.id, 2000, 2000)]
-    assert events.MarkedFail(old.id, 2, 2) in voter.decisions + other.decisions
+        assert member.decided(events.MarkedPfail) == [events.MarkedPfail(old.id, 2100, 2000)]
+    assert events.MarkedFail(old.id, 2, 2) in [each for m in world.members for each in m.decisions]
     assert new.decided(events.ElectionScheduled, events.ElectionStarted, events.ElectionWon) == [
-        events.ElectionScheduled(old.id, offset=0, rank=0, delay_ms=919),
+        events.ElectionScheduled(old.id, offset=0, rank=0, delay_ms=623),
         events.ElectionStarted(old.id, epoch=7, needed=2),
         events.ElectionWon(old.id, 7, tuple(sorted((voter.id, other.id))), needed=2),
     ]
@@ -87,7 +87,7 @@ def test_replica_migration_names_both_primaries() -> None:
     world.form()
     world.kill(world.members[3])
     world.kill(world.members[6])
-    world.run(8000)
+    world.run(10_000)
     [(spare, move)] = [(m, e) for m in world.members for e in m.decided(events.ReplicaMigrated)]
     old = world.members[world.members.index(spare) % 3]
     assert move == events.ReplicaMigrated(old.id, world.members[0].id, orphaned_ms=5100)

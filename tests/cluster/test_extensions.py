@@ -128,7 +128,7 @@ def reported_after_timeout(rig: Rig) -> list[str]:
     """Return the IDs that the extension adds to our gossip a node timeout from now."""
     addresses = rig.extension(Addresses)
     addresses.advance()
-    rig.wait(NODE_TIMEOUT_MS)
+    rig.wait(NODE_TIMEOUT_MS + 1)
     addresses.advance()
     return [each.node_id for each in addresses.extend_heartbeat(rig.primary_b, Heartbeat()).gossip]
 

@@ -206,7 +206,7 @@ def test_a_manual_failover_times_out_when_the_primary_does_not_answer() -> None:
             replica.cluster, replica.cluster.myself.shard, FailoverMode.FORCE
         )
     )
-    assert world.run(100, lambda: replica.is_primary)
+    assert world.run(200, lambda: replica.is_primary)  # The next cron holds the election.
 
 
 @pytest.mark.slow
@@ -311,16 +311,6 @@ def test_the_invariant_check_detects_a_double_vote(monkeypatch: pytest.MonkeyPat
         list(map(rivals, range(20)))
 
 
-def test_the_failure_report_of_a_replaced_voter_is_dropped() -> None:
-    world = formed()
-    cluster = world.members[0].cluster
-    suspect, voter, successor = (cluster.nodes[world.members[at].id] for at in (1, 2, 5))
-    health.add_report(cluster, suspect, voter)
-    cluster.assign(voter.slots, successor)
-    health.add_report(cluster, suspect, successor)
-    assert health.count_agreeing_voters(cluster, suspect) == 1
-
-
 def test_a_node_that_crashes_right_after_joining_is_still_a_member() -> None:
     world = World(primaries=2, replicas=0)
     one, other = world.members
@@ -352,7 +342,8 @@ def test_duplicated_old_packets_undo_no_failover(seed: int) -> None:
 def test_a_dead_owner_in_nodes_conf_stays_failed_after_a_restart(
     flags: str, extensions: str
 ) -> None:
-    world = World(replicas=0, extensions=extensions)
+    # The node timeout ends before the delay after a start does.
+    world = World(replicas=0, extensions=extensions, node_timeout_ms=1500)
     world.form()
     member, _, dead = world.members
     world.kill(dead)

@@ -7,11 +7,13 @@ import pytest
 from pyredis.base.interfaces.machine import Log
 from pyredis.cluster.model.messages import (
     FAIL,
+    PONG,
     Failure,
 )
-from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import (
     cron,
+    gossip,
     health,
 )
 from tests.cluster.rig import (
@@ -23,7 +25,7 @@ from tests.cluster.rig import (
 
 
 @pytest.mark.parametrize(
-    ("silence_ms", "expected"), [(NODE_TIMEOUT_MS - 1, Health.OK), (NODE_TIMEOUT_MS, Health.PFAIL)]
+    ("silence_ms", "expected"), [(NODE_TIMEOUT_MS, Health.OK), (NODE_TIMEOUT_MS + 1, Health.PFAIL)]
 )
 def test_pfail_is_set_after_the_node_timeout(silence_ms: int, expected: Health) -> None:
     rig = Rig("primary_a")
@@ -63,7 +65,7 @@ def test_fail_is_set_when_a_report_arrives_after_our_own_pfail() -> None:
     rig = Rig("primary_a")
     for voter in (rig.primary_b, rig.primary_c):
         health.add_report(rig.cluster, rig.replica_b, voter)
-    rig.replica_b.ping_pending_since_ms = rig.now - NODE_TIMEOUT_MS
+    rig.replica_b.ping_pending_since_ms = rig.now - NODE_TIMEOUT_MS - 1
     cron.watch(rig.cluster, rig.replica_b)
     assert rig.replica_b.health is Health.PFAIL
 
@@ -73,15 +75,39 @@ def test_fail_is_set_when_a_report_arrives_after_our_own_pfail() -> None:
     assert rig.is_saved
 
 
-@pytest.mark.parametrize(("me", "count"), [("primary_a", 2), ("replica_a1", 1), ("slotless", 1)])
-def test_only_voters_count_towards_a_failure(me: str, count: int) -> None:
+@pytest.mark.parametrize(("me", "count"), [("primary_a", 2), ("replica_a1", 1), ("slotless", 2)])
+def test_only_primaries_count_towards_a_failure(me: str, count: int) -> None:
     rig = Rig(me)
     suspect = rig.primary_c
     health.set_health(rig.cluster, suspect, Health.PFAIL)
     for reporter in (rig.primary_b, suspect, rig.replica_a2):  # Only the first counts.
-        health.add_report(rig.cluster, suspect, reporter)
-    assert health.count_agreeing_voters(rig.cluster, suspect) == count
-    assert health.count_agreeing_voters(rig.cluster, rig.primary_b) == 0
+        gossip.on_gossip(rig.cluster, reporter, gossip.describe(rig.cluster, [suspect]))
+    assert health.count_agreeing(rig.cluster, suspect) == count
+    assert health.count_agreeing(rig.cluster, rig.primary_b) == 0
+
+
+def test_the_report_of_a_replaced_primary_counts_until_it_expires() -> None:
+    rig = Rig("primary_a")
+    suspect = rig.primary_c
+    health.add_report(rig.cluster, suspect, rig.primary_b)
+    rig.receive(rig.primary_b, PONG, primary_id=rig.replica_b.id)
+    gossip.on_gossip(rig.cluster, rig.primary_b, gossip.describe(rig.cluster, [suspect]))
+    assert health.count_reports(rig.cluster, suspect) == 1
+    rig.wait(2 * NODE_TIMEOUT_MS + 1)
+    assert health.count_reports(rig.cluster, suspect) == 0
+
+
+@pytest.mark.parametrize("flag", [Health.PFAIL, Health.FAIL])
+def test_a_node_that_gossip_introduces_is_flagged_until_its_first_pong(flag: Health) -> None:
+    rig = Rig("primary_a")
+    stranger = KnownNode(UNKNOWN_ID, "10.0.0.8", 7000, 17000)
+    stranger.health, stranger.no_failover = flag, True
+    gossip.on_gossip(rig.cluster, rig.primary_b, gossip.describe(rig.cluster, [stranger]))
+    added = rig.cluster.nodes[UNKNOWN_ID]
+    assert (added.health, added.no_failover) == (flag, True)
+    rig.cluster.assign(rig.primary_c.slots, added)
+    health.on_pong(rig.cluster, added)
+    assert added.health is Health.OK
 
 
 @pytest.mark.parametrize("me", ["primary_a", "replica_a1", "slotless"])
@@ -132,9 +158,13 @@ def test_a_fail_message_about_this_node_or_an_unknown_one_is_ignored() -> None:
     assert not rig.cluster.fail_nodes
 
 
-def test_the_only_voter_sets_fail_without_a_report() -> None:
-    rig = Rig("primary_a")
+@pytest.mark.parametrize(
+    ("me", "expected"),
+    [("primary_a", Health.FAIL), ("slotless", Health.FAIL), ("replica_a2", Health.PFAIL)],
+)
+def test_with_one_voter_a_primary_sets_fail_without_a_report(me: str, expected: Health) -> None:
+    rig = Rig(me)
     rig.cluster.assign(rig.cluster.table.owned, rig.primary_a)
-    rig.replica_a1.ping_pending_since_ms = rig.now - NODE_TIMEOUT_MS
+    rig.replica_a1.ping_pending_since_ms = rig.now - NODE_TIMEOUT_MS - 1
     health.check_timeout(rig.cluster, rig.replica_a1)
-    assert rig.replica_a1.health is Health.FAIL
+    assert rig.replica_a1.health is expected

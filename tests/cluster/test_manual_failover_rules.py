@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.base.interfaces.machine import Tick
 from pyredis.cluster.model.actions import PauseWrites, ResumeWrites
 from pyredis.cluster.model.events import (
     FailoverMode,
@@ -88,7 +89,6 @@ def replica_awaiting_pause() -> Rig:
 def test_only_our_paused_primary_announces_the_final_offset(sender: str, flags: int) -> None:
     rig = replica_awaiting_pause()
     rig.receive(rig.node(sender), AUTH_ACK, message_flags=flags)
-    manual_failover.check_offset(rig.cluster)
     assert rig.cluster.manual_failover.state is ManualState.REQUESTED
 
 
@@ -105,7 +105,7 @@ def test_a_replica_stands_at_exactly_the_final_offset(offset: int, expected: Man
     rig.receive(rig.primary_a, AUTH_ACK, message_flags=PAUSED)
     rig.wait(cron.PERIOD_MS)
     rig.server.written = offset
-    manual_failover.check_offset(rig.cluster)
+    manual_failover.poll_offset(rig.cluster)
     assert rig.cluster.manual_failover.state is expected
     assert not rig.sent_to(PING)
 
@@ -114,9 +114,8 @@ def test_a_new_primary_ends_a_manual_failover() -> None:
     rig = replica_awaiting_pause()
     rig.receive(rig.primary_a, AUTH_ACK, message_flags=PAUSED)
     rig.server.written = FINAL_OFFSET
-    assert manual_failover.check_offset(rig.cluster)
     roles.become_replica(rig.cluster, rig.primary_b)
-    assert not manual_failover.check_offset(rig.cluster)
+    rig.machine.step(rig.now, Tick())
     assert rig.cluster.manual_failover.state is ManualState.IDLE
 
 

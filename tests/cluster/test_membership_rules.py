@@ -145,10 +145,12 @@ def test_a_link_is_replaced_half_a_timeout_after_an_unanswered_ping() -> None:
     assert len(rig.actions_of(Close)) == 1
     assert not rig.actions_of(Connect)
 
-    watch_primary_b(rig, after_ms=cron.PERIOD_MS)
+    rig.wait(cron.PERIOD_MS)
+    cron.run(rig.cluster)
     assert len(rig.actions_of(Close)) == 1
     assert len(rig.actions_of(Connect)) == 1
-    assert rig.cluster.bus.sent[PING] == 1
+    assert rig.primary_b.link is not None
+    assert not rig.primary_b.link.queued  # The pending ping is repeated when the link opens.
     assert rig.primary_b.health is Health.OK
 
 
@@ -466,20 +468,44 @@ def test_extensions_are_sent_only_to_nodes_that_can_use_them() -> None:
     assert extensions_sent_to("replica_a2", message_flags=0) == set()
 
 
-def test_nothing_is_sent_by_a_link_that_is_not_open() -> None:
+def test_messages_wait_for_a_link_that_is_connecting_and_a_vote_also_for_the_disk() -> None:
     rig = Rig("primary_a")
-    assert rig.primary_b.link is not None
-    rig.primary_b.link.is_open = False
+    link = rig.primary_b.link
+    assert link is not None
+    link.is_open = False
     rig.primary_c.link = None
     for node in (rig.primary_b, rig.primary_c):
         heartbeats.ping(rig.cluster, node)
         rig.cluster.send([node], FAIL, Failure(rig.slotless.id))
         rig.cluster.send_after_save(node, messages.AUTH_ACK)
     assert not rig.cluster.actions
-    assert not rig.cluster.after_save
-    assert not rig.cluster.bus.sent
-    for event in (Connected(99, Address("", "")), Lost(99)):  # of a link that we have closed
-        rig.machine.step(rig.now, event)
+    rig.cluster.save(is_urgent=True)
+    assert (persist := rig.machine.take_persist()) is not None
+    assert not persist.then
+
+    actions = rig.machine.step(rig.now, Connected(link.number, Address("", "")))
+    assert [decode(each.data).type for each in actions if isinstance(each, Send)] == [FAIL, PING]
+    assert (persist := rig.machine.take_persist()) is not None
+    assert persist.is_synced
+    assert [decode(each.data).type for each in persist.then] == [messages.AUTH_ACK]
+
+
+def test_events_of_a_link_that_we_have_closed_are_dropped() -> None:
+    rig = Rig("primary_a")
+    for event in (Connected(99, Address("", "")), Lost(99)):
+        assert rig.machine.step(rig.now, event) == []
+
+
+def test_the_cron_gossips_about_a_dead_replica() -> None:
+    """Its link is refused at once, so it has one only while the cron runs."""
+    rig = Rig("primary_a")
+    health.set_health(rig.cluster, rig.replica_b, Health.FAIL)
+    rig.replica_b.link = None
+    rig.wait(NODE_TIMEOUT_MS)
+    cron.run(rig.cluster)
+    bodies = [decode(each.data).body for each in rig.actions_of(Send)]
+    entries = [entry for body in bodies if isinstance(body, Heartbeat) for entry in body.gossip]
+    assert rig.replica_b.id in [entry.node_id for entry in entries]
 
 
 def test_a_ping_from_a_new_address_moves_its_sender() -> None:

@@ -104,6 +104,16 @@ def test_a_slot_that_comes_back_has_none_of_its_old_keys(source: Node) -> None:
     assert source("KEYS", "*") == [KEY_A_OTHER_SLOT]
 
 
+def test_a_slot_that_comes_back_is_not_migrating_any_more(source: Node) -> None:
+    """With the old mark, new keys would get ASK here and MOVED there, without end."""
+    source.primary_b.claim(SLOT_0, NEXT_EPOCH)
+    source("CLUSTER", "SETSLOT", 0, "IMPORTING", source.primary_b.id)
+    source("ASKING")
+    source("SET", PRESENT[0], 1)
+    source("CLUSTER", "SETSLOT", 0, "NODE", source.me.id)
+    assert source("SET", MISSING[0], 1) == b"OK"
+
+
 @pytest.mark.parametrize("is_allowed", [True, False])
 def test_a_primary_follows_the_shard_that_takes_its_last_slot_if_allowed(is_allowed: bool) -> None:
     node = Node("primary_a", cluster_allow_replica_migration="yes" if is_allowed else "no")

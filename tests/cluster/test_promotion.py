@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.base.interfaces.machine import Received
 from pyredis.cluster.model.messages import (
     AUTH_ACK,
     AUTH_REQUEST,
@@ -347,6 +348,32 @@ def test_a_demoted_primary_does_not_stand_before_it_has_synchronized() -> None:
     assert not stands_after_failure_of(node.replica_a2)
 
 
+@pytest.mark.parametrize("has_shard_ids", [True, False])
+def test_an_overtaken_header_does_not_send_a_replica_back_to_the_old_primary(
+    has_shard_ids: bool,
+) -> None:
+    """A full sync from there would erase what the new primary has replicated."""
+    node = synchronized_replica()
+    if not has_shard_ids:  # as with Redis 7.0
+        for known in node.server.service.cluster.nodes.values():
+            known.shard_id = ""
+    winner = node.replica_a2
+    overtaken = winner.packet(PONG)
+    winner.take_over(NEXT_EPOCH)
+    node.deliver(Received(winner.link, overtaken))
+    assert node.source() is winner
+
+
+def test_a_replica_whose_primary_reports_its_demotion_first_follows_the_successor() -> None:
+    """Under a replica without slots, it would never stand for election."""
+    node = synchronized_replica()
+    old, new = node.primary_a, node.replica_a2
+    new.primary, new.slots, new.config_epoch = None, SLOTS_A, NEXT_EPOCH
+    old.follow(new)
+    new.ping()
+    assert node.source() is new
+
+
 # Manual failovers
 
 
@@ -356,9 +383,25 @@ def test_force_overrides_all_that_bars_or_delays_a_replica() -> None:
     node.replica_a2.ping()
     node("CLUSTER", "FAILOVER", "FORCE")
     assert node.receivers(MFSTART) == []
+    assert node.receivers(AUTH_REQUEST) == []  # Each replica asks at its own next cron.
+    node.wait(CRON_MS)
     assert node.primary_a.received(AUTH_REQUEST)[0].message_flags & FORCEACK
     elect(node)
     assert node(*WRITE) == 1
+
+
+@pytest.mark.parametrize("late_ms", [0, CRON_MS])
+def test_a_manual_failover_takes_no_epoch_whose_request_has_already_arrived(late_ms: int) -> None:
+    node = synchronized_replica()
+    node("CLUSTER", "FAILOVER")
+    node.primary_a.offset = SYNC_OFFSET
+    node.replica_b.current_epoch = NEXT_EPOCH
+    node.clock.advance(late_ms)
+    with node.at_once():
+        node.primary_a.send(PING, message_flags=PAUSED)
+        node.replica_b.send(AUTH_REQUEST, message_flags=FORCEACK)
+    [request] = node.primary_c.received(AUTH_REQUEST)
+    assert request.current_epoch == NEXT_EPOCH + 1
 
 
 def test_a_second_manual_failover_waits_for_the_new_final_offset() -> None:
@@ -380,6 +423,7 @@ def test_a_second_manual_failover_waits_for_the_new_final_offset() -> None:
 def test_votes_that_arrive_after_a_manual_failover_has_timed_out_promote_nobody() -> None:
     node = synchronized_replica()
     node("CLUSTER", "FAILOVER", "FORCE")
+    node.wait(CRON_MS)
     node.wait(MANUAL_TIMEOUT_MS + 1)
     elect(node)
     assert node.source() is node.primary_a

@@ -267,10 +267,10 @@ def violations_after(decide: Callable[[Cluster], None]) -> list[str]:
 
     A scenario alone would reach such a batch only with a lucky seed.
     """
-    scenario = parse_demanding(CLUSTER + "at 3s kill b1\nend 4750ms")
+    scenario = parse_demanding(CLUSTER + "at 3s kill b1\nend 5150ms")
     simulation = Simulation(scenario, 1, kind=CLUSTERS)
     node = simulation.nodes["b2"]
-    simulation.world.at(4_550_000, lambda: decide(node.cluster))
+    simulation.world.at(4_950_000, lambda: decide(node.cluster))
     outcome = simulation.run()
     assert any(isinstance(decision, ElectionStarted) for _, decision in node.decisions)
     return [str(violation) for violation in outcome.violations]
@@ -287,7 +287,8 @@ def test_an_election_won_in_its_first_batch_is_not_reported_as_stale() -> None:
         election.run(cluster)
         assert not cluster.myself.is_replica
 
-    assert violations_after(win) == []
+    # The test has made up the votes, so no disk has them.
+    assert [each for each in violations_after(win) if "not on the disk" not in each] == []
 
 
 def test_a_vote_request_is_checked_against_the_candidates_current_primary() -> None:

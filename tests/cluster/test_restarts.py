@@ -98,6 +98,28 @@ def test_news_from_the_bus_survives_a_power_cut_a_second_later(news: str) -> Non
     assert_remembered(node, earlier, is_power_cut=True)
 
 
+@pytest.mark.parametrize("news", [news for news in NEWS if news != "an epoch"])
+def test_news_survives_a_crash_at_once_and_a_claim_even_a_power_cut(news: str) -> None:
+    node = Node("replica_a1")
+    earlier = memory(node)
+    NEWS[news](node)
+    assert_remembered(node, earlier, is_power_cut=news == "a failover")
+
+
+def test_a_restarted_node_keeps_its_suspicions_and_counts_its_pongs_from_the_start() -> None:
+    node = Node("primary_a")
+    node.time_out(node.primary_b)
+    node("CLUSTER", "SAVECONFIG")
+    node.peers.remove(node.primary_c)  # Its link never opens.
+    node.restart()
+    assert node.flagged("fail?") == [node.primary_b]
+    node.wait(NODE_TIMEOUT_MS // 2)
+    node.wait(NODE_TIMEOUT_MS + 1)
+    assert "fail?" not in node.view()[node.primary_c.id].flags
+    node.wait(NODE_TIMEOUT_MS + 1)
+    assert "fail?" in node.view()[node.primary_c.id].flags
+
+
 def test_further_news_does_not_postpone_the_sync_of_earlier_news() -> None:
     node = Node("primary_a")
     for step in range(10):

@@ -157,9 +157,7 @@ def test_fail_requires_a_majority_of_recent_reports() -> None:
     health.add_report(cluster, suspect, second)
     assert suspect.health is Health.PFAIL, "the first report is too old"
     gossip.on_gossip(cluster, empty, gossip.describe(cluster, [suspect]))
-    assert empty.id not in suspect.failure_reports, "a node without slots makes no failure reports"
-    health.add_report(cluster, suspect, first)
-    assert suspect.health is Health.FAIL
+    assert suspect.health is Health.FAIL, "a primary without slots counts too"
 
 
 def test_only_the_listed_health_transitions_are_allowed() -> None:

@@ -13,7 +13,7 @@ from pyredis.cluster.server import admin, status
 from pyredis.engine.memory.eviction import Outcome
 from pyredis.protocol.resp import encode
 from tests.support import EngineClient, parse_reply
-from tests.support.cluster_node import Shell, add_known_node, make_node
+from tests.support.cluster_node import Shell, add_known_node, make_node, run_batch
 
 
 def test_no_client_is_served_in_the_first_two_seconds() -> None:
@@ -92,6 +92,7 @@ def test_asking_applies_to_the_commands_of_a_script() -> None:
     cluster.importing[slot] = other
     service.start()
     clock.advance(2001)
+    run_batch(node)
     client = EngineClient(node, clock)
     script = "EVAL", "return redis.call('INCR', KEYS[1])", 1, "a"
     moved = client(*script)

@@ -7,7 +7,7 @@ from itertools import product
 import pytest
 
 from pyredis.base.interfaces.machine import Address
-from pyredis.cluster.model.messages import NOFAILOVER, PUBLISH, PUBLISHSHARD, Publication
+from pyredis.cluster.model.messages import NOFAILOVER, PONG, PUBLISH, PUBLISHSHARD, Publication
 from tests.cluster.rig import NEXT_EPOCH, SLOT_0, SLOT_100
 from tests.cluster.scripted import (
     DOWN,
@@ -235,12 +235,18 @@ def test_a_primary_stops_serving_in_each_minority_and_waits_after_each() -> None
         assert node("SET", KEY_A, 1) == DOWN
 
 
-def test_the_first_command_after_a_stall_sees_that_the_majority_is_lost() -> None:
+def test_after_a_stall_all_answers_are_read_before_anyone_is_suspected() -> None:
     node = Node("primary_a")
     node.primary_b.is_silent = node.primary_c.is_silent = True
     node.wait(NODE_TIMEOUT_MS)
+    decisions: list[object] = []
+    node.server.service.observers.append(decisions.append)
     node.clock.advance(NODE_TIMEOUT_MS + 1)
-    assert node("SET", KEY_A, 1) == DOWN
+    with node.at_once():
+        node.primary_b.send(PONG)
+        node.primary_c.send(PONG)
+    assert decisions == []
+    assert node("SET", KEY_A, 1) == b"OK"
 
 
 def test_the_cluster_is_up_as_soon_as_both_failed_primaries_are_replaced() -> None:

@@ -47,6 +47,17 @@ def test_a_meet_is_returned_with_a_ping_to_the_address_of_its_link() -> None:
     assert f"{other.host}:{other.port}@{other.bus_port},,tls-port=7443" in node.shell.text
 
 
+def test_the_id_of_a_handshake_can_be_queried_and_forgotten() -> None:
+    node = Node("primary_a")
+    node("CLUSTER", "MEET", "10.0.0.99", 7099)
+    [temporary_id] = set(node.view()) - {each.id for each in node.members}
+    assert node("CLUSTER", "REPLICAS", temporary_id) == []
+    assert node("CLUSTER", "COUNT-FAILURE-REPORTS", temporary_id) == 0
+    for _ in range(2):
+        assert node("CLUSTER", "FORGET", temporary_id) == b"OK"
+        assert temporary_id not in node.view()
+
+
 def test_a_node_that_gossip_introduces_has_its_role_but_no_link_until_it_is_reached() -> None:
     node = Node("primary_a")
     unreachable = Peer(node, "slotless")

@@ -188,13 +188,16 @@ def shard(server: RecordedServer, peer: RecordedServer) -> tuple[RecordedServer,
 def test_a_vote_and_the_victory_are_durable_before_they_are_sent(
     shard: tuple[RecordedServer, RecordedServer],
 ) -> None:
+    """Only the request does not wait for the disk."""
     voter, candidate = shard
     candidate.ask("CLUSTER", "FAILOVER", "FORCE")
 
     def claims() -> list[Moment]:
         return sends(candidate, lambda message: not message.header.is_replica)
 
-    candidate.until(claims)
+    candidate.until(claims, TICK_MS)
+    [request] = sends(candidate, lambda message: message.type == messages.AUTH_REQUEST)
+    assert not any(b"currentEpoch 2" in text for text in request.versions(NODES))
     assert "currentEpoch 2 lastVoteEpoch 2" in saved(votes(voter)[0])
     assert own_line(claims()[0]).endswith(f" 2 connected {ALL_SLOTS}")
 
@@ -206,5 +209,6 @@ def test_a_voter_whose_sync_fails_exits_without_voting(
     voter, candidate = shard
     with voter.failing(call):
         candidate.ask("CLUSTER", "FAILOVER", "FORCE")
+        candidate.advance(TICK_MS)
     voter.first("exit")
     assert not votes(voter)

@@ -93,7 +93,7 @@ def start(is_replica: bool = False) -> EngineClient:
         roles.become_replica(cluster, other)
     service.start()
     clock.advance(2001)
-    node.engine.begin_batch()
+    run_batch(node)
     assert cluster.is_ok
     return EngineClient(node, clock)
 

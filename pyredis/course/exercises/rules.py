@@ -360,9 +360,9 @@ _ALL_RULES: Final = (
         summary="Decide whether this cluster node flags another node FAIL, and broadcasts that.",
         inputs={
             "is_pfail": "Whether this node itself flags the other node PFAIL.",
-            "is_voter": "Whether this node is a voter: a primary with slots.",
-            "report_ages_ms": "The age of each other voter's report, in any order.",
-            "voters": "How many voters the cluster has, failed ones included.",
+            "is_primary": "Whether this node is a primary.",
+            "report_ages_ms": "The age of each other primary's report, in any order.",
+            "voters": "How many primaries with slots the cluster has, failed ones included.",
             "node_timeout_ms": "The setting cluster-node-timeout.",
         },
         returns=Returns("True or False", lambda value: value in (False, True), bool),

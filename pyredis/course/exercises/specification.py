@@ -121,22 +121,22 @@ def _commands(rng: Random) -> Iterator[Arguments]:
 
 
 def _failure_reports(rng: Random) -> Iterator[Arguments]:
-    for voters, is_pfail, is_voter, timeout in product(
+    for voters, is_pfail, is_primary, timeout in product(
         range(1, 7), _BOOLEANS, _BOOLEANS, (1000, 15000)
     ):
         ages = 0, timeout + 1, 2 * timeout, 2 * timeout + 1  # A report is valid for two timeouts.
-        other_voters = voters - 1 if is_voter else voters
+        other_voters = voters - 1 if is_primary else voters
         for count in range(other_voters + 1):
             for reports in combinations_with_replacement(ages, count):
-                yield is_pfail, is_voter, reports, voters, timeout
+                yield is_pfail, is_primary, reports, voters, timeout
     for _ in range(_SAMPLE):
         voters = rng.randint(7, 40)
         limit = 2 * rng.randint(1, 10 ** rng.randint(1, 6))
         valid = [rng.randint(0, limit) for _ in range(voters // 2 + rng.randint(-1, 1))]
         expired = [limit + rng.randint(1, 9 * limit) for _ in range(rng.randint(0, 2))]
         is_pfail = rng.random() < 0.8
-        is_voter = rng.random() < 0.5
-        yield is_pfail, is_voter, tuple(expired + valid), voters, limit // 2
+        is_primary = rng.random() < 0.5
+        yield is_pfail, is_primary, tuple(expired + valid), voters, limit // 2
 
 
 def _claims(rng: Random) -> Iterator[Arguments]:

@@ -1,8 +1,9 @@
 """The check ``false-alarm``: nobody flags a healthy node FAIL, or tries to replace it.
 
 A node is *healthy* if it has been up and connected to a majority of the voters for so long that no
-report of an earlier fault is valid any more. On a network that loses packets any node may seem to
-have failed, so the check does not apply there.
+report of an earlier fault is valid any more. Each primary without slots that has a reason to report
+it cancels one of those voters. On a network that loses packets any node may seem to have failed, so
+the check does not apply there.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from __future__ import annotations
 from typing import Final
 
 from pyredis.base.quorum import majority
-from pyredis.cluster.model.events import ClaimWon
+from pyredis.cluster.model.nodes import KnownNode
 from pyredis.lab.cluster.checked_cluster import (
     SLACK_US,
     CheckedCluster,
@@ -86,14 +87,31 @@ class FalseAlarmCheck:
         fault_free_us = self._run.faults.fault_free_since_us(
             node, [observer] if node.name in self._flagged_us else []
         )
-        voters = [self._run.node_of(voter) for voter in observer.cluster.voters()]
-        reached = sum(
-            self._run.faults.fault_free_since_us(voter, [node]) <= since_us
-            for voter in voters
-            if voter is not None and not _has_just_become_voter(voter, observer)
-        )
+
+        def reaches(member: KnownNode) -> bool:
+            other = self._run.node_of(member)
+            if other is None:
+                return False
+            return self._run.faults.fault_free_since_us(other, [node]) <= since_us
+
+        voters = observer.cluster.voters()
+        reached = sum(reaches(voter) for voter in voters)
+        outweighed = sum(not reaches(each) for each in _reporters_without_slots(observer, node))
         is_undisturbed = max(fault_free_us, node.last_command_us) <= since_us
-        return is_undisturbed and reached >= majority(len(voters))
+        return is_undisturbed and reached - outweighed >= majority(len(voters))
+
+
+def _reporters_without_slots(observer: SimClusterNode, node: SimClusterNode) -> list[KnownNode]:
+    """Return the nodes that are no voters, but whose opinion of ``node`` counts on ``observer``.
+
+    As in Redis, these are primaries without slots, and replaced ones whose report is still there.
+    """
+    cluster = observer.cluster
+    suspect = cluster.nodes.get(node.cluster.myself.id)
+    reporters = [cluster.nodes[each] for each in suspect.failure_reports] if suspect else []
+    if not cluster.myself.is_replica:
+        reporters.append(cluster.myself)
+    return [each for each in reporters if not each.is_voter]
 
 
 def _informed_us(observer: SimClusterNode, now_us: int) -> int:
@@ -109,16 +127,3 @@ def _informed_us(observer: SimClusterNode, now_us: int) -> int:
     ]
     starts_us = [start_us for start_us, end_us in stalls if end_us > max(start_us, valid_us)]
     return min(starts_us, default=now_us)
-
-
-def _has_just_become_voter(voter: SimClusterNode, observer: SimClusterNode) -> bool:
-    """Return whether ``observer`` has accepted a claim of ``voter`` in its last batch.
-
-    Decisions are checked after their batch. Until that claim, the report of the voter's predecessor
-    counted.
-    """
-    return any(
-        isinstance(decision, ClaimWon) and decision.claimant_id == voter.cluster.myself.id
-        for time_us, decision in observer.decisions
-        if time_us == observer.world.now_us
-    )

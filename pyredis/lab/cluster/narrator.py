@@ -237,9 +237,7 @@ def _counts(node: ClusterNode, names: Names, election: Election | None) -> State
     """Return the keys for the reports and the votes that a cluster node is collecting."""
     cluster = node.service.cluster
     counts: State = {"reports": None, "ballot": None}
-    suspects = [
-        (health.count_agreeing_voters(cluster, each), each.id) for each in cluster.pfail_nodes
-    ]
+    suspects = [(health.count_agreeing(cluster, each), each.id) for each in cluster.pfail_nodes]
     if suspects:
         count, suspect = max(suspects)
         needed = majority(len(cluster.voters()))

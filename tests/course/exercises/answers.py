@@ -236,18 +236,18 @@ def route(is_owner, is_migrating, is_importing, is_asking, keys, missing):
     ),
     "pfail-to-fail": Answers(
         """\
-def has_failed(is_pfail, is_voter, report_ages_ms, voters, node_timeout_ms):
+def has_failed(is_pfail, is_primary, report_ages_ms, voters, node_timeout_ms):
     reports = sum(age <= 2 * node_timeout_ms for age in report_ages_ms)
-    return is_pfail and reports + is_voter > voters // 2
+    return is_pfail and reports + is_primary > voters // 2
 """,
         {
-            "alone": (" and reports + is_voter > voters // 2", "", "cut off"),
-            "not-itself": ("reports + is_voter", "reports", "get from others"),
-            "replicas-count": ("+ is_voter", "+ 1", "Whose opinions"),
+            "alone": (" and reports + is_primary > voters // 2", "", "cut off"),
+            "not-itself": ("reports + is_primary", "reports", "get from others"),
+            "replicas-count": ("+ is_primary", "+ 1", "Whose opinions"),
             "half": ("> voters // 2", ">= voters / 2", "even number"),
             "reports-alone": (
-                "is_pfail and reports + is_voter",
-                "reports + is_pfail * is_voter",
+                "is_pfail and reports + is_primary",
+                "reports + is_pfail * is_primary",
                 "itself see",
             ),
             "no-expiry": ("age <= 2 * node_timeout_ms", "1", "add up"),

@@ -23,7 +23,7 @@ HEADS = {
     "hash-slots": "slot_of(key):",
     "hash-slots-entities": "slot_of(key):",
     "ask-or-moved": "route(is_owner, is_migrating, is_importing, is_asking, keys, missing):",
-    "pfail-to-fail": "has_failed(is_pfail, is_voter, report_ages_ms, voters, node_timeout_ms):",
+    "pfail-to-fail": "has_failed(is_pfail, is_primary, report_ages_ms, voters, node_timeout_ms):",
     "slot-claims": "judge(config_epoch, owner_epoch, is_released):",
 }
 CRC = """
@@ -118,17 +118,17 @@ CORRECT = {
     return ["TRYAGAIN", "SERVE"][keys == 1]""",
     ],
     "pfail-to-fail": [
-        """votes = 1 if is_voter else 0
+        """votes = 1 if is_primary else 0
     for age in report_ages_ms:
         if age > 2 * node_timeout_ms:
             continue
         votes += 1
     return is_pfail and 2 * votes > voters""",
         """valid = [age for age in report_ages_ms if age / node_timeout_ms <= 2]
-    return is_pfail * (len(valid) + is_voter >= voters // 2 + 1)""",
+    return is_pfail * (len(valid) + is_primary >= voters // 2 + 1)""",
         """import bisect
     valid = bisect.bisect(sorted(report_ages_ms), node_timeout_ms * 2)
-    return all([is_pfail, valid + is_voter > voters / 2])""",
+    return all([is_pfail, valid + is_primary > voters / 2])""",
     ],
     "slot-claims": [
         """if owner_epoch is not None and config_epoch - owner_epoch < 1:
@@ -212,14 +212,15 @@ def possible(function: str) -> Iterator[tuple[Any, ...]]:
                 yield owner, out, into, asking, keys, missing
     elif function == "has_failed":
         for _ in range(40_000):
-            voters, is_voter, timeout = (
+            voters, is_primary, timeout = (
                 random.randint(1, 15),
                 random.choice(both),
                 random.randint(1, 5),
             )
             ages = [
-                random.randint(0, 4 * timeout) for _ in range(random.randint(0, voters - is_voter))
+                random.randint(0, 4 * timeout)
+                for _ in range(random.randint(0, voters - is_primary))
             ]
-            yield random.choice(both), is_voter, tuple(ages), voters, timeout
+            yield random.choice(both), is_primary, tuple(ages), voters, timeout
     else:
         yield from product(range(100), [None, *range(100)], both)
