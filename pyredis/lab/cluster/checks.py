@@ -1,13 +1,14 @@
 """The safety invariants of a cluster, checked in every simulated run that has one.
 
-    vote           A voter votes once per epoch, and remembers its vote after a restart.
+    vote           A voter votes once per epoch, has its vote on disk before a candidate counts it,
+                   and remembers it after a restart.
     winner         An epoch has at most one winner, unless two primaries of one shard voted in it.
     epoch          A node's current epoch never decreases, and is at least any config epoch that it
                    knows. A restart forgets none of its own votes and claims.
     minority       A primary that is cut off from the majority stops acknowledging writes in 2.5 T.
     replaced       A primary that has been replaced stops accepting writes in 1.5 T.
-    false-alarm    No node that a majority of the voters reaches is flagged FAIL, and no replica of
-                   a healthy primary requests votes.
+    false-alarm    No node is flagged FAIL unless enough primaries have lost sight of it, and no
+                   replica of a healthy primary requests votes.
     choice         No replica with ``cluster-replica-no-failover`` is elected, and none requests
                    votes with data older than ``cluster-replica-validity-factor`` allows.
     failover-time  A primary that dies in a healthy cluster is replaced after T and Redis' delays.
@@ -162,6 +163,8 @@ class ClusterChecks:
                 self._failover_time.note_data_age(node)
             case events.ElectionStarted():
                 self._on_candidacy(node)
+            case events.VoteReceived(voter_id=voter_id, epoch=epoch):
+                self._elections.check_counted_vote(node, voter_id, epoch)
             case events.ElectionWon(epoch=epoch):
                 self._on_win(node, epoch)
             case (

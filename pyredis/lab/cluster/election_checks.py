@@ -52,6 +52,12 @@ class ElectionChecks:
                 "vote", f"{node.name} votes twice in epoch {epoch}: {given}, then {candidate}"
             )
 
+    def check_counted_vote(self, node: SimClusterNode, voter_id: str, epoch: int) -> None:
+        """Check that a vote which has reached the candidate ``node`` is on the voter's disk."""
+        if self._last_vote_epochs.get(voter_id, 0) < epoch:
+            detail = f"a vote in epoch {epoch} that is not on the disk of {voter_id}"
+            self._fail("vote", f"{node.name} counts {detail}")
+
     def check_epoch(self, node: SimClusterNode) -> None:
         """Check that a node's current epoch is not below any that it has had, seen or announced."""
         cluster = node.cluster

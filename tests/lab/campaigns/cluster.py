@@ -7,7 +7,7 @@ wrong, so the last digit of the seed selects what the episodes are drawn from:
     0, 5        one primary is lost in a healthy cluster: the failover is checked
     1, 4, 7     slots move; links may be slow, but every node keeps running
     2, 8        maintenance: membership changes, rolling restarts, manual failovers
-    3, 6        crises, mixed with all of the above
+    3, 6        crises, such as power cuts during an election, mixed with all of the above
     9           a primary is lost for long, and its replicas are empty or have diverged
 
 In maintenance and crises, some links may have little bandwidth, and some disks may be slow.
@@ -212,6 +212,9 @@ class _ScenarioGenerator(Maintenance):
         if self.theme is Theme.MAINTENANCE and self.spares:
             yield from self.grow(time_us)
             time_us = self.soon(time_us, 1000)
+        if self.theme is Theme.CRISES and self.chance(2):
+            yield from self.cut_election(time_us)
+            time_us = self.soon(time_us + 200 * US_PER_MS, 1000)
         while time_us < self.end_us:
             if self.theme is Theme.MOVES:
                 yield from self.one_of(*moves)(time_us)
@@ -252,11 +255,12 @@ class _ScenarioGenerator(Maintenance):
             self.lose_source,
         ]
         yield from self.one_of(*frequent, *frequent, *rare)(time_us)
-        election_us = time_us + self.timeout_ms * US_PER_MS
+        timeout_us = time_us + self.timeout_ms * US_PER_MS
         if self.chance(4):
-            yield from self.split(election_us - self.rng.randrange(500) * US_PER_MS)
+            yield from self.split(timeout_us - self.rng.randrange(500) * US_PER_MS)
+        # FAIL takes up to another node timeout, and the election half a second to a second more.
         for _ in range(self.one_of(0, 0, 1, 2)):
-            yield from self.crash_voter(self.soon(election_us - 20 * US_PER_MS, 80))
+            yield from self.crash_voter(self.soon(timeout_us, self.timeout_ms + 1000))
 
     def _repairs(self) -> Iterator[Step]:
         """Yield the steps that end all faults, and a ``repair`` step that waits for recovery."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from itertools import permutations
+from typing import Final
 
 from pyredis.lab.scenario.actions.disk import CutWrite, FillDisk
 from pyredis.lab.scenario.actions.host import ClockJump
@@ -17,6 +18,8 @@ from pyredis.lab.scenario.actions.process import Kill, Pause, PowerOff, Resume, 
 from pyredis.lab.scenario.model import Step
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from tests.lab.campaigns.faults import FaultGenerator, block
+
+_FORCED_ELECTION_MS: Final = 130  # It begins at the next cron, and takes one round trip.
 
 
 class ClusterFaults(FaultGenerator):
@@ -95,7 +98,24 @@ class ClusterFaults(FaultGenerator):
         for node in self.rng.sample([node for shard in self.shards for node in shard[1:]], 2):
             yield Step(time_us, Command(node, ("CLUSTER", "FAILOVER", mode)))
         if self.one_of(True, False):
-            yield from self.crash_voter(time_us + self.rng.randrange(30) * US_PER_MS)
+            yield from self.crash_voter(self.soon(time_us, _FORCED_ELECTION_MS))
+
+    def cut_election(self, time_us: int) -> Iterator[Step]:
+        """Force two replicas to fail over at once, and cut the power while they collect votes.
+
+        It fails for a voter, often in the middle of writing its vote, and sometimes also for a
+        candidate, which then forgets its epoch and stands again.
+        """
+        rivals = self.rng.sample([node for shard in self.shards for node in shard[1:]], 2)
+        force = ("CLUSTER", "FAILOVER", "FORCE")
+        yield from (Step(time_us, Command(node, force)) for node in rivals)
+        cut_us = self.soon(time_us, _FORCED_ELECTION_MS)
+        fault, fault_us = self.one_of((CutWrite, time_us), (PowerOff, cut_us))
+        yield from self.inject(self.likely_primary(), fault, fault_us, 200, 400)
+        if self.chance(2):
+            yield Step(cut_us, PowerOff(rivals[0]))
+            yield Step(cut_us + US_PER_MS, Start(rivals[0]))
+            yield Step(self.soon(cut_us + 2 * US_PER_MS, 200), Command(rivals[0], force))
 
     def lag(self, time_us: int) -> Iterator[Step]:
         """Make a replica miss the last writes of a primary, then power the primary off."""
