@@ -109,7 +109,7 @@ def test_a_slot_that_comes_back_is_not_migrating_any_more(source: Node) -> None:
     source.primary_b.claim(SLOT_0, NEXT_EPOCH)
     source("CLUSTER", "SETSLOT", 0, "IMPORTING", source.primary_b.id)
     source("ASKING")
-    source("SET", PRESENT[0], 1)
+    assert source("SET", PRESENT[0], 1) == b"OK"
     source("CLUSTER", "SETSLOT", 0, "NODE", source.me.id)
     assert source("SET", MISSING[0], 1) == b"OK"
 
