@@ -129,12 +129,14 @@ class SimLinks:
             self._node.later(self.lost, found, reason)
 
     def accepted(self, endpoint: Endpoint) -> None:
-        """Register an inbound connection as a link and deliver ``Accepted``."""
-        if endpoint.open:
-            self._accepted -= 1
-            endpoint.state = self._accepted
-            self._endpoints[self._accepted] = endpoint
-            self._deliver(Accepted(self._accepted, address_of(endpoint)))
+        """Register an inbound connection as a link and deliver ``Accepted``.
+
+        The peer may have closed it while this process was paused. What it had sent is still read.
+        """
+        self._accepted -= 1
+        endpoint.state = self._accepted
+        self._endpoints[self._accepted] = endpoint
+        self._deliver(Accepted(self._accepted, address_of(endpoint)))
 
     def opened(self, endpoint: Endpoint) -> None:
         """Deliver ``Connected`` for a link that has been established."""
