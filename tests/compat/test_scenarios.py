@@ -57,7 +57,10 @@ def test_few_scenarios_are_known_to_differ() -> None:
     ],
 )
 def test_the_tolerances(ours: Run, expected: list[str]) -> None:
-    assert differences([ours], [Run("b", 4, 100, {}), Run("b", 4, 100, {}), Run("b", 99, 0, {})]) == expected
+    assert (
+        differences([ours], [Run("b", 4, 100, {}), Run("b", 4, 100, {}), Run("b", 99, 0, {})])
+        == expected
+    )
 
 
 def test_the_usual_promotion_of_each_side_must_occur_on_the_other() -> None:
