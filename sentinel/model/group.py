@@ -182,7 +182,7 @@ class Group:
     def exchange_primary(self, now_ms: int, new: MonitoredNode) -> None:
         """Make ``new`` the primary and the old one a replica, and start afresh with each server.
 
-        Redis creates all entries anew. Here they keep their connections.
+        Redis creates all entries anew. Here they keep the connections that work.
         """
         old = self.primary
         self.replicas.pop(new.name, None)
@@ -194,6 +194,11 @@ class Group:
             node.was_primary = node.awaits_demotion = node is old
             node.report = node.report._replace(is_primary=node is new, replica_offset=0)
         for node in self.nodes():
+            # After a promotion or a partition, the next attempt or TCP's next retransmission may
+            # come later than SDOWN. The old primary's connection stays, for ``early-demotion``.
+            is_kept = node.link.is_open if node is old else self.is_responsive(now_ms, node)
+            if not is_kept:
+                node.link.reconnect(now_ms)
             node.start_afresh(now_ms)
         self.schedule_rules()
 

@@ -128,9 +128,6 @@ class MonitoredNode(Instance):
     def start_afresh(self, now_ms: int) -> None:
         """Restart all waits that concern this server, because its group has a new primary."""
         link = self.link
-        if not link.commands.is_in_use:
-            # The promotion has closed the target's link, and the next attempt may come after SDOWN.
-            link.reconnect(now_ms)
         if link.ping_pending_since_ms is not None:
             link.ping_pending_since_ms = now_ms
         if self.is_down:

@@ -79,6 +79,20 @@ def test_after_a_switch_the_leader_has_a_failover_timeout_to_reconfigure_the_rep
     assert others[1].received.times("SLAVEOF") == [solo.now_ms]
 
 
+def test_a_switch_replaces_a_silent_connection_to_the_new_primary() -> None:
+    solo = Solo(replicas=2, peers=1, quorum=2)
+    new, other = solo.replicas
+    new.is_silent = True
+    solo.wait_for("+sdown slave")
+    new.is_silent = False  # What the old connection has carried stays unanswered.
+    silent_links, working_links = new.links, other.links
+    solo.peers[0].announce(new, epoch=1)
+    solo.run(2 * DOWN_AFTER_MS)
+    assert set(new.links).isdisjoint(silent_links)
+    assert other.links == working_links
+    assert solo.events.texts("+sdown master") == []
+
+
 def test_a_switch_forgets_the_run_ids_and_the_sdown_of_all_servers() -> None:
     solo = Solo(replicas=2, peers=1, quorum=2)
     old, (new, dead) = solo.primary, solo.replicas

@@ -34,7 +34,7 @@ from pyredis.server.net.poller import READABLE, WRITABLE, BatchScheduler, Poller
 from pyredis.server.net.tls import Contexts, TLSError, user_names
 
 if TYPE_CHECKING:
-    from pyredis.base.interfaces.machine import LinkUser
+    from pyredis.base.interfaces.machine import Event, LinkUser
     from pyredis.engine.engine import LogFn
     from pyredis.node.node import Node
 
@@ -82,7 +82,9 @@ class Server:
         self._log_again_s = 0.0  # when an accept error may be logged again
 
     def _new_driver(self, user: LinkUser) -> Driver:
-        deliver = partial(self.engine.run, user.deliver)
+        def deliver(event: Event) -> None:
+            self.engine.run(user.deliver, event)
+
         return Driver(self.config, self.tls, self.loop, self._batches.request, deliver, self.log)
 
     # Startup and shutdown
