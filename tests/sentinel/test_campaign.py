@@ -267,25 +267,57 @@ def test_after_tilt_an_empty_server_is_preferred_to_a_replica_that_seems_outdate
 
 
 @pytest.mark.slow
-def test_a_primary_is_deposed_for_its_predecessor_which_is_still_a_primary() -> None:
+@pytest.mark.parametrize(
+    ("writes", "fault"),
+    [("from 9500ms until 10500ms", ""), ("from 5s until 6s", "at 2s partition b from c")],
+    ids=["written after it was deposed", "before"],
+)
+def test_a_primary_is_deposed_for_its_predecessor_which_is_still_a_primary(
+    writes: str, fault: str
+) -> None:
     """Redis 8.8 also promotes c, a and b in turn, and loses what c has accepted meanwhile."""
-    scenario = parse_scenario("""
+    scenario = parse_scenario(f"""
         nodes a b c
-        config {b,c}: replicaof {a}
+        config {{b,c}}: replicaof {{a}}
         config *: repl-diskless-sync-delay 0
         config b: replica-priority 150
         sentinels s
         monitor mymaster a quorum 1 down-after 1s failover-timeout 1s
-        load w to c rate 10 from 9500ms until 10500ms
+        load w to c rate 10 {writes}
+        {fault}
         at 3s s: SENTINEL FAILOVER mymaster
         expect at 6500ms primary mymaster == c
         at 6500ms s: SENTINEL FAILOVER mymaster
         expect at 9s primary mymaster == a
         at 9s b: CONFIG SET replica-priority 50
         at 10600ms kill a
+        at 10600ms heal
         expect primary mymaster == b
         end 25s
     """)
     outcome = Runner(SENTINELS).run(scenario, 1)
     assert outcome.succeeded, outcome.violations[0]
     assert {each.cause for each in outcome.lost} == {"two-primaries"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("command", "primary"), [("RESET m", "a"), ("MYID", "b")])
+def test_a_sentinel_that_monitors_a_replaced_primary_is_corrected_only_by_one_that_knows_it(
+    command: str, primary: str
+) -> None:
+    scenario = parse_scenario(f"""
+        nodes a b
+        config b: replicaof {{a}}
+        config *: repl-diskless-sync-delay 0
+        sentinels s t
+        monitor m a quorum 1 down-after 1s failover-timeout 1s
+        at 3s s: SENTINEL FAILOVER m
+        at 6s s: SENTINEL {command}
+        at 6s t: SENTINEL REMOVE m
+        at 6s t: SENTINEL MONITOR m {{a.host}} {{a.port}} 1
+        at 6s t: SENTINEL SET m down-after-milliseconds 1000 failover-timeout 1000
+        expect t: SENTINEL GET-MASTER-ADDR-BY-NAME m contains {primary}
+        end 60s
+    """)
+    outcome = Runner(SENTINELS).run(scenario, 1)
+    assert outcome.succeeded, outcome.violations[0]

@@ -321,10 +321,11 @@ class LossAnalysis:
         rivals = (each.start for each in source.lineage() if each not in owner.lineage())
         if any(it.is_failover and first.start.time_us < it.time_us < written_us for it in rivals):
             return True  # A predecessor of the source had replaced it before the write.
-        # If that predecessor was still a primary when it was chosen, no period has begun then.
+        # The source's predecessor may have replaced the owner while it was still a primary itself.
+        # No period has begun then.
         replaced = "" if chosen.election is None else chosen.election.replaced
         if replaced != owner.node and self._model.was_selected(
-            replaced, first.start.time_us, written_us
+            replaced, first.start.time_us, chosen.time_us
         ):
             return True
 

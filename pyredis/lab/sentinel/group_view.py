@@ -130,6 +130,25 @@ class GroupView(NamedTuple):
         }
         return lost if lost != latest else {}
 
+    def is_divided(self) -> bool:
+        """Return whether an operator has left these Sentinels in parts that cannot find each other.
+
+        That takes a reset on one side, and MONITOR with a replaced primary on the other. Hello
+        messages travel only to known Sentinels and through known servers.
+        """
+        if any(node.last_command_us < 0 for node in self.groups):
+            return False
+        reached, *others = map(self._contacts_of, self.groups.values())
+        while linked := [each for each in others if each & reached]:
+            reached = reached.union(*linked)
+            others = [each for each in others if each not in linked]
+        return bool(others)
+
+    def _contacts_of(self, group: Group) -> set[str]:
+        """Return a Sentinel's own ID, those of its peers, and the names of its servers."""
+        servers = (self.run.node_at(each.host, str(each.port)) for each in group.nodes())
+        return {group.my_id, *group.peers, *servers}
+
     def _name_of(self, group: Group) -> str:
         return self.run.node_at(group.announced_primary.host, str(group.announced_primary.port))
 

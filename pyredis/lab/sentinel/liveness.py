@@ -229,7 +229,7 @@ class GroupLiveness:
 
         The missing data nodes must have been down since ``since_us``.
         """
-        if not view.groups or not view.has_majority or view.record.is_exempt:
+        if not view.groups or not view.has_majority or view.record.is_exempt or view.is_divided():
             return False
         missing = [
             each for each in self._views.members(view.record, view.groups) if each not in view.nodes
