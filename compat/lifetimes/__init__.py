@@ -1,0 +1,1 @@
+"""Expiry and eviction over time, on pyredis and Redis under the same workload."""
