@@ -25,6 +25,7 @@ from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.access import AccessTable
 from pyredis.data.keyspace.observers import Account, Indexer, Observer, Relay
 from pyredis.data.keyspace.packing import Packer
+from pyredis.data.keyspace.shuffled import ShuffledIndex
 from pyredis.data.keyspace.unit import UNWATCHED
 from pyredis.data.structures.deadlines import Deadlines
 from pyredis.data.structures.hashes import Hash
@@ -72,7 +73,6 @@ class Database:
         "account",
         "data",
         "expires",
-        "expires_cursor",
         "expires_index",
         "field_deadlines",
         "index",
@@ -107,10 +107,9 @@ class Database:
         self.field_deadlines: Deadlines[bytes] = Deadlines()
         # Each index is None until something needs it.
         self.key_index: KeyIndex | None = None  # for SCAN, RANDOMKEY and eviction
-        self.expires_index: KeyIndex | None = None  # for active expiry and eviction
+        self.expires_index: ShuffledIndex | None = None  # for active expiry and eviction
         self.value_index: ValueIndex | None = None
-        self.expires_cursor = 0  # where the active expire cycle resumes
-        self.ttl_mean_ms = 0.0  # that cycle's estimate of the mean TTL, for INFO
+        self.ttl_mean_ms = 0.0  # the expire cycle's estimate of the mean TTL, for INFO
         self.peak_keys = 0  # the most keys since the tables were built
 
     # Lookups
@@ -410,10 +409,10 @@ class Database:
             self.key_index = KeyIndex(self.data)
         return self.key_index
 
-    def expiring(self) -> KeyIndex:
+    def expiring(self) -> ShuffledIndex:
         """Return the index of the keys with a TTL, building it in O(n) on first use."""
         if self.expires_index is None:
-            self.expires_index = KeyIndex(self.expires)
+            self.expires_index = ShuffledIndex(self.expires)
         return self.expires_index
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:

@@ -6,8 +6,8 @@ so the cycle checks a few at a time and adapts to what it finds:
     take a page of keys with a TTL and delete the expired ones;
     repeat in the same database while the expired fraction of the page exceeds a tolerance.
 
-The fraction of expired keys left in memory therefore settles near the tolerance (10 % at effort 1),
-and the cycle is cheap when few keys expire. There are two kinds of cycle:
+The fraction of expired keys left in memory therefore stays near or below the tolerance (10 % at
+effort 1), and the cycle is cheap when few keys expire. There are two kinds of cycle:
 
 * The *slow* cycle runs `hz` times per second and may use 25 % of the CPU. If it runs out of time,
   the next cycle begins with the next database.
@@ -17,9 +17,9 @@ and the cycle is cheap when few keys expire. There are two kinds of cycle:
 Each step of `active-expire-effort` increases the page size and the time budgets, and lowers the
 tolerance.
 
-Pages come from a cursor over the `KeyIndex` of keys with a TTL rather than from random sampling, so
-every key is checked once per pass. Each deletion is a separate execution unit: it is notified and
-propagated before the next.
+One page decides for a whole database, so it must be a fair sample. Redis takes its pages in the
+order of a hash table. A dict has the order of insertion, so ours come from a ``ShuffledIndex``.
+Each deletion is a separate execution unit: it is notified and propagated before the next.
 
 Hash fields need no sampling, because ``Database.field_deadlines`` orders hashes by their next field
 expiry. Fields get at least a quarter of a cycle's time budget. They are deleted in pages, too: each
@@ -92,6 +92,7 @@ class ActiveExpire:
         self._timed_out = False  # the last cycle ran out of time
         self._fast_start_ns = -NO_LIMIT  # when the last fast cycle began
         self._next_db_index = 0
+        self._next_fields_db_index = 0
 
     @property
     def stale_percent(self) -> float:
@@ -189,10 +190,9 @@ class ActiveExpire:
 
     def _expire_page(self, db: Database, page_keys: int) -> tuple[int, int]:
         """Check the next page of a database's keys; return (keys deleted, keys checked)."""
-        db.expires_cursor, page = db.expiring().scan(db.expires_cursor, page_keys)
         deleted = 0
         ttls_ms = []  # of the keys that stay
-        for key in page:
+        for key in db.expiring().next_page(page_keys):
             if db.is_expired(key):
                 db.delete_expired(key)
                 self.close_unit()
@@ -210,10 +210,13 @@ class ActiveExpire:
     # Hash fields
 
     def _expire_fields(self, end_ns: int) -> None:
-        """Delete expired hash fields, earliest first, until none is left or time is up."""
+        """Visit the databases in turn, and delete their expired fields until time is up."""
         # A field expires when now > deadline, so this is the latest deadline that has passed.
         passed_ms = self.ks.now_ms - 1
-        for db in self.ks.dbs:
+        dbs = self.ks.dbs
+        for _ in dbs:
+            db = dbs[self._next_fields_db_index]
+            self._next_fields_db_index = (self._next_fields_db_index + 1) % len(dbs)
             while db.field_deadlines.when and db.field_deadlines.is_due(passed_ms):
                 if self._is_out_of_time(end_ns):
                     return

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 import pytest
 
 from pyredis.data.keyspace.expiry import PAGE_KEYS, ActiveExpire
+from pyredis.data.keyspace.shuffled import ShuffledIndex
 from tests.support import EngineClient
 from tests.support.clocks import TickingClock
+from tests.support.lines import cron
 from tests.support.observe import Observer
 
 
@@ -41,14 +45,55 @@ def test_cron_deletes_expired_keys_that_are_never_accessed(client: EngineClient)
     ],
 )
 def test_cycle_continues_while_over_a_tenth_of_keys_are_expired(
-    client: EngineClient, expired_by_page: list[int], deleted: int
+    client: EngineClient, monkeypatch: pytest.MonkeyPatch, expired_by_page: list[int], deleted: int
 ) -> None:
-    for page, expired in enumerate(reversed(expired_by_page)):  # The newest keys are checked first.
-        _fill(client, expired, 1, f"expired:{page}:")
-        _fill(client, PAGE_KEYS - expired, 1_000_000, f"live:{page}:")
+    pages = []
+    for page, expired in enumerate([*expired_by_page, 0]):
+        _fill(client, expired, 1, f"{page}:expired:")
+        _fill(client, PAGE_KEYS - expired, 1_000_000, f"{page}:live:")
+        pages.append(client("KEYS", f"{page}:*"))
+    monkeypatch.setattr(ShuffledIndex, "next_page", lambda _index, _count: pages.pop(0))
     client.tick(2)
     client.engine.cron()
     assert client.engine.ks.expired == deleted
+
+
+@pytest.mark.parametrize("is_loaded", [False, True], ids=["written", "loaded"])
+@pytest.mark.parametrize(
+    "is_brief",
+    [
+        pytest.param(lambda number: number < 1000, id="first"),
+        pytest.param(lambda number: number >= 1000, id="last"),
+        pytest.param(lambda number: number % 2, id="alternating"),
+        pytest.param(lambda number: number // 20 % 2, id="in pages"),
+    ],
+)
+def test_expired_keys_are_found_whatever_their_order(
+    client: EngineClient, is_brief: Callable[[int], bool], is_loaded: bool
+) -> None:
+    ks = client.engine.ks
+    db = ks.dbs[0]
+    expires = {b"%d" % n: ks.now_ms + (1000 if is_brief(n) else 1_000_000) for n in range(2000)}
+    if is_loaded:
+        db.adopt(dict.fromkeys(expires, b"v"), expires)
+    else:
+        for number, (key, when_ms) in enumerate(expires.items()):
+            db.put(key, b"v")
+            db.set_expiry(key, when_ms)
+            if number % 500 == 0:
+                cron(client)
+    client.clock.advance(1001)
+    for _ in range(3):
+        cron(client)
+    assert 1000 <= len(db.data) < 1200
+
+
+def test_the_average_ttl_is_that_of_all_keys(client: EngineClient) -> None:
+    _fill(client, 500, 100_000, "first")
+    _fill(client, 500, 300_000, "last")
+    for _ in range(10):
+        cron(client)
+    assert client.engine.ks.dbs[0].ttl_mean_ms == pytest.approx(200_000, rel=0.25)
 
 
 def test_every_database_is_visited_when_time_is_short(client: EngineClient) -> None:
@@ -71,7 +116,7 @@ def test_higher_effort_makes_pages_larger(client: EngineClient) -> None:
     ks = client.engine.ks
     cycle = ActiveExpire(ks, TickingClock(1), client.engine.close_unit)
     cycle.run("slow", 10, 10)
-    assert ks.dbs[0].expires_cursor == 200 - 65
+    assert ks.dbs[0].expiring().unvisited == 200 - 65
 
 
 def test_fast_cycles_run_only_under_pressure(client: EngineClient) -> None:

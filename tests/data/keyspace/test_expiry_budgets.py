@@ -147,6 +147,15 @@ def test_fields_expire_even_if_keys_use_up_the_cycle() -> None:
     assert cycles.slow(TOO_LONG_US) == 20 + 1
 
 
+def test_the_fields_of_one_database_do_not_starve_those_of_the_next() -> None:
+    cycles = Cycles()
+    for index in (0, 1):
+        run(cycles.client, f"SELECT {index}", *(f"HSETEX {key} PX 1 FIELDS 1 f v" for key in "abc"))
+    cycles.clock.advance(2)
+    assert [cycles.slow(TOO_LONG_US), cycles.slow(TOO_LONG_US)] == [1, 1]
+    assert [len(db.data) for db in cycles.engine.ks.dbs[:2]] == [2, 2]
+
+
 def test_a_new_sample_has_a_weight_of_a_fiftieth_in_the_average_ttl() -> None:
     client = Cycles().client
     for ttl_ms, average_ms in ((5000, 5000), (10_000, 5100)):

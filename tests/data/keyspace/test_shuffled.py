@@ -1,0 +1,95 @@
+"""The pages of a ShuffledIndex are fair samples, and a pass has each key once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from statistics import fmean, pvariance
+
+import pytest
+
+from pyredis.data.keyspace.shuffled import ShuffledIndex
+
+
+def keys(start: int, stop: int) -> list[bytes]:
+    return [b"%d" % number for number in range(start, stop)]
+
+
+def whole_pass(index: ShuffledIndex) -> list[bytes]:
+    visited = index.next_page(20)
+    while index.unvisited:
+        visited += index.next_page(20)
+    return visited
+
+
+def test_each_pass_has_every_live_key_once_and_in_the_same_order() -> None:
+    index = ShuffledIndex(keys(0, 150))
+    for key in keys(0, 40):
+        index.discard(key)
+    first, second = whole_pass(index), whole_pass(index)
+    assert sorted(first) == sorted(keys(40, 150))
+    assert second == first
+    index._check(set(first))
+
+
+def test_deleted_keys_do_not_shorten_a_page() -> None:
+    index = ShuffledIndex(keys(0, 100))
+    for key in keys(0, 70):
+        index.discard(key)
+    assert [len(index.next_page(20)) for _ in range(3)] == [20, 10, 20]
+
+
+def test_a_pass_goes_on_after_the_index_has_shrunk() -> None:
+    index = ShuffledIndex(keys(0, 100))
+    index.next_page(20)
+    for key in keys(5, 100):
+        index.discard(key)
+    index.compact(1000)
+    assert sorted(index.next_page(20)) == keys(0, 5)
+
+
+def test_a_key_that_returns_is_listed_once() -> None:
+    index = ShuffledIndex(keys(0, 3))
+    index.discard(b"1")
+    index.add(b"1")
+    index._check(set(keys(0, 3)))
+
+
+@pytest.mark.parametrize("size", [2000, 2003, 2048, 2520])
+@pytest.mark.parametrize(
+    "is_marked",
+    [
+        pytest.param(lambda number: number < 1000, id="in phases"),
+        pytest.param(lambda number: number % 2, id="alternating"),
+        pytest.param(lambda number: number % 20 < 10, id="with the period of a page"),
+        pytest.param(lambda number: number // 64 % 2, id="in blocks"),
+    ],
+)
+@pytest.mark.parametrize("initial_keys", [0, 2000], ids=["added", "loaded"])
+def test_pages_vary_as_random_samples_do(
+    size: int, is_marked: Callable[[int], bool], initial_keys: int
+) -> None:
+    """About half of the keys are marked. Of 20 random ones 10 are, with a variance of 5."""
+    index = ShuffledIndex(keys(0, initial_keys))
+    for key in keys(initial_keys, size):
+        index.add(key)
+    counts = [sum(is_marked(int(key)) for key in index.next_page(20)) for _ in range(50)]
+    assert fmean(counts) == pytest.approx(20 * fmean(map(is_marked, range(size))), abs=1)
+    assert 2.5 < pvariance(counts) < 8
+
+
+def test_keys_that_are_added_during_a_pass_get_their_share_of_its_pages() -> None:
+    index = ShuffledIndex(keys(0, 2000))
+    index.next_page(500)
+    for key in keys(2000, 4000):
+        index.add(key)
+    assert 215 < sum(int(key) >= 2000 for key in index.next_page(500)) < 285
+    index._check(set(keys(0, 4000)))
+
+
+def test_a_pass_ends_however_many_keys_are_added() -> None:
+    index = ShuffledIndex(keys(0, 100))
+    for page in range(1, 6):
+        index.next_page(20)
+        for key in keys(100 * page, 100 * page + 100):
+            index.add(key)
+    assert index.unvisited == 0
