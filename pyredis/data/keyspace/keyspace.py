@@ -188,6 +188,23 @@ class Keyspace:
             if db.data:
                 db.packer.cron(db)
 
+    def pack_some(self, hot_bytes_max: int) -> bool:
+        """Do a slice of the packing that makes room, and return False if none is left.
+
+        Hot values are packed only if they take more than ``hot_bytes_max`` in all databases.
+        """
+        dbs = [db for db in self.dbs if db.data]
+        hot_bytes = 0
+        for db in dbs:
+            if db.packer.pack_some(db):
+                return True
+            hot_bytes += db.packer.hot_bytes
+        if hot_bytes <= hot_bytes_max:
+            return False
+        for db in dbs:
+            db.packer.cool_down()
+        return True
+
     def expire_argv(self, key: bytes) -> Argv:
         """Return the DEL or UNLINK command that propagates the expiry of a key."""
         return (b"UNLINK" if self.lazy_expire_unlink else b"DEL", key)

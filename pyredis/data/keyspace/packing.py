@@ -15,10 +15,13 @@ in the 2Q cache of Johnson and Shasha:
 A packed value's stamp has the period in which it was last in use, and the number of such uses.
 
 A small database should cost no time. So there the first megabyte that is unpacked (the *allowance*)
-is hot regardless of its stamps, and hot values are not packed until the allowance is used up. Each
-of these unpackings also shows that keys are being reused, so the next few new values begin hot.
+is *spared* regardless of its stamps, and neither spared nor hot values are packed until the
+allowance is used up. Each of these unpackings also shows that keys are being reused, so the next
+few new values are spared, too.
 
-Under ``maxmemory``, values of both states are packed before a key is evicted or a write is refused.
+When ``maxmemory`` is reached, the allowance ends, and all values but the hot ones are packed before
+a key is evicted. A hot value would only be unpacked again by the next command. Hot values are
+packed if they take too much of the memory, or if a write would otherwise be refused.
 
 Values are packed only between commands, because a handler may hold any value it has looked up.
 Packing is no modification: it affects no WATCH, notification, access time or replica. It depends
@@ -30,6 +33,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.data.datatypes.packed import NO_STAMP, Packed, pack
+from pyredis.data.datatypes.registry import type_of
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database
@@ -46,7 +50,7 @@ USES_HOT: Final = 3
 
 _PERIODS: Final = 64  # a stamp is period * 4 + uses, and the periods repeat
 _STAMPS: Final = tuple(bytes((number,)) for number in range(256))
-_NEW_HOT: Final = 16  # new values that are hot after an unpacking within the allowance
+_NEW_SPARED: Final = 16  # new values that are spared after an unpacking within the allowance
 _NEW_BYTES: Final = 80  # what each is assumed to take of it
 _VISIT_BYTES: Final = 32  # the cost of looking at a key, in the unit of SLICE_BYTES
 
@@ -57,22 +61,33 @@ class Packer:
     Each is mapped to the stamp that its value will get.
     """
 
-    __slots__ = ("_allowance", "_cooling", "_hot", "_new_hot", "_period", "_queue")
+    __slots__ = (
+        "_allowance",
+        "_cooling",
+        "_hot",
+        "_new_spared",
+        "_period",
+        "_queue",
+        "_spared",
+        "hot_bytes",
+    )
 
     def __init__(self) -> None:
         self._queue: dict[bytes, bytes] = {}
         self._hot: dict[bytes, bytes] = {}
-        self._cooling: dict[bytes, bytes] = {}  # hot in an earlier period
+        self._spared: dict[bytes, bytes] = {}
+        self._cooling: dict[bytes, bytes] = {}  # no longer hot or spared
         self._period = 0
         self._allowance = ALLOWANCE_BYTES  # what is left of it
-        self._new_hot = 0
+        self._new_spared = 0
+        self.hot_bytes = 0  # the sum of the sizes that the hot values had when they were unpacked
 
     def add(self, db: Database, key: bytes) -> None:
         """Register a key whose value is a new collection."""
-        if self._new_hot:
-            self._new_hot -= 1
+        if self._new_spared:
+            self._new_spared -= 1
             self._allowance -= _NEW_BYTES
-            self._hot[key] = NO_STAMP
+            self._spared[key] = NO_STAMP
         else:
             self._enqueue(db, key, NO_STAMP)
 
@@ -80,6 +95,7 @@ class Packer:
         """Forget a key whose value is being deleted or overwritten."""
         self._queue.pop(key, None)
         self._hot.pop(key, None)
+        self._spared.pop(key, None)
         self._cooling.pop(key, None)
 
     def _enqueue(self, db: Database, key: bytes, stamp: bytes) -> None:
@@ -101,10 +117,12 @@ class Packer:
         stamp = _STAMPS[self._period % _PERIODS * 4 + uses]
         self._allowance -= len(packed) if len(db.data) <= SMALL_KEYS_MAX else ALLOWANCE_BYTES
         if self._allowance > 0:
+            self._new_spared = _NEW_SPARED
+        if uses == USES_HOT:
             self._hot[key] = stamp
-            self._new_hot = _NEW_HOT
-        elif uses == USES_HOT:
-            self._hot[key] = stamp
+            self.hot_bytes += type_of(value).memory_bytes(value)
+        elif self._allowance > 0:
+            self._spared[key] = stamp
         else:
             self._enqueue(db, key, stamp)
         return value
@@ -124,15 +142,24 @@ class Packer:
         if period != self._period:
             self._period = period
             if self._allowance <= 0 and not self._cooling:
-                self._cooling = self._hot
-                self._hot = {}
+                self.cool_down()
                 self._allowance = ALLOWANCE_BYTES
         if self._cooling:
             _pack_slice(db, self._cooling)
 
+    def cool_down(self) -> None:
+        """Let the hot and the spared values be packed. Those in use will become hot again."""
+        self._cooling |= self._hot
+        self._cooling |= self._spared
+        self._hot = {}
+        self._spared = {}
+        self.hot_bytes = 0
+
     def pack_some(self, db: Database) -> bool:
-        """Pack a slice of the waiting values, the hot ones last. Return False if there are none."""
-        waiting = self._cooling or self._queue or self._hot
+        """Pack a slice of the values that are not hot, to make room; False if there are none."""
+        if self._spared:
+            self._allowance = self._new_spared = 0
+        waiting = self._cooling or self._queue or self._spared
         if not waiting:
             return False
         _pack_slice(db, waiting)

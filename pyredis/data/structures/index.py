@@ -93,23 +93,20 @@ class KeyIndex:
             self.compact(steps)
 
     def draw(self, rng: Random, count: int) -> list[bytes]:
-        """Return about `count` distinct live keys: at least one, if any is live. O(count).
+        """Return `count` random keys, or all live keys if there are no more. Expected O(count).
 
-        The keys are at evenly spaced positions, which start at a random one and wrap around. So
-        every key is equally likely to be included. Stale entries at those positions are removed.
+        Each key is drawn on its own, so keys that were added together are not drawn together.
         """
+        order = self.order
+        stale = self.stale
+        size = len(order)
+        if size - len(stale) <= count:
+            return [key for key in order if key not in stale]
         keys: list[bytes] = []
-        while not keys and len(self) > 0:
-            size = len(self.order)
-            step = max(1, len(self) // count)
-            start = int(rng.random() * size)
-            places = [*range(start, size, step), *range(start % step, start, step)]
-            keys = [self.order[place] for place in places if self.order[place] not in self.stale]
-            if len(keys) < len(places):
-                # From right to left, so that a removal moves no entry that is yet to be examined.
-                for place in sorted(places, reverse=True):
-                    if self.order[place] in self.stale:
-                        self._remove_stale(place)
+        while len(keys) < count:
+            key = order[int(rng.random() * size)]
+            if key not in stale:
+                keys.append(key)
         return keys
 
     def _remove_stale(self, place: int) -> None:

@@ -7,9 +7,9 @@ next check. So usage exceeds the limit by at most the growth of one command, tra
 Memory that grows without a write, such as a client's buffers, is noticed later, by the cron: the
 periodic tasks that run ``hz`` times a second.
 
-A check that finds usage too high starts an eviction *cycle*. The cycle first packs all small
-collections (``data/keyspace/packing.py``), and then evicts the keys that ``sampling.py`` chooses.
-It has one of three outcomes:
+A check that finds usage too high starts an eviction *cycle*. The cycle first packs small
+collections (``data/keyspace/packing.py``). Then it evicts the keys that ``sampling.py`` chooses,
+one at a time, until enough bytes are free. It has one of three outcomes:
 
     FITS          Usage is within the limit again.
     UNFINISHED    The time that ``maxmemory-eviction-tenacity`` allows is up. Clients are served,
@@ -20,7 +20,8 @@ It has one of three outcomes:
 Source: redis.conf and the Redis documentation, "Key eviction"; the constants are Redis'. Differs
 from Redis:
 
-* A cycle evicts up to 0.4 % more keys than it must, so that most writes need no cycle.
+* Small collections that are in frequent use stay unpacked while they take at most a tenth of
+  ``maxmemory``, even if keys are evicted instead. They are packed before a write is refused.
 * If a cycle ends before it has made up for the last write, eviction is *behind*. Commands with the
   flag denyoom are postponed until it has caught up. Redis runs them, but evicts much faster.
   Such commands also wait while the dataset is measured, after it was loaded or a limit was set.
@@ -28,7 +29,6 @@ from Redis:
 
 from __future__ import annotations
 
-import math
 from enum import Enum
 from typing import TYPE_CHECKING, Final
 
@@ -46,9 +46,8 @@ if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Block, Session
     from pyredis.protocol.specs.registry import Entry
 
-_VICTIMS_MAX: Final = 64  # the most victims that are chosen at once
-_KEYS_PER_SPARE: Final = 250  # a cycle evicts one spare key for every 250 keys that exist
-_SPARE_KEYS_MAX: Final = 48
+_KEYS_PER_TIME_CHECK: Final = 16  # so a cycle makes progress, however short its time is
+_HOT_SHARE: Final = 10  # hot collections may stay unpacked in 1/10 of maxmemory
 _INITIAL_SCAN_NS: Final = 5_000_000
 _NS_PER_US: Final = 1000
 _US_PER_TENACITY: Final = 50  # the time limit for each step of tenacity, up to 10
@@ -196,7 +195,7 @@ class Evictor:
         # The first excess after a new limit was not caused by writers, so all of it is tolerated.
         # From then on, the tolerated amount only shrinks.
         self._tolerated_bytes = min(self._tolerated_bytes, excess)
-        self._run_cycle(excess)
+        self._run_cycle()
 
     def _is_allowed(self) -> bool:
         """Return whether a limit is set, and may be enforced now."""
@@ -209,28 +208,30 @@ class Evictor:
         """Return the usage minus ``maxmemory``, which is negative while the data fits."""
         return self._memory.excess_bytes(self._engine.config.maxmemory)
 
-    def _run_cycle(self, excess: int) -> None:
-        """Free memory until ``excess`` bytes are gone, time is up, or nothing can be freed."""
+    def _run_cycle(self) -> None:
+        """Free memory until usage fits, time is up, or nothing can be freed."""
         engine = self._engine
         start_ns = engine.clock_ns()
         end_ns = start_ns + time_limit_ns(engine.config.maxmemory_eviction_tenacity)
-        while self._free_without_loss():
+        may_evict = not engine.config.import_mode and self._sampler.has_victim()
+        hot_bytes_max = engine.config.maxmemory // _HOT_SHARE if may_evict else 0
+        while self._free_without_loss(hot_bytes_max):
             excess = self._excess_bytes()
             if excess <= 0 or engine.clock_ns() > end_ns:
                 self._record_excess(excess)
                 return
-        if engine.config.maxmemory_policy == "noeviction" or engine.config.import_mode:
+        if not may_evict:
             self._record(Outcome.FULL)
             return
         # The evictions are the server's own writes, not those of the client that is being served.
         client, engine.running = engine.running, None
         try:
-            self._evict_keys(excess, end_ns)
+            self._evict_keys(end_ns)
         finally:
             engine.running = client
         engine.latency.add("eviction-cycle", engine.clock_ns() - start_ns, engine.now_ms)
 
-    def _free_without_loss(self) -> bool:
+    def _free_without_loss(self, hot_bytes_max: int) -> bool:
         """Do one slice of the work that frees memory but loses no data; False if none is left."""
         engine = self._engine
         if engine.lazyfree.pending:
@@ -238,30 +239,21 @@ class Evictor:
             # still occupy the memory of the process.
             engine.lazyfree.run(budget_ns=0)  # frees one chunk
             return True
-        return any(db.packer.pack_some(db) for db in engine.ks.dbs if db.data)
+        return engine.ks.pack_some(hot_bytes_max)
 
-    def _evict_keys(self, excess: int, end_ns: int) -> None:
-        """Evict keys in groups until usage fits, the time is ``end_ns``, or no victim is left."""
+    def _evict_keys(self, end_ns: int) -> None:
+        """Evict one key after another until usage fits, the time is ``end_ns``, or none is left."""
         engine = self._engine
-        keys = sum(len(db.data) for db in engine.ks.dbs)
-        evictable_bytes = self._accounting.current_bytes() + self._memory.index_bytes
-        mean_bytes = max(1, evictable_bytes // max(1, keys))
-        # A few more keys than necessary leave headroom, so that the next writes need no cycle.
-        spare_keys = min(_SPARE_KEYS_MAX, keys // _KEYS_PER_SPARE)
-        while True:
-            wanted = min(_VICTIMS_MAX, math.ceil(excess / mean_bytes) + spare_keys)
-            victims = self._sampler.victims(wanted, engine.config.maxmemory_samples)
-            if not victims:
-                self._record(Outcome.FULL)
-                return
-            for db, key in victims:
-                # A key may be listed twice, or a client woken by an eviction may have changed it.
-                if key in self._sampler.eligible_keys(db):
-                    self._evict_key(db, key)
+        evicted = 0
+        while victim := self._sampler.victim(engine.config.maxmemory_samples):
+            self._evict_key(*victim)
+            evicted += 1
             excess = self._excess_bytes()
-            if excess <= 0 or engine.clock_ns() > end_ns:
+            is_out_of_time = evicted % _KEYS_PER_TIME_CHECK == 0 and engine.clock_ns() > end_ns
+            if excess <= 0 or is_out_of_time:
                 self._record_excess(excess)
                 return
+        self._record(Outcome.FULL)
 
     def _evict_key(self, db: Database, key: bytes) -> None:
         """Delete a key, as an execution unit of its own: it is notified and propagated at once."""

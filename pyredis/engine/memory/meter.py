@@ -207,8 +207,7 @@ class MemoryMeter:
         This takes O(changed keys): the figures of other components are refreshed only every 100 ms.
         The accounting must be complete.
         """
-        data = self.data_bytes()
-        assert data is not None
+        data = self._accounting.current_bytes() + self._expiry_bytes()
         return data + self._other_bytes(self._engine.client_memory.total) - limit
 
     def components_grown(self) -> None:
@@ -225,7 +224,10 @@ class MemoryMeter:
             data = self._measure(sum([len(db.data) for db in engine.ks.dbs]))
         if data is None:
             return None
-        return data + sum([len(db.expires) for db in engine.ks.dbs]) * EXPIRY_BYTES
+        return data + self._expiry_bytes()
+
+    def _expiry_bytes(self) -> int:
+        return sum([len(db.expires) for db in self._engine.ks.dbs]) * EXPIRY_BYTES
 
     def _measure(self, keys: int) -> int | None:
         """Measure a small dataset. The result is reused for up to 100 ms if no key changes."""

@@ -12,76 +12,92 @@ Candidates are ordered by *rank*: the last access time, the LFU counter or the e
 depending on the policy. The candidate with the lowest rank is evicted first.
 
 An exact choice would require keeping all keys in order, at a cost for every command. Instead, for
-each victim ``maxmemory-samples`` random keys are drawn from each database. The 16 best candidates
-that were not evicted stay in a *pool*, and compete again the next time. Over time the pool
-approximates the best candidates of the whole keyspace.
+each victim ``maxmemory-samples`` random keys are drawn from each database. They join a *pool* of
+the 16 best candidates so far, and the best of the pool is evicted. Over time the pool approximates
+the best candidates of the whole keyspace. Among equal ranks the earlier candidate wins, so the
+first database loses its keys first. A random policy needs no pool: the databases take turns.
 
-Source: the Redis documentation, "Key eviction". Differs from Redis:
-
-* When several keys must be evicted, their candidates are drawn and sorted together.
-* The ranks in the pool are computed again each time, so a key that was accessed in the meantime is
-  not evicted because of an outdated rank.
+Source: the Redis documentation, "Key eviction". Differs from Redis: a key that was accessed while
+it was in the pool is not evicted because of its outdated rank.
 """
 
 from __future__ import annotations
 
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.data.keyspace.database import Database
-
 if TYPE_CHECKING:
+    from pyredis.data.keyspace.database import Database
     from pyredis.data.keyspace.keyspace import Keyspace
 
 POOL_MAX: Final = 16
 
-Candidate = tuple[Database, bytes]
-"""A key, with the database that it is in."""
+_BY_RANK: Final = itemgetter(0)
 
 
 class Sampler:
     """The source of victims under one policy, with its pool."""
 
-    __slots__ = ("_is_volatile", "_ks", "_order", "pool")
+    __slots__ = ("_is_volatile", "_ks", "_last_db_index", "_may_evict", "_order", "pool")
 
     def __init__(self, ks: Keyspace, policy: str) -> None:
         """Start with an empty pool. ``policy`` is a value of ``maxmemory-policy``."""
         scope, _, order = policy.partition("-")
         self._ks = ks
+        self._may_evict = policy != "noeviction"
         self._is_volatile = scope == "volatile"
         self._order = order
-        self.pool: list[Candidate] = []
+        self._last_db_index = 0  # of the last victim of a random policy
+        self.pool: list[tuple[int, Database, bytes]] = []  # (rank, database, key), the best first
 
-    def victims(self, wanted: int, samples: int) -> list[Candidate]:
-        """Return up to ``wanted`` keys to evict, best first; none only if no key is eligible.
+    def has_victim(self) -> bool:
+        """Return whether the policy allows to evict any of the keys that exist."""
+        return self._may_evict and any(map(self._eligible_keys, self._ks.dbs))
 
-        For each victim, about ``samples`` keys are drawn from each database. A key can be returned
-        twice, if it is drawn while it is in the pool.
+    def victim(self, samples: int) -> tuple[Database, bytes] | None:
+        """Return the next key to evict, with its database, or None if no key is eligible.
+
+        ``samples`` keys are drawn from each database.
         """
+        dbs = [db for db in self._ks.dbs if db.data and self._eligible_keys(db)]
+        if not dbs:
+            return None
         if self._order == "random":
-            samples = 1
-        candidates = [(db, key) for db, key in self.pool if key in self.eligible_keys(db)]
-        dbs = [db for db in self._ks.dbs if self.eligible_keys(db)]
-        for db in dbs:
-            index = db.expiring() if self._is_volatile else db.indexed()
-            candidates += [(db, key) for key in index.draw(self._ks.rng, wanted * samples)]
-        if len(dbs) > 1:
-            # Otherwise the first database would lose its keys first whenever ranks are equal.
-            self._ks.rng.shuffle(candidates)
-        candidates.sort(key=self._rank)
-        self.pool = candidates[wanted : wanted + POOL_MAX]
-        return candidates[:wanted]
+            return self._random_victim(dbs)
+        while True:  # a second round is needed if all candidates in the pool were outdated
+            self._fill_pool(dbs, samples)
+            while self.pool:
+                rank, db, key = self.pool.pop(0)
+                if key in self._eligible_keys(db) and self._rank(db, key) <= rank:
+                    return db, key
 
-    def eligible_keys(self, db: Database) -> dict[bytes, Any]:
+    def _fill_pool(self, dbs: list[Database], samples: int) -> None:
+        """Draw new candidates from each database, and keep the best."""
+        for db in dbs:
+            for key in self._draw(db, samples):
+                self.pool.append((self._rank(db, key), db, key))
+        self.pool.sort(key=_BY_RANK)
+        del self.pool[POOL_MAX:]
+
+    def _random_victim(self, dbs: list[Database]) -> tuple[Database, bytes]:
+        """Return a random key of the database whose turn it is."""
+        db = next((each for each in dbs if each.index > self._last_db_index), dbs[0])
+        self._last_db_index = db.index
+        [key] = self._draw(db, 1)
+        return db, key
+
+    def _draw(self, db: Database, count: int) -> list[bytes]:
+        index = db.expiring() if self._is_volatile else db.indexed()
+        return index.draw(self._ks.rng, count)
+
+    def _eligible_keys(self, db: Database) -> dict[bytes, Any]:
         """Return the table of the keys that the policy allows to evict from a database."""
         return db.expires if self._is_volatile else db.data
 
-    def _rank(self, candidate: Candidate) -> int:
-        """Return the rank of a candidate. The lowest rank is evicted first."""
-        db, key = candidate
-        if self._order in ("lru", "lrm"):
-            return db.access.last_used_s(key)
+    def _rank(self, db: Database, key: bytes) -> int:
+        """Return the rank of a key. The lowest rank is evicted first."""
         if self._order == "lfu":
             return db.access.frequency(key)
         if self._order == "ttl":
             return db.expires[key]
-        return 0  # under a random policy all keys are equal
+        return db.access.last_used_s(key)

@@ -50,12 +50,12 @@ def names(client: EngineClient) -> set[bytes]:
 
 
 def test_lru_evicts_least_recently_used_keys() -> None:
-    client = full_client("allkeys-lru", maxmemory_samples=64)
+    client = full_client("allkeys-lru", 60, maxmemory_samples=64)
     client("GET", "k0")
     client("SET", "new", "x" * 100)
     assert names(client) >= {b"k0", b"k5", b"new"}
     assert b"k1" not in names(client)
-    assert client("DBSIZE") == 100
+    assert client("DBSIZE") == 60
 
 
 def test_lfu_evicts_least_frequently_used_keys() -> None:
@@ -142,8 +142,8 @@ def test_candidate_pool_persists_and_tolerates_stale_entries() -> None:
     client("SET", "new", "x" * 100)
     pool = client.node.evictor._sampler.pool
     assert 3 < len(pool) <= 16
-    client("DEL", *(key for _, key in pool[:2]))
-    client("GET", pool[2][1])
+    client("DEL", *(key for _, _, key in pool[:2]))
+    client("GET", pool[2][2])
     for number in range(50):
         client("SET", f"new{number}", "x" * 100)
     assert client("DBSIZE") > 80
@@ -167,12 +167,11 @@ def test_index_samples_uniformly() -> None:
     counts: dict[bytes, int] = {}
     for _ in range(3000):
         keys = index.draw(rng, 5)
-        assert len(set(keys)) == len(keys) >= 1
+        assert len(keys) == 5
         for key in keys:
             counts[key] = counts.get(key, 0) + 1
     assert counts.keys() == set(index.order) - index.stale
     assert max(counts.values()) < 60
-    assert sum(counts.values()) >= 3000 * 5
     few = KeyIndex([b"a", b"b"])
     assert sorted(few.draw(rng, 5)) == [b"a", b"b"]
     few.discard(b"a")
@@ -211,7 +210,7 @@ def test_eviction_continues_in_later_loop_iterations(monkeypatch: pytest.MonkeyP
         assert engine.deadline_ms() == engine.monotonic_ms
         assert client("SET", "meanwhile", "x") == b"OK"  # no error while evictable keys remain
         turns += 1
-    assert 3 < turns < 40
+    assert 3 < turns < 3000 // 16  # however short its time, a cycle evicts 16 keys
     assert used(client) <= 200_000
     assert engine.deadline_ms() is None
     assert evictor.exceeded_total_ns > 0

@@ -99,20 +99,25 @@ def aged_keys(count: int, **settings: object) -> EngineClient:
     return client
 
 
-def test_the_16_best_candidates_compete_again() -> None:
+def test_the_16_best_candidates_compete() -> None:
     client = aged_keys(40)
+    db = client.engine.ks.dbs[0]
     sampler = Sampler(client.engine.ks, "allkeys-lru")
-    sampler.victims(wanted=1, samples=40)
-    assert [int(key) for _, key in sampler.pool] == list(range(1, 17))
+    assert sampler.victim(samples=40) == (db, b"0")
+    assert [int(key) for _, _, key in sampler.pool] == list(range(1, 16))
     for oldest in range(1, 5):
         client("DEL", oldest - 1)
-        [(_, key)] = sampler.victims(wanted=1, samples=1)
-        assert int(key) == oldest
+        assert sampler.victim(samples=1) == (db, b"%d" % oldest)
 
 
-def test_each_victim_gets_its_own_samples() -> None:
-    sampler = Sampler(aged_keys(40).engine.ks, "allkeys-lru")
-    assert [int(key) for _, key in sampler.victims(wanted=8, samples=5)] == list(range(8))
+def test_a_victim_is_found_if_all_candidates_in_the_pool_are_outdated() -> None:
+    client = aged_keys(40)
+    sampler = Sampler(client.engine.ks, "allkeys-lru")
+    sampler.victim(samples=40)
+    client("DEL", *range(16))
+    client("TOUCH", *range(16, 39))
+    sampler.pool.append(sampler.pool[-1])  # The pool is full, so no new candidate gets in.
+    assert sampler.victim(samples=40) == (client.engine.ks.dbs[0], b"39")
 
 
 def test_lru_is_exact_if_maxmemory_samples_covers_all_keys() -> None:
