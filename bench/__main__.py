@@ -69,6 +69,7 @@ def tables(
         yield aof.table(targets, few_rounds, 200_000 if options.quick else 1_000_000, core)
     if "eviction" in wanted:
         yield eviction.table(targets, scale, core)
+        yield eviction.mixed_table(targets, core)
     if "long" in wanted:
         yield long_commands.table(targets, options.rounds, scale, core)
     if "pauses" in wanted:
