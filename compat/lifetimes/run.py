@@ -29,7 +29,7 @@ from compat.lifetimes.workload import (
     Request,
     Shape,
     Workload,
-    live_bytes,
+    room_for_data,
     schedule,
 )
 from compat.servers import real_time_ms
@@ -158,7 +158,7 @@ class Side:
     # Before the first tick
 
     def measure_cost(self, population: Population) -> float:
-        """Return the bytes of one key of a population, in the form that it has when not in use."""
+        """Return the bytes of one key of a population, as a full server stores it."""
         deadline_ms = None if population.ttl_ms is None else real_time_ms() + DAY_MS
         keys = min(_SAMPLE_KEYS, population.keys // 4)
         for pipeline in _pipelines(Request(population, number) for number in range(keys)):
@@ -167,9 +167,13 @@ class Side:
                 for request in pipeline
                 for command in write_commands(population, self._key(request), deadline_ms)
             )
-        # Loading packs small collections, as a full pyredis does. It packs no hash with field TTLs.
-        if population.shape.type != "fields" or population.ticks.start == LOADING:
+        if population.ticks.start == LOADING:
             self.reload()
+        # A full pyredis packs its small collections. The policy is still noeviction.
+        self._client.call("CONFIG", "SET", "maxmemory-eviction-tenacity", 100, "maxmemory", 1)
+        self._client.call(
+            "CONFIG", "SET", "maxmemory-eviction-tenacity", 10, "maxmemory", _NO_LIMIT
+        )
         # In one pipeline, the buffers of clients have no time to change.
         full, _, empty = self._client.pipeline(
             [("INFO", "memory"), ("FLUSHALL", "SYNC"), ("INFO", "memory")]
@@ -180,9 +184,7 @@ class Side:
         """Connect the replica and the listener, and compute the limit."""
         workload = self._workload
         costs = {each.name: self.measure_cost(each) for each in workload.populations}
-        loaded_bytes, *later_bytes = live_bytes(requests, costs)
-        # What is loaded must fit, since no write would be the cause of its eviction.
-        room_bytes = max(workload.room * max(later_bytes), 1.2 * loaded_bytes)
+        room_bytes = room_for_data(workload, requests, costs)
         self.ledger = Ledger(costs, room_bytes)
         self._client.call("CONFIG", "SET", "maxmemory-policy", workload.policy)
         if self._replica is not None:

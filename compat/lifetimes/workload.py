@@ -17,6 +17,7 @@ TICKS: Final = 160
 DAY_MS: Final = 86_400_000
 LOADING: Final = -1
 """The tick of the keys that the server loads from an RDB file before the first tick."""
+_MARGIN: Final = 1.2  # the least room, as a multiple of the data that must fit
 
 POLICIES: Final = (
     *(f"allkeys-{order}" for order in ("lru", "lfu", "lrm", "random")),
@@ -58,6 +59,11 @@ class Population:
     ttl_ms: int | None
     ticks: range  # when it is active
     skew: float | None  # the n-th key is read with the weight 1 / n ** skew; None without readers
+
+    @property
+    def has_key_ttl(self) -> bool:
+        """Whether a volatile policy may evict these keys."""
+        return self.ttl_ms is not None and self.shape.type != "fields"
 
     def __str__(self) -> str:
         shape = self.shape
@@ -161,6 +167,21 @@ def _key_numbers(rng: random.Random, population: Population) -> list[int]:
         return list(numbers)
     weights = accumulate(1 / (number + 1) ** population.skew for number in numbers)
     return rng.choices(numbers, cum_weights=list(weights), k=2 * population.keys)
+
+
+def room_for_data(
+    workload: Workload, requests: dict[int, list[Request]], costs: dict[str, float]
+) -> float:
+    """Return the bytes that a server may use for data, given its cost of each population's keys."""
+    loaded_bytes, *later_bytes = live_bytes(requests, costs)
+    # What is loaded must fit, since no write would be the cause of its eviction.
+    needed_bytes = loaded_bytes
+    volatile = {each.name: 0.0 for each in workload.populations if each.has_key_ttl}
+    if workload.policy.startswith("volatile") and volatile:
+        # So must the keys that cannot be evicted. Otherwise a few bytes decide whether volatile
+        # keys displace each other or are all refused, and Redis disagrees with itself.
+        needed_bytes = max(needed_bytes, *live_bytes(requests, costs | volatile))
+    return max(workload.room * max(later_bytes), _MARGIN * needed_bytes)
 
 
 def live_bytes(requests: dict[int, list[Request]], costs: dict[str, float]) -> list[float]:

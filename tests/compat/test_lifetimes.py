@@ -14,6 +14,7 @@ from compat.lifetimes.workload import (
     Workload,
     draw,
     live_bytes,
+    room_for_data,
     schedule,
 )
 
@@ -36,6 +37,16 @@ def test_populations_take_turns_and_their_keys_count_until_they_expire() -> None
     requests = schedule(Workload(1, "noeviction", 1.0, False, False, (lasting, brief)))
     assert "".join(request.population.name for request in requests[0]) == "abbabb"
     assert live_bytes(requests, {"a": 100, "b": 1})[:5] == [0, 204, 208, 204, 200]
+
+
+@pytest.mark.parametrize(("policy", "room_bytes"), [("allkeys-lru", 200), ("volatile-lru", 240)])
+def test_the_room_suffices_for_what_a_policy_cannot_evict(policy: str, room_bytes: int) -> None:
+    populations = tuple(
+        Population(name, SHAPES[0], db=0, keys=2, ttl_ms=ttl_ms, ticks=range(1), skew=None)
+        for name, ttl_ms in (("a", None), ("b", 100))
+    )
+    workload = Workload(1, policy, 0.5, False, False, populations)
+    assert room_for_data(workload, schedule(workload), {"a": 100, "b": 100}) == room_bytes
 
 
 def test_a_ledger_derives_the_measures_from_events() -> None:
