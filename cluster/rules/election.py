@@ -154,7 +154,9 @@ def request_votes(cluster: Cluster, election: Election) -> None:
     cluster.emit(events.ElectionStarted(election.primary.id, election.epoch, needed))
     # FORCEACK asks the voters to agree although they do not flag our primary FAIL.
     flags = messages.FORCEACK if cluster.manual_failover.is_running else 0
-    cluster.send(cluster.nodes.values(), messages.AUTH_REQUEST, message_flags=flags)
+    # The replicas hear of the epoch first, so that a candidate among them takes the next one.
+    receivers = sorted(cluster.nodes.values(), key=lambda node: not node.is_replica)
+    cluster.send(receivers, messages.AUTH_REQUEST, message_flags=flags)
 
 
 def on_vote(cluster: Cluster, voter: KnownNode, epoch: int) -> None:
