@@ -6,6 +6,7 @@ file is durably rewritten before a vote is sent.
 
 import os
 import random
+from functools import partial
 
 from pyredis.base.interfaces.system import SystemClock
 from pyredis.config.config import Config
@@ -108,9 +109,7 @@ class SentinelProcess(Program):
 
     def _deliver(self, event: Event) -> None:
         """Pass an event to the service. The next batch performs its actions."""
-        self.engine.begin_batch()
-        self.engine.run(self.node.service.deliver, event)
-        self.server.wake()
+        self.server.batch(partial(self.node.service.deliver, event))
 
     def _script_ended(self, job: int, status: int, signal: int) -> None:
         self._deliver(ScriptEnded(job, status, signal))

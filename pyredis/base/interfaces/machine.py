@@ -15,12 +15,13 @@ A ``Persist`` is complete before the link actions and replies of its batch are s
 disk before another node learns of it, unless the write fails: see ``Persist``. A component may send
 the link actions that precede a ``Persist`` before it writes (``send_now``).
 
-A batch delivers all link events first, and then at most one ``Tick``. So a state machine that checks
-its timeouts only at a ``Tick`` never acts on one whose answer has already arrived.
+A batch delivers all link events first, and then at most one ``Tick``. So a state machine that
+checks its timeouts only at a ``Tick`` never acts on one whose answer has already arrived.
 
 A *link* is an outbound connection, identified by a number that the state machine chooses. Each
-component has its own driver, so different state machines may use the same numbers. A closed or lost
-link produces no more events, and its number is not reused. ``deadline`` returns the latest time for
+component has its own driver, so different state machines may use the same numbers. A lost link
+produces no more events. A closed one still can in the same batch, and the state machine must ignore
+them. A link's number is not reused. ``deadline`` returns the latest time for
 the next ``Tick``, and must be called again after every step.
 
 ``now_ms`` is monotonic time (``system.Clock``), so a state machine is unaffected by changes of the
@@ -112,7 +113,7 @@ class Send(NamedTuple):
 
 
 class Close(NamedTuple):
-    """Action: close a link. Data sent earlier may still arrive. No event follows."""
+    """Action: close a link. Data sent earlier may still arrive. No event confirms it."""
 
     link: int
 

@@ -512,6 +512,7 @@ class TLSLink(Link):
             if not self._is_open:
                 return
         pieces: list[bytes] = []
+        failure = ""
         try:
             while piece := self._tls.read(READ_BYTES):
                 pieces.append(piece)
@@ -522,10 +523,12 @@ class TLSLink(Link):
         except ssl.SSLWantReadError:
             pass
         except ssl.SSLError as error:
-            self.report_lost(_tls_reason(error))
+            failure = _tls_reason(error)
         self._push()
         if pieces:
             super()._received(b"".join(pieces))
+        if failure:  # The records before a damaged one are still valid.
+            self.report_lost(failure)
 
     def send(self, data: bytes) -> None:
         """Encrypt and send bytes. Ignored before the handshake is complete."""

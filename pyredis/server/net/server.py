@@ -391,10 +391,10 @@ class Server:
         self.engine.jobs.on_failure(session, "serving a client")
 
     def batch(self, what: Callable[[], None]) -> None:
-        """Call ``what`` in a batch of its own, then send the resulting output."""
+        """Call ``what`` now, as the start of the next batch, which sends the resulting output."""
         self.engine.begin_batch()
         self.engine.run(what)
-        self._finish()
+        self.wake()
 
     def _serve_while_busy(self) -> None:
         """Serve the other clients while one client's script is running for too long.
