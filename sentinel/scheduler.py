@@ -62,6 +62,8 @@ class Scheduler:
         while timers and timers[0].deadline_ms <= now_ms:
             entry = heapq.heappop(timers)
             if self._is_valid(entry):
+                # If a rule raises an exception, the group must still get its next tick.
+                self._set_deadline(entry.group, self._tick_from(now_ms, now_ms + 1))
                 self._run_rules(entry.group, now_ms)
 
     def plan(self, now_ms: int) -> None:

@@ -87,11 +87,15 @@ def rank(group: Group, now_ms: int) -> int:
 
 
 def request_votes(group: Group, now_ms: int) -> None:
-    """Ask the peers that have not been asked in this epoch, unless our own vote is a rival's."""
+    """Ask each peer in this epoch, unless our own vote is a rival's.
+
+    The question is repeated at each ask period, because the vote in an old answer expires.
+    """
     epoch = group.shared.current_epoch
     if group.vote.epoch < epoch or group.vote.leader == group.my_id:
         for peer in group.peers.values():
-            if peer.asked_epoch < epoch or peer.asked_ms < peer.link.commands.since_ms:
+            since_ms = max(peer.link.commands.since_ms, now_ms - group.shared.periods.ask_ms)
+            if peer.asked_epoch < epoch or peer.asked_ms < since_ms:
                 election.ask(group, now_ms, peer)
 
 

@@ -105,6 +105,11 @@ class Outbox:
         self._sends_end = -1
         return actions
 
+    def barrier(self) -> int:
+        """Return the index of the next action. No later send is merged into one before it."""
+        self._sends_end = -1
+        return len(self.actions)
+
     def emit(self, event: Decision) -> None:
         """Queue a typed event. It has no effect, so it does not keep sends from being merged."""
         if self._sends_end == len(self.actions):
@@ -122,7 +127,7 @@ class Outbox:
         """Queue bytes for a connection.
 
         They are merged into an earlier ``Send`` for that connection if only other ``Send`` actions
-        lie between, so they never overtake a ``Persist``.
+        lie between, and no ``barrier``. So they never overtake a ``Persist``.
         """
         actions = self.actions
         if self._sends_end != len(actions):

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.shared import Shared
 
 VOTE_HISTORY_MAX = 64
+PAUSE_MAX_MS = 7000  # no leader pauses the primary's writes for longer (``coordinated.py``)
 
 _ABORTS = {
     AbortReason.NOT_ELECTED: Transition.NOT_ELECTED,
@@ -169,14 +170,20 @@ class Group:
         awaits_lookup = names.is_pending(host) and not is_answered
         return bool(host) and not awaits_lookup and not self.primary.is_at(host, port)
 
-    def may_send_hello(self, member: Instance) -> bool:
+    def may_send_hello(self, now_ms: int, member: Instance) -> bool:
         """Return whether a hello message may be published on a member now.
 
         PUBLISH counts as a write. During a planned switch it would wait, and our PINGs behind it.
         """
         if not isinstance(member, MonitoredNode):
             return True
-        may_be_paused = member is not self.primary and member.report.is_failing_over
+        if member is self.primary:
+            # A candidate that wants to replace a primary that is up may be about to pause it.
+            has_leader = self.vote.leader != self.my_id and self.vote.epoch > self.config_epoch
+            is_recent = now_ms - self.voted_ms < PAUSE_MAX_MS
+            may_be_paused = has_leader and is_recent and not member.is_down
+        else:
+            may_be_paused = member.report.is_failing_over
         return not (may_be_paused or member.writes_paused) and self.extensions.admits(member)
 
     def exchange_primary(self, now_ms: int, new: MonitoredNode) -> None:

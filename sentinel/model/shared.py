@@ -91,7 +91,7 @@ class Shared:
         All calls before the next ``Sentinel.take`` share one write, of the state at that time.
         """
         if self.save_at is None:
-            self.save_at = len(self.outbox.actions)
+            self.save_at = self.outbox.barrier()
 
     def save_soon(self) -> None:
         """Write the configuration within 200 ms: for facts that can be learned again.

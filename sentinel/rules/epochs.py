@@ -4,7 +4,7 @@
     ``Group.vote``             our last vote for the group, with its epoch (Raft: ``votedFor``)
     ``Group.config_epoch``     the epoch of the election that produced the group's primary
 
-None of the three epochs ever decreases, and all are kept in the configuration file. If one of them
+All three epochs are kept in the configuration file, where none ever decreases. If one of them
 did go back, a Sentinel could vote twice in an epoch, or restore a primary that has been replaced.
 
 ``Shared`` holds what all groups of one Sentinel have in common. Its ``save`` has the file written

@@ -19,7 +19,7 @@ from pyredis.sentinel.rules import epochs
 def send(group: Group, now_ms: int, member: Instance, on_reply: OnReply | None = None) -> None:
     """Send our hello message to a server or a peer. Redis: ``sentinelSendHello``."""
     member.hello_due_ms = now_ms + group.shared.periods.hello_ms
-    if not group.may_send_hello(member):
+    if not group.may_send_hello(now_ms, member):
         return
     host, port = group.shared.own_address(member.link)
     hello = Hello(

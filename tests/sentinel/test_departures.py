@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from pyredis.lab.sentinel.attempt_checks import FalseAlarmCheck
+from pyredis.sentinel.model import group as group_module
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import Instance, MonitoredNode
 from pyredis.sentinel.model.votes import Tally
@@ -97,3 +98,21 @@ def test_an_immediate_connection_to_the_new_primary_prevents_a_failover_without_
         end 21s"""
     with harm(as_redis, "lost"):
         play(steps, nodes="a b c d", replicas="{b,c,d}", down_after="300ms")
+
+
+@pytest.mark.slow
+def test_voters_that_send_no_hello_to_a_paused_primary_do_not_report_it_as_down(
+    monkeypatch: pytest.MonkeyPatch, as_redis: bool
+) -> None:
+    if as_redis:
+        monkeypatch.setattr(group_module, "PAUSE_MAX_MS", 0)
+    steps = """
+        config b: replica-priority 1
+        at 2900ms partition a from b
+        at 2950ms a: SET k v
+        at 3s s: SENTINEL FAILOVER m COORDINATED
+        expect at 10s events -failover-abort-master-timeout == 1
+        expect at 10s events +odown == 0
+        end 10s"""
+    with harm(as_redis, "odown"):
+        play(steps, down_after="2s")

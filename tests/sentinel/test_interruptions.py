@@ -175,3 +175,15 @@ def test_a_failover_on_a_full_disk_completes_and_is_saved_later() -> None:
     assert line not in solo.shell.saved
     solo.run(1)
     assert line in solo.shell.saved
+
+
+def test_a_planned_switch_renews_the_votes_that_would_expire() -> None:
+    solo = Solo("sentinel failover-timeout m 60000", peers=4, quorum=3)
+    solo.primary.info["master_failover_state"] = "no-failover"
+    solo.run(11_000)
+    for peer in solo.peers[1:]:
+        peer.kill()
+    solo.do("FAILOVER m COORDINATED")
+    solo.run(6000)
+    solo.peers[1].is_up = True
+    solo.wait_for("+elected-leader")

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.base.interfaces.machine import Close, Connect, Tick
+from pyredis.base.interfaces.machine import Close, Connect, Persist, Send, Tick
 from pyredis.base.timers import NEVER
 from pyredis.protocol.client.replies import Failure, Status
 from pyredis.protocol.resp import Error
@@ -19,7 +19,7 @@ from pyredis.sentinel.model.holdings import has_taken_over
 from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.model.links import PENDING_MAX, REPLY_MAX_BYTES
 from pyredis.sentinel.model.messages import Hello
-from pyredis.sentinel.rules import monitoring, node_commands
+from pyredis.sentinel.rules import election, monitoring, node_commands
 from pyredis.sentinel.rules.hello import switch_primary
 from pyredis.sentinel.server import admin
 from tests.sentinel.links import LinkHarness
@@ -60,15 +60,36 @@ def test_an_overloaded_link_gets_no_more_requests(rig: Rig) -> None:
 
 
 def test_no_hello_is_sent_where_paused_writes_could_block_it(rig: Rig) -> None:
+    election.vote(rig.group, rig.now, 1, "x")
     rig.replica1.writes_paused = True
     rig.report(rig.replica2, failover="waiting-for-sync")
     rig.group.send_hello_now()
     monitoring.send_periodic_commands(rig.group, rig.now)
     assert [each for each in rig.group.members() if rig.sent(each, "PUBLISH")] == [
-        rig.primary,
         rig.peer1,
         rig.peer2,
     ]
+    rig.fail_primary()  # Nobody plans a switch with a primary that is down.
+    rig.group.send_hello_now()
+    monitoring.send_periodic_commands(rig.group, rig.now)
+    assert rig.sent(rig.primary, "PUBLISH")
+
+
+def test_a_message_that_follows_a_save_is_not_merged_into_an_earlier_one(rig: Rig) -> None:
+    rig.shared.outbox.send(1, b"before")
+    rig.shared.save()
+    rig.shared.outbox.send(1, b"after")
+    assert list(map(type, rig.machine.take())) == [Send, Persist, Send]
+
+
+def test_a_group_gets_its_next_tick_after_a_rule_has_raised_an_exception(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    due_ms = rig.group.deadline_ms
+    monkeypatch.setattr(monitoring, "send_periodic_commands", lambda *_: 1 / 0)
+    with pytest.raises(ZeroDivisionError):
+        rig.machine.handle(due_ms, Tick())
+    assert due_ms < (rig.machine.deadline() or 0) <= due_ms + 100
 
 
 def test_a_switch_reopens_the_link_that_the_promotion_has_closed(rig: Rig) -> None:
