@@ -13,11 +13,13 @@ from compat.scenarios.verdict import differences, step_differences
 from pyredis.lab.scenario.parser import parse_scenario
 
 RECORDED = recording.load()
+COSTLY = ("more/cluster-old", "more/cluster-thrice")  # only the long job compares these
+REPLAYED = [name for name in RECORDED if name.startswith("more/") and name not in COSTLY]
 GROUP = "nodes a b c\nconfig {b,c}: replicaof {a}\n"
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [name for name in RECORDED if name.startswith("more/")])
+@pytest.mark.parametrize("name", REPLAYED)
 def test_the_simulator_agrees_with_redis(name: str) -> None:
     text, theirs = RECORDED[name]
     ours = sample_simulator(text, with_steps=True)
