@@ -121,6 +121,16 @@ class Group:
         """Return all data nodes and all other Sentinels."""
         return [self.primary, *self.replicas.values(), *self.peers.values()]
 
+    def replicas_at(self, *stages: Reconf) -> list[MonitoredNode]:
+        """Return the replicas that are to follow the target, and are at one of these stages."""
+        return [
+            node
+            for node in self.replicas.values()
+            if node not in (self.failover.target, self.failover.old_primary)
+            and self.may_reconfigure(node)
+            and node.reconf in stages
+        ]
+
     def find(self, host: str, port: int) -> MonitoredNode | None:
         """Return the replica at that address, or None."""
         found = (node for node in self.replicas.values() if node.is_at(host, port))

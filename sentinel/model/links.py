@@ -8,7 +8,7 @@ monitor.
     every ping period --> PING
 
 **Silence.** ``ping_pending_since_ms`` is the time of the oldest PING without a valid reply, or of
-the loss of the connection if that came first; it is None while nothing is outstanding. As in Redis,
+the first tick without a connection if that came first; it is None while nothing is outstanding. As in Redis,
 a valid reply is PONG, or the error LOADING or MASTERDOWN. A server that replies anything else is of
 no use to clients, so it counts as silent.
 
@@ -240,6 +240,7 @@ class Link:
         """Close the connections and reconnect at once, as after a change of password."""
         self.close()
         self._tried_ms = now_ms - self._periods.ping_ms
+        self.ping_error = self._login_error = ""
         self._start_silence(now_ms)
 
     # Time
@@ -248,6 +249,10 @@ class Link:
         """Reopen closed connections and replace silent ones. Return the next deadline."""
         if down_after_ms < self._down_after_ms:
             self._down_after_ms = down_after_ms
+        if not self.commands.is_in_use:
+            # As in Redis, the silence begins with the first attempt to reconnect. If it began with
+            # the loss, SDOWN after one second would precede the second attempt.
+            self._start_silence(now_ms)
         if self._has_name and not self._apply_lookup(now_ms):
             return NEVER if self._awaits_lookup else now_ms + RETRY_MS
         at_ms = self._maintain_commands(now_ms, down_after_ms)
@@ -372,11 +377,10 @@ class Link:
         if connection is self.commands:
             self.is_refused = is_refused
             self._connection_error = reason[:ERROR_MAX] or "the connection was closed"
-            self._start_silence(now_ms)
+            self.ping_error = self._login_error = ""
         self._schedule_rules()
 
     def _start_silence(self, now_ms: int) -> None:
-        self.ping_error = self._login_error = ""
         if self.ping_pending_since_ms is None:
             self.ping_pending_since_ms = now_ms
 

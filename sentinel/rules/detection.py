@@ -19,7 +19,7 @@ def down_at(group: Group, member: Instance) -> tuple[int, SdownReason]:
     The time is ``NEVER`` for a healthy member.
     """
     settings, primary = group.settings, group.primary
-    # The silence counts from the oldest PING without a valid reply, or from the loss of the link.
+    # The silence counts from the oldest PING without a valid reply, or from a reconnection.
     silent_since_ms = member.link.ping_pending_since_ms
     timeout_at_ms = NEVER if silent_since_ms is None else silent_since_ms + settings.down_after_ms
     if member is not primary:

@@ -104,15 +104,15 @@ def reconf_slaves(group: Group, now_ms: int) -> None:
     """Point the other replicas at the target. Redis: ``sentinelFailoverReconfNextSlave``."""
     # A replica may be unable to serve reads while it synchronizes, so only a few do at a time. One
     # that fails meanwhile keeps its turn, and can hold up the others until ``failover-timeout``.
-    syncing = _replicas(group, Reconf.SENT, Reconf.IN_PROGRESS)
+    syncing = group.replicas_at(Reconf.SENT, Reconf.IN_PROGRESS)
     room = group.settings.parallel_syncs - len(syncing)
     if room > 0:
         _give_up_on_unresponsive(group, now_ms)
-        waiting = _connected(_replicas(group, Reconf.NONE))
+        waiting = _connected(group.replicas_at(Reconf.NONE))
         _point_at_target(group, now_ms, waiting[:room], ReconfigurationReason.NEW_PRIMARY)
     if _has_timed_out(group, now_ms):
         group.notify_reconf("warning", "+failover-end-for-timeout")
-        waiting = _connected(_replicas(group, Reconf.NONE, Reconf.IN_PROGRESS))
+        waiting = _connected(group.replicas_at(Reconf.NONE, Reconf.IN_PROGRESS))
         _point_at_target(group, now_ms, waiting, ReconfigurationReason.FAILOVER_TIMEOUT)
         end(group, now_ms)
     elif not remaining_replicas(group) and not group.target.is_down:
@@ -121,19 +121,8 @@ def reconf_slaves(group: Group, now_ms: int) -> None:
 
 def remaining_replicas(group: Group) -> list[MonitoredNode]:
     """Return the replicas that the leader still waits for. One that is down is corrected later."""
-    unfinished = _replicas(group, Reconf.NONE, Reconf.SENT, Reconf.IN_PROGRESS)
+    unfinished = group.replicas_at(Reconf.NONE, Reconf.SENT, Reconf.IN_PROGRESS)
     return [node for node in unfinished if not node.is_down]
-
-
-def _replicas(group: Group, *stages: Reconf) -> list[MonitoredNode]:
-    """Return the replicas that are to follow the target, and are at one of these stages."""
-    return [
-        node
-        for node in group.replicas.values()
-        if node not in (group.failover.target, group.failover.old_primary)
-        and group.may_reconfigure(node)
-        and node.reconf in stages
-    ]
 
 
 def _connected(nodes: list[MonitoredNode]) -> list[MonitoredNode]:
@@ -151,7 +140,7 @@ def _point_at_target(
 def _give_up_on_unresponsive(group: Group, now_ms: int) -> None:
     """Repeat the command to each replica that has not reacted in time, and stop waiting for it."""
     reason = ReconfigurationReason.NEW_PRIMARY
-    for node in _replicas(group, Reconf.SENT):
+    for node in group.replicas_at(Reconf.SENT):
         if now_ms - node.commanded_ms > group.shared.periods.reconf_timeout_ms:
             group.notify_reconf("notice", "-slave-reconf-sent-timeout", node)
             node_commands.point_at(group, now_ms, node, group.target, reason)

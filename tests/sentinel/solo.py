@@ -9,7 +9,7 @@ that must be *exceeded* shows as that limit plus one tick.
 
     solo = Solo()
     solo.primary.kill()
-    assert solo.time_until("+sdown") == DOWN_AFTER_MS
+    assert solo.time_until("+sdown") == TICK_MS + DOWN_AFTER_MS
 """
 
 from __future__ import annotations
@@ -95,7 +95,10 @@ class Stub:
         return [link for link, stub in self.solo.links.items() if stub is self]
 
     def kill(self) -> None:
-        """Close its connections, and refuse new ones until ``is_up`` is set again."""
+        """Close its connections, and refuse new ones until ``is_up`` is set again.
+
+        Its silence begins with the Sentinel's next tick.
+        """
         self.is_up = False
         for link in self.links:
             del self.solo.links[link]

@@ -43,7 +43,7 @@ def test_a_second_failover_takes_every_step_again_without_a_wait(part: str) -> N
     first.kill()
     peer.confirms = peer.votes = False
     solo.do(f"DEBUG ask-period {2 * TICK_MS}")
-    assert solo.time_until("+sdown master") == DOWN_AFTER_MS
+    assert solo.time_until("+sdown master") == TICK_MS + DOWN_AFTER_MS
     assert solo.events.texts("+odown") == []
     assert solo.events.texts("-odown") == [], "the new primary has never been ODOWN"
     assert peer.received.texts(ASK)[-1] == f"{ASK} {first.address} 1 *"
@@ -65,7 +65,7 @@ def test_a_report_about_the_old_primary_counts_against_the_new_one() -> None:
     solo = after_a_failover("voter")
     solo.peers[0].is_silent = True
     solo.replicas[0].kill()
-    assert solo.time_until("+odown") == DOWN_AFTER_MS
+    assert solo.time_until("+odown") == TICK_MS + DOWN_AFTER_MS
 
 
 def test_after_a_switch_the_leader_has_a_failover_timeout_to_reconfigure_the_replicas() -> None:

@@ -173,7 +173,7 @@ def test_peers_are_asked_for_their_opinion_at_the_ask_period() -> None:
     solo = Solo("sentinel current-epoch 7", peers=2, quorum=UNREACHABLE_QUORUM)
     solo.do(f"DEBUG ask-period {SHORT_MS}")
     solo.primary.kill()
-    solo.run(DOWN_AFTER_MS + 2 * SHORT_MS)
+    solo.run(TICK_MS + DOWN_AFTER_MS + 2 * SHORT_MS)
     for peer in solo.peers:
         assert peer.received.texts(ASK) == [f"{ASK} {solo.primary.address} 7 *"] * 3
         assert peer.received.intervals(ASK) == {SHORT_MS}
@@ -466,3 +466,15 @@ def test_a_correction_needs_an_info_of_the_primary_from_less_than_two_periods_ag
     solo.do(f"DEBUG info-period {period_ms}")
     solo.run(TICK_MS)  # The replica reports again, 200 ms after the primary's last INFO.
     assert len(solo.events.texts("+convert-to-slave")) == corrections
+
+
+def test_a_restart_within_a_down_after_of_one_ping_period_causes_no_failover() -> None:
+    """The second attempt to reconnect comes at the tick of SDOWN, so ODOWN never follows."""
+    solo = Solo("sentinel down-after-milliseconds m 1000", peers=1, quorum=2)
+    solo.run(2000 + TICK_MS // 2)
+    solo.primary.kill()
+    solo.run(2 * TICK_MS)
+    solo.primary.is_up = True
+    assert solo.time_until("+sdown") == 1000 - 2 * TICK_MS + TICK_MS // 2
+    assert solo.time_until("-sdown") == TICK_MS
+    assert solo.events.texts("+odown") == []

@@ -70,6 +70,7 @@ def test_the_failures_of_all_groups_are_noticed_only_at_the_end_of_tilt() -> Non
 )
 def test_tilt_suspends_a_failover_at_any_point(last: str, following: str) -> None:
     solo = Solo(peers=1, quorum=2)
+    solo.run(1000)  # The replica's INFO then comes with ODOWN, and not with the promotion.
     solo.primary.kill()
     solo.wait_for(last)
     tilt(solo)

@@ -33,7 +33,7 @@ def test_a_vote_in_one_group_advances_the_epoch_of_the_other_without_delaying_it
 ) -> None:
     assert solo.peers[0].request_vote(solo.primary, epoch=7)
     solo.other_primary.kill()
-    assert solo.time_until("+new-epoch 8") == DOWN_AFTER_MS + TICK_MS
+    assert solo.time_until("+new-epoch 8") == DOWN_AFTER_MS + 2 * TICK_MS
 
 
 def test_overlapping_failovers_keep_their_own_epochs_and_servers(solo: Solo) -> None:

@@ -138,16 +138,17 @@ class GroupView(NamedTuple):
         """
         if any(node.last_command_us < 0 for node in self.groups):
             return False
-        reached, *others = map(self._contacts_of, self.groups.values())
+        reached, *others = map(self._contacts_of, self.groups)
         while linked := [each for each in others if each & reached]:
             reached = reached.union(*linked)
             others = [each for each in others if each not in linked]
         return bool(others)
 
-    def _contacts_of(self, group: Group) -> set[str]:
+    def _contacts_of(self, node: SimSentinelNode) -> set[str]:
         """Return a Sentinel's own ID, those of its peers, and the names of its servers."""
+        group = self.groups[node]
         servers = (self.run.node_at(each.host, str(each.port)) for each in group.nodes())
-        return {group.my_id, *group.peers, *servers}
+        return {node.sentinel.settings.my_id, *group.peers, *servers}
 
     def _name_of(self, group: Group) -> str:
         return self.run.node_at(group.announced_primary.host, str(group.announced_primary.port))
