@@ -39,7 +39,7 @@ SENTINELS = f"""{GROUP}sentinels s t u
 monitor m a quorum 2 down-after 1s
 load x to m
 """
-FAILOVER = f"{SENTINELS}at 3s kill a\nend 7s"
+FAILOVER = f"{SENTINELS}at 3s kill a\nend 6s"
 TILT = f"{SENTINELS}at 2500ms clock s +1h\nat 2500ms clock t +1h\nat 3s power-off a\nend 34s"
 NO_MAJORITY = f"""{GROUP}sentinels s t
 monitor m a quorum 1 down-after 1s

@@ -59,6 +59,8 @@ def milestones(events: Iterable[Event], primary: str, group: str) -> list[Event]
         is_ours = event["subject"] == primary if "subject" in event else bool(group or reached)
         if not is_ours or group not in ("", its_group):
             continue
+        if phase == "agree" and found and not reached:
+            continue  # A late agreement is about the old primary: nobody suspects its successor.
         if phase == reached == "elect":
             found[-1] = event  # the last leader has promoted no replica
         elif _ORDER.index(phase) > _ORDER.index(reached):
