@@ -8,9 +8,9 @@ monitor.
     every ping period --> PING
 
 **Silence.** ``ping_pending_since_ms`` is the time of the oldest PING without a valid reply, or of
-the first tick without a connection if that came first; it is None while nothing is outstanding. As in Redis,
-a valid reply is PONG, or the error LOADING or MASTERDOWN. A server that replies anything else is of
-no use to clients, so it counts as silent.
+the first tick without a connection if that came first; it is None while nothing is outstanding. As
+in Redis, a valid reply is PONG, or the error LOADING or MASTERDOWN. A server that replies anything
+else is of no use to clients, so it counts as silent.
 
 **Reconnecting.** A lost connection is reopened once per ping period (Redis:
 ``sentinelReconnectInstance``). An open connection that stays silent is replaced after a while,
