@@ -77,7 +77,8 @@ def watch(cluster: Cluster, node: KnownNode) -> None:
             heartbeats.ping(cluster, node)
         return
     # Perhaps only the link is broken, so we try a new one, at most once per node timeout.
-    now_ms, timeout_ms, link = cluster.now_ms, cluster.node_timeout_ms, node.link
+    now_ms, timeout_ms = cluster.now_ms, cluster.node_timeout_ms
+    link = node.link
     if link and now_ms - silent_since_ms > timeout_ms // 2 and now_ms - link.since_ms > timeout_ms:
         cluster.drop_link(link)
     health.check_timeout(cluster, node)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import select
 import selectors
 import socket
 import struct
@@ -122,6 +123,18 @@ def ready_now(readers: Collection[int], writers: Collection[int]) -> tuple[list[
         [key.fd for key, events in ready if events & selectors.EVENT_READ],
         [key.fd for key, events in ready if events & selectors.EVENT_WRITE],
     )
+
+
+def has_hung_up(sock: socket.socket) -> bool:
+    """Return whether the peer has closed a connection, even if data is still unread.
+
+    Only Linux can tell. Elsewhere the result is False.
+    """
+    if not hasattr(select, "POLLRDHUP"):
+        return False
+    poll = select.poll()
+    poll.register(sock, select.POLLRDHUP)
+    return bool(poll.poll(0))
 
 
 def new_selector() -> selectors.BaseSelector:

@@ -12,11 +12,11 @@ closes it before the route opens, what it has sent is dropped.
 from __future__ import annotations
 
 import asyncio
-import select
 import socket
 import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from pyredis.base.system.sockets import has_hung_up
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
@@ -119,7 +119,7 @@ class ProxyLink:
             is_held_up = is_blocked(source, target) or is_blocked(target, source)
             await self._transit(source, target, 0, _FIRST_SYN_RETRY_S)
             await self._transit(target, source, 0, _FIRST_SYN_RETRY_S)
-            if is_held_up and _has_hung_up(downstream):
+            if is_held_up and has_hung_up(downstream):
                 return  # In a real network, the caller would never have got to send anything.
             await self._network.loop.sock_connect(
                 upstream, (proxy.host.private_address, proxy.port)
@@ -189,10 +189,3 @@ class ProxyLink:
             left_s -= retry_s
             retry_s *= 2
         await asyncio.sleep(network.transit_us(source, target, size) / US_PER_S)
-
-
-def _has_hung_up(sock: socket.socket) -> bool:
-    """Return whether the other end has closed a connection, even if data is still unread."""
-    poll = select.poll()
-    poll.register(sock, select.POLLRDHUP)
-    return bool(poll.poll(0))
