@@ -193,15 +193,15 @@ class Keyspace:
 
         Hot values are packed only if they take more than ``hot_bytes_max`` in all databases.
         """
-        dbs = [db for db in self.dbs if db.data]
         hot_bytes = 0
-        for db in dbs:
-            if db.packer.pack_some(db):
-                return True
-            hot_bytes += db.packer.hot_bytes
+        for db in self.dbs:
+            if db.data:
+                if db.packer.pack_some(db):
+                    return True
+                hot_bytes += db.packer.hot_bytes
         if hot_bytes <= hot_bytes_max:
             return False
-        for db in dbs:
+        for db in self.dbs:
             db.packer.cool_down()
         return True
 
