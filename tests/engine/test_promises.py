@@ -29,7 +29,7 @@ from typing import Any, Final
 import pytest
 
 from pyredis.data.datatypes.packed import PACKED_CLASSES
-from pyredis.engine.memory.accounting import EXPIRY_BYTES, KEY_BYTES, recount
+from pyredis.engine.memory.accounting import KEY_BYTES, recount
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.resp import encode_command
 from tests.modules.examples import EXAMPLES
@@ -67,7 +67,7 @@ def crowd(client: EngineClient) -> list[EngineClient]:
 
 def data_bytes(client: EngineClient) -> int:
     """Measure the data from scratch, without the accounting that is being tested."""
-    return sum(recount(db) + len(db.expires) * EXPIRY_BYTES for db in client.engine.ks.dbs)
+    return sum(recount(db) for db in client.engine.ks.dbs)
 
 
 def leave_room(client: EngineClient, room_bytes: int) -> int:

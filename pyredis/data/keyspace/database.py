@@ -349,6 +349,8 @@ class Database:
         del self.expires[key]
         if self.expires_index is not None:
             self.expires_index.discard(key)
+        if self.observer is not None:
+            self.observer.expiry_removed()
         return True
 
     def is_expired(self, key: bytes) -> bool:
@@ -465,7 +467,7 @@ class Database:
         self._signal_existing_keys()
         self._reset_contents()
         if self.account is not None:
-            self.account.begin(self.data)
+            self.account.begin(self)
         if self.indexer is not None:
             self.indexer.database_cleared()
         return old
@@ -482,7 +484,7 @@ class Database:
         self.expires = expires
         self.access.records = dict.fromkeys(data, self.access.new_record())
         if self.account is not None:
-            self.account.begin(data)
+            self.account.begin(self)
         for key, value in data.items():
             if type(value) is Hash:
                 self.track_field_expiry(key, value)

@@ -38,6 +38,9 @@ class Observer(Protocol):
     def expiry_added(self) -> None:
         """Record that a key has been given a TTL."""
 
+    def expiry_removed(self) -> None:
+        """Record that a key has lost its TTL, or is being deleted with it."""
+
     def removed(self, key: bytes, old: Value) -> None:
         """Record that a key, whose value was ``old``, has been deleted."""
 
@@ -48,8 +51,8 @@ class Observer(Protocol):
 class Account(Observer, Protocol):
     """The running total of a database's memory, which ``engine/memory/accounting.py`` keeps."""
 
-    def begin(self, data: dict[bytes, Value]) -> None:
-        """Start again, because ``data`` has replaced the whole contents."""
+    def begin(self, db: Database) -> None:
+        """Start again, because the whole contents of ``db`` have been replaced."""
 
 
 class Indexer(Protocol):
@@ -92,6 +95,10 @@ class Relay(Observer):
     def expiry_added(self) -> None:
         if self._account is not None:
             self._account.expiry_added()
+
+    def expiry_removed(self) -> None:
+        if self._account is not None:
+            self._account.expiry_removed()
 
     def removed(self, key: bytes, old: Value) -> None:
         if self._account is None:

@@ -16,8 +16,8 @@ A value is measured in O(1), because collections track their payload
 
 A server without ``maxmemory`` does no accounting; ``counted_bytes`` then measures a small dataset
 on demand. With ``maxmemory``, each database reports every write to its ``MemoryAccount``, which
-keeps a running total. All growth is also subtracted from the headroom that the databases share
-(``Keyspace.allocated``). There are two kinds of values:
+keeps a running total. All growth is also added to the ``Totals`` of all databases, and subtracted
+from the headroom that they share (``Keyspace.allocated``). There are two kinds of values:
 
 * An *immutable* value (most strings, and packed collections) is measured when it is stored.
 * A *mutable* value is changed in place. A write only marks its key, and ``measure_changed``
@@ -35,6 +35,7 @@ value it saves 0, because ``measure_changed`` adds the whole size when it first 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from pyredis.data.datatypes.registry import type_of
@@ -57,32 +58,51 @@ def key_bytes(db: Database, key: bytes) -> int:
     return weight(key) + KEY_BYTES + (EXPIRY_BYTES if key in db.expires else 0)
 
 
+@dataclass(slots=True)
+class Totals:
+    """The sums over the accounts of all databases. A full cache needs them after every write."""
+
+    bytes: int = 0
+    pending_keys: int = 0  # that the initial scan has yet to visit
+
+
 class MemoryAccount:
-    """The running total of the memory used by one database's keys and values, without TTLs."""
+    """The running total of the memory used by one database's keys, values and TTLs."""
 
-    __slots__ = ("_data", "_ks", "bytes", "dirty", "initial_sizes", "pending", "sizes")
+    __slots__ = ("_data", "_ks", "_totals", "bytes", "dirty", "initial_sizes", "pending", "sizes")
 
-    def __init__(self, ks: Keyspace, data: dict[bytes, Value]) -> None:
-        """Start counting the memory of a database whose keys and values are ``data``."""
-        self._ks = ks
-        self.begin(data)
-
-    def begin(self, data: dict[bytes, Value]) -> None:
-        """Reset the total, and start the initial scan of the keys that are in ``data``."""
-        self._data = data
+    def __init__(self, db: Database, totals: Totals) -> None:
+        """Start counting the memory of a database, as a part of ``totals``."""
+        self._ks = db.ks
+        self._totals = totals
         self.bytes = 0
+        self.pending: list[bytes] = []  # the keys that the initial scan has yet to visit
+        self.begin(db)
+
+    def begin(self, db: Database) -> None:
+        """Reset the total, and start the initial scan of the keys that are in ``db``."""
+        self._data = db.data  # not the database itself, since SWAPDB moves data and account
+        self._grow(len(db.expires) * EXPIRY_BYTES - self.bytes)
+        self._totals.pending_keys += len(db.data) - len(self.pending)
+        self.pending = list(db.data)
         self.sizes: dict[bytes, int] = {}  # the last measured size of each mutable value
         self.dirty: set[bytes] = set()  # the keys whose mutable values must be measured again
-        self.pending: list[bytes] = list(data)  # the keys that the initial scan has yet to visit
-        self.initial_sizes: dict[bytes, int] = {}
+        self.initial_sizes: dict[bytes, int] = {}  # of the values that change during the scan
         self._ks.request_memory_check()
+
+    def _grow(self, size_bytes: int) -> None:
+        """Count newly used memory. A negative size is freed memory."""
+        self.bytes += size_bytes
+        self._totals.bytes += size_bytes
+        self._ks.allocated(size_bytes)
 
     # Reports of the database
 
     def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
         """Record that ``key`` was set to ``new``. ``old`` is its previous value, or None."""
         if old is None:
-            self._save_initial_size(key, 0)  # this matters only during the initial scan
+            if self.pending:
+                self.initial_sizes.setdefault(key, 0)
             growth = weight(key) + KEY_BYTES
         else:
             growth = -self._release(key, old)
@@ -90,8 +110,7 @@ class MemoryAccount:
             growth += string_bytes(new)
         else:
             self._measure_later(key)
-        self.bytes += growth
-        self._ks.allocated(growth)
+        self._grow(growth)
 
     def changed(self, key: bytes, event: str = "") -> None:
         """Record that the value of ``key`` may have been modified in place."""
@@ -100,21 +119,26 @@ class MemoryAccount:
 
     def expiry_added(self) -> None:
         """Record that a key has been given a TTL."""
-        self._ks.allocated(EXPIRY_BYTES)
+        self._grow(EXPIRY_BYTES)
+
+    def expiry_removed(self) -> None:
+        """Record that a key has lost its TTL."""
+        self._grow(-EXPIRY_BYTES)
 
     def removed(self, key: bytes, old: Value) -> None:
         """Record that ``key``, whose value was ``old``, has been deleted."""
         freed = weight(key) + KEY_BYTES + self._release(key, old)
-        self.bytes -= freed
-        self._ks.allocated(-freed)
+        self._grow(-freed)
 
     def _release(self, key: bytes, old: Value) -> int:
         """Forget a value that was replaced or deleted; return the size that the total includes."""
         if type(old) in IMMUTABLE_CLASSES:
             size = string_bytes(old)
-            self._save_initial_size(key, size)
+            if self.pending:
+                self.initial_sizes.setdefault(key, size)
             return size
-        self._save_initial_size(key, 0)
+        if self.pending:
+            self.initial_sizes.setdefault(key, 0)
         return self.sizes.pop(key, 0)
 
     # Mutable values
@@ -132,36 +156,34 @@ class MemoryAccount:
         """Measure again the values that were modified in place, and update the total."""
         for key in self.dirty:
             if self._is_mutable(key):  # the key may have been deleted or overwritten since
-                self._save_initial_size(key, 0)
+                if self.pending:
+                    self.initial_sizes.setdefault(key, 0)
                 self._measure_mutable(key)
         self.dirty.clear()
 
     def _measure_mutable(self, key: bytes) -> None:
         value = self._data[key]
         size = type_of(value).track_memory(value)
-        growth = size - self.sizes.get(key, 0)
+        self._grow(size - self.sizes.get(key, 0))
         self.sizes[key] = size
-        self.bytes += growth
-        self._ks.allocated(growth)
 
     # The initial scan
 
-    def _save_initial_size(self, key: bytes, size: int) -> None:
-        """During the scan, note the size of a key's value before its first change."""
-        if self.pending:
-            self.initial_sizes.setdefault(key, size)
-
     def walk(self, count: int) -> None:
         """Add the next ``count`` keys of the initial scan to the total."""
-        for _ in range(min(count, len(self.pending))):
+        count = min(count, len(self.pending))
+        found_bytes = 0
+        for _ in range(count):
             key = self.pending.pop()
-            self.bytes += weight(key) + KEY_BYTES
+            found_bytes += weight(key) + KEY_BYTES
             if key in self.initial_sizes:
-                self.bytes += self.initial_sizes[key]
+                found_bytes += self.initial_sizes[key]
             elif self._is_mutable(key):
                 self._measure_mutable(key)
             else:
-                self.bytes += string_bytes(self._data[key])
+                found_bytes += string_bytes(self._data[key])
+        self._grow(found_bytes)
+        self._totals.pending_keys -= count
         if not self.pending:
             self.initial_sizes.clear()
 
@@ -169,13 +191,14 @@ class MemoryAccount:
 class MemoryAccounting:
     """The memory accounting of all databases of a server, with one ``MemoryAccount`` for each."""
 
-    __slots__ = ("_accounts", "_clock", "_ks", "is_enabled")
+    __slots__ = ("_accounts", "_clock", "_ks", "_totals", "is_enabled")
 
     def __init__(self, ks: Keyspace, clock: Clock) -> None:
         """Start with memory accounting disabled."""
         self._ks = ks
         self._clock = clock
         self._accounts: list[MemoryAccount] = []
+        self._totals = Totals()
         self.is_enabled = False
 
     def enable(self) -> None:
@@ -183,7 +206,7 @@ class MemoryAccounting:
         if not self.is_enabled:
             self.is_enabled = True
             for db in self._ks.dbs:
-                account = MemoryAccount(self._ks, db.data)
+                account = MemoryAccount(db, self._totals)
                 db.account = account
                 db.update_observer()
                 self._accounts.append(account)
@@ -192,6 +215,7 @@ class MemoryAccounting:
         """Disable accounting and discard the accounts."""
         self.is_enabled = False
         self._accounts = []
+        self._totals = Totals()
         for db in self._ks.dbs:
             db.account = None
             db.update_observer()
@@ -199,10 +223,12 @@ class MemoryAccounting:
     @property
     def complete(self) -> bool:
         """Whether accounting is enabled and the initial measurement of all keys has finished."""
-        return self.is_enabled and not any(account.pending for account in self._accounts)
+        return self.is_enabled and not self._totals.pending_keys
 
     def run_initial_scan(self, budget_ns: int) -> bool:
         """Continue the initial measurement for about ``budget_ns``. Return True once complete."""
+        if not self._totals.pending_keys:
+            return True
         end_ns = self._clock.monotonic_ns() + budget_ns
         for account in self._accounts:
             while account.pending:
@@ -212,13 +238,14 @@ class MemoryAccounting:
         return True
 
     def current_bytes(self) -> int:
-        """Return the size of all keys and values, without TTLs. O(databases + changed keys)."""
-        total = 0
-        for account in self._accounts:
-            if account.dirty:
+        """Return the size of all keys, values and TTLs.
+
+        O(1), or O(databases + changed keys) if the running command has changed values in place.
+        """
+        if self._ks.unmeasured:
+            for account in self._accounts:
                 account.measure_changed()
-            total += account.bytes
-        return total
+        return self._totals.bytes
 
     def _check(self) -> None:
         """Assert that the running totals equal a full recount.
@@ -238,15 +265,16 @@ class MemoryAccounting:
             assert account.sizes.keys() == {
                 key for key, value in db.data.items() if type(value) not in IMMUTABLE_CLASSES
             }
+        assert self._totals.bytes == sum(account.bytes for account in self._accounts)
 
 
 def counted_bytes(dbs: Sequence[Database], visits_max: int) -> int | None:
-    """Measure all keys and values, without TTLs, on a server that has accounting disabled.
+    """Measure all keys, values and TTLs on a server that has accounting disabled.
 
     Return None if that would require visiting more than ``visits_max`` keys and elements.
     """
     visits = sum(len(db.data) for db in dbs)
-    total = 0
+    total = sum(len(db.expires) for db in dbs) * EXPIRY_BYTES
     for db in dbs:
         for key, value in db.data.items():
             record = type_of(value)
@@ -258,8 +286,8 @@ def counted_bytes(dbs: Sequence[Database], visits_max: int) -> int | None:
 
 
 def recount(db: Database) -> int:
-    """Measure a database's keys and values from scratch, without TTLs. O(all elements)."""
-    total = 0
+    """Measure a database's keys, values and TTLs from scratch. O(all elements)."""
+    total = len(db.expires) * EXPIRY_BYTES
     for key, value in db.data.items():
         total += weight(key) + KEY_BYTES + type_of(value).recount_bytes(value)
     return total

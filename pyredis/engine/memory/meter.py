@@ -180,7 +180,7 @@ class MemoryMeter:
         data = (
             self._accounting.current_bytes() if self._accounting.complete else self._measure(keys)
         )
-        used = max(grown, overhead) if data is None else others + data + expires * EXPIRY_BYTES
+        used = max(grown, overhead) if data is None else others + data
         if used > self.peak_bytes:
             self.peak_bytes = used
             self.peak_time_s = engine.now_ms // 1000
@@ -204,10 +204,10 @@ class MemoryMeter:
     def excess_bytes(self, limit: int) -> int:
         """Return the usage that counts toward maxmemory, minus ``limit``; negative if below it.
 
-        This takes O(changed keys): the figures of other components are refreshed only every 100 ms.
+        This takes O(1) between commands: other components' figures are refreshed only every 100 ms.
         The accounting must be complete.
         """
-        data = self._accounting.current_bytes() + self._expiry_bytes()
+        data = self._accounting.current_bytes()
         return data + self._other_bytes(self._engine.client_memory.total) - limit
 
     def components_grown(self) -> None:
@@ -217,17 +217,9 @@ class MemoryMeter:
 
     def data_bytes(self) -> int | None:
         """Return the size of all keys, values and TTLs, or None if too many to measure now."""
-        engine = self._engine
         if self._accounting.complete:
-            data: int | None = self._accounting.current_bytes()
-        else:
-            data = self._measure(sum([len(db.data) for db in engine.ks.dbs]))
-        if data is None:
-            return None
-        return data + self._expiry_bytes()
-
-    def _expiry_bytes(self) -> int:
-        return sum([len(db.expires) for db in self._engine.ks.dbs]) * EXPIRY_BYTES
+            return self._accounting.current_bytes()
+        return self._measure(sum([len(db.data) for db in self._engine.ks.dbs]))
 
     def _measure(self, keys: int) -> int | None:
         """Measure a small dataset. The result is reused for up to 100 ms if no key changes."""

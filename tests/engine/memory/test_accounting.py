@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.structures.weight import weight, weights
-from pyredis.engine.memory.accounting import EXPIRY_BYTES, MemoryAccounting
+from pyredis.engine.memory.accounting import MemoryAccounting
 from tests.support import ROOT, EngineClient, new_client
 
 KEYS = [b"a", b"bb", b"ccc"]
@@ -157,9 +157,8 @@ def check_usage(client: EngineClient) -> None:
         client("SELECT", index)
         for name in client("KEYS", "*"):
             total += client("MEMORY", "USAGE", name, "SAMPLES", 0)
-    expires = sum(len(db.expires) for db in client.engine.ks.dbs)
     client.node.accounting._check()
-    assert total == client.node.accounting.current_bytes() + expires * EXPIRY_BYTES
+    assert total == client.node.accounting.current_bytes()
 
 
 def test_lists_of_any_length_keep_their_payload() -> None:
