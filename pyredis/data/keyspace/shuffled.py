@@ -23,8 +23,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from random import Random
+from typing import Final
 
 from pyredis.data.structures.index import KeyIndex
+
+_POSITIONS_PER_KEY: Final = 20  # as many as Redis' expire cycle visits buckets
 
 
 class ShuffledIndex(KeyIndex):
@@ -53,14 +56,18 @@ class ShuffledIndex(KeyIndex):
         order[place] = key
 
     def next_page(self, count: int) -> list[bytes]:
-        """Return the next ``count`` live keys, or fewer if the pass ends. Expected O(count)."""
+        """Return the next ``count`` live keys. O(count).
+
+        A page is short or empty at the end of a pass, and among the stale entries of a mass expiry.
+        """
         order = self.order
         if self.unvisited == 0:
             self.unvisited = len(order)
             self._is_first_pass = False
         self.unvisited = min(self.unvisited, len(order))  # stale entries may have been removed
+        stop = max(0, self.unvisited - count * _POSITIONS_PER_KEY)
         page: list[bytes] = []
-        while self.unvisited > 0 and len(page) < count:
+        while self.unvisited > stop and len(page) < count:
             last = self.unvisited - 1
             if self._is_first_pass:
                 place = int(self._random() * self.unvisited)

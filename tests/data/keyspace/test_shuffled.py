@@ -93,3 +93,15 @@ def test_a_pass_ends_however_many_keys_are_added() -> None:
         for key in keys(100 * page, 100 * page + 100):
             index.add(key)
     assert index.unvisited == 0
+
+
+def test_no_page_has_to_cross_all_the_entries_that_a_mass_expiry_leaves() -> None:
+    index = ShuffledIndex(keys(0, 10_000))
+    whole_pass(index)
+    index.next_page(3000)  # the keys expire while the cursor is in the middle of a pass
+    while index:
+        start = min(index.unvisited or len(index.order), len(index.order))
+        page = index.next_page(20)
+        assert start - index.unvisited <= 400
+        for key in page:
+            index.discard(key)
