@@ -33,7 +33,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.data.datatypes.packed import NO_STAMP, Packed, pack
-from pyredis.data.datatypes.registry import type_of
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database
@@ -80,7 +79,7 @@ class Packer:
         self._period = 0
         self._allowance = ALLOWANCE_BYTES  # what is left of it
         self._new_spared = 0
-        self.hot_bytes = 0  # the sum of the sizes that the hot values had when they were unpacked
+        self.hot_bytes = 0  # under maxmemory, the size of the hot values, with those deleted since
 
     def add(self, db: Database, key: bytes) -> None:
         """Register a key whose value is a new collection."""
@@ -97,6 +96,11 @@ class Packer:
         self._hot.pop(key, None)
         self._spared.pop(key, None)
         self._cooling.pop(key, None)
+
+    def measured(self, key: bytes, growth_bytes: int) -> None:
+        """Take note of the size of a newly unpacked value, or of a later change of that size."""
+        if key in self._hot:
+            self.hot_bytes += growth_bytes
 
     def _enqueue(self, db: Database, key: bytes, stamp: bytes) -> None:
         """Queue a key for packing. If the queue is full, ask the engine to call ``pack_queue``."""
@@ -120,7 +124,6 @@ class Packer:
             self._new_spared = _NEW_SPARED
         if uses == USES_HOT:
             self._hot[key] = stamp
-            self.hot_bytes += type_of(value).memory_bytes(value)
         elif self._allowance > 0:
             self._spared[key] = stamp
         else:

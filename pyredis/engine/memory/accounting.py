@@ -69,7 +69,17 @@ class Totals:
 class MemoryAccount:
     """The running total of the memory used by one database's keys, values and TTLs."""
 
-    __slots__ = ("_data", "_ks", "_totals", "bytes", "dirty", "initial_sizes", "pending", "sizes")
+    __slots__ = (
+        "_data",
+        "_ks",
+        "_packer",
+        "_totals",
+        "bytes",
+        "dirty",
+        "initial_sizes",
+        "pending",
+        "sizes",
+    )
 
     def __init__(self, db: Database, totals: Totals) -> None:
         """Start counting the memory of a database, as a part of ``totals``."""
@@ -81,7 +91,9 @@ class MemoryAccount:
 
     def begin(self, db: Database) -> None:
         """Reset the total, and start the initial scan of the keys that are in ``db``."""
-        self._data = db.data  # not the database itself, since SWAPDB moves data and account
+        # SWAPDB moves these and the account to another database, so ``db`` itself is not kept.
+        self._data = db.data
+        self._packer = db.packer
         self._grow(len(db.expires) * EXPIRY_BYTES - self.bytes)
         self._totals.pending_keys += len(db.data) - len(self.pending)
         self.pending = list(db.data)
@@ -164,8 +176,11 @@ class MemoryAccount:
     def _measure_mutable(self, key: bytes) -> None:
         value = self._data[key]
         size = type_of(value).track_memory(value)
-        self._grow(size - self.sizes.get(key, 0))
-        self.sizes[key] = size
+        growth = size - self.sizes.get(key, 0)
+        if growth:
+            self.sizes[key] = size
+            self._grow(growth)
+            self._packer.measured(key, growth)
 
     # The initial scan
 

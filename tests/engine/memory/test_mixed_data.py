@@ -129,6 +129,15 @@ def test_hot_values_are_packed_before_an_eviction_if_they_take_over_a_tenth() ->
     assert unpacked_hashes(client) == 0
 
 
+def test_hot_values_count_with_the_size_to_which_they_have_grown() -> None:
+    client = cache_with_hot_values(hashes=10)
+    fields = [word for n in range(100) for word in (f"field:{n}", "value")]
+    send(client, (("HSET", f"hash:{n}", *fields) for n in range(10)))
+    exceed_the_limit(client, 10_000)
+    assert info(client, "stats", "evicted_keys") == 0
+    assert unpacked_hashes(client) == 0
+
+
 @pytest.mark.parametrize("policy", ["noeviction", "volatile-lru"])
 def test_hot_values_are_packed_before_a_write_is_refused(policy: str) -> None:
     client = cache_with_hot_values(hashes=10, policy=policy)
