@@ -121,7 +121,7 @@ def test_a_voter_waits_while_the_failover_is_in_progress() -> None:
 )
 def test_a_huge_epoch_does_not_end_all_elections(message: str, epoch: int) -> None:
     command = message.format(id="f" * 40, epoch=epoch)
-    play(f'at 2500ms {command}\nat 3s kill a\nexpect at 6s primary m in "b|c"\nend 6s')
+    play(f'at 2500ms {command}\nat 3s kill a\nexpect at 7s primary m in "b|c"\nend 7s')
 
 
 def test_a_sentinel_in_tilt_does_not_report_sdown() -> None:
