@@ -49,6 +49,7 @@ _EVENTS: Final = ("new", "evicted", "expired", "hexpired")
 _OPTIONS: Final = (
     "--enable-debug-command", "yes",
     "--latency-tracking", "no",  # Redis would allocate a histogram at each command's first use
+    "--lfu-decay-time", "0",  # counters decay when a minute ends, and the servers' minutes differ
     "--repl-backlog-size", "16kb",  # it counts toward maxmemory, and grows during the run
     "--repl-diskless-sync-delay", "0",
 )  # fmt: skip
