@@ -55,21 +55,21 @@ _SCENES: Final = (
         parts="timers",
     ),
     _Scene(
-        "Time is up for s2, which marks n1 SDOWN: down in its own opinion, which may be wrong.",
+        "Time is up for s3, which marks n1 SDOWN: down in its own opinion, which may be wrong.",
         moment="on decision MarkedSdown member=n1",
         parts="votes",
     ),
     _Scene(
         "So the Sentinels compare opinions, and act only if enough of them agree: that number is "
         "the quorum, here 2.",
-        moment="at 6100ms",
+        moment="at 6050ms",
     ),
     _Scene(
-        "s3 counts two opinions, so it marks n1 ODOWN: down by agreement.",
+        "s2 counts two opinions, so it marks n1 ODOWN: down by agreement.",
         moment="on decision MarkedOdown",
     ),
     _Scene(
-        "Only one Sentinel may choose the next primary, so s3 becomes a candidate in an election,"
+        "Only one Sentinel may choose the next primary, so s2 becomes a candidate in an election,"
         " whose number is called the epoch.",
         moment="on decision ElectionStarted",
         parts="epochs",
@@ -79,12 +79,12 @@ _SCENES: Final = (
         moment="at 6150ms",
     ),
     _Scene(
-        "s3 has a majority of the votes, which makes it the leader of epoch 1.",
+        "s2 has a majority of the votes, which makes it the leader of epoch 1.",
         moment="on decision Elected",
     ),
     _Scene("The leader has told the replica n3 to become the primary.", moment="at 6500ms"),
     _Scene(
-        "s3 announces n3 as the choice of epoch 1, and the others accept that, since n1 dates "
+        "s2 announces n3 as the choice of epoch 1, and the others accept that, since n1 dates "
         "from the older epoch 0.",
         moment="at 7400ms",
     ),

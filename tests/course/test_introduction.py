@@ -36,10 +36,10 @@ def test_each_sentence_is_true_at_its_moment() -> None:
     crash = at("n1 crashes")
     assert crash["n1"]["writes"] == crash["n2"]["writes"] == crash["n3"]["writes"] != {}
     assert at("one second in all")["s1"]["deadline"]["name"] == "down-after of n1"
-    assert [at("Time is up")[each]["suspects"] for each in ("s1", "s2", "s3")] == [[], ["n1"], []]
-    assert at("counts two")["s3"]["reports"] == {"about": "n1", "count": 2, "needed": 2}
-    assert at("becomes a candidate")["s3"]["ballot"]["epoch"] == 1
-    assert [at("one vote")[each]["vote"] for each in ("s1", "s2", "s3")] == ["s3"] * 3
+    assert [at("Time is up")[each]["suspects"] for each in ("s1", "s2", "s3")] == [[], [], ["n1"]]
+    assert at("counts two")["s2"]["reports"] == {"about": "n1", "count": 2, "needed": 2}
+    assert at("becomes a candidate")["s2"]["ballot"]["epoch"] == 1
+    assert [at("one vote")[each]["vote"] for each in ("s1", "s2", "s3")] == ["s2"] * 3
     assert at("has told")["n3"]["role"] == "primary"
     assert {at("announces")[each]["primary"] for each in ("s1", "s2", "s3")} == {"n3"}
     assert at("writes again")["w1"]["server"] == "n3"

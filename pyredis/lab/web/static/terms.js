@@ -26,6 +26,7 @@ const TERMS = {
   epoch: "The number of an election. Numbers only grow, so the higher one is the newer.",
   vote: "Each voter supports at most one candidate in an epoch, and remembers that on disk.",
   majority: "More than half. Two majorities share a voter, so only one candidate can win.",
+  won: "The candidate has received the votes that it needs.",
   election: "A candidate asks for votes, so that exactly one node acts on a failure.",
   timer: "The next deadline of this node. The ring shows the time that is left.",
   down: "The process does not run. A node that only suspects so of another may be wrong.",
