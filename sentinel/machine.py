@@ -100,9 +100,7 @@ class Sentinel:
                 connection.link.connected(now_ms, connection, event.address)
             elif type(event) is Lost:
                 del self.shared.outbox.connections[event.link]
-                connection.link.lost(
-                    now_ms, connection, is_refused=event.is_refused, reason=event.reason
-                )
+                connection.link.lost(now_ms, connection, reason=event.reason)
         elif type(event) is Resolved:
             self.shared.names.resolved(now_ms, event.name, event.addresses)
         elif type(event) is ScriptEnded:

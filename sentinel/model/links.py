@@ -170,7 +170,6 @@ class Link:
         self.valid_reply_ms = now_ms  # the last valid reply to PING
         self.ping_reply_ms = now_ms  # the last reply to PING, valid or not
         self.pong_ms = now_ms  # the last PONG
-        self.is_refused = False  # the last connection attempt found the port closed
         self.ping_error = ""  # the last reply to PING, if it was not valid
         self._connection_error = ""  # why the last connection ended, or the last attempt failed
         self.is_pyredis = False  # the other end is a pyredis Sentinel, according to its INFO
@@ -298,7 +297,6 @@ class Link:
             if now_ms < at_ms:
                 return at_ms
             commands.close()
-            self.is_refused = False
             self._connection_error = "the connection attempt timed out"
         at_ms = self._tried_ms + self._periods.ping_ms
         if now_ms < at_ms:
@@ -347,7 +345,6 @@ class Link:
             if address is not None:
                 self.local_ip = _host_of(address.local)
             self.ip = self._attempt_ip
-            self.is_refused = False
             self._attempts = 0
             connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-cmd"))
             if self._sentinel_id:  # first, so that no vote or PONG of another Sentinel is counted
@@ -369,13 +366,10 @@ class Link:
         except ValueError:
             self.lost(now_ms, connection, reason="its reply is not RESP")
 
-    def lost(
-        self, now_ms: int, connection: Connection, *, is_refused: bool = False, reason: str = ""
-    ) -> None:
-        """Handle a closed connection or a failed attempt. ``is_refused``: the port is closed."""
+    def lost(self, now_ms: int, connection: Connection, *, reason: str = "") -> None:
+        """Handle a closed connection or a failed attempt."""
         connection.close()
         if connection is self.commands:
-            self.is_refused = is_refused
             self._connection_error = reason[:ERROR_MAX] or "the connection was closed"
             self.ping_error = self._login_error = ""
         self._schedule_rules()

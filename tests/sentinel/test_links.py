@@ -93,13 +93,12 @@ def test_a_lost_link_is_reopened_once_a_second() -> None:
     lost_ms = harness.now_ms
     tries = []
     while harness.now_ms < lost_ms + 10_000:
-        harness.link.lost(harness.now_ms, harness.link.commands, is_refused=True)
+        harness.link.lost(harness.now_ms, harness.link.commands)
         if Connect in harness.run_rules():
             tries.append(harness.now_ms - lost_ms)
         harness.now_ms += 1
     assert tries == list(range(0, 10_000, 1000))
     assert harness.link.ping_pending_since_ms == lost_ms
-    assert harness.link.is_refused
 
 
 def test_a_connection_attempt_times_out() -> None:
@@ -115,7 +114,7 @@ def test_the_addresses_of_a_name_are_tried_in_turn() -> None:
     harness.run_rules()
     harness.link.names.resolved(harness.now_ms, "name", ["10.0.0.1", "::1"])
     harness.run_rules()
-    harness.link.lost(harness.now_ms, harness.link.commands, is_refused=True)
+    harness.link.lost(harness.now_ms, harness.link.commands)
     harness.run_rules(1000)
     harness.connect(Address("[::1]:6379", "[::2]:5000"))
     assert harness.link.ip == "::1"

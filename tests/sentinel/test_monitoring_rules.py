@@ -351,21 +351,16 @@ def test_a_silent_subscription_is_reopened(rig: Rig) -> None:
     assert link.is_open
 
 
-def test_only_the_last_attempt_shows_a_closed_port(rig: Rig) -> None:
+def test_a_lost_link_is_reopened_and_an_unanswered_attempt_is_replaced(rig: Rig) -> None:
     link = rig.replica1.link
-    link.lost(rig.now, link.commands, is_refused=True)
+    link.lost(rig.now, link.commands)
     assert link.messages is not None
     link.lost(rig.now, link.messages)
-    assert link.is_refused
     assert rig.group.rules_are_due
     for later_ms in (1000, 1000 + rig.shared.periods.link_age_ms):
         link.maintain(rig.now + later_ms, 1000)
-    assert not link.is_refused
     assert count(rig, Connect) == 2
     assert count(rig, Close) == 3
-    for is_refused in (True, False):
-        link.lost(rig.now, link.commands, is_refused=is_refused)
-    assert not link.is_refused
 
 
 def test_an_endless_reply_ends_the_connection(rig: Rig) -> None:

@@ -263,7 +263,7 @@ class Children(Protocol):
         ...
 
     def watch_stream(self, on_readable: Callable[[], None] | None) -> None:
-        """Set or, with None, clear the callback for a readable stream. It gets its own batch."""
+        """Set or, with None, clear the callback for a readable stream. It begins a batch."""
         ...
 
     def close_stream(self) -> None:

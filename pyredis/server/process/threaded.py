@@ -50,8 +50,8 @@ class ThreadedChildren:
     ) -> None:
         """Store the callbacks, without starting a thread yet.
 
-        ``batch`` runs its argument in a batch of its own. ``hides`` returns whether user data is
-        hidden from the log.
+        ``batch`` runs its argument at the start of a batch. ``hides`` returns whether user data
+        is hidden from the log.
         """
         self.report = ChildReport()
         self._loop = loop
