@@ -23,6 +23,7 @@ from tests.lab.losses import (
     GROUP,
     PAIR,
     SINGLE,
+    SYNC,
     Plant,
     causes,
     deletes,
@@ -218,6 +219,45 @@ def test_two_primaries_justify_only_the_writes_after_the_takeover() -> None:
 def test_two_primaries_do_not_justify_a_deletion() -> None:
     text = (SHIPPED / "loss-two-primaries.txt").read_text().replace("expect lost-writes > 20", "")
     assert "n2 deleted them" in violation(run(text, (12.5, deletes("n2"))))
+
+
+def test_a_primary_may_copy_its_lagging_replica_only_if_it_is_told_to() -> None:
+    text = f"{PAIR}at 4s b: CLIENT PAUSE 5000 WRITE\nend 12s\n"
+    assert causes(run(text + "at 6s a: REPLICAOF {b}")) == {Cause.ORDERED}
+    assert "from its own replica" in violation(run(text, (6, follows("a", "b"))))
+
+
+def test_a_replaced_primary_is_demoted_although_its_successor_follows_it() -> None:
+    """Sentinel's last INFO of b is from before 18 s, so it still takes b for a primary."""
+    text = f"""
+        nodes a b
+        config b: replicaof {{a}}
+        {SYNC}
+        sentinels s
+        monitor m a quorum 1 down-after 3s failover-timeout 5s
+        load w to a from 19s until 20s mix none
+        at 2s kill a
+        at 11s start a
+        at 18s b: REPLICAOF {{a}}
+        at 19s b: CLIENT PAUSE 3500 WRITE
+        end 25s
+    """
+    assert causes(run(text)) == {Cause.TWO_PRIMARIES}
+
+
+def test_keys_that_move_to_a_replaced_primary_are_lost_but_must_not_be_deleted() -> None:
+    text = """
+        cluster {a1} {b1,b2} {c1}
+        config *: cluster-node-timeout 5000
+        load w to slot 0 from 3s until 4s mix none
+        at 5s partition b2 from {a1,b1,c1}
+        at 5100ms b2: CLUSTER FAILOVER TAKEOVER
+        at 5500ms reshard 0 to b1 steps 4
+        at 7s heal
+        end 10s
+    """
+    assert causes(run(text)) == {Cause.TWO_PRIMARIES}
+    assert "a1 deleted them" in violation(run(text, (5.3, deletes("a1"))))
 
 
 def test_a_primary_of_another_shard_is_not_a_second_primary() -> None:

@@ -94,6 +94,8 @@ class LossAnalysis:
         for period in (*current, fate.period.demotion.followed):
             if period is not None and (verdict := self.missing_on(period)):
                 return verdict
+        if verdict := self._judge_cycle(fate.period):
+            return verdict
         node = self._copies.of[fate.period.node].node
         if node.ended_us < fate.period.start.time_us or not node.ended_us:
             return Verdict.violation(f"{node.name} has not exited, but no server has the writes")
@@ -102,6 +104,22 @@ class LossAnalysis:
             f"{node.name} went down at {seconds(node.ended_us)} ({node.end}), "
             "and no file has the writes",
         )
+
+    def _judge_cycle(self, holder: PrimaryPeriod) -> Verdict | None:
+        """Return why a primary has copied one of its own replicas, or None if it has not.
+
+        The two then replicate from each other. No new period begins, since neither is a primary.
+        """
+        overwrite = holder.writes.overwrites.get(self._write)
+        if overwrite is None or overwrite.node != holder.node:
+            return None
+        synced_at = seconds(overwrite.time_us)
+        why = f"{holder.node} completed a full sync from its own replica at {synced_at}"
+        if overwrite.replicaof is not None:
+            return Verdict(Cause.ORDERED, f"{overwrite.replicaof}; {why}")
+        if holder.was_replaced():
+            return Verdict(Cause.TWO_PRIMARIES, f"{holder.node} had been replaced; {why}")
+        return Verdict.violation(f"{why}, which no failover had chosen")
 
     def _judge_never_executed(self) -> Verdict:
         node = self._copies.of[self._acknowledgement.node].node

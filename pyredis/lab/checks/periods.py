@@ -128,3 +128,11 @@ class PrimaryPeriod:
     def before_restarts(self) -> PrimaryPeriod:
         """Return the period in which this server became a primary, ignoring later restarts."""
         return next(each for each in self.lineage() if each.start.kind is not StartKind.RESTART)
+
+    def was_replaced(self) -> bool:
+        """Return whether a failover has replaced this primary, before or after a restart."""
+        if any(child.start.is_failover for child in self.children):
+            return True
+        if self.start.kind is StartKind.RESTART and self.parent is not None:
+            return self.parent.was_replaced()
+        return False

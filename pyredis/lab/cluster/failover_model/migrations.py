@@ -8,12 +8,14 @@ involved, and the slot is not open there.
 The move of a slot is not atomic with a failover or a restart. From such an event during a move
 until the slot has settled, the slot may be separated from its keys (``Cause.INTERRUPTED_MOVE``).
 The same holds after an operator has assigned the slot to a node without its keys. Without
-``keep-keys``, a late claim of the source can also make the target delete the keys.
+``keep-keys``, a late claim of the source can also make the target delete the keys. And if the target
+does not know yet that it has been replaced, it loses the keys like any other write.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import permutations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import events, slots
@@ -70,7 +72,17 @@ class ClientSlot:
         is_migrated = is_sent and self._is_open_on(primary)
         if self._is_owned_by(primary) and not is_migrated:
             return None  # An owner deletes a key only after MIGRATE has sent it.
+        if is_migrated and self.separation is None:
+            return self._judge_target(primary)
         return self.separation
+
+    def _judge_target(self, source: SimClusterNode) -> Verdict | None:
+        """Return a verdict if MIGRATE has just sent the ledger to one of two rival primaries."""
+        for target, rival in permutations(self._primaries(), 2):
+            if self._has_ledger(target) and _shard(target) == _shard(rival) != _shard(source):
+                why = f"{source.name} moved them to {target.name}"
+                return Verdict(Cause.TWO_PRIMARIES, f"{why}, while {rival.name} was a primary too")
+        return None
 
     def _has_lost_import(self, node: SimClusterNode) -> bool:
         """Return whether a node without ``keep-keys`` has just lost the slot after importing it."""
