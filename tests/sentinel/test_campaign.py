@@ -321,3 +321,32 @@ def test_a_sentinel_that_monitors_a_replaced_primary_is_corrected_only_by_one_th
     """)
     outcome = Runner(SENTINELS).run(scenario, 1)
     assert outcome.succeeded, outcome.violations[0]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("address", "restarts", "primary"),
+    [("ip6", "st", "a"), ("ip6", "s", "b"), ("ip6", "", "b"), ("host", "st", "b")],
+)
+def test_sentinels_connect_two_addresses_of_the_primary_only_while_it_runs(
+    address: str, restarts: str, primary: str
+) -> None:
+    """With an IPv4 and an IPv6 address, Redis 8.8 stays down even without a restart."""
+    steps = "\n".join(f"at 12100ms restart {name}" for name in restarts)
+    scenario = parse_scenario(f"""
+        nodes a b
+        config b: replicaof {{a}}
+        config *: repl-diskless-sync-delay 0
+        sentinels s t
+        config s: sentinel monitor m {{a.ip}} {{a.port}} 2
+        config t: sentinel monitor m {{a.{address}}} {{a.port}} 2
+        config sentinels: sentinel down-after-milliseconds m 1000
+        config sentinels: sentinel failover-timeout m 1000
+        at 12s kill a
+        {steps}
+        expect primary m == {primary}
+        expect checks of liveness {"> 0" if primary == "b" else "== 0"}
+        end 60s
+    """)
+    outcome = Runner(SENTINELS).run(scenario, 1)
+    assert outcome.succeeded, outcome.violations[0]

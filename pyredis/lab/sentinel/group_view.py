@@ -130,6 +130,24 @@ class GroupView(NamedTuple):
         }
         return lost if lost != latest else {}
 
+    def can_name_primary(self, failed_us: int) -> bool:
+        """Return whether a majority understands some Sentinel's address of the failed primary.
+
+        A vote request names the primary by its address. Only a running server can show that an IPv4
+        and an IPv6 address are both its own, so a Sentinel that has started after ``failed_us``
+        cannot know that. In Redis, no Sentinel ever knows it.
+        """
+        uses_ipv6 = {node: ":" in group.primary.host for node, group in self.groups.items()}
+        for is_ipv6 in set(uses_ipv6.values()):
+            voters = {
+                node: group
+                for node, group in self.groups.items()
+                if uses_ipv6[node] == is_ipv6 or self.record.watched_us[node.name] < failed_us
+            }
+            if self._replace(groups=voters).has_majority:
+                return True
+        return False
+
     def is_divided(self) -> bool:
         """Return whether an operator has left these Sentinels in parts that cannot find each other.
 

@@ -254,7 +254,7 @@ class GroupLiveness:
         if primary in view.nodes:
             return primary.engine.role == "master" or self._can_replace_demoted(view, replicas)
         failed_us = since_us if primary is None else primary.fault_free_us
-        return self._can_promote(view, replicas, failed_us)
+        return view.can_name_primary(failed_us) and self._can_promote(view, replicas, failed_us)
 
     def _cannot_find(self, view: GroupView, node: SimSentinelNode, server: SimDataNode) -> bool:
         """Return whether a Sentinel has had no chance to know a server at its present address.
