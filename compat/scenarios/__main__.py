@@ -13,8 +13,10 @@ from __future__ import annotations
 
 import argparse
 import sys
+from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor, as_completed
 from fnmatch import fnmatch
+from functools import partial
 from pathlib import Path
 
 from compat.scenarios import recording
@@ -24,6 +26,10 @@ from compat.scenarios.measure import Run, sample_pyredis, sample_redis, sample_s
 from compat.scenarios.recording import Recorded
 from compat.scenarios.verdict import differences, step_differences, typical
 from pyredis.lab.simulator import reduced_gc
+from pyredis.tools.lab.arguments import positive_int
+
+_JOBS = 2
+_REDIS_JOBS = 8  # Redis needs little CPU time.
 
 
 def record(chosen: list[Case], is_fresh: bool, jobs: int) -> None:
@@ -47,19 +53,32 @@ def record(chosen: list[Case], is_fresh: bool, jobs: int) -> None:
     recording.save(kept)
 
 
+def sample_ours(chosen: list[Case], options: argparse.Namespace) -> Iterator[list[Run]]:
+    """Yield the runs of pyredis for each scenario, in order, and run several at a time."""
+    with ProcessPoolExecutor(options.jobs or _JOBS) as pool:
+        yield from pool.map(partial(_sample, options), chosen)
+
+
+def _sample(options: argparse.Namespace, case: Case) -> list[Run]:
+    sample = sample_pyredis if options.real else sample_simulator
+    with reduced_gc():
+        return sample(case.text, with_steps=case.has_steps, extensions=options.extensions)
+
+
 def compare(chosen: list[Case], recorded: dict[str, Recorded], options: argparse.Namespace) -> bool:
     """Print a line for each scenario, and the totals. Return whether all is as expected."""
-    agreed = compared = unexpected = 0
+    agreed = unexpected = 0
     side = "pyredis" if options.real else "simulator"
-    sample_ours = sample_pyredis if options.real else sample_simulator
     print(f"{'':38}{f'{side}: promoted, outage, lost':>36}{'Redis':>36}")
+    compared = []
     for case in chosen:
         name, text, obstacle = case
         if obstacle or name not in recorded or recorded[name].text != text:
             print(f"{name:38}not compared: {obstacle or 'it needs --record'}")
             unexpected += not obstacle
-            continue
-        ours = sample_ours(text, with_steps=case.has_steps, extensions=options.extensions)
+        else:
+            compared.append(case)
+    for (name, _, _), ours in zip(compared, sample_ours(compared, options), strict=True):
         theirs = recorded[name].runs
         found = differences(ours, theirs)
         verdict = f"  DIFFERS: {', '.join(found)}" if found else ""
@@ -74,10 +93,9 @@ def compare(chosen: list[Case], recorded: dict[str, Recorded], options: argparse
         for label, runs in ((side, ours), ("Redis", theirs)) if options.verbose else ():
             print(f"    {label}: {'; '.join(' '.join(shown(run).split()) for run in runs)}")
             print(f"        median steps: {typical(runs).steps}")
-        compared += 1
         agreed += not found
         unexpected += bool(found) and name not in KNOWN
-    print(f"{agreed} of {compared} scenarios agree")
+    print(f"{agreed} of {len(compared)} scenarios agree")
     return not unexpected
 
 
@@ -95,7 +113,7 @@ def main() -> int:
     add("names", nargs="*", default=["*"], help="patterns of names, or files that end in .txt")
     add("--record", action="store_true", help="update the recording instead of comparing")
     add("--fresh", action="store_true", help="with --record: also repeat what is recorded")
-    add("--jobs", type=int, default=8, help="with --record: scenarios at a time (default: 8)")
+    add("--jobs", type=positive_int, help="scenarios at a time (default: 2; with --record: 8)")
     add("--real", action="store_true", help="run pyredis as real processes, not in the simulator")
     add("--extensions", default="none", help="pyredis' ha-extensions (default: none)")
     add("-v", "--verbose", action="store_true", help="print every run")
@@ -105,15 +123,14 @@ def main() -> int:
     if not chosen and (options.record or not files):
         parser.error("no scenario has such a name")
     if options.record:
-        record(chosen, options.fresh, options.jobs)
+        record(chosen, options.fresh, options.jobs or _REDIS_JOBS)
         return 0
     recorded = recording.load()
     for case in (make_case(name, Path(name).read_text("utf-8")) for name in files):
         chosen.append(case)
         if not case.obstacle:
             recorded[case.name] = Recorded(case.text, sample_redis(case.text, with_steps=True))
-    with reduced_gc():
-        return 0 if compare(chosen, recorded, options) else 1
+    return 0 if compare(chosen, recorded, options) else 1
 
 
 if __name__ == "__main__":
