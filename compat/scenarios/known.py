@@ -19,6 +19,11 @@ KNOWN: dict[str, str] = {
     "histories/deposed-primary": "the partition begins when a PING is due, and the client asks "
     "at 9.5 s, just when a promotion after the later PING is confirmed. Redis' outages range from "
     "5 s to 8 s; the simulator's is 5 s, or 8 s if the partition begins 100 ms later",
+    "hazards/isolated-restart": "a proxy accepts connections during a partition, so the restarted "
+    "node pings at once, and stops serving after 5 s. If its connection attempts are dropped, as "
+    "in the simulator, Redis and pyredis both stop after 7.5 s",
+    "hazards/lost-election": "chance decides whether the Sentinel that reaches the replicas leads "
+    "the last election of the run. It does in 15 of 30 runs of Redis, and 9 of 30 of the simulator",
     "resharding": "the source is killed 20 ms after the migration begins; by then the simulator "
     "has moved the client's slot, which is down only from FAIL to the election, and real processes "
     "have not, so that it is down from the kill",
