@@ -70,7 +70,9 @@ def map_seeds(function: Callable[[int], T], seeds: Sequence[int], jobs: int) -> 
         return
     from concurrent.futures import ProcessPoolExecutor  # imports all of multiprocessing
 
-    with ProcessPoolExecutor(jobs) as pool:
+    from pyredis.base.system.interpreter import safe_path
+
+    with safe_path(), ProcessPoolExecutor(jobs) as pool:
         try:
             yield from pool.map(function, seeds, chunksize=min(_BATCH, len(seeds) // jobs + 1))
         finally:

@@ -10,10 +10,10 @@ Failover therefore works even if the primary is killed in the first second.
 from __future__ import annotations
 
 import hashlib
-import sys
 from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
+from pyredis.base.system.interpreter import python_command
 from pyredis.local.ports import HOST
 from pyredis.protocol.client.blocking import Target
 from pyredis.protocol.nodes import InitialNode, nodes_conf
@@ -21,8 +21,8 @@ from pyredis.protocol.nodes import InitialNode, nodes_conf
 Program = tuple[str, ...]
 """The start of a command line that takes the arguments of redis-server or redis-sentinel."""
 
-PYREDIS: Final[Program] = (sys.executable, "-m", "pyredis")
-PYREDIS_SENTINEL: Final[Program] = (sys.executable, "-m", "pyredis.sentinel")
+PYREDIS: Final[Program] = python_command("-m", "pyredis")
+PYREDIS_SENTINEL: Final[Program] = python_command("-m", "pyredis.sentinel")
 REDIS: Final[Program] = ("redis-server",)
 REDIS_SENTINEL: Final[Program] = ("redis-sentinel",)
 

@@ -12,13 +12,13 @@ import shutil
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from enum import StrEnum
 from pathlib import Path
 from typing import Any, Final, Self
 
-import pyredis
 from pyredis.base.system import linux, processes
+from pyredis.base.system.interpreter import child_environment
 from pyredis.config.kinds import encode, quoted
 from pyredis.local.layout import PYREDIS, NodeSpec, Program
 from pyredis.local.ports import HOST, free_port
@@ -480,10 +480,3 @@ class Member(Process):
         """
         self.node = self.node._replace(program=program)
         self.command = [*program, str(self.config_path)]
-
-
-def child_environment(variables: Mapping[str, str]) -> dict[str, str]:
-    """Return our environment with more variables. A child imports this very copy of pyredis."""
-    inherited = os.environ.get("PYTHONPATH", "").split(os.pathsep)
-    paths = [os.path.dirname(os.path.dirname(pyredis.__file__)), *filter(None, inherited)]
-    return {**os.environ, "PYTHONPATH": os.pathsep.join(map(os.path.abspath, paths)), **variables}

@@ -16,13 +16,13 @@ import json
 import re
 import secrets
 import socket
-import sys
 import threading
 import time
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
+from pyredis.base.system.interpreter import python_command
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.testbed.routes import Routes
 
@@ -78,7 +78,7 @@ class Directory:
 
 def probed(name: str) -> tuple[str, ...]:
     """Return the program that runs pyredis with a probe. It needs the hub's ``environment``."""
-    return (sys.executable, "-m", "pyredis.testbed.probe", name)
+    return python_command("-m", "pyredis.testbed.probe", name)
 
 
 class Hub:

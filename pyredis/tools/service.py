@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 
 from pyredis.base.quorum import majority
 from pyredis.base.system import files, processes
+from pyredis.base.system.interpreter import python_command
 from pyredis.cluster.server.secret import from_password
 from pyredis.persistence.aof import position
 from pyredis.persistence.aof.manifest import SUFFIX, ManifestError
@@ -459,7 +460,7 @@ def start(settings: Settings, options: Sequence[str]) -> int:
         raise ToolError(cause(error, os.getcwd())) from error
     except ManifestError as error:
         raise ToolError(str(error)) from error
-    processes.restart(["-P", "-m", module, str(path), *options])
+    processes.restart(python_command("-m", module, str(path), *options))
 
 
 def _configure_sentinel(settings: Settings) -> Path:

@@ -31,6 +31,13 @@ LONG_FUNCTIONS = {
     "pyredis/persistence/rdb/reader.py": {"_fill_run"},  # the same, for every key of a file
 }
 
+NAMES_THE_INTERPRETER = {
+    "pyredis/base/system/interpreter.py",
+    "pyredis/base/system/processes.py",  # recognizes it in a command line
+    "pyredis/base/system/console.py",  # repeats the user's own command line
+    "pyredis/server/process/host.py",  # the same, for DEBUG RESTART
+}
+
 # The shell (the I/O layer): modules that may access the operating system. The rest is the core.
 SHELL = {
     "pyredis/__main__.py",
@@ -174,6 +181,8 @@ def broken_rules(name: str, text: str) -> Iterator[str]:
         yield "sentinel and cluster are imported from pyredis"
     if not name.startswith(PLATFORM_SPECIFIC) and (used := platform_dependencies(tree)):
         yield f"use pyredis.base.system, which works on every system: {sorted(used)}"
+    if "sys.executable" in text and name not in NAMES_THE_INTERPRETER:
+        yield "start Python with python_command, which keeps the current folder out of sys.path"
     if name in SHELL or name.startswith(SHELL_FOLDERS):
         return
     if used := top_level & FORBIDDEN_IMPORTS | imported & SHELL_IMPORTS:
@@ -196,6 +205,7 @@ def broken_rules(name: str, text: str) -> Iterator[str]:
         ("(a, b)[self.is_up]", "indexed by a condition"),
         ("import sentinel.rules", "imported from pyredis"),
         ("import fcntl", "use pyredis.base.system"),
+        ("run([sys.executable])", "python_command"),
         ("import socket", "the core imports"),
         ("from pyredis import local", "the core imports"),
         ("time.monotonic()", "reads a clock"),

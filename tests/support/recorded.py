@@ -28,9 +28,9 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
 
+from pyredis.base.system.interpreter import child_environment
 from pyredis.local import wait_until
 from pyredis.local.ports import free_cluster_port
-from pyredis.local.process import child_environment
 from pyredis.protocol.client.info import parse_info
 from tests.support import ReplyError, WireClient, recorder
 from tests.support.recorder import POLL_S, Files, Record, Recording

@@ -88,8 +88,8 @@ def test_prompt(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @UNIX
 def test_service(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
-    def restart(arguments: list[str]) -> None:
-        print("python", *arguments)
+    def restart(command: tuple[str, ...]) -> None:
+        print("python", *command[1:])
         raise SystemExit(0)
 
     def export(**variables: str) -> None:

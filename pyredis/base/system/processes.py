@@ -65,19 +65,22 @@ def terminate(process: Popen[bytes]) -> None:
     process.terminate()
 
 
-def restart(arguments: Sequence[str]) -> NoReturn:
+def restart(command: Sequence[str]) -> NoReturn:
     """Replace this process with a new Python. On Windows, that has a new process ID."""
     if sys.platform == "win32":
-        spawn([sys.executable, *arguments])  # ``execv`` would not quote the arguments
+        spawn(command)  # ``execv`` would not quote the arguments
         os._exit(0)
-    os.execv(sys.executable, [sys.executable, *arguments])
+    os.execv(command[0], list(command))
 
 
-def start_detached(command: Sequence[str], errors: IO[bytes]) -> Popen[bytes]:
-    """Start a process that outlives this one and its terminal. Its errors go to a file."""
+def start_detached(command: Sequence[str], errors: IO[bytes], **options: Any) -> Popen[bytes]:
+    """Start a process that outlives this one and its terminal. Its errors go to a file.
+
+    ``options`` are those of ``spawn``. Raises OSError.
+    """
     import subprocess
 
-    options: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL}
+    options |= {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL}
     if sys.platform == "win32":
         # With a hidden console of its own, its children open no windows.
         options["creationflags"] = subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GROUP

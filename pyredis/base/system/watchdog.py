@@ -34,9 +34,11 @@ class Watchdog:
         """Start the watchdog, which will remove ``folder`` at the end."""
         import subprocess  # The script starts faster without it.
 
+        from pyredis.base.system.interpreter import python_command
+
         variable = _MARKER_PREFIX + os.urandom(8).hex().upper()
         self.marker = {variable: "1"}
-        command = [sys.executable, "-I", "-S", __file__, os.fspath(folder), variable]
+        command = python_command("-I", "-S", __file__, os.fspath(folder), variable)
         pipe = subprocess.PIPE
         if sys.platform == "win32":
             from pyredis.base.system import win32

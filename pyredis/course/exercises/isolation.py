@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from pyredis.base.system import limits as system_limits
+from pyredis.base.system.interpreter import python_command
 from pyredis.base.system.pipes import open_pipes
 from pyredis.base.system.processes import spawn
 from pyredis.course.exercises import submission
@@ -159,7 +160,7 @@ def isolated(
     needed = {name: os.environ[name] for name in _VARIABLES if name in os.environ}
     with tempfile.TemporaryDirectory(prefix="pyredis-grade-", ignore_cleanup_errors=True) as folder:
         process = spawn(
-            [sys.executable, "-P", "-S", "-B", submission.__file__],
+            python_command("-S", "-B", submission.__file__),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
@@ -178,7 +179,7 @@ def limited_steps(work: Callable[[], Iterator[T]], limits: Limits) -> Iterator[T
     This is for the grader's own code, which is trusted and can be pickled. Each item may take the
     CPU time of ``limits``. If the child exceeds a limit, the items just end.
     """
-    command = [sys.executable, "-P", "-c", f"from {__name__} import _send_steps; _send_steps()"]
+    command = python_command("-c", f"from {__name__} import _send_steps; _send_steps()")
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
         # A child that is ended at a limit cannot remove its temporary files.
         variables = {**os.environ, "PYTHONPATH": os.pathsep.join(sys.path), "TMPDIR": folder}

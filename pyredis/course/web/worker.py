@@ -16,6 +16,7 @@ import sys
 from contextlib import suppress
 from typing import Final
 
+from pyredis.base.system.interpreter import child_environment, python_command
 from pyredis.base.system.limits import ended_after
 from pyredis.course.web.api import with_course
 from pyredis.lab.simulator import reduced_gc
@@ -42,9 +43,9 @@ class Worker:
         self._stop()
 
     def _spawn(self) -> subprocess.Popen[bytes]:
-        # With -P, a file in the current directory cannot take the place of a module.
-        command = [sys.executable, "-P", "-m", __name__, str(self._limit_s)]
-        return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        command = python_command("-m", __name__, str(self._limit_s))
+        pipe = subprocess.PIPE
+        return subprocess.Popen(command, stdin=pipe, stdout=pipe, env=child_environment({}))
 
     def _stop(self) -> None:
         with suppress(OSError), self._child:  # closing a pipe fails if a request is unsent

@@ -179,4 +179,4 @@ class ProcessHost(Host):
         sys.stdout.flush()
         sys.stderr.flush()
         os.chdir(self._home)
-        processes.restart(sys.orig_argv[1:])
+        processes.restart([sys.executable, *sys.orig_argv[1:]])

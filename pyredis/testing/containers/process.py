@@ -8,15 +8,14 @@ from __future__ import annotations
 
 import secrets
 import subprocess
-import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from pyredis import local
+from pyredis.base.system.interpreter import child_environment, python_command
 from pyredis.base.system.watchdog import Watchdog
-from pyredis.local.process import child_environment
 from pyredis.protocol.client.blocking import Target, is_listening
 from pyredis.testing.containers.image import DATA, Mounts, Volume, split_command
 from pyredis.testing.errors import UsageError
@@ -132,7 +131,7 @@ class ContainerProcess:
         for word in arguments:
             words.append(self._on_host(words[-1], word))
         ended = subprocess.run(
-            [sys.executable, "-m", "pyredis.tools.cli", "cli", *words],
+            python_command("-m", "pyredis.tools.cli", "cli", *words),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

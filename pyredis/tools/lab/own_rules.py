@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from pyredis.base.system.interpreter import python_command
 from pyredis.tools.lab.arguments import LabError
 
 
@@ -34,6 +35,6 @@ def own_functions(path: Path, *, reports_calls: bool) -> Iterator[None]:
         print(f"Calls to {path.name}: {counts}", file=sys.stderr)
 
 
-def server_command(path: Path) -> list[str]:
+def server_command(path: Path) -> tuple[str, ...]:
     """Return the command that starts a real server with the functions in a file."""
-    return [sys.executable, "-m", "pyredis.course.exercises.server", str(path.resolve())]
+    return python_command("-m", "pyredis.course.exercises.server", str(path.resolve()))

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from pyredis.base.starting import importing
+from pyredis.base.system.interpreter import child_environment, python_command
 from pyredis.base.system.processes import start_detached
 from pyredis.lab.scenario.actions import ACTION_TYPES, BY_VERB
 from pyredis.lab.scenario.actions.base import NodeAction
@@ -279,9 +280,9 @@ def _on_free_ports(group: Description) -> Description:
 def _start_in_background(words: Sequence[str]) -> None:
     """Run the same command in a process of its own, and wait until its group is ready."""
     home = control.new_control_folder()
-    command = [sys.executable, "-m", "pyredis.tools.cli", "up", *words, "--home", str(home)]
+    command = python_command("-m", "pyredis.tools.cli", "up", *words, "--home", str(home))
     with tempfile.TemporaryFile() as errors:
-        process = start_detached(command, errors)
+        process = start_detached(command, errors, env=child_environment({}))
 
         def is_ready() -> bool:
             if process.poll() is not None:
