@@ -240,12 +240,10 @@ class NodeFault(CheckedFault):
         if len(self.hits) >= (self.trigger.get("times") or 1):
             self.fire()
 
-    def problem(self) -> BaseException | None:
+    def problem(self) -> BaseException:
         """Return the exception that fails the test, for a fault that is still pending."""
         if self.failure is not None:
             return self.failure
-        if self.kind in (Kind.REFUSE, Kind.IGNORE) and any(node.ports for node in self.nodes):
-            return None  # the kernel does not report the attempts that it turns away
         if self.kind is Kind.DROP_ALL:
             why = "no client was connected"
         elif self.seen:
@@ -481,6 +479,7 @@ class Faults:
         """Let attempts to connect time out, as behind a firewall; see ``refuse_connections``.
 
         This fills the port's queue of connections. Windows then refuses further attempts instead.
+        Attempts also time out while the server is down, as if its host had vanished.
 
         Args:
             optional: Do not fail the test if no client tries to connect.

@@ -356,12 +356,17 @@ class InProcessNode:
 
     def _update_port(self) -> None:
         for port in self.ports:
-            if not (self.is_up or self._keeps_listening) or self.armed_of(Kind.REFUSE):
-                port.set_mode("refuse")
-            elif self.armed_of(Kind.IGNORE):
+            if self.armed_of(Kind.IGNORE):  # A firewall hides whether the server is up.
                 port.set_mode("ignore")
+            elif not (self.is_up or self._keeps_listening) or self.armed_of(Kind.REFUSE):
+                port.set_mode("refuse")
             else:
                 port.set_mode("accept")
+        if self.ports:
+            # The kernel does not report the attempts that it turns away, so these faults may have
+            # had their effect without firing.
+            for fault in self.armed_of(Kind.REFUSE, Kind.IGNORE):
+                fault.dismiss()
 
     def _refuse_port_change(self) -> None:
         if self.ports:
@@ -384,10 +389,10 @@ class InProcessNode:
         obstacles = self.armed_of(Kind.REFUSE, Kind.IGNORE) if is_client else []
         for fault in obstacles:
             fault.fire()
-        if not self.is_up or any(each.kind is Kind.REFUSE for each in obstacles):
-            raise ConnectionRefusedError(errno.ECONNREFUSED, error_text(errno.ECONNREFUSED))
-        if obstacles:
+        if any(each.kind is Kind.IGNORE for each in obstacles):
             raise TimeoutError("timed out")
+        if obstacles or not self.is_up:
+            raise ConnectionRefusedError(errno.ECONNREFUSED, error_text(errno.ECONNREFUSED))
         if address is None:
             # CLIENT KILL needs distinct addresses. These ports are below the ephemeral range.
             self._connections += 1

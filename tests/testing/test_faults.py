@@ -374,6 +374,24 @@ def test_a_connect_times_out(server: Server, client: redis.Redis) -> None:
     assert server.client(retry=None).ping()
 
 
+@pytest.mark.unix("Windows refuses a connection when the queue is full")
+def test_a_connect_to_a_vanished_host_times_out(server: Server) -> None:
+    with server.faults.ignore_connections():
+        server.kill()
+        with pytest.raises(TimeoutError):
+            socket.create_connection((server.host, server.port), 0.01)
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection((server.host, server.port))
+
+
+@pytest.mark.parametrize("method", ["refuse_connections", "ignore_connections"])
+def test_a_fault_of_the_port_may_last_until_the_server_closes(method: str) -> None:
+    with Server() as server:
+        getattr(server.faults, method)()
+        with pytest.raises((ConnectionRefusedError, TimeoutError)):
+            socket.create_connection((server.host, server.port), 0.01)
+
+
 def test_a_reply_is_lost_with_tls() -> None:
     with Server(tls=True) as server, server.faults.lose_next_reply():
         client = server.client(retry=Retry(NoBackoff(), 1))
