@@ -145,7 +145,7 @@ def test_a_wrong_directory_is_noticed(capsys: pytest.CaptureFixture[str]) -> Non
 @pytest.mark.slow
 def test_a_damaged_file_gets_advice(start: Start, tmp_path: Path) -> None:
     create("a/dump.rdb")
-    with pytest.raises(AssertionError, match="pyredis check-aof or check-rdb"):
+    with pytest.raises(AssertionError, match="pyredis check-aof or pyredis rdb"):
         start(f"--keep={tmp_path / 'a'}", "--appendonly", "no")
 
 

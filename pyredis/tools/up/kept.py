@@ -153,7 +153,7 @@ def advice_on_damage(folder: Path) -> str:
     """Return what to do if a server cannot load its data."""
     return (
         f"If a file in {folder} is damaged or missing, copy that directory first. Then examine the "
-        "file with pyredis check-aof or check-rdb, or give --keep a new directory with a backup."
+        "file with pyredis check-aof or pyredis rdb, or give --keep a new directory with a backup."
     )
 
 
