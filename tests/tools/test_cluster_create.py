@@ -57,8 +57,8 @@ def test_plans() -> None:
     assert moves(Request(), a=halves["a"], b=halves["b"]) == []
     assert moves(Request("b", span(8190, 8195)), **halves) == ["a>b 8190-8191"]
     assert moves(Request("c", amount=4), **halves) == ["a>c 0-1", "b>c 8192-8193"]
-    assert moves(Request("c", amount=4, source="b"), **halves) == ["b>c 8192-8195"]
-    assert moves(Request("c", ALL, source="a"), **halves) == ["a>c 0-8191"]
+    assert moves(Request("c", amount=4, sources=("b",)), **halves) == ["b>c 8192-8195"]
+    assert moves(Request("c", ALL, sources=("a",)), **halves) == ["a>c 0-8191"]
     with pytest.raises(ToolError, match="the sources have 8192"):
         moves(Request("a", amount=9000), **halves)
 

@@ -3,16 +3,22 @@
 from __future__ import annotations
 
 import contextlib
+import io
 import itertools
 import shlex
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from subprocess import PIPE
+from typing import IO
 
 import pytest
 
 from compat.environments import installed_reference
 from pyredis import local, testing
+from pyredis.base.system.interpreter import python_command
+from pyredis.cluster.model.slots import parse
 from pyredis.local.cluster import is_converged
 from pyredis.tools import cli
 from pyredis.tools.cluster.views import query_view
@@ -133,3 +139,53 @@ def test_cluster_grows_and_shrinks(succeed: Callable[[str], bytes]) -> None:
         assert slots_of(nodes) == ["2-5460", "0-1 5461-10922", "10923-16383", ""]
         succeed(f"--cluster del-node {first} {new_id}")
         assert new_id.encode() not in nodes[0].call("CLUSTER", "NODES")
+
+
+@pytest.mark.usefixtures("reference_server")
+@pytest.mark.linux("the writer of a pipe asks how much of it is unread")
+@pytest.mark.parametrize("program", ["pyredis", "redis"])
+def test_reshard_asks_for_what_its_options_omit(program: str) -> None:
+    command = python_command("-m", "pyredis", "cli")
+    if program == "redis":
+        command = (str(Path(installed_reference()).with_name("redis-cli")),)
+    with local.LocalCluster([(local.PYREDIS,)] * 3) as cluster:
+        nodes = cluster.members
+        a, b, c = (node.call("CLUSTER", "MYID").decode() for node in nodes)
+
+        def counts() -> list[int]:
+            return [parse(ranges).bit_count() for ranges in slots_of(nodes)]
+
+        def gains(options: str, answers: str) -> list[int]:
+            """Return the sign of each node's change. The programs round the shares differently."""
+            before = counts()
+            words = [*command, "--cluster", "reshard", nodes[0].target.name, *options.split()]
+            with subprocess.Popen(words, stdin=PIPE, stdout=PIPE, bufsize=0) as process:
+                for answer in answers.split():
+                    # redis-cli takes all input that has arrived for one answer.
+                    process.stdin.write(f"{answer}\n".encode())
+                    local.wait_until(lambda: not unread_bytes(process.stdin))
+                process.communicate()
+            return [(new > old) - (new < old) for old, new in zip(before, counts(), strict=True)]
+
+        assert gains("", f"many 6 {b} all no") == [0, 0, 0]
+        assert gains("", f"6 {b} all yes") == [-1, 1, -1]
+        assert gains("--cluster-slots 6", f"{a} {b} done yes") == [1, -1, 0]
+        assert gains(f"--cluster-from {a},{b} --cluster-to {c}", "12 yes") == [-1, -1, 1]
+
+
+def unread_bytes(pipe: IO[bytes]) -> int:
+    import fcntl
+    import termios
+
+    return int.from_bytes(fcntl.ioctl(pipe, termios.FIONREAD, bytes(4)), sys.byteorder)
+
+
+def test_reshard_ends_with_its_input(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr("sys.stdin", io.StringIO("\n0\n16385\n"))
+    words = "--cluster reshard 127.0.0.1:1 --cluster-from all --cluster-to a".split()
+    assert cli.main(words, "redis-cli") == 1
+    output = capsys.readouterr()
+    assert output.out.count("Number of slots") == 4
+    assert "no slot was moved" in output.err

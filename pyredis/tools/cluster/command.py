@@ -175,6 +175,6 @@ def _reshard(parser: argparse.ArgumentParser, options: argparse.Namespace) -> in
         target=address_of(options, options.to),
         slots=options.slots,
         amount=options.count or 0,
-        source=address_of(options, options.source),
+        sources=(address_of(options, options.source),) if options.source else (),
     )
     return reshard(entry, request, options.timeout, yes=options.yes)

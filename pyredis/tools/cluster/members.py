@@ -61,8 +61,9 @@ def add_node(
         _introduce(inspector, client, own, ip, timeout_s)
         if source:
             _follow(inspector, client, own, source, timeout_s)
-    advice = " Give it some with reshard --balance." if as_primary else ""
-    print(f"{new.name} is {role}.{advice}")
+    print(f"{new.name} is {role}.")
+    if as_primary:
+        print(f"To give it some: pyredis cluster reshard {new.name} --balance")
     return 0
 
 

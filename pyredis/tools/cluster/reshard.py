@@ -31,8 +31,8 @@ class Request(NamedTuple):
 
     target: str = ""
     slots: int = 0  # a bitmap
-    amount: int = 0  # instead of ``slots``: this many, from ``source`` or the largest primaries
-    source: str = ""
+    amount: int = 0  # instead of ``slots``: this many, from the largest of the sources
+    sources: tuple[str, ...] = ()  # all primaries if empty
     fills_empty: bool = True  # whether balancing includes the primaries without slots
 
 
@@ -49,7 +49,9 @@ def plan(primaries: Sequence[Line], request: Request) -> list[Move]:
     if not request.target:
         return _balance([node for node in primaries if node.slots or request.fills_empty])
     target = next(node for node in primaries if node.id == request.target)
-    sources = [node for node in primaries if node is not target and request.source in ("", node.id)]
+    sources = [node for node in primaries if node is not target]
+    if request.sources:
+        sources = [node for node in sources if node.id in request.sources]
     slots = request.slots or _take(sources, request.amount)
     return [Move(node, target, node.slots & slots) for node in sources if node.slots & slots]
 
@@ -93,7 +95,7 @@ def reshard(entry: Target, request: Request, timeout_s: float, *, yes: bool) -> 
     with contextlib.closing(Inspector(entry)) as inspector:
         request = request._replace(
             target=_primary_id(inspector, request.target),
-            source=_primary_id(inspector, request.source),
+            sources=tuple(_primary_id(inspector, name) for name in request.sources),
         )
         if not _prepare(inspector, timeout_s, yes=yes):
             return 1
@@ -105,9 +107,10 @@ def reshard(entry: Target, request: Request, timeout_s: float, *, yes: bool) -> 
         print(format_table([("slots", "from", "to"), *rows], "<<<"))
         total = sum(move.slots.bit_count() for move in moves)
         if request.amount:
-            # Repeating --count would move that many slots more.
+            # Repeating the request would move that many slots more.
             ranges = describe(sum(move.slots for move in moves)).replace(" ", ",")
-            print(f"To resume after an interruption, replace --count with --slots {ranges}")
+            words = f"{entry.name} --to {moves[0].target.address} --slots {ranges}"
+            print(f"To resume after an interruption: pyredis cluster reshard {words}")
         if not confirm(f"Move {total} slots?", yes=yes):
             return 1
         # A node that has just joined refuses keys until its rejoin delay is over.

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import sys
 from contextlib import closing
 from typing import Final
 
@@ -60,14 +61,10 @@ def _parser(program: str, command: str) -> argparse.ArgumentParser:
         case "del-node":
             add("id", metavar="ID")
         case "reshard":
-            add(
-                "--cluster-from",
-                required=True,
-                metavar="ID",
-                help="the primary to take slots from, or all",
-            )
-            add("--cluster-to", required=True, metavar="ID")
-            add("--cluster-slots", required=True, type=_count, metavar="N")
+            parser.epilog = "The program asks for the values of missing options."
+            add("--cluster-from", metavar="ID,ID", help="the primaries to take slots from, or all")
+            add("--cluster-to", metavar="ID", help="the primary that receives them")
+            add("--cluster-slots", type=_count, metavar="N", help="how many slots to move")
         case "rebalance":
             add("--cluster-use-empty-masters", action="store_true")
     return parser
@@ -123,12 +120,51 @@ def _run(command: str, options: argparse.Namespace) -> int:
         case "del-node":
             return forget(node, options.id, yes=True)
         case "reshard":
-            source = "" if options.cluster_from == "all" else options.cluster_from
-            request = Request(options.cluster_to, amount=options.cluster_slots, source=source)
+            request = _reshard_request(node, options)
             return reshard(node, request, _TIMEOUT_S, yes=options.cluster_yes)
         case _:  # "rebalance"
             request = Request(fills_empty=options.cluster_use_empty_masters)
             return reshard(node, request, _TIMEOUT_S, yes=True)
+
+
+def _reshard_request(entry: Target, options: argparse.Namespace) -> Request:
+    """Return what to move. What the options omit is asked for, in the order of redis-cli."""
+    if not (options.cluster_to and options.cluster_from):
+        with closing(Inspector(entry)) as inspector:
+            for node in (view.myself for view in inspector.primaries()):
+                print(f"{node.id} {node.address}: {node.slots.bit_count()} slots")
+    amount = options.cluster_slots or _ask_for_amount()
+    target = options.cluster_to or _ask("ID of the primary that receives the slots")
+    sources = options.cluster_from.split(",") if options.cluster_from else _ask_for_sources()
+    return Request(target, amount=amount, sources=() if "all" in sources else tuple(sources))
+
+
+def _ask_for_amount() -> int:
+    while True:
+        answer = _ask(f"Number of slots to move (1 to {SLOTS})")
+        if answer.isdecimal() and 1 <= int(answer) <= SLOTS:
+            return int(answer)
+
+
+def _ask_for_sources() -> list[str]:
+    sources = [_ask('ID of a primary to take them from, or "all"')]
+    while "all" not in sources:
+        answer = _ask('ID of another one, or "done"')
+        if answer == "done":
+            break
+        sources.append(answer)
+    return sources
+
+
+def _ask(what: str) -> str:
+    """Return the next answer that is not empty. Raises ToolError at the end of the input."""
+    while True:
+        print(f"{what}: ", end="", flush=True)
+        line = sys.stdin.readline()
+        if not line:
+            raise ToolError("The input has ended; no slot was moved.")
+        if answer := line.strip():
+            return answer
 
 
 def _info(entry: Target) -> int:
