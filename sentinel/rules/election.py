@@ -178,9 +178,10 @@ def cast_own_vote(group: Group, now_ms: int) -> None:
     """Vote for the candidate that is ahead, or else for ourselves. Redis: ``sentinelGetLeader``."""
     # Another election may have advanced the current epoch since our attempt began. A vote in an
     # older epoch would be refused, so our attempt moves to the current epoch. Votes from the older
-    # epoch no longer count then.
-    epoch = group.shared.current_epoch
-    group.failover.epoch = epoch
+    # epoch no longer count then. A forced attempt stays: it would lead a rival's epoch unelected.
+    if group.failover.mode is not Mode.FORCED:
+        group.failover.epoch = group.shared.current_epoch
+    epoch = group.failover.epoch
     if group.vote.epoch >= epoch:  # We have already voted in this epoch.
         return
     if votes := tally(group, now_ms).votes:

@@ -187,3 +187,11 @@ def test_a_planned_switch_renews_the_votes_that_would_expire() -> None:
     solo.run(6000)
     solo.peers[1].is_up = True
     solo.wait_for("+elected-leader")
+
+
+def test_a_forced_failover_does_not_take_the_epoch_of_a_later_candidate() -> None:
+    solo = Solo(peers=1)
+    solo.do("FAILOVER m")
+    assert solo.peers[0].request_vote(solo.primary, epoch=2)
+    solo.wait_for(PROMOTED)
+    assert "sentinel config-epoch m 1" in solo.shell.saved
