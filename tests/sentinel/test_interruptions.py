@@ -195,3 +195,11 @@ def test_a_forced_failover_does_not_take_the_epoch_of_a_later_candidate() -> Non
     assert solo.peers[0].request_vote(solo.primary, epoch=2)
     solo.wait_for(PROMOTED)
     assert "sentinel config-epoch m 1" in solo.shell.saved
+
+
+def test_a_primary_that_hangs_is_not_selected_just_after_it_was_replaced() -> None:
+    solo = Solo()
+    solo.primary.is_silent = True
+    solo.wait_for("+switch-master")
+    solo.run(TICK_MS)
+    assert solo("SENTINEL FAILOVER m") == b"NOGOODSLAVE No suitable replica to promote"

@@ -146,6 +146,7 @@ def test_a_replica_whose_reconfiguration_was_abandoned_is_reconfigured_the_next_
     solo.wait_for("SLAVEOF", second)
     solo.primary.kill()
     solo.peers[0].announce(third, epoch=2)
+    solo.run(TICK_MS)  # The replicas report again.
     solo.do("FAILOVER m")
     solo.wait_for("+promoted-slave")
     assert solo.time_until(f"SLAVEOF {first.address}", second) == TICK_MS
