@@ -29,7 +29,7 @@ class Report(NamedTuple):
 
     run_id: str = ""
     is_primary: bool = False
-    replicas: tuple[tuple[str, int], ...] = ()  # host and port of those attached to a primary
+    replicas: tuple[tuple[str, int], ...] = ()  # host and port of those attached to it
     primary: tuple[str, int] = ("", 0)  # the address that a replica follows; no host in a primary
     is_synced: bool = False  # the link to that primary is up
     link_down_ms: int = 0  # how long that link has been down
@@ -72,9 +72,11 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
     is_primary = fields.get("role") == "master"
     replids = (fields.get("master_replid", ""), fields.get("master_replid2", ""))
     _, has_keyspace, keyspace = text.partition(b"# Keyspace")
+    attached = [_replica(fields[name]) for name in fields if _SLAVE.match(name)]
     common = Report(
         run_id=fields.get("run_id", "")[:40],
         is_primary=is_primary,
+        replicas=tuple(replica for replica in attached if replica is not None),
         link_down_ms=1000 * _number(fields, "master_link_down_since_seconds"),
         failover=fields.get("master_failover_state", ""),
         priority=last.priority,
@@ -85,9 +87,7 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
         uptime_ms=1000 * _number(fields, "uptime_in_seconds"),
     )
     if is_primary:
-        attached = [_replica(fields[name]) for name in fields if _SLAVE.match(name)]
         return common._replace(
-            replicas=tuple(replica for replica in attached if replica is not None),
             offset=_number(fields, "master_repl_offset"),
             replica_position=(
                 fields.get("master_replid2", ""),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sentinel.solo import FAILOVER_TIMEOUT_MS, TICK_MS, Solo
+from tests.sentinel.solo import FAILOVER_TIMEOUT_MS, TICK_MS, Server, Solo
 
 PROMOTED = "+promoted-slave"
 PROMOTION_SENT = "+failover-state-wait-promotion"
@@ -203,3 +203,13 @@ def test_a_primary_that_hangs_is_not_selected_just_after_it_was_replaced() -> No
     solo.wait_for("+switch-master")
     solo.run(TICK_MS)
     assert solo("SENTINEL FAILOVER m") == b"NOGOODSLAVE No suitable replica to promote"
+
+
+def test_a_primary_that_follows_another_server_is_replaced_by_a_replica_that_it_lists() -> None:
+    solo = Solo(replicas=0)
+    replica = Server(solo, "10.0.0.2", 7002, follows=solo.primary)
+    solo.primary.follows = Server(solo, "10.0.0.3", 7003)
+    solo.primary.info["slave0"] = f"ip={replica.host},port={replica.port},state=online"
+    solo.do("DEBUG info-period 200")
+    solo.wait_for("+switch-master")
+    assert solo.named_primary() is replica
