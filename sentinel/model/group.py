@@ -298,10 +298,11 @@ class Group:
         primary = self.primary
         primary.link.reconnect(now_ms)
         primary.link.ping_pending_since_ms = now_ms
-        primary.down_since_ms = None
+        primary.down_since_ms = primary.rebooted_ms = None
         primary.run_id = primary.shown_run_id = ""
         primary.aliases.clear()
-        primary.report = primary.report._replace(replicas=())
+        primary.report = primary.report._replace(is_primary=True, replicas=())
+        primary.role_since_ms = now_ms
         self.emit(events.GroupReset(self.name))
         self.schedule_rules()
 

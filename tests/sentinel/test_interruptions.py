@@ -213,3 +213,12 @@ def test_a_primary_that_follows_another_server_is_replaced_by_a_replica_that_it_
     solo.do("DEBUG info-period 200")
     solo.wait_for("+switch-master")
     assert solo.named_primary() is replica
+
+
+def test_a_reset_restarts_the_wait_for_a_primary_that_reports_the_replica_role() -> None:
+    solo = Solo(quorum=2)
+    solo.primary.follows = solo.replicas[0]
+    solo.do("DEBUG info-period 500")
+    solo.wait_for("+sdown master")
+    solo("SENTINEL RESET m")
+    assert solo.time_until("+sdown master") > 2 * 500
