@@ -335,7 +335,7 @@ class Group:
             sign = "+" if new.is_primary is (node is self.primary) else "-"  # "+" if expected
             role = "master" if new.is_primary else "slave"
             self.notify("verbose", f"{sign}role-change", node, f"new reported role is {role}")
-        if new.primary != old.primary:
+        if new.primary != old.primary or seen_ms < self.switched_ms:
             node.follows_since_ms = now_ms
         if not new.is_primary:
             node.awaits_demotion = False

@@ -222,3 +222,14 @@ def test_a_reset_restarts_the_wait_for_a_primary_that_reports_the_replica_role()
     solo.wait_for("+sdown master")
     solo("SENTINEL RESET m")
     assert solo.time_until("+sdown master") > 2 * 500
+
+
+def test_a_replica_that_has_missed_a_failover_is_corrected_a_timeout_after_its_return() -> None:
+    solo = Solo(replicas=2)
+    _, absent = solo.replicas
+    absent.kill()
+    solo.primary.kill()
+    solo.wait_for("+switch-master")
+    solo.run(2 * FAILOVER_TIMEOUT_MS)
+    absent.is_up = True
+    assert solo.time_until("+fix-slave-config") > FAILOVER_TIMEOUT_MS

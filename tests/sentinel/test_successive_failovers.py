@@ -75,7 +75,7 @@ def test_after_a_switch_the_leader_has_a_failover_timeout_to_reconfigure_the_rep
     solo.do(f"DEBUG info-period {TICK_MS}")
     new.follows = None
     solo.peers[0].announce(new, epoch=1)
-    assert solo.time_until("SLAVEOF", others[0]) == FAILOVER_TIMEOUT_MS + TICK_MS
+    assert solo.time_until("SLAVEOF", others[0]) == TICK_MS + FAILOVER_TIMEOUT_MS + TICK_MS
     assert others[1].received.times("SLAVEOF") == [solo.now_ms]
 
 
