@@ -311,7 +311,7 @@ class Link:
     def _maintain_messages(self, now_ms: int) -> int:
         messages = self.messages
         assert messages is not None
-        if messages.is_open:
+        if messages.is_in_use:
             # Our own hello messages return on this channel, so silence means that it is broken.
             at_ms = max(
                 messages.since_ms + self._periods.link_age_ms,
@@ -320,13 +320,13 @@ class Link:
             if now_ms < at_ms:
                 return at_ms
             messages.close()
-        if messages.is_in_use or not self.is_open:
+        if not self.is_open:
             return NEVER
         at_ms = messages.since_ms + self._periods.ping_ms  # at most one attempt per ping period
         if now_ms < at_ms:
             return at_ms
         messages.open(now_ms, self.ip, self.port)
-        return NEVER
+        return now_ms + self._periods.link_age_ms
 
     # Events from the driver
 

@@ -40,6 +40,15 @@ def test_a_refused_subscription_counts_as_disconnected_and_is_retried() -> None:
     assert harness.run_rules(1) == [Connect]
 
 
+def test_an_attempt_to_subscribe_times_out() -> None:
+    harness = LinkHarness()
+    harness.run_rules()
+    assert harness.connect()[-1] is Connect
+    harness.link.received(harness.now_ms, harness.link.commands, b"+OK\r\n+PONG\r\n")
+    assert harness.run_rules(Periods.link_age_ms - 1) == []
+    assert harness.run_rules(1) == [Close, Connect]
+
+
 def test_silence_begins_with_the_first_ping_without_a_valid_reply() -> None:
     harness = LinkHarness()
     link = harness.link
