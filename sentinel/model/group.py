@@ -335,6 +335,7 @@ class Group:
             sign = "+" if new.is_primary is (node is self.primary) else "-"  # "+" if expected
             role = "master" if new.is_primary else "slave"
             self.notify("verbose", f"{sign}role-change", node, f"new reported role is {role}")
+        # At a switch, Redis forgets whom a server follows, so the next report counts as a change.
         if new.primary != old.primary or seen_ms < self.switched_ms:
             node.follows_since_ms = now_ms
         if not new.is_primary:
