@@ -6,7 +6,7 @@ five seconds, a replica of another primary moves to it if
 1. the cluster state is ``ok`` and ``cluster-allow-replica-migration`` is set,
 2. its own primary keeps at least ``cluster-migration-barrier`` healthy replicas without it,
 3. its primary has the most replicas, and among such replicas it has the smallest ID. All nodes
-   compute the same, so only one moves, without any agreement.
+   compute the same, so only one moves, without any agreement. Failed primaries are left out.
 
 A primary *should have replicas* (``had_replicas``) if it has some, if it was a replica itself, or
 if another primary had some when it got its first slot. No message carries this flag, so the nodes
@@ -34,9 +34,9 @@ def migrate(cluster: Cluster) -> None:
     healthy = [node for node in cluster.replicas(myself.shard) if node.health is Health.OK]
     if len(healthy) <= settings.cluster_migration_barrier:
         return
-    working: dict[KnownNode, list[KnownNode]] = {}  # each primary's replicas that are not FAIL
+    working: dict[KnownNode, list[KnownNode]] = {}  # the replicas by primary, without FAIL nodes
     for node in cluster.nodes.values():
-        if node.primary is not None and node.health is not Health.FAIL:
+        if node.primary is not None and Health.FAIL not in (node.health, node.primary.health):
             working.setdefault(node.primary, []).append(node)
     orphaned_ms = {  # since when each orphaned primary has been so
         node: cluster.orphaned_ms.get(node, cluster.now_ms)
@@ -44,7 +44,7 @@ def migrate(cluster: Cluster) -> None:
         if node.had_replicas and node.health is not Health.FAIL and node not in working
     }
     cluster.orphaned_ms = orphaned_ms
-    if not orphaned_ms:
+    if not orphaned_ms or myself.primary not in working:
         return
     # Rule 3. The last replica of a primary stays, even with a barrier of 0.
     most = max(len(replicas) for replicas in working.values())

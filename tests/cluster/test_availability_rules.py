@@ -7,11 +7,12 @@ import pytest
 from pyredis.cluster.model.events import (
     DownReason,
 )
-from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.slots import tag_of
 from pyredis.cluster.rules import (
     availability,
     health,
+    members,
     replica_migration,
     roles,
 )
@@ -143,6 +144,24 @@ def test_no_replica_waits_for_a_dead_sibling_to_move() -> None:
     fail(rig, rig.slotless)
     run_migration(rig)
     assert rig.replica_a1.primary is rig.primary_b
+
+
+def test_no_replica_waits_for_those_of_a_failed_primary_to_move() -> None:
+    rig = spare_replica()
+    for digit in "123":
+        replica = KnownNode(digit * 40)
+        members.add(rig.cluster, replica)
+        roles.set_primary_of(rig.cluster, replica, rig.primary_c)
+    fail(rig, rig.primary_c)
+    run_migration(rig)
+    assert rig.replica_a1.primary is rig.primary_b
+
+
+def test_no_replica_leaves_a_failed_primary() -> None:
+    rig = spare_replica()
+    fail(rig, rig.primary_a)
+    run_migration(rig)
+    assert rig.replica_a1.primary is rig.primary_a
 
 
 def test_a_promoted_replica_should_have_replicas_and_a_demoted_primary_not() -> None:
