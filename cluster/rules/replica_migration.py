@@ -43,9 +43,9 @@ def migrate(cluster: Cluster) -> None:
         for node in cluster.voters()
         if node.had_replicas and node.health is not Health.FAIL and node not in working
     }
-    cluster.orphaned_ms = orphaned_ms
     if not orphaned_ms or myself.primary not in working:
-        return
+        return  # As in Redis, the old times stay: a second orphaning may have no delay.
+    cluster.orphaned_ms = orphaned_ms
     # Rule 3. The last replica of a primary stays, even with a barrier of 0.
     most = max(len(replicas) for replicas in working.values())
     spare_ids = [node.id for nodes in working.values() if len(nodes) == most for node in nodes]
@@ -53,5 +53,4 @@ def migrate(cluster: Cluster) -> None:
     waited_ms = cluster.now_ms - orphaned_ms[orphan]
     if most > 1 and myself.id == min(spare_ids) and waited_ms > DELAY_MS:
         cluster.emit(ReplicaMigrated(myself.shard.id, orphan.id, waited_ms))
-        cluster.orphaned_ms.clear()
         roles.become_replica(cluster, orphan, RoleReason.REPLICA_MIGRATION)

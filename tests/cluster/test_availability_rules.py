@@ -101,6 +101,17 @@ def test_a_spare_replica_moves_to_an_orphan_after_a_delay() -> None:
     assert rig.replica_a1.primary is rig.primary_b
 
 
+def test_the_delay_does_not_begin_again_for_a_primary_that_is_orphaned_twice() -> None:
+    rig = spare_replica()
+    replica_migration.migrate(rig.cluster)
+    health.set_health(rig.cluster, rig.replica_b, Health.OK)
+    run_migration(rig)
+    assert rig.replica_a1.primary is rig.primary_a
+    fail(rig, rig.replica_b)
+    replica_migration.migrate(rig.cluster)
+    assert rig.replica_a1.primary is rig.primary_b
+
+
 def test_no_replica_moves_while_the_cluster_is_down() -> None:
     rig = spare_replica()
     rig.cluster.is_ok = False

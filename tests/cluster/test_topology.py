@@ -233,15 +233,6 @@ def test_the_spare_replica_with_the_smallest_id_moves_after_five_seconds(
     assert source_after(node, orphaned_ms) is (node.primary_b if moves else node.primary_a)
 
 
-def test_the_delay_starts_again_when_a_primary_is_orphaned_again() -> None:
-    node = Node("replica_a1")
-    for _ in range(2):
-        node.primary_c.declare_failed(node.replica_b)
-        assert source_after(node, MIGRATION_DELAY_MS) is node.primary_a
-        node.replica_b.recover()
-        node.wait(CRON_MS)
-
-
 def test_a_primary_that_a_failover_has_left_alone_gets_a_replica() -> None:
     node = Node("replica_a1")
     node.primary_c.declare_failed(node.primary_b)
