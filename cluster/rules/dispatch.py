@@ -49,7 +49,7 @@ def receive(cluster: Cluster, link: Link, sender: KnownNode | None, message: Mes
     elif kind == messages.AUTH_ACK:
         election.on_vote(cluster, sender, message.current_epoch)
     elif kind == messages.MFSTART and message.header.is_replica:
-        manual_failover.on_replica_request(cluster, sender)
+        manual_failover.on_replica_request(cluster, link, sender)
 
 
 def _record_sender(cluster: Cluster, link: Link, sender: KnownNode, message: Message) -> None:

@@ -15,6 +15,7 @@ Redis: ``clusterHandleManualFailover``. Specification: the page of CLUSTER FAILO
 from pyredis.base.timers import SHORTEST_MS
 from pyredis.cluster.model import events, messages
 from pyredis.cluster.model.actions import PauseWrites
+from pyredis.cluster.model.bus import Link
 from pyredis.cluster.model.events import FailoverMode
 from pyredis.cluster.model.failover import ManualState
 from pyredis.cluster.model.nodes import KnownNode
@@ -40,13 +41,13 @@ def pause_ms(cluster: Cluster) -> int:
     return 2 * cluster.settings.cluster_manual_failover_timeout
 
 
-def on_replica_request(cluster: Cluster, replica: KnownNode) -> None:
+def on_replica_request(cluster: Cluster, link: Link, replica: KnownNode) -> None:
     """Handle MFSTART from one of our replicas: pause writes and send it the final offset."""
     if not cluster.myself.is_replica and replica.primary is cluster.myself:
         cluster.emit(events.ManualFailoverPaused(replica.id, pause_ms(cluster)))
         cluster.manual_failover.begin(cluster, ManualState.PAUSING, replica)
         cluster.actions.append(PauseWrites(pause_ms(cluster)))
-        heartbeats.ping(cluster, replica)
+        heartbeats.send(cluster, link, replica, messages.PING)
 
 
 def on_paused_offset(cluster: Cluster, primary: KnownNode, offset: int) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.base.interfaces.machine import Tick
+from pyredis.base.interfaces.machine import Send, Tick
 from pyredis.cluster.model.actions import PauseWrites, ResumeWrites
 from pyredis.cluster.model.events import (
     FailoverMode,
@@ -17,6 +17,7 @@ from pyredis.cluster.model.messages import (
     PAUSED,
     PING,
     PONG,
+    Message,
 )
 from pyredis.cluster.rules import (
     cron,
@@ -53,6 +54,15 @@ def test_a_primary_pauses_and_keeps_sending_its_offset() -> None:
     rig.receive(rig.replica_a1, PONG)
     cron.watch(rig.cluster, rig.replica_a1)
     assert rig.sent_to(PING) == [rig.replica_a1, rig.replica_a1]
+
+
+def test_a_primary_sends_its_offset_on_the_link_of_the_request() -> None:
+    rig = Rig("primary_a")
+    bus, inbound = rig.cluster.bus, -1
+    bus.accept(rig.now, inbound, rig.replica_a1.host, rig.primary_a.host)
+    request = Message(MFSTART, rig.header(rig.replica_a1), rig.cluster.current_epoch, offset=0)
+    rig.machine.receive(bus.links[inbound], request)
+    assert [each.link for each in rig.actions_of(Send)] == [inbound]
 
 
 def test_the_request_of_another_replica_ends_the_first_pause() -> None:
