@@ -351,7 +351,7 @@ def failover(cluster: Cluster, *arguments: bytes) -> Reply:
         raise Error("ERR You should send CLUSTER FAILOVER to a replica")
     if primary is None:
         raise Error("ERR I'm a replica but my master is unknown to me")
-    if not word and (primary.health is Health.FAIL or not primary.is_connected):
+    if not word and (primary.health is Health.FAIL or primary.link is None):
         raise Error("ERR Master is down or failed, please use CLUSTER FAILOVER FORCE")
     manual_failover.request(cluster, primary, FailoverMode[word.decode() or "DEFAULT"])
     return OK

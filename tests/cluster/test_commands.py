@@ -235,7 +235,7 @@ def test_forget_spreads_to_all_nodes(world: World) -> None:
 def test_takeover_without_a_majority(world: World) -> None:
     for victim in world.members[:2]:
         world.kill(victim)
-    world.run(5000)
+    world.run(5050)  # between two attempts to connect, during which the command is accepted
     for successor in world.members[3:5]:
         assert run(successor, "FAILOVER").startswith(b"ERR Master is down or failed")
         assert run(successor, "FAILOVER", "TAKEOVER") == b"OK"

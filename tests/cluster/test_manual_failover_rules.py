@@ -24,6 +24,7 @@ from pyredis.cluster.rules import (
     manual_failover,
     roles,
 )
+from pyredis.cluster.server import admin
 from tests.cluster.rig import (
     Rig,
 )
@@ -118,6 +119,14 @@ def test_a_replica_stands_at_exactly_the_final_offset(offset: int, expected: Man
     manual_failover.poll_offset(rig.cluster)
     assert rig.cluster.manual_failover.state is expected
     assert not rig.sent_to(PING)
+
+
+def test_a_switch_can_begin_while_the_link_to_the_primary_is_connecting() -> None:
+    rig = Rig("replica_a1")
+    link = rig.cluster.connect(rig.primary_a)
+    admin.failover(rig.cluster)
+    rig.cluster.bus.on_connected(link)
+    assert rig.sent_to(MFSTART) == [rig.primary_a]
 
 
 def test_a_new_primary_ends_a_manual_failover() -> None:
