@@ -312,8 +312,9 @@ def replicate(cluster: Cluster, node_id: bytes, *more: bytes) -> Reply:
         raise Error("ERR To set a master the node must be empty and without assigned slots.")
     if myself.primary is not node:
         roles.become_replica(cluster, node)
-    else:  # reconnects a replica that has stopped after an error; no effect otherwise
+    else:  # reconnects a replica that has stopped after an error
         cluster.actions.append(ReplicateFrom(*cluster.data_address(node)))
+        cluster.manual_failover.end(cluster)
     return OK
 
 

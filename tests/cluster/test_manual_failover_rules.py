@@ -129,6 +129,12 @@ def test_a_switch_can_begin_while_the_link_to_the_primary_is_connecting() -> Non
     assert rig.sent_to(MFSTART) == [rig.primary_a]
 
 
+def test_replicating_the_same_primary_ends_a_manual_failover() -> None:
+    rig = replica_awaiting_pause()
+    admin.replicate(rig.cluster, rig.primary_a.raw_id)
+    assert rig.cluster.manual_failover.state is ManualState.IDLE
+
+
 def test_a_new_primary_ends_a_manual_failover() -> None:
     rig = replica_awaiting_pause()
     rig.receive(rig.primary_a, AUTH_ACK, message_flags=PAUSED)
