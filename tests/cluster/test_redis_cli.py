@@ -160,10 +160,8 @@ def test_redis_cli_has_the_same_effects_as_on_redis(tmp_path: Path) -> None:
 
 
 def ignore_heartbeats(group: list[Process]) -> None:
-    """Make all nodes drop the PING packets of the bus, without suspecting each other."""
+    """Make all nodes drop the PING packets of the bus."""
     ping_type = 0
-    for node in group:
-        assert node("CONFIG", "SET", "cluster-node-timeout", 600_000) == b"OK"
     for node in group:
         assert node("DEBUG", "DROP-CLUSTER-PACKET-FILTER", ping_type) == b"OK"
 
@@ -187,7 +185,9 @@ def test_fix_keeps_the_keys_of_a_half_moved_slot_between_heartbeats(
     The source deletes its keys if it hears of that claim too early. Without heartbeats, only a
     broadcast of the target could cause that. The next test covers a heartbeat at that moment.
     """
-    with nodes(tmp_path, [kind, OURS, kind], "enable-debug-command yes") as group:
+    # Raising the timeout later would prolong the rejoin delay, which ``create`` has waited for.
+    lines = "enable-debug-command yes", "cluster-node-timeout 600000"
+    with nodes(tmp_path, [kind, OURS, kind], *lines) as group:
         source, target, _ = group
         create(group)
         ignore_heartbeats(group)
