@@ -63,7 +63,8 @@ class CliSession:
 
 def run_all_subcommands(folder: Path, kind: str) -> list[Any]:
     """Run every subcommand on eight new nodes, and return the recorded results."""
-    with nodes(folder, [kind] * 8, hosts=HOSTS) as group:
+    # A node that stalls on a slow machine must not be replaced during a reshard.
+    with nodes(folder, [kind] * 8, "cluster-node-timeout 5000", hosts=HOSTS) as group:
         session = CliSession(group)
         first = group[0]
         spare = group[6]
@@ -77,6 +78,7 @@ def run_all_subcommands(folder: Path, kind: str) -> list[Any]:
         until(lambda: is_agreed(first), 30)
         session("add-node", place(last), place(first), "--cluster-slave",
                 "--cluster-master-id", my_id(spare))  # fmt: skip
+        until(lambda: is_served(spare), 30, "the rejoin delay of the new primary is over")
         for key in KEYS:
             owner(group, key)("SET", key, key)
         session("reshard", place(first), "--cluster-from", "all", "--cluster-to", my_id(spare),
@@ -87,8 +89,8 @@ def run_all_subcommands(folder: Path, kind: str) -> list[Any]:
         break_a_slot(session)
         session.found.append(sorted(re.findall(r"-> (\d+) keys", session("info", place(first)))))
         session.found.append(cli("call", place(first), "DBSIZE").count(": "))
-        session("set-timeout", place(first), "2000")
-        assert [each("CONFIG", "GET", "cluster-node-timeout")[1] for each in group] == [b"2000"] * 8
+        session("set-timeout", place(first), "6000")
+        assert [each("CONFIG", "GET", "cluster-node-timeout")[1] for each in group] == [b"6000"] * 8
         save_and_import(session, folder)
         session(
             "reshard",
