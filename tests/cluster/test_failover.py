@@ -433,3 +433,20 @@ def test_more_open_slots_than_a_heartbeat_holds() -> None:
     world.kill(source)
     assert world.run(failover_limit_ms(), world.is_settled)
     assert sorted(successor.cluster.migrating) == list(range(100))
+
+
+def test_a_primary_that_has_just_started_needs_a_majority_for_fail() -> None:
+    """Otherwise a primary is replaced while it reaches a majority, and so accepts writes."""
+    world = formed(primaries=5)
+    primary, restarted, reporter = world.members[:3]
+    (replica,) = shard(world, primary)
+    world.partition([primary], [restarted, reporter, replica])
+    limit_ms = failover_limit_ms(primary.cluster.node_timeout_ms)
+    world.run(limit_ms)
+    restarted.command(restarted.cluster.save)  # with its PFAIL flag for ``primary``
+    world.kill(restarted)
+    restarted.start()
+    world.run(limit_ms, lambda: replica.is_primary)
+    assert primary.is_primary
+    assert primary.cluster.is_ok
+    assert not replica.is_primary
