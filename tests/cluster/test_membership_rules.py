@@ -44,7 +44,7 @@ def entry(node: KnownNode, flags: int = 0, **changes: Any) -> Gossip:
     return found._replace(**changes)
 
 
-def test_only_a_voter_can_make_and_withdraw_a_failure_report() -> None:
+def test_only_a_primary_can_make_and_withdraw_a_failure_report() -> None:
     rig = Rig("primary_a")
     for sender in (rig.replica_b, rig.primary_b):
         gossip.on_gossip(rig.cluster, sender, (entry(rig.primary_c, messages.PFAIL),))
@@ -269,6 +269,13 @@ def test_a_ban_excludes_this_node_and_its_primary_and_is_not_extended() -> None:
     assert len(rig.cluster.nodes) == len(NODE_IDS) - 1
     assert rig.is_saved
     assert rig.actions_of(RoutesChanged) == []
+
+
+def test_a_replica_follows_its_primary_to_an_address_from_gossip() -> None:
+    rig = Rig("replica_a1")
+    health.set_health(rig.cluster, rig.primary_a, Health.PFAIL)
+    gossip.on_gossip(rig.cluster, rig.primary_b, (entry(rig.primary_a, port=NEW_PORT),))
+    assert rig.actions_of(ReplicateFrom) == [ReplicateFrom(rig.primary_a.host, NEW_PORT)]
 
 
 def test_a_new_address_closes_the_link_and_redirects_replication() -> None:
