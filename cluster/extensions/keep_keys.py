@@ -44,13 +44,17 @@ class KeepKeys(Extension):
         self._released = 0  # the slots that our primary has released
         self._claim_epoch = 0  # of the claim that is being applied
         self._imported: dict[KnownNode, tuple[int, int]] = {}  # source -> slots, time of the last
+        self._last_claims: dict[KnownNode, int] = {}  # the slots in each node's last claim
+        self._unannounced = 0  # the imported slots that we have never heard their source claim
 
     def on_decision(self, decision: events.ClusterDecision) -> None:
         """Note the slots that we import, and start afresh as a replica."""
         if isinstance(decision, events.SlotImported):
             source = self.cluster.nodes[decision.source_id]
-            imported = self._just_imported(source) | 1 << decision.slot
-            self._imported[source] = imported, self.cluster.now_ms
+            slot = 1 << decision.slot
+            self._imported[source] = self._just_imported(source) | slot, self.cluster.now_ms
+            self._unannounced &= ~slot
+            self._unannounced |= slots.without(slot, self._last_claims.get(source, 0))
         elif isinstance(decision, events.RoleChanged) and decision.primary_id is not None:
             self.unconfirmed = 0
 
@@ -68,14 +72,18 @@ class KeepKeys(Extension):
         """Case 2: take a larger epoch than a late claim of the source has."""
         own_epoch = self.cluster.myself.config_epoch
         self._claim_epoch = config_epoch
-        if config_epoch > own_epoch and claimed & self._just_imported(claimant):
+        self._last_claims[claimant] = claimed
+        contested = claimed & self._just_imported(claimant)
+        self._unannounced &= ~contested
+        if config_epoch > own_epoch and contested:
             if epochs.bump(self.cluster):
                 self.cluster.must_announce = True
         elif config_epoch < own_epoch and claimant in self._imported:
             # What it has released cannot come back in a delayed header now. A later claim is
-            # deliberate, and outbidding it would make both nodes raise their epochs in turn.
+            # deliberate, and outbidding it would make both nodes raise their epochs in turn. But a
+            # header that lacks an unannounced slot may be from before the source got that slot.
             imported, at_ms = self._imported[claimant]
-            self._imported[claimant] = imported & claimed, at_ms
+            self._imported[claimant] = imported & (claimed | self._unannounced), at_ms
 
     def on_loss(self, claimant: KnownNode, lost: int, *, is_first_hand: bool) -> int:
         """Cases 1 and 3: return the slots whose keys may go now, including confirmed ones."""

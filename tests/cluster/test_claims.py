@@ -190,6 +190,21 @@ def test_a_slot_that_is_taken_back_at_once_starts_no_race_for_epochs() -> None:
     assert (source.cluster.myself.slots & SLOT, source.cluster.current_epoch) == (SLOT, epoch + 1)
 
 
+def test_a_header_from_before_the_source_had_the_slot_is_no_release() -> None:
+    """The slot has moved twice, while the headers of its second owner were delayed."""
+    world = formed("keep-keys")
+    _, source, target = world.members[:3]
+    cluster, known = target.cluster, seen_by(target, source)
+    old_epoch, old_slots = known.config_epoch, known.slots
+    run(target, "SETSLOT", 0, "NODE", source.id)
+    run(target, "SETSLOT", 0, "IMPORTING", source.id)
+    run(target, "SETSLOT", 0, "NODE", target.id)
+    new_epoch = cluster.current_epoch + 1
+    target.command(lambda: claims.accept(cluster, known, old_epoch, old_slots))
+    target.command(lambda: claims.accept(cluster, known, new_epoch, old_slots | SLOT))
+    assert cluster.myself.slots & SLOT
+
+
 def test_a_late_claim_of_the_source_is_outbid_only_for_a_node_timeout() -> None:
     world = formed("keep-keys")
     source, target = world.members[:2]
