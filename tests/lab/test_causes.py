@@ -245,6 +245,25 @@ def test_a_replaced_primary_is_demoted_although_its_successor_follows_it() -> No
     assert causes(run(text)) == {Cause.TWO_PRIMARIES}
 
 
+def test_a_second_leader_does_not_know_whom_the_first_has_promoted() -> None:
+    text = f"""
+        nodes a b c
+        config {{b,c}}: replicaof {{a}}
+        config c: replica-priority 10
+        {SYNC}
+        sentinels s t
+        monitor m a quorum 2 down-after 1s failover-timeout 5s
+        load w to c from 7s until 8s mix none
+        at 4s partition t from c
+        at 5s s: SENTINEL FAILOVER m
+        at 5500ms kill s
+        at 9s t: SENTINEL FAILOVER m
+        at 12s heal
+        end 30s
+    """
+    assert causes(run(text)) == {Cause.TWO_PRIMARIES}
+
+
 def test_keys_that_move_to_a_replaced_primary_are_lost_but_must_not_be_deleted() -> None:
     text = """
         cluster {a1} {b1,b2} {c1}

@@ -346,6 +346,9 @@ class LossAnalysis:
             replaced, first.start.time_us, chosen.time_us
         ):
             return True
+        election = first.start.election
+        if replaced and election is not None and election.replaced == replaced:
+            return True  # Two leaders have replaced the same primary, by the owner and the source.
 
         # One case is left: the owner started as a second primary, and then a failover replaced the
         # first one by the source.

@@ -8,8 +8,8 @@ involved, and the slot is not open there.
 The move of a slot is not atomic with a failover or a restart. From such an event during a move
 until the slot has settled, the slot may be separated from its keys (``Cause.INTERRUPTED_MOVE``).
 The same holds after an operator has assigned the slot to a node without its keys. Without
-``keep-keys``, a late claim of the source can also make the target delete the keys. And if the target
-does not know yet that it has been replaced, it loses the keys like any other write.
+``keep-keys``, a late claim of the source can also make the target delete the keys. And a target
+that does not know yet that it has been replaced loses the keys like any other write.
 """
 
 from __future__ import annotations
