@@ -14,7 +14,8 @@ forgot its vote in a crash could vote twice, so the vote is synced to disk befor
 That argument assumes that all nodes count the same voters. A primary that was replaced and does not
 know it yet still votes, and so does its successor. An epoch can then have two winners, as in Redis,
 and one of them takes the next config epoch when it learns of the other (``epochs.py``).
-``tests/cluster/scenarios/two-winners.txt`` shows this, also with ``--real --server redis-server``.
+The scenarios ``two-winners`` and ``winner-votes`` in ``tests/cluster/scenarios/`` show this, also
+with ``--real --server redis-server``.
 
 Redis: ``clusterSendFailoverAuthIfNeeded``. Specification: "Masters reply to replica vote request".
 """

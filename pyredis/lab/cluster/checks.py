@@ -216,7 +216,7 @@ class ClusterChecks:
 
     def _has_second_majority(self, winner: SimClusterNode, epoch: int) -> bool:
         """Return whether a voter of ``winner`` used TAKEOVER while its old primary still votes."""
-        voters = self._elections.voters(epoch, winner.cluster.myself.id).values()
+        voters = self._elections.voters(epoch, winner.cluster.myself.id)
         for name, record in self._records.items():
             if not record.is_unelected:
                 continue

@@ -27,7 +27,7 @@ class ElectionChecks:
         self._announced: dict[str, int] = {}  # the largest epoch of its votes and claims, by node
 
     def voters(self, epoch: int, candidate: str) -> dict[str, str]:
-        """Return the other nodes that have voted for a candidate in an epoch, by shard."""
+        """Return the shard of each other node that has voted for a candidate in an epoch."""
         return self._voters.get((epoch, candidate), {})
 
     def check_vote(self, node: SimClusterNode) -> None:
@@ -45,7 +45,7 @@ class ElectionChecks:
             self._checks_made["vote"] += 1
             if candidate != own_id:
                 voters = self._voters.setdefault((epoch, candidate), {})
-                voters[node.cluster.myself.shard_id] = own_id
+                voters[own_id] = node.cluster.myself.shard_id
         given = self._votes.setdefault(key, candidate)
         if given != candidate:
             self._fail(
@@ -84,11 +84,10 @@ class ElectionChecks:
         own_id = node.cluster.myself.id
         self._checks_made["winner"] += 1
         first = self._winners.setdefault(epoch, own_id)
-        if first != own_id and not self._has_shard_voted_for_both(epoch, first, own_id):
+        if first != own_id and not self._has_shard_voted_twice(epoch, first, own_id):
             self._fail("winner", f"epoch {epoch} has two winners, {first} and {own_id}")
 
-    def _has_shard_voted_for_both(self, epoch: int, one: str, other: str) -> bool:
-        """Return whether a primary voted for one candidate, and its successor for the other."""
-        ones = self.voters(epoch, one)
-        others = self.voters(epoch, other)
-        return any(others.get(shard, voter) != voter for shard, voter in ones.items())
+    def _has_shard_voted_twice(self, epoch: int, one: str, other: str) -> bool:
+        """Return whether the voters of two candidates include a primary and its successor."""
+        shards = (self.voters(epoch, one) | self.voters(epoch, other)).values()
+        return len(set(shards)) < len(shards)
