@@ -134,6 +134,10 @@ class Sentinel:
             shared.has_unsaved = False
         return actions
 
+    def performed(self, now_ms: int) -> None:
+        """Record that the actions of ``take`` are done. A ``Persist`` makes ``now_ms`` later."""
+        self._scheduler.end_tick(now_ms)
+
     def saved(self, error: str = "") -> None:
         """Process the result of a ``Persist``; ``error`` is empty on success.
 

@@ -20,6 +20,7 @@ from pyredis.sentinel.rules import detection, epochs, hello, monitoring, timer
 _ROUNDS_MAX: Final = 100
 _SLEEP_MAX_MS: Final = 1000
 _TURNS: Final = 1 << 30
+_LATE_MS: Final = 1000 // (4 * timer.HZ)  # half of the shortest period
 
 
 class _Timer(NamedTuple):
@@ -39,6 +40,7 @@ class Scheduler:
         self._ticks: list[int] = []  # the coming ticks, as far as they have been drawn
         self._timers: list[_Timer] = []  # a heap
         self._sequence = 0
+        self._tick_due_ms = NEVER  # when the tick was due whose actions are being performed
 
     @property
     def deadline_ms(self) -> int | None:
@@ -62,9 +64,22 @@ class Scheduler:
         while timers and timers[0].deadline_ms <= now_ms:
             entry = heapq.heappop(timers)
             if self._is_valid(entry):
+                self._tick_due_ms = min(self._tick_due_ms, entry.deadline_ms)
                 # If a rule raises an exception, the group must still get its next tick.
                 self._set_deadline(entry.group, self._tick_from(now_ms, now_ms + 1))
                 self._run_rules(entry.group, now_ms)
+
+    def end_tick(self, now_ms: int) -> None:
+        """Start the timer anew if a tick has just ended late, after a stall or a slow write.
+
+        Redis counts each period from the end of a tick, and the rules rely on that: the replies to
+        one tick's INFO must arrive before the next tick selects a replica.
+        """
+        if now_ms - self._tick_due_ms > _LATE_MS:
+            self._ticks.clear()
+            for group in self._shared.owner.groups.values():
+                self._set_deadline(group, self._tick_from(now_ms, group.deadline_ms))
+        self._tick_due_ms = NEVER
 
     def plan(self, now_ms: int) -> None:
         """Make the groups that have changed due at the next tick. Run the eager ones at once."""

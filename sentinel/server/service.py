@@ -104,6 +104,7 @@ class Service(StateMachineComponent):
         """Perform all pending actions. Return the error if they fail to save the file, else ""."""
         self.save_error = ""
         self.perform(self.machine.take())
+        self.machine.performed(self.engine.clock.monotonic_ns() // 1_000_000)
         return self.save_error
 
     def write_state(self, action: Persist[Lines]) -> None:

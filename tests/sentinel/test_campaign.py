@@ -12,6 +12,17 @@ from tests.lab.campaigns.sentinel import random_scenario
 from tests.support.scenarios import parse_demanding
 
 FOUND = {
+    # The replica's last INFO is too old. The request for a new one leaves after the vote is saved.
+    "saving the vote takes longer than a tick": """\
+nodes a b
+config b: replicaof {a}
+config *: repl-diskless-sync-delay 0
+sentinels s
+monitor mymaster a quorum 1 down-after 1s
+at 6s slow-disk s 100ms
+at 7s kill a
+eventually from 7s within 4s primary mymaster == b
+""",
     # The primary follows b, and no Sentinel has seen why.
     "a leader dies while the primary hands over": """\
 nodes a b c

@@ -233,3 +233,14 @@ def test_a_replica_that_has_missed_a_failover_is_corrected_a_timeout_after_its_r
     solo.run(2 * FAILOVER_TIMEOUT_MS)
     absent.is_up = True
     assert solo.time_until("+fix-slave-config") > FAILOVER_TIMEOUT_MS
+
+
+@pytest.mark.parametrize(("late_ms", "pause_ms"), [(25, TICK_MS - 25), (26, TICK_MS)])
+def test_a_late_tick_leaves_time_for_the_replies_before_the_next(
+    late_ms: int, pause_ms: int
+) -> None:
+    solo = Solo(quorum=2)
+    solo.wait_for("PING", solo.primary)  # The coming ticks have been drawn.
+    solo.do("FAILOVER m")
+    solo.stall(late_ms)
+    assert solo.time_until("+selected-slave") == pause_ms

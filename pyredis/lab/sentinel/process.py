@@ -15,6 +15,7 @@ from pyredis.base.interfaces.machine import Decision
 from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.nodes.node import SimNode
 from pyredis.lab.nodes.program import EngineProgram
+from pyredis.lab.world.clock import SimClock
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.actions import Resolved, ScriptEnded, ScriptStarted
 from pyredis.sentinel.server.kind import SentinelKind
@@ -45,6 +46,10 @@ class SimSentinelNode(SimNode):
         # Called at the end of a batch in which the Sentinel has logged, saved or decided something.
         self.on_change: Callable[[SimSentinelNode], None] | None = None
         self.current_program: SentinelProgram
+
+    def make_clock(self) -> SimClock:
+        """Create a clock that advances during a sync, since a slow one postpones the next tick."""
+        return SimClock(self)
 
     def _run(self) -> SentinelProgram:
         self.current_program = SentinelProgram(self)
