@@ -35,6 +35,6 @@ def own_functions(path: Path, *, reports_calls: bool) -> Iterator[None]:
         print(f"Calls to {path.name}: {counts}", file=sys.stderr)
 
 
-def server_command(path: Path) -> tuple[str, ...]:
+def server_command(path: Path) -> list[str]:
     """Return the command that starts a real server with the functions in a file."""
-    return python_command("-m", "pyredis.course.exercises.server", str(path.resolve()))
+    return list(python_command("-m", "pyredis.course.exercises.server", str(path.resolve())))

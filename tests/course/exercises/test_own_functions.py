@@ -88,7 +88,7 @@ def test_the_function_answers_the_psync_of_a_redis_replica(folder: Path) -> None
     Path("my.py").write_text(
         "def why_no_partial_resync(*arguments):\n    return 'UNKNOWN_REPLID'\n"
     )
-    programs = server_command(Path("my.py")), local.REDIS
+    programs = tuple(server_command(Path("my.py"))), local.REDIS
     with local.LocalReplicationGroup(programs) as group:
         primary = group.servers[0]
         primary.call("SET", "key", "value")
@@ -101,7 +101,7 @@ def test_the_function_answers_the_psync_of_a_redis_replica(folder: Path) -> None
 @pytest.mark.slow
 def test_a_real_server_exits_if_the_function_fails(folder: Path) -> None:
     Path("my.py").write_text("def slot_of(key):\n    return None\n")
-    with local.LocalCluster([(server_command(Path("my.py")),)]) as cluster:
+    with local.LocalCluster([(tuple(server_command(Path("my.py"))),)]) as cluster:
         node = cluster.servers[0]
         with pytest.raises(TransportError):
             node.call("GET", "key")
