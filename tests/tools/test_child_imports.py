@@ -16,7 +16,7 @@ from pyredis.tools import cli
 WORKERS = """
 import multiprocessing
 from pyredis.lab.simulator import map_seeds
-if __name__ == "__main__":
+if __name__ != "__mp_main__":  # Each worker imports this script under that name.
     multiprocessing.set_start_method("spawn")  # the default on macOS and Windows
     assert list(map_seeds(abs, [-1, -2], jobs=2)) == [1, 2]
 """
