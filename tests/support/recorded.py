@@ -39,7 +39,12 @@ TIMEOUT_S = 30
 
 
 def _common_start(contents: list[bytes]) -> bytes:
-    return os.path.commonprefix(contents)  # noqa: RUF071  These are not paths.
+    # What the first and the last in sorted order have in common, all have in common.
+    first, last = min(contents), max(contents)
+    for length, byte in enumerate(first):
+        if byte != last[length]:
+            return first[:length]
+    return first
 
 
 @dataclass(frozen=True)
