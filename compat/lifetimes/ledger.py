@@ -73,8 +73,11 @@ class Ledger:
         """
         waiting_ms = [now_ms - when_ms for when_ms in self._held.values() if when_ms < now_ms]
         delays_ms = self._delays_ms + waiting_ms
+        # When many keys share a deadline, chance decides whether a census falls between it and the
+        # next expire cycle. That census alone would make Redis differ from itself.
+        *expired_shares, _highest = sorted(self._expired_shares)
         readings = [
-            Reading("expired keys held", "", fmean(self._expired_shares)),
+            Reading("expired keys held", "", fmean(expired_shares)),
             Reading("delay of events", "", fmean(delays_ms or [0]) / 1000, len(delays_ms)),
             Reading("evicted by one write", "", self._burst_bytes_max / self.room_bytes),
             _share("refused writes", "", self.refused, self.writes),

@@ -54,6 +54,7 @@ def test_a_ledger_derives_the_measures_from_events() -> None:
     for key, deadline_ms in {b"a1": None, b"a2": None, b"b1": 50, b"b2": 50, b"b3": 150}.items():
         ledger.note_write(key, deadline_ms)
         ledger.note_event("new", key, now_ms=0)
+    ledger.note_census(keys=5, now_ms=90)
     ledger.note_census(keys=5, now_ms=100)
     ledger.note_event("evicted", b"a1", now_ms=100)
     ledger.note_event("evicted", b"b1", now_ms=100)  # It had expired, so it is no loss.
@@ -69,6 +70,16 @@ def test_a_ledger_derives_the_measures_from_events() -> None:
         ("live keys evicted", "a"): 2 / 3,
         ("live keys evicted", "b"): 0,
     }
+
+
+@pytest.mark.parametrize(("censuses", "is_tolerated"), [(1, True), (2, False)])
+def test_expired_keys_may_appear_in_only_one_census(censuses: int, is_tolerated: bool) -> None:
+    ledger = Ledger({}, room_bytes=1)
+    for number in range(14):  # the most that a period has
+        ledger.note_census(keys=1000 if number < censuses else 0, now_ms=0)
+    held, *_ = ledger.take_readings(0)
+    gap = Gap(held, [Reading("expired keys held", "", 0)], period=1)
+    assert gap.is_tolerated == is_tolerated
 
 
 @pytest.mark.parametrize(
