@@ -287,8 +287,15 @@ class Server:
         self._timer_ms = None
         self._batches.request_after_poll()
 
+    def _schedule_cron(self) -> None:
+        """Set the cron's timer to one period from now."""
+        if self._cron is not None:
+            self._cron.cancel()
+        if not self._closed:
+            self._cron = self.loop.call_later(1 / self.config.hz, self._on_cron)
+
     def _on_cron(self) -> None:
-        self._cron = self.loop.call_later(1 / self.config.hz, self._on_cron)
+        self._schedule_cron()  # so that the cron continues even if this batch raises an exception
         self._is_cron_due = True
         self._batches.request_after_poll()
 
@@ -300,6 +307,9 @@ class Server:
         engine.stats.cron_ns += engine.clock_ns() - start_ns
         self._sweep_clients()
         self.ports.reload_certificates_if_due(engine.monotonic_ms)
+        # As in Redis, the period counts from the end of a run. Otherwise runs that take longer than
+        # the period would leave no time for clients.
+        self._schedule_cron()
 
     def _sweep_clients(self) -> None:
         """Check output limits and idle timeouts of some clients; each gets a turn once a second."""
@@ -437,7 +447,7 @@ class Server:
     def start(self) -> None:
         """Listen as configured. Raises ListenError or TLSError, leaving nothing open."""
         self.ports.open()
-        self._cron = self.loop.call_later(1 / self.config.hz, self._on_cron)
+        self._schedule_cron()
         self.engine.poll_clients = self._serve_while_busy
         self.engine.send_link_actions = self._send_link_actions
         self.engine.enable_nagle = enable_nagle

@@ -39,7 +39,7 @@ def test_traffic_and_time_are_counted(start: Callable[..., Rig]) -> None:
     per_second = "instantaneous_ops_per_sec instantaneous_eventloop_cycles_per_sec"
     assert client.info(f"{per_second} instantaneous_eventloop_duration_usec") == [12, 8, 25_000]
     assert client.info("instantaneous_input_kbps instantaneous_output_kbps") == [0.34, 0.07]
-    rig.wait(239, 1)
+    rig.wait(249, 1)
     assert stats.cron_ns == 10_000_000
     rig.wait(1, 1)
     assert stats.cron_ns == 20_000_000
@@ -90,6 +90,21 @@ def test_links_and_clients_share_a_batch_that_ends_with_the_cron(start: Callable
     assert state is not State.RECEIVE_PING_REPLY
     assert name == b"late"
     assert rig.engine.stats.cycles <= cycles + 2  # The timers may request a second, idle batch.
+
+
+def test_clients_get_a_whole_period_after_a_long_cron(start: Callable[..., Rig]) -> None:
+    rig = start(hz=4)
+    starts_ms = []
+
+    def take_a_second() -> None:
+        starts_ms.append(rig.clock.monotonic_ms)
+        if len(starts_ms) == 1:
+            rig.clock.advance(1000)
+
+    rig.engine.cron_jobs.append(take_a_second)
+    rig.wait(250, 250)
+    rig.wait(250, 1)
+    assert starts_ms[1] - starts_ms[0] == 1000 + 250
 
 
 def test_only_ordinary_clients_are_closed_when_idle(start: Callable[..., Rig]) -> None:
