@@ -22,15 +22,17 @@ order of a hash table. A dict has the order of insertion, so ours come from a ``
 Each deletion is a separate execution unit: it is notified and propagated before the next.
 
 Hash fields need no sampling, because ``Database.field_deadlines`` orders hashes by their next field
-expiry. Fields get at least a quarter of a cycle's time budget. They are deleted in pages, too: each
-field is propagated as its own HDEL, and one notification is sent per page.
+expiry. As in Redis, they are outside the time budget: a slow cycle deletes up to 16,000 of them at
+the default `hz`. Each field is propagated as its own HDEL, and each hash gets one notification.
 
 Source: the design and the constants are Redis' (``activeExpireCycle``), as described in its
 documentation of EXPIRE and in redis.conf. Differs from Redis: Redis walks hash table buckets, which
 may be empty, and skips sparse tables; the index has no buckets, so nothing is skipped. Also, the
-clock is read after every page, since a page is slower here but reading the clock is not.
+clock is read after every page, since a page is slower here but reading the clock is not. Redis'
+limit for fields depends on the number of databases, and rises after a million. Ours is fixed, and
+the work on fields also ends after 250 ms.
 
-Cost: O(keys per page) per page, bounded by the cycle's time budget.
+Cost: O(keys per page) per page, bounded by the cycle's time budget, and O(log n) per field.
 """
 
 from __future__ import annotations
@@ -39,7 +41,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Literal
 
-from pyredis.data.keyspace.field_expiry import notify_expired
+from pyredis.data.keyspace import field_expiry
 from pyredis.data.keyspace.keyspace import NO_LIMIT
 
 if TYPE_CHECKING:
@@ -56,8 +58,10 @@ SLOW_CPU_PERCENT: Final = 25
 STALE_PERCENT: Final = 10
 
 DBS_PER_CYCLE: Final = 16
-PAGE_FIELDS: Final = 64
-FIELDS_SHARE: Final = 4  # hash fields get at least 1/4 of a cycle's time budget
+FIELDS_PER_S: Final = 160_000  # Redis' limit with its default of 16 databases
+# With replicas and subscribers, the fields of one cycle could take a second. Sentinels with a short
+# timeout would take such a pause for a failure.
+FIELDS_MAX_NS: Final = 250_000_000
 
 # The weight of a new measurement in each moving average
 _STALE_WEIGHT: Final = 0.05
@@ -118,8 +122,8 @@ class ActiveExpire:
 
         cycle = _Cycle(page_keys, tolerance, end_ns=start_ns + budget_ns)
         self._expire_keys(cycle)
-        fields_end_ns = self.clock.monotonic_ns() + budget_ns // FIELDS_SHARE
-        self._expire_fields(max(cycle.end_ns, fields_end_ns))
+        if kind == "slow":
+            self._expire_fields(FIELDS_PER_S // hz, FIELDS_MAX_NS)
 
         self.expired_keys += cycle.deleted
         expired_share = cycle.deleted / cycle.checked if cycle.checked else 0.0
@@ -131,14 +135,6 @@ class ActiveExpire:
     def _is_behind(self, tolerance: float) -> bool:
         """Return whether the cycles so far have left too many expired keys."""
         return self._timed_out or self.stale_share >= tolerance
-
-    def _is_out_of_time(self, end_ns: int) -> bool:
-        """Return whether ``end_ns`` has passed, and if so record that the cycle was cut short."""
-        if self.clock.monotonic_ns() <= end_ns:
-            return False
-        self._timed_out = True
-        self.time_cap_reached += 1
-        return True
 
     # Keys
 
@@ -155,7 +151,9 @@ class ActiveExpire:
                 deleted, checked = self._expire_page(db, cycle.page_keys)
                 cycle.deleted += deleted
                 cycle.checked += checked
-                if self._is_out_of_time(cycle.end_ns):
+                if self.clock.monotonic_ns() > cycle.end_ns:
+                    self._timed_out = True
+                    self.time_cap_reached += 1
                     return
                 if checked > 0 and deleted / checked <= cycle.tolerance:
                     break
@@ -183,8 +181,9 @@ class ActiveExpire:
 
     # Hash fields
 
-    def _expire_fields(self, end_ns: int) -> None:
-        """Visit the databases in turn, and delete their expired fields until time is up."""
+    def _expire_fields(self, limit: int, budget_ns: int) -> None:
+        """Visit the databases in turn, and delete up to ``limit`` expired fields in all."""
+        end_ns = self.clock.monotonic_ns() + budget_ns
         # A field expires when now > deadline, so this is the latest deadline that has passed.
         passed_ms = self.ks.now_ms - 1
         dbs = self.ks.dbs
@@ -193,26 +192,24 @@ class ActiveExpire:
             self._next_fields_db_index = (self._next_fields_db_index + 1) % len(dbs)
             # ``when`` maps each hash with field TTLs to its deadline, and is usually empty.
             while db.field_deadlines.when and db.field_deadlines.is_due(passed_ms):
-                if self._is_out_of_time(end_ns):
-                    return
                 # This removes the hash with the earliest deadline from ``field_deadlines``.
                 [key] = db.field_deadlines.due(passed_ms, count=1)
-                self._expire_page_of_fields(db, key, passed_ms)
+                # A hash whose TTLs have been extended loses no field, but its visit takes time too.
+                limit -= max(1, self._expire_fields_of_hash(db, key, passed_ms, limit))
+                if limit == 0 or self.clock.monotonic_ns() > end_ns:
+                    return
 
-    def _expire_page_of_fields(self, db: Database, key: bytes, passed_ms: int) -> None:
-        """Delete one page of expired fields from the hash at ``key``."""
+    def _expire_fields_of_hash(self, db: Database, key: bytes, passed_ms: int, limit: int) -> int:
+        """Delete up to ``limit`` expired fields of the hash at ``key``, and return their number."""
         value = db.data[key]
-        fields = value.deadlines.due(passed_ms, PAGE_FIELDS)
-        for field in fields:
-            value.remove(field)
-            self.ks.propagate(db.index, (b"HDEL", key, field), is_side_effect=True)
-            self.close_unit()
+        fields = value.deadlines.due(passed_ms, limit)
         db.track_field_expiry(key, value)  # registers the hash again, for its remaining fields
         if fields:
-            self.ks.expired_fields += len(fields)
+            field_expiry.delete_expired(db, key, value, fields)
             self.expired_fields += len(fields)
-            notify_expired(db, key, value, fields)
+            self.ks.unit.propagate_separately()  # Redis sends these HDELs without MULTI and EXEC.
             self.close_unit()
+        return len(fields)
 
     # Statistics and tests
 
@@ -240,4 +237,4 @@ class ActiveExpire:
                     db.delete_expired(key)
                     self.expired_keys += 1
                     self.close_unit()
-        self._expire_fields(end_ns=self.clock.monotonic_ns() + NO_LIMIT)
+        self._expire_fields(limit=NO_LIMIT, budget_ns=NO_LIMIT)

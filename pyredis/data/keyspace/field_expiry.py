@@ -99,7 +99,10 @@ def delete_expired(db: Database, key: bytes, value: Hash, fields: Sequence[bytes
         value.remove(field)
         ks.propagate(db.index, (b"HDEL", key, field), is_side_effect=True)
     ks.expired_fields += len(fields)
-    notify_expired(db, key, value, fields)
+    db.changed(key, "hexpired", 0, fields)
+    if not value.fields:
+        db.remove(key)
+        db.changed(key, "del", 0)
 
 
 def delete_all_expired(db: Database, key: bytes) -> None:
@@ -109,14 +112,6 @@ def delete_all_expired(db: Database, key: bytes) -> None:
         fields = value.deadlines.due(db.ks.now_ms - 1, len(value.fields))
         if fields:
             delete_expired(db, key, value, fields)
-
-
-def notify_expired(db: Database, key: bytes, value: Hash, fields: Sequence[bytes]) -> None:
-    """Emit the "hexpired" notification, and delete the key if the hash is now empty."""
-    db.changed(key, "hexpired", 0, fields)
-    if not value.fields:
-        db.remove(key)
-        db.changed(key, "del", 0)
 
 
 def count_volatile(db: Database) -> int:

@@ -157,8 +157,8 @@ class Unit:
     def propagate_separately(self) -> None:
         """Propagate the recorded commands individually, unless inside a transaction or script.
 
-        This is for a command that only deleted the expired keys it came across: deletions of
-        unrelated keys should not form a transaction.
+        This is for a unit that only deleted the expired keys or fields that it came across:
+        unrelated deletions should not form a transaction.
         """
         self.is_unwrapped = bool(self.commands) and not self.depth
 

@@ -147,6 +147,15 @@ def test_fields_expire_even_if_keys_use_up_the_cycle() -> None:
     assert cycles.slow(TOO_LONG_US) == 20 + 1
 
 
+@pytest.mark.parametrize(("delay_us", "deleted"), [(250_000, 3), (250_001, 1)])
+def test_fields_pause_the_server_for_a_quarter_of_a_second(delay_us: int, deleted: int) -> None:
+    """Redis has no such limit, since it needs only tens of milliseconds for a cycle's fields."""
+    cycles = Cycles()
+    run(cycles.client, *(f"HSETEX {key} PX 1 FIELDS 1 f v" for key in "abc"))
+    cycles.clock.advance(2)
+    assert cycles.slow(delay_us) == deleted
+
+
 def test_the_fields_of_one_database_do_not_starve_those_of_the_next() -> None:
     cycles = Cycles()
     for index in (0, 1):

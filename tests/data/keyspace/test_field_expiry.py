@@ -14,7 +14,6 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from pyredis.data.datatypes.digest import ZERO
 from pyredis.data.keyspace.digest import value_digest
-from pyredis.data.keyspace.expiry import PAGE_FIELDS
 from tests.support import EngineClient, Listener, new_client
 from tests.support.clocks import TickingClock
 from tests.support.observe import Observer
@@ -218,26 +217,33 @@ def test_cycle_rechecks_a_deadline_before_deleting(client: EngineClient) -> None
     assert not client.engine.ks.dbs[0].field_deadlines.when
 
 
-def test_cycle_time_is_bounded(client: EngineClient) -> None:
-    """When its time is up, active expiry stops after one page of fields, and resumes later."""
-    count = 20 * PAGE_FIELDS
-    for n in range(0, count, 100):
-        names = [f"f{n + more}" for more in range(100)]
-        client("HSET", "h", *[text for name in names for text in (name, 1)])
-        client("HPEXPIRE", "h", 10, "FIELDS", 100, *names)
-    length = client("HLEN", "h")
+@pytest.mark.parametrize(("hashes", "length"), [(1, 18_000), (60, 300)])
+def test_cycle_is_limited_by_a_number_of_fields(
+    client: EngineClient, hashes: int, length: int
+) -> None:
+    """Redis 8.8 deletes 16,000 fields in a cycle, even if that exceeds the budget for keys."""
+    pairs = [word for field in range(length) for word in (field, 1)]
+    for key in range(hashes):
+        client("HSETEX", key, "PX", 10, "FIELDS", length, *pairs)
     client.tick(11)
     expire = client.engine.expire
-    expire.clock = TickingClock(10_000)
+    expire.clock = TickingClock(1000)
     expire.run("slow", 10, 1)
-    assert 0 < client.engine.ks.expired_fields < length
-    assert client.engine.ks.expired_fields % PAGE_FIELDS == 0
-    assert expire.needs_fast_cycle
+    assert client.engine.ks.expired_fields == 16_000
     client.engine.ks._check()
-    for _ in range(40):
-        expire.run("slow", 10, 1)
-    assert client("EXISTS", "h") == 0
-    assert not expire.needs_fast_cycle
+    expire.run("slow", 10, 1)
+    assert client("DBSIZE") == 0
+
+
+def test_next_cycle_begins_with_the_fields_of_the_next_database(client: EngineClient) -> None:
+    pairs = [word for field in range(1000) for word in (field, 1)]
+    for db in (0, 1):
+        client("SELECT", db)
+        client("HSETEX", "h", "PX", 10, "FIELDS", 1000, *pairs)
+    client.tick(11)
+    for length in (1000, 680):
+        client.engine.expire.run("slow", 500, 1)  # At this frequency, the limit is 320.
+        assert client("HLEN", "h") == length
 
 
 def test_flush_clears_field_deadlines(client: EngineClient) -> None:
