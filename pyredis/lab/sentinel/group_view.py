@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.protocol.client.replies import text
+from pyredis.sentinel.model.identity import PROBE_MS
 from pyredis.sentinel.rules.election import count_voters, votes_needed
 
 if TYPE_CHECKING:
@@ -135,18 +136,30 @@ class GroupView(NamedTuple):
 
         A vote request names the primary by its address. Only a running server can show that an IPv4
         and an IPv6 address are both its own, so a Sentinel that has started after ``failed_us``
-        cannot know that. In Redis, no Sentinel ever knows it.
+        cannot know that, nor can one that has missed a short life of the primary. In Redis, no
+        Sentinel ever knows it.
         """
         uses_ipv6 = {node: ":" in group.primary.host for node, group in self.groups.items()}
         for is_ipv6 in set(uses_ipv6.values()):
             voters = {
                 node: group
                 for node, group in self.groups.items()
-                if uses_ipv6[node] == is_ipv6 or self.record.watched_us[node.name] < failed_us
+                if uses_ipv6[node] == is_ipv6 or self._could_probe(node, failed_us)
             }
             if self._replace(groups=voters).has_majority:
                 return True
         return False
+
+    def _could_probe(self, node: SimSentinelNode, failed_us: int) -> bool:
+        """Return whether a Sentinel could ask the primary's other address before ``failed_us``."""
+        primary = self.latest_primary()
+        if primary is not None and primary.incarnation > 1:
+            # A probe proves nothing if its answer comes before the Sentinel knows the new run ID.
+            # It must then expire, and a hello message must start the next one.
+            repeat_ms = PROBE_MS + self.groups[node].shared.periods.hello_ms
+            if failed_us - primary.booted_us < repeat_ms * US_PER_MS:
+                return False
+        return self.record.watched_us[node.name] < failed_us
 
     def is_divided(self) -> bool:
         """Return whether an operator has left these Sentinels in parts that cannot find each other.
