@@ -29,7 +29,7 @@ class GroupView:
         self.peers = ["one", "another"]
         self.settings = Stub(quorum=2, down_after_ms=2000, failover_timeout_ms=5000)
         self.shared = Stub(
-            periods=Stub(info_ms=5000, election_ms=3000),
+            periods=Stub(info_ms=5000, election_ms=3000, hello_ms=2000),
             settings=Stub(ha_extensions=frozenset(), ha_data_wait=-1),
         )
         self.failover = Stub(is_active=False)

@@ -235,6 +235,27 @@ class TestPrimaryThatStaysDown:
         run.world.run(TICK_US)
         assert run.result("liveness") == SKIPPED
 
+    @pytest.mark.parametrize(
+        ("host", "quorum", "incarnation", "life_us", "result"),
+        [
+            pytest.param("fd00::a00:1", 3, 2, 12 * S - 1, SKIPPED, id="no time for a probe"),
+            pytest.param("fd00::a00:1", 3, 2, 12 * S, UNREACHED, id="time for a probe"),
+            pytest.param("fd00::a00:1", 3, 1, S, UNREACHED, id="no restart"),
+            pytest.param("fd00::a00:1", 2, 2, S, UNREACHED, id="the others are a quorum"),
+            pytest.param("a", 3, 2, S, UNREACHED, id="one address family"),
+        ],
+    )
+    def test_one_sentinel_uses_another_address(
+        self, run: SentinelRun, host: str, quorum: int, incarnation: int, life_us: int, result: str
+    ) -> None:
+        run.s.group.primary.host = host
+        for node in run.sentinels:
+            node.group.settings.quorum = quorum
+        run.a.incarnation = incarnation
+        run.a.booted_us = run.a.fault_free_us - life_us
+        run.world.run(TICK_US)
+        assert run.result("liveness") == result
+
     def test_all_replicas_have_priority_0(self, run: SentinelRun) -> None:
         run.b.config.replica_priority = 0
         run.c.config.replica_priority = 0
