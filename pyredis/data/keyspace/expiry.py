@@ -23,7 +23,7 @@ Each deletion is a separate execution unit: it is notified and propagated before
 
 Hash fields need no sampling, because ``Database.field_deadlines`` orders hashes by their next field
 expiry. As in Redis, they are outside the time budget: a slow cycle deletes up to 16,000 of them at
-the default `hz`. Each field is propagated as its own HDEL, and each hash gets one notification.
+the default `hz`. Each field is propagated as its own HDEL; each page of a hash is notified once.
 
 Source: the design and the constants are Redis' (``activeExpireCycle``), as described in its
 documentation of EXPIRE and in redis.conf. Differs from Redis: Redis walks hash table buckets, which
@@ -58,6 +58,7 @@ SLOW_CPU_PERCENT: Final = 25
 STALE_PERCENT: Final = 10
 
 DBS_PER_CYCLE: Final = 16
+PAGE_FIELDS: Final = 1000  # The clock is read after at most this many fields of one hash.
 FIELDS_PER_S: Final = 160_000  # Redis' limit with its default of 16 databases
 # With replicas and subscribers, the fields of one cycle could take a second. Sentinels with a short
 # timeout would take such a pause for a failure.
@@ -200,9 +201,9 @@ class ActiveExpire:
                     return
 
     def _expire_fields_of_hash(self, db: Database, key: bytes, passed_ms: int, limit: int) -> int:
-        """Delete up to ``limit`` expired fields of the hash at ``key``, and return their number."""
+        """Delete a page of a hash's expired fields, at most ``limit``, and return their number."""
         value = db.data[key]
-        fields = value.deadlines.due(passed_ms, limit)
+        fields = value.deadlines.due(passed_ms, min(limit, PAGE_FIELDS))
         db.track_field_expiry(key, value)  # registers the hash again, for its remaining fields
         if fields:
             field_expiry.delete_expired(db, key, value, fields)

@@ -156,6 +156,15 @@ def test_fields_pause_the_server_for_a_quarter_of_a_second(delay_us: int, delete
     assert cycles.slow(delay_us) == deleted
 
 
+def test_the_time_for_fields_can_end_within_one_hash() -> None:
+    cycles = Cycles()
+    pairs = " ".join(f"{field} v" for field in range(1500))
+    run(cycles.client, f"HSETEX h PX 1 FIELDS 1500 {pairs}")
+    cycles.clock.advance(2)
+    cycles.slow(TOO_LONG_US)
+    assert run(cycles.client, "HLEN h") == 500
+
+
 def test_the_fields_of_one_database_do_not_starve_those_of_the_next() -> None:
     cycles = Cycles()
     for index in (0, 1):
