@@ -56,7 +56,8 @@ async def _in_this_process(
                 while len(ready) < len(futures):
                     ended, _ = await asyncio.wait(futures, timeout=_POLL_S)
                     if ended:
-                        raise RuntimeError("a program has failed without a fault")
+                        errors = ", ".join(sorted(ended.pop().result().errors))
+                        raise RuntimeError(f"a program has failed without a fault: {errors}")
             yield
         finally:
             over.set()
