@@ -247,7 +247,7 @@ class Engine(Hooks):
             run(unblocker.serve_paused)
         if self.ks.work_pending:
             run(self.close_unit)
-        if self.expire.needs_fast_cycle:
+        if self.expire.is_behind:
             run(self._expire, "fast")
         if unblocker.resumed:
             run(unblocker.resume)

@@ -135,6 +135,6 @@ def test_slow_expire_cycle_is_recorded() -> None:
     client("LATENCY", "RESET")
     client.tick()
     assert client("LATENCY", "LATEST") == []
-    expire.needs_fast_cycle = True  # a fast cycle is due at the end of each batch
+    expire.is_behind = True  # a fast cycle is due at the end of each batch
     client.tick()
     assert client("LATENCY", "LATEST") == [[b"expire-cycle", 1_700_000_000, 25, 25]]

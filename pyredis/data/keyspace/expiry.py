@@ -12,7 +12,7 @@ effort 1), and the cycle is cheap when few keys expire. There are two kinds of c
 * The *slow* cycle runs `hz` times per second and may use 25 % of the CPU. If it runs out of time,
   the next cycle begins with the next database.
 * *Fast* cycles of 1 ms run between batches of commands, starting at least 2 ms apart. They run only
-  if the last cycle ran out of time, or if the estimated expired fraction is above the tolerance.
+  if the last cycle ran out of time.
 
 Each step of `active-expire-effort` increases the page size and the time budgets, and lowers the
 tolerance.
@@ -89,12 +89,11 @@ class ActiveExpire:
         self.clock = clock
         self.close_unit = close_unit
         self.enabled = True  # DEBUG SET-ACTIVE-EXPIRE
-        self.stale_share = 0.0  # the estimated expired fraction of the keys with a TTL, 0 to 1
+        self.stale_share = 0.0  # the estimated expired fraction of the keys with a TTL, for INFO
         self.time_cap_reached = 0  # the number of cycles that ran out of time
         self.spent_ns = 0
         self.expired_keys = self.expired_fields = 0  # deleted by cycles, not by lookups
-        self.needs_fast_cycle = False
-        self._timed_out = False  # the last cycle ran out of time
+        self.is_behind = False  # the last cycle ran out of time
         self._fast_start_ns = -NO_LIMIT  # when the last fast cycle began
         self._next_db_index = 0
         self._next_fields_db_index = 0
@@ -117,7 +116,7 @@ class ActiveExpire:
         else:
             budget_ns = FAST_NS + FAST_NS // 4 * extra_effort
             is_too_soon = start_ns < self._fast_start_ns + 2 * budget_ns
-            if is_too_soon or not self._is_behind(tolerance):
+            if is_too_soon or not self.is_behind:
                 return 0
             self._fast_start_ns = start_ns
 
@@ -129,13 +128,8 @@ class ActiveExpire:
         self.expired_keys += cycle.deleted
         expired_share = cycle.deleted / cycle.checked if cycle.checked else 0.0
         self.stale_share += (expired_share - self.stale_share) * _STALE_WEIGHT
-        self.needs_fast_cycle = self._is_behind(tolerance)
         self.spent_ns += self.clock.monotonic_ns() - start_ns
         return cycle.deleted
-
-    def _is_behind(self, tolerance: float) -> bool:
-        """Return whether the cycles so far have left too many expired keys."""
-        return self._timed_out or self.stale_share >= tolerance
 
     # Keys
 
@@ -143,8 +137,8 @@ class ActiveExpire:
         """Visit the databases in turn, and take pages from each while many keys are expired."""
         dbs = self.ks.dbs
         # After a cycle that ran out of time, visit all databases so that none is starved.
-        visits = len(dbs) if self._timed_out else min(DBS_PER_CYCLE, len(dbs))
-        self._timed_out = False
+        visits = len(dbs) if self.is_behind else min(DBS_PER_CYCLE, len(dbs))
+        self.is_behind = False
         for _ in range(visits):
             db = dbs[self._next_db_index]
             self._next_db_index = (self._next_db_index + 1) % len(dbs)
@@ -153,7 +147,7 @@ class ActiveExpire:
                 cycle.deleted += deleted
                 cycle.checked += checked
                 if self.clock.monotonic_ns() > cycle.end_ns:
-                    self._timed_out = True
+                    self.is_behind = True
                     self.time_cap_reached += 1
                     return
                 if checked > 0 and deleted / checked <= cycle.tolerance:

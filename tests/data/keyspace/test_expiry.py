@@ -105,7 +105,7 @@ def test_every_database_is_visited_when_time_is_short(client: EngineClient) -> N
     cycle = ActiveExpire(ks, TickingClock(30_000), client.engine.close_unit)
     assert cycle.run("slow", 10, 1) == 20  # the clock is read after each page
     assert cycle.time_cap_reached == 1
-    assert cycle.needs_fast_cycle
+    assert cycle.is_behind
     assert [len(db.data) for db in ks.dbs][:3] == [980, 1000, 1000]
     cycle.run("slow", 10, 1)
     assert [len(db.data) for db in ks.dbs][:3] == [980, 980, 1000]
@@ -131,9 +131,9 @@ def test_fast_cycles_run_only_under_pressure(client: EngineClient) -> None:
         return cycle.run("fast", 10, 1)
 
     assert run_with_dead_keys() == 0
-    cycle.stale_share = 0.5
+    cycle.is_behind = True
     assert run_with_dead_keys() == 10
-    cycle.stale_share = 0.5
+    cycle.is_behind = True
     assert run_with_dead_keys() == 0  # not again within 2 ms
     clock.spent_us += 2000
     assert run_with_dead_keys() == 10

@@ -95,18 +95,15 @@ def test_fast_cycles_end_when_one_has_finished_in_time() -> None:
     assert cycles.fast() == 0
 
 
-@pytest.mark.parametrize(("effort", "needed"), [(1, 3), (2, 2), (5, 2), (6, 1)])
-def test_fast_cycles_begin_when_the_stale_estimate_reaches_the_tolerance(
-    effort: int, needed: int
-) -> None:
-    """The estimate rises to 5, 9.75 and 14.3 percent. The tolerance is 11 minus the effort."""
+@pytest.mark.parametrize("effort", [1, 10])
+def test_a_high_stale_estimate_starts_no_fast_cycle(effort: int) -> None:
+    """Redis 7.0 and 8.8 run only their slow cycles while ``expired_stale_perc`` is above 30."""
     cycles = Cycles(active_expire_effort=effort)
-    for _ in range(needed):
+    for _ in range(10):
         cycles.add(1)
         assert cycles.fast() == 0
         assert cycles.slow() == 1
-    cycles.add(1)
-    assert cycles.fast() == 1
+    assert cycles.engine.expire.stale_percent > 30
 
 
 def test_no_fast_cycle_runs_during_a_pause() -> None:
