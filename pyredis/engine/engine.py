@@ -282,6 +282,8 @@ class Engine(Hooks):
         deadlines = self.deadlines.callbacks
         if blocked:
             deadlines += (self.waiters.next_deadline_ms,)
+        if self.expire.is_behind:
+            deadlines += (self.expire.next_deadline_ms,)
         for deadline in deadlines:
             at_ms = deadline()
             if first_ms is None or (at_ms is not None and at_ms < first_ms):

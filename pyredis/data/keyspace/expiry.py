@@ -30,7 +30,7 @@ documentation of EXPIRE and in redis.conf. Differs from Redis: Redis walks hash 
 may be empty, and skips sparse tables; the index has no buckets, so nothing is skipped. Also, the
 clock is read after every page, since a page is slower here but reading the clock is not. Redis'
 limit for fields depends on the number of databases, and rises after a million. Ours is fixed, and
-the work on fields also ends after 250 ms.
+the work on fields also ends after 250 ms. Our fast cycles also run while no client is active.
 
 Cost: O(keys per page) per page, bounded by the cycle's time budget, and O(log n) per field.
 """
@@ -130,6 +130,16 @@ class ActiveExpire:
         self.stale_share += (expired_share - self.stale_share) * _STALE_WEIGHT
         self.spent_ns += self.clock.monotonic_ns() - start_ns
         return cycle.deleted
+
+    def next_deadline_ms(self) -> int | None:
+        """Return the monotonic time at which an idle server should try a fast cycle, or None.
+
+        Redis runs fast cycles only when something else wakes it. But the keys that it deletes in
+        one slow cycle would take several here, so this server wakes itself to catch up.
+        """
+        if self.is_behind and self.enabled and self.ks.may_expire:
+            return self.ks.monotonic_ms + 1
+        return None
 
     # Keys
 

@@ -16,7 +16,7 @@ TOO_LONG_US = 1_000_000
 class Cycles:
     """A server on which time passes only in the first deletion of a cycle."""
 
-    def __init__(self, **settings: int) -> None:
+    def __init__(self, **settings: int | str) -> None:
         self.clock = TickingClock(step_us=0)
         self.client = SimServer(SimDisk(), self.clock, appendonly="no", **settings).client
         self.engine = self.client.engine
@@ -104,6 +104,25 @@ def test_a_high_stale_estimate_starts_no_fast_cycle(effort: int) -> None:
         assert cycles.fast() == 0
         assert cycles.slow() == 1
     assert cycles.engine.expire.stale_percent > 30
+
+
+def test_an_idle_server_wakes_itself_until_it_has_caught_up() -> None:
+    cycles = Cycles()
+    cycles.add(21)
+    assert cycles.engine.deadline_ms() is None
+    cycles.slow(TOO_LONG_US)
+    assert cycles.engine.deadline_ms() == cycles.engine.ks.monotonic_ms + 1
+    assert cycles.fast() == 1
+    assert cycles.engine.deadline_ms() is None
+
+
+@pytest.mark.parametrize("command", ["CLIENT PAUSE 9000 WRITE", "DEBUG SET-ACTIVE-EXPIRE 0"])
+def test_a_server_that_cannot_catch_up_does_not_wake_itself(command: str) -> None:
+    cycles = Cycles(enable_debug_command="yes")
+    cycles.add(21)
+    cycles.slow(TOO_LONG_US)
+    assert run(cycles.client, command, "DBSIZE") == 1
+    assert cycles.engine.deadline_ms() in (None, cycles.engine.ks.monotonic_ms + 9000)
 
 
 def test_no_fast_cycle_runs_during_a_pause() -> None:
