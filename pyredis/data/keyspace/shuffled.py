@@ -6,15 +6,19 @@ is not visited again until the others have had their turn, so the cursor goes wh
 have collected for the longest time. The order of insertion lacks the first property, since keys
 that are written together tend to expire together. Independent random samples lack the second.
 
-    order    [ not yet visited in this pass | visited ]
-                                            ^ unvisited, which moves to the left
+    order    [ visited | not yet visited in this pass ]
+                        ^ cursor, which moves to the right
 
 The order is the result of a Fisher-Yates shuffle, which is carried out one step at a time:
 
 * A new key takes a random position, as it would in a hash table. The key that it displaces goes to
-  the right end, where the next pass begins.
+  the end of its part. At the front, keys that were just checked would look like a clean database.
 * The keys that the index starts with are shuffled by the first pass, since shuffling a million keys
   at once would stall the server. Each step of that pass takes a random unvisited key.
+
+Adding or removing an entry moves other keys, but never across the cursor. So a pass visits each
+key exactly once, if the key exists throughout. Otherwise writes during a mass expiry would hide
+expired keys among the visited ones, and the cycle would stop early.
 
 Keys move in both directions, so this index cannot serve SCAN.
 """
@@ -33,16 +37,21 @@ _POSITIONS_PER_KEY: Final = 20  # as many as Redis' expire cycle visits buckets
 class ShuffledIndex(KeyIndex):
     """A ``KeyIndex`` in a random order, with a cursor of its own."""
 
-    __slots__ = ("_is_first_pass", "_random", "unvisited")
+    __slots__ = ("_is_first_pass", "_random", "cursor")
 
     def __init__(self, keys: Iterable[bytes] = ()) -> None:
         """Index the given keys, which must be distinct. O(n)."""
         super().__init__(keys)
-        self.unvisited = len(self.order)  # the number of positions that are left in this pass
+        self.cursor = 0  # the position at which the next page begins
         self._is_first_pass = True
         # Pages are taken by a timer. With the server's generator, the replies of a seeded server
         # to commands such as SPOP would depend on when that timer has fired.
         self._random = Random(0).random
+
+    @property
+    def unvisited(self) -> int:
+        """The number of positions that are left in this pass."""
+        return len(self.order) - self.cursor
 
     def add(self, key: bytes) -> None:
         """Record a new key, at a random position. O(1). The key must not be live already."""
@@ -50,10 +59,24 @@ class ShuffledIndex(KeyIndex):
             self.stale.remove(key)
             return
         order = self.order
+        free = len(order)  # the position for the key that the new one displaces
         order.append(key)
         place = int(self._random() * len(order))
-        order[-1] = order[place]
+        if place < self.cursor:
+            # The displaced key must stay in the visited part, so that grows by one position.
+            order[free] = order[self.cursor]
+            free = self.cursor
+            self.cursor += 1
+        order[free] = order[place]
         order[place] = key
+
+    def _remove_stale(self, place: int) -> None:
+        if place < self.cursor:
+            # An unvisited key will fill the gap, so the entry first moves to the unvisited part.
+            self.cursor = last = self.cursor - 1
+            self.order[place], self.order[last] = self.order[last], self.order[place]
+            place = last
+        super()._remove_stale(place)
 
     def next_page(self, count: int) -> list[bytes]:
         """Return the next ``count`` live keys. O(count).
@@ -62,17 +85,16 @@ class ShuffledIndex(KeyIndex):
         """
         order = self.order
         if self.unvisited == 0:
-            self.unvisited = len(order)
+            self.cursor = 0
             self._is_first_pass = False
-        self.unvisited = min(self.unvisited, len(order))  # stale entries may have been removed
-        stop = max(0, self.unvisited - count * _POSITIONS_PER_KEY)
+        stop = min(len(order), self.cursor + count * _POSITIONS_PER_KEY)
         page: list[bytes] = []
-        while self.unvisited > stop and len(page) < count:
-            last = self.unvisited - 1
+        while self.cursor < stop and len(page) < count:
+            place = self.cursor
             if self._is_first_pass:
-                place = int(self._random() * self.unvisited)
-                order[last], order[place] = order[place], order[last]
-            if order[last] not in self.stale:
-                page.append(order[last])
-            self.unvisited = last
+                other = place + int(self._random() * self.unvisited)
+                order[place], order[other] = order[other], order[place]
+            if order[place] not in self.stale:
+                page.append(order[place])
+            self.cursor += 1
         return page

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from random import Random
 from statistics import fmean, pvariance
 
 import pytest
@@ -40,11 +41,11 @@ def test_deleted_keys_do_not_shorten_a_page() -> None:
 
 def test_a_pass_goes_on_after_the_index_has_shrunk() -> None:
     index = ShuffledIndex(keys(0, 100))
-    index.next_page(20)
+    visited = index.next_page(20)
     for key in keys(5, 100):
         index.discard(key)
     index.compact(1000)
-    assert sorted(index.next_page(20)) == keys(0, 5)
+    assert sorted(index.next_page(20)) == [key for key in keys(0, 5) if key not in visited]
 
 
 def test_a_key_that_returns_is_listed_once() -> None:
@@ -86,13 +87,36 @@ def test_keys_that_are_added_during_a_pass_get_their_share_of_its_pages() -> Non
     index._check(set(keys(0, 4000)))
 
 
-def test_a_pass_ends_however_many_keys_are_added() -> None:
-    index = ShuffledIndex(keys(0, 100))
-    for page in range(1, 6):
-        index.next_page(20)
-        for key in keys(100 * page, 100 * page + 100):
-            index.add(key)
-    assert index.unvisited == 0
+@pytest.mark.parametrize("seed", range(10))
+def test_no_key_misses_its_turn_or_gets_two_while_others_come_and_go(seed: int) -> None:
+    rng = Random(seed)
+    lasting, passing = keys(0, 200), keys(200, 400)
+    index = ShuffledIndex(lasting + passing)
+    new_keys = iter(keys(400, 20_000))  # If a pass never ends, these run out.
+    for _ in range(3):
+        visited = index.next_page(20)
+        while index.unvisited:
+            for _ in range(100):
+                place = rng.randrange(len(passing))
+                index.discard(passing[place])
+                passing[place] = next(new_keys)
+                index.add(passing[place])
+            index.compact(rng.randrange(200))
+            if index.unvisited:
+                visited += index.next_page(20)
+        assert sorted(key for key in visited if key in lasting) == sorted(lasting)
+        index._check({*lasting, *passing})
+
+
+def test_new_keys_push_no_recently_visited_key_to_the_start_of_the_next_pass() -> None:
+    """A page of such keys would have no expired one, and so end the cycle."""
+    index = ShuffledIndex(keys(0, 2000))
+    index.next_page(400)
+    recent = index.next_page(1000)
+    for key in keys(2000, 3000):
+        index.add(key)
+    recent += whole_pass(index)
+    assert set(index.next_page(400)).isdisjoint(recent)
 
 
 def test_no_page_has_to_cross_all_the_entries_that_a_mass_expiry_leaves() -> None:
@@ -100,7 +124,7 @@ def test_no_page_has_to_cross_all_the_entries_that_a_mass_expiry_leaves() -> Non
     whole_pass(index)
     index.next_page(3000)  # the keys expire while the cursor is in the middle of a pass
     while index:
-        start = min(index.unvisited or len(index.order), len(index.order))
+        start = index.unvisited or len(index.order)
         page = index.next_page(20)
         assert start - index.unvisited <= 400
         for key in page:
