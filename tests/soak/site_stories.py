@@ -36,7 +36,8 @@ def differences(page: Any, path: Path) -> list[str]:
     text = path.read_text("utf-8")
     without = [path.stem] if path.parent.name in ("cluster", "sentinels") else []
     encoded = page.evaluate(_RUN, {"scenario": text, "seed": 1, "without": without})
-    story = record(parse_scenario(text), 1, Runner(disabled=tuple(without))).story
+    runner = Runner(disabled=tuple(without), keeps_going=True)  # as in the sandbox
+    story = record(parse_scenario(text), 1, runner).story
     # JavaScript has only floats, so it rounds an epoch such as 2**62.
     expected, found = (json.loads(each, parse_int=float) for each in (json.dumps(story), encoded))
     return [*_compare(expected, found, "story")]
