@@ -12,7 +12,8 @@ that are written together tend to expire together. Independent random samples la
 The order is the result of a Fisher-Yates shuffle, which is carried out one step at a time:
 
 * A new key takes a random position, as it would in a hash table. The key that it displaces goes to
-  the end of its part. At the front, keys that were just checked would look like a clean database.
+  the end of its part, so that its turn never comes sooner. A page of keys that have just been
+  checked would have no expired key, and would end the cycle.
 * The keys that the index starts with are shuffled by the first pass, since shuffling a million keys
   at once would stall the server. Each step of that pass takes a random unvisited key.
 
@@ -63,7 +64,7 @@ class ShuffledIndex(KeyIndex):
         order.append(key)
         place = int(self._random() * len(order))
         if place < self.cursor:
-            # The displaced key must stay in the visited part, so that grows by one position.
+            # The visited part grows by one position, because the displaced key must stay in it.
             order[free] = order[self.cursor]
             free = self.cursor
             self.cursor += 1
