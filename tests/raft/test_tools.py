@@ -147,7 +147,7 @@ def test_tools_find_the_group_from_a_follower(tmp_path: Path, capsys: Capture) -
         leader.call("SET", "a", "1")
         at, entry = leader.node.endpoint, next(e for e in group.servers if e is not leader)
         name = entry.node.endpoint
-        assert f"leader all: {at} leads term" in run(capsys, f"why {name}")
+        assert f"leader all: {at} leads term" in run(capsys, f"why {name} --all")
         assert f"dump.rdb: 1 keys from {at}" in run(capsys, f"backup {name} {tmp_path / 'b'}")
         report = run(capsys, f"doctor {name}")
         assert "3 of the 3 members are on localhost" in report
