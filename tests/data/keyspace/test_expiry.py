@@ -36,17 +36,24 @@ def test_cron_deletes_expired_keys_that_are_never_accessed(client: EngineClient)
 
 
 @pytest.mark.parametrize(
-    ("expired_by_page", "deleted"),
+    ("effort", "expired_by_page", "deleted"),
     [
-        pytest.param([0, 20], 0, id="none"),
-        pytest.param([2, 20], 2, id="a tenth"),
-        pytest.param([3, 20], 23, id="over a tenth"),
-        pytest.param([20, 3, 2, 20], 25, id="a tenth on a later page"),
+        pytest.param(1, [0, 20], 0, id="none"),
+        pytest.param(1, [2, 20], 2, id="a tenth"),
+        pytest.param(1, [3, 20], 23, id="over a tenth"),
+        pytest.param(1, [20, 3, 2, 20], 25, id="a tenth on a later page"),
+        pytest.param(6, [1, 20], 1, id="a twentieth is tolerated at effort 6"),
+        pytest.param(7, [1, 20], 21, id="a twentieth is too much at effort 7"),
     ],
 )
-def test_cycle_continues_while_over_a_tenth_of_keys_are_expired(
-    client: EngineClient, monkeypatch: pytest.MonkeyPatch, expired_by_page: list[int], deleted: int
+def test_cycle_continues_while_the_expired_share_exceeds_the_tolerance(
+    client: EngineClient,
+    monkeypatch: pytest.MonkeyPatch,
+    effort: int,
+    expired_by_page: list[int],
+    deleted: int,
 ) -> None:
+    client("CONFIG", "SET", "active-expire-effort", effort)
     pages = []
     for page, expired in enumerate([*expired_by_page, 0]):
         _fill(client, expired, 1, f"{page}:expired:")
