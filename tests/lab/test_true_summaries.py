@@ -69,6 +69,14 @@ def test_the_checker_compares_the_reason_for_a_full_sync_with_the_log() -> None:
 
 
 @pytest.mark.slow
+def test_the_checker_compares_an_address_that_belongs_to_no_node() -> None:
+    misled = case(f"{GROUP}config n2: replica-announce-ip 192.0.2.7; end 3s")
+    checker, summary = SummaryChecker(misled), tell(misled).summary
+    assert [*checker.check(summary)] == []
+    assert [*checker.check([line.replace("192.0.2.7", "192.0.2.8") for line in summary])]
+
+
+@pytest.mark.slow
 def test_suspicions_of_replicas_and_sentinels_are_omitted_first() -> None:
     told = tell(case(f"{GROUP}at 3s partition s3; at 5s kill n1; at 9s heal; end 10s"))
     events = r"marked n1 as down.*became the leader.*NO ONE.*promotion.*sync of.*and \d+ more"

@@ -13,7 +13,7 @@ DURATION = r"([\d.]+ m?s)"
 
 # How a sentence begins after its subject, the class of its decision, and its line in the log
 _DECISIONS = (
-    (r"marked (\w+) as down \(SDOWN\)", "MarkedSdown", r"\+sdown .*\b{}\b"),
+    (r"marked (\S+) as down \(SDOWN\)", "MarkedSdown", r"\+sdown .*\b{}\b"),
     (r"reached the quorum of (\d+) for", "MarkedOdown", r"\+odown .*#quorum \d+/{}"),
     (r"became the leader for (\w+)", "Elected", r"\+elected-leader master {} "),
     (r"lost the election.*needed", "ElectionLost", r"-failover-abort-not-elected"),
@@ -91,7 +91,7 @@ def times_of(evidence: Evidence, sentence: str, is_exact: bool = True) -> list[i
     for pattern, rule, log in _DECISIONS:
         if node in evidence.run.servers and (found := re.match(pattern, rest)):
             has_term = "term" in pattern and not is_exact
-            log = log.format(*([r"\d+"] if has_term else found.groups()))
+            log = log.format(*([r"\d+"] if has_term else map(re.escape, found.groups())))
             return [*_decisions(evidence, node, rest if is_exact else "", rule, log)]
     if found := re.fullmatch(r"began a full sync of (\w+): (.*)", rest):
         return [*_full_syncs(evidence, node, found[1], found[2], is_exact)]
@@ -117,16 +117,25 @@ def _full_syncs(
 ) -> Iterator[int]:
     """Yield the times of a replica's full syncs for which the primary has logged this reason."""
     logged = []
+    name = re.escape(_announced_name(evidence, replica))
     for pattern, log in _FULL_SYNCS:
         if found := re.match(pattern, reason):
             values = [each if is_exact else r"\w+" for each in found.groups()]
-            logged = _logged(evidence, node, log.format(*values, replica=replica))
+            logged = _logged(evidence, node, log.format(*values, replica=name))
     previous_us = -1
     for time_us, sender, receiver, data in evidence.sent:
         if (sender, receiver) == (node, replica) and b"+FULLRESYNC" in data:
             if any(previous_us < each <= time_us for each in logged):
                 yield time_us
             previous_us = time_us
+
+
+def _announced_name(evidence: Evidence, replica: str) -> str:
+    """Return what a primary's log calls a replica, which may have ``replica-announce-ip``."""
+    for _, sender, _, data in evidence.sent:
+        if sender == replica and (found := re.search(rb"ip-address\r\n\$\d+\r\n(\S+)", data)):
+            return evidence.named(found[1].decode())
+    return replica
 
 
 def _says(evidence: Evidence, record: Any, node: str, rest: str, is_exact: bool) -> bool:
