@@ -90,6 +90,7 @@ def reduced_gc() -> Iterator[None]:
     if thresholds == reduced:  # nested: unfreezing at the end would undo the outer call, too
         yield
         return
+    gc.collect()  # Otherwise each call would freeze the garbage of the runs before it.
     gc.freeze()
     gc.set_threshold(*reduced)
     try:
