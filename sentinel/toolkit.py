@@ -50,14 +50,15 @@ def failure_ms(group: Group) -> int:
     return group.primary.down_since_ms or group.failover.started_ms
 
 
-def await_offsets(group: Group, now_ms: int, from_ms: int) -> Delay | None:
-    """Delay, from ``from_ms``, until each responsive replica has sent an INFO since the failure.
+def await_offsets(group: Group, now_ms: int) -> Delay | None:
+    """Delay the selection until each responsive replica has sent an INFO since the failure.
 
     Older offsets do not show which replica has the most data.
     """
+    end_ms = group.failover.state_ms + INFO_WAIT_MS
     for node in group.replicas.values():
         if group.is_responsive(now_ms, node) and not node.has_reported(failure_ms(group)):
-            return Delay(from_ms + INFO_WAIT_MS, f"waiting for the INFO of {node.name}")
+            return Delay(end_ms, f"waiting for the INFO of {node.name}")
     return None
 
 

@@ -65,8 +65,9 @@ class BestCopy(Extension):
     def delay(self, now_ms: int) -> Delay | None:
         group = self.group
         if group.failover.state is State.SELECT_SLAVE:
-            # A replica may have reconnected during the election, and a forced failover has none.
-            return toolkit.await_offsets(group, now_ms, group.failover.state_ms)
+            # Only the selection waits for offsets. An election that did could miss a brief ODOWN,
+            # which may be the only chance to replace a primary that has restarted as a replica.
+            return toolkit.await_offsets(group, now_ms)
         if not toolkit.may_start(group, now_ms):
             return None
         if wait := self._wait(now_ms):
@@ -74,7 +75,7 @@ class BestCopy(Extension):
             way_out = f"SENTINEL FAILOVER {group.name} promotes now"
             reason += f"the data (ha-data-wait); {way_out}"
             return Delay(wait.until_ms, reason, names_way_out=True)
-        return toolkit.await_offsets(group, now_ms, toolkit.failure_ms(group))
+        return None
 
     def revise(self, now_ms: int, selection: Selection) -> None:
         group = self.group

@@ -154,9 +154,16 @@ def test_an_outdated_replica_is_never_promoted(extensions: str) -> None:
     assert candidates(rig) == candidates(rig, Mode.FORCED) == []
 
 
-def test_offsets_are_awaited_from_each_replica_that_can_answer() -> None:
+def test_an_election_does_not_wait_for_offsets() -> None:
     rig = Rig("best-copy")
     rig.fail_primary()
+    rig.replica1.link.commands.since_ms = rig.now + 1
+    assert not rig.group.extensions.delay(rig.now)
+
+
+def test_offsets_are_awaited_from_each_replica_that_can_answer() -> None:
+    rig = Rig("best-copy")
+    reach(rig, State.SELECT_SLAVE)
     assert not rig.group.extensions.delay(rig.now)
     rig.replica1.link.commands.since_ms = rig.now + 1  # its INFO may be that of another process
     assert rig.group.extensions.delay(rig.now + INFO_WAIT_MS - 1)

@@ -93,7 +93,7 @@ def by_priority_only(replica: MonitoredNode) -> tuple[int, str]:
     return replica.report.priority, replica.run_id
 
 
-def accept_stale_info(group: Group, now_ms: int, from_ms: int) -> None:
+def accept_stale_info(group: Group, now_ms: int) -> None:
     """Select a replica without waiting for a fresh INFO."""
 
 
