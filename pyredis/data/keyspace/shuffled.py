@@ -71,13 +71,13 @@ class ShuffledIndex(KeyIndex):
         order[free] = order[place]
         order[place] = key
 
-    def _remove_stale(self, place: int) -> None:
+    def _remove(self, place: int) -> None:
         if place < self.cursor:
             # An unvisited key will fill the gap, so the entry first moves to the unvisited part.
             self.cursor = last = self.cursor - 1
             self.order[place], self.order[last] = self.order[last], self.order[place]
             place = last
-        super()._remove_stale(place)
+        super()._remove(place)
 
     def next_page(self, count: int) -> list[bytes]:
         """Return the next ``count`` live keys. O(count).

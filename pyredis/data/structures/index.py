@@ -109,17 +109,11 @@ class KeyIndex:
                 keys.append(key)
         return keys
 
-    def _remove_stale(self, place: int) -> None:
-        """Remove the stale entry at a position, by moving the last entry there. O(1)."""
-        self.stale.remove(self.order[place])
+    def _remove(self, place: int) -> None:
+        """Remove the entry at a position, by moving the last entry there. O(1)."""
+        self.stale.discard(self.order[place])
         self.order[place] = self.order[-1]
         self.order.pop()
-
-    def clear(self) -> None:
-        """Remove all keys from the index."""
-        self.order.clear()
-        self.stale.clear()
-        self.sweep_position = 0
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
         """Visit `count` >= 1 positions; return the next cursor (0 at the end) and the live keys.
@@ -151,7 +145,7 @@ class KeyIndex:
             key = order[place]
             if not stale or key not in stale:
                 return key
-            self._remove_stale(place)
+            self._remove(place)
         return None
 
     def pop(self, rng: Random) -> bytes:
@@ -164,15 +158,12 @@ class KeyIndex:
         while True:
             place = int(rng.random() * len(order))
             key = order[place]
-            order[place] = order[-1]
-            order.pop()
-            if not stale:
-                return key
-            if key not in stale:
+            is_live = key not in stale
+            self._remove(place)
+            if is_live:
                 if len(stale) * 2 > len(order) + 2 * SLACK:
                     self.compact(SWEEP)
                 return key
-            stale.remove(key)
 
     def sample_many(self, rng: Random, count: int) -> list[bytes]:
         """Return `count` random keys, sampled with replacement, or [] if no key is live."""
@@ -200,12 +191,12 @@ class KeyIndex:
                 stale.clear()
                 break
             if order[-1] in stale:
-                self._remove_stale(len(order) - 1)
+                self._remove(len(order) - 1)
                 continue
             if place >= len(order):
                 place = 0
             if order[place] in stale:
-                self._remove_stale(place)
+                self._remove(place)
             place += 1
         self.sweep_position = place
 

@@ -129,3 +129,11 @@ def test_no_page_has_to_cross_all_the_entries_that_a_mass_expiry_leaves() -> Non
         assert start - index.unvisited <= 400
         for key in page:
             index.discard(key)
+
+
+def test_popping_keys_moves_no_other_key_across_the_cursor() -> None:
+    index = ShuffledIndex(keys(0, 100))
+    visited = index.next_page(50)
+    rng = Random(1)
+    popped = [index.pop(rng) for _ in range(30)]
+    assert set(index.next_page(100)) == set(keys(0, 100)) - {*visited, *popped}

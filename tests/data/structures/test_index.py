@@ -55,13 +55,6 @@ class IndexModel(RuleBasedStateMachine):
             if self.unscanned is not None:
                 self.unscanned.discard(key)
 
-    @rule()
-    def clear(self) -> None:
-        self.live.clear()
-        self.index.clear()
-        if self.unscanned is not None:
-            self.unscanned.clear()
-
     @precondition(lambda self: self.unscanned is None)
     @rule(count=st.integers(1, 50))
     def begin_walk(self, count: int) -> None:
