@@ -79,7 +79,9 @@ def disagreement(run: GroupQueries, nodes: list[str]) -> str:
                 return f"{first} reports {_shown(before)}, {node} reports {_shown(reported)}"
     for name, (_, member) in known.items():
         role = run.ask(name, ["ROLE"])
-        if member.primary and (not isinstance(role, list) or role[3] != b"connected"):
+        # A real process may have been promoted since it answered CLUSTER NODES.
+        is_connected = isinstance(role, list) and role[0] == b"slave" and role[3] == b"connected"
+        if member.primary and not is_connected:
             return f"{name} is not connected to {member.primary}"
     return "" if running else "no node is running"
 
