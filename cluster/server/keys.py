@@ -50,11 +50,6 @@ class SlotIndex(KeyIndex):
             del self.by_slot[slot]
         super().discard(key)
 
-    def clear(self) -> None:
-        """Remove all keys from the index."""
-        self.by_slot.clear()
-        super().clear()
-
 
 def slots_of(db: Database) -> int:
     """Return the bitmap of the slots that have keys. O(n) without the slot index."""
