@@ -65,7 +65,7 @@ def readme_table(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
     rows = [[title, _at_a_glance(records.get(name))] for name, title in README_ROWS.items()]
     repeated = [job.name for job in jobs if job.name in records and records[job.name].retries]
     links = ", ".join(f"[{name}](docs/evidence.md#{name})" for name in repeated)
-    retries = f"Checks with second attempts: {links or 'none'}."
+    retries = f"Runs within which tests needed second attempts: {links or 'none'}."
     return f"{_table(['what is checked', 'result'], rows)}\n\n{totals(jobs, records)} {retries}"
 
 
