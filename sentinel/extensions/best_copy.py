@@ -80,7 +80,7 @@ class BestCopy(Extension):
     def revise(self, now_ms: int, selection: Selection) -> None:
         group = self.group
         nodes = {node.name: node for node in selection.eligible}
-        ranked = copies.rank(holdings.copy_of(group, node) for node in selection.eligible)
+        ranked = copies.rank(_proven_copy(group, node) for node in selection.eligible)
         for copy in ranked:
             if copy.defect:
                 selection.remarks[nodes[copy.name]] = f"it {copy.defect}"
@@ -112,9 +112,7 @@ class BestCopy(Extension):
         Waiting as the leader would replace a primary that has come back meanwhile.
         """
         group = self.group
-        attempt = group.failover
-        is_selecting = attempt.state is State.SELECT_SLAVE and attempt.mode is Mode.AUTOMATIC
-        if is_selecting and (wait := self._wait(now_ms)):
+        if _is_selecting_automatically(group) and (wait := self._wait(now_ms)):
             detail = f"{wait.best.name} {wait.best.defect}"
             group.abort(now_ms, AbortReason.NO_ELIGIBLE_REPLICA, detail)
             group.last_attempt_ms = None  # Our wait replaces the plain one between attempts.
@@ -160,6 +158,21 @@ class BestCopy(Extension):
 def _candidates(group: Group, now_ms: int) -> list[MonitoredNode]:
     """Return the eligible servers. The best copy is first, because ``select`` calls ``revise``."""
     return select(group, now_ms, Mode.AUTOMATIC).eligible
+
+
+def _proven_copy(group: Group, node: MonitoredNode) -> copies.Copy:
+    """Describe a candidate's data, without trusting an INFO from before the primary's failure."""
+    copy = holdings.copy_of(group, node)
+    if _is_selecting_automatically(group) and not node.has_reported(toolkit.failure_ms(group)):
+        # The replica may have been cut off since that INFO, so its priority must not outweigh the
+        # larger offset of another.
+        return copy._replace(was_in_sync=False)
+    return copy
+
+
+def _is_selecting_automatically(group: Group) -> bool:
+    """Return whether we are about to choose a replica in a failover that no operator requested."""
+    return group.failover.state is State.SELECT_SLAVE and group.failover.mode is Mode.AUTOMATIC
 
 
 def _earliest_start_ms(nodes: list[MonitoredNode]) -> int:

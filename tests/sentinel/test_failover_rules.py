@@ -17,6 +17,7 @@ from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.instances import MonitoredNode, Reconf
 from pyredis.sentinel.rules import election, reconfigure, selection
 from pyredis.sentinel.server import admin
+from pyredis.sentinel.toolkit import failure_ms
 from tests.sentinel.rig import (
     DESYNC_MS,
     ELECTION_TIMEOUT_MS,
@@ -126,6 +127,19 @@ def test_priority_does_not_outweigh_stale_data(facts: Any, is_stale: bool) -> No
     rig.report(rig.replica1, replids=("ours",), **facts)
     rig.report(rig.replica2, replids=("ours",), offset=9)
     assert candidates(rig)[0] is (rig.replica2 if is_stale else rig.replica1)
+
+
+@pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
+@pytest.mark.parametrize("age_ms", [0, 1])
+def test_an_info_from_before_the_failure_proves_no_sync(mode: Mode, age_ms: int) -> None:
+    rig = Rig("best-copy")
+    reach(rig, State.SELECT_SLAVE, mode)
+    rig.group.replids = ["ours"]
+    rig.report(rig.replica1, replids=("ours",), offset=5, priority=1)
+    rig.report(rig.replica2, replids=("ours",), offset=9)
+    rig.replica1.info_ms = failure_ms(rig.group) - age_ms
+    is_passed_over = mode is Mode.AUTOMATIC and age_ms > 0
+    assert candidates(rig, mode)[0] is (rig.replica2 if is_passed_over else rig.replica1)
 
 
 def test_a_promoted_replica_has_taken_over_if_it_had_the_most_data(rig: Rig) -> None:
