@@ -7,7 +7,8 @@ too. Scenario: ``best-copy.txt``.
 **Here** the rule of ``pyredis/replication/copies.py`` decides; ``model/holdings.py`` says what each
 server holds, as far as INFO shows. A primary that has restarted empty under ``startup-guard`` is
 down at once, before the replicas copy it. The choice is among the replicas that the plain rules
-would promote: if these exclude all, the group stays down, as in Redis.
+would promote: if these exclude all, the group stays down, as in Redis. An empty replica never
+replaces a primary that is up and has reported keys, not even on SENTINEL FAILOVER.
 
 **The price:** an outage of up to ``ha-data-wait`` if the server with the data does not come back.
 If all servers were down, it counts from the start of the first; further restarts do not renew it.
@@ -22,7 +23,7 @@ from pyredis.replication import copies
 from pyredis.sentinel import toolkit
 from pyredis.sentinel.model import holdings
 from pyredis.sentinel.model.attachment import Delay, Extension
-from pyredis.sentinel.model.events import AbortReason, SdownReason
+from pyredis.sentinel.model.events import AbortReason, Ineligibility, SdownReason
 from pyredis.sentinel.model.failover import Mode, Selection, State
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import MonitoredNode
@@ -79,6 +80,7 @@ class BestCopy(Extension):
 
     def revise(self, now_ms: int, selection: Selection) -> None:
         group = self.group
+        _exclude_empty_replicas(group, selection)
         nodes = {node.name: node for node in selection.eligible}
         ranked = copies.rank(_proven_copy(group, node) for node in selection.eligible)
         for copy in ranked:
@@ -158,6 +160,19 @@ class BestCopy(Extension):
 def _candidates(group: Group, now_ms: int) -> list[MonitoredNode]:
     """Return the eligible servers. The best copy is first, because ``select`` calls ``revise``."""
     return select(group, now_ms, Mode.AUTOMATIC).eligible
+
+
+def _exclude_empty_replicas(group: Group, selection: Selection) -> None:
+    """Let no empty replica replace a primary that is up and has keys.
+
+    The primary may have returned during the election, or an operator has requested the failover.
+    """
+    primary = group.primary
+    if primary.is_down or not primary.report.is_primary or primary.report.is_empty:
+        return
+    for node in group.replicas.values():
+        if holdings.holding(group, node) is copies.Holding.EMPTY:
+            selection.exclude(node, Ineligibility.EMPTY)
 
 
 def _proven_copy(group: Group, node: MonitoredNode) -> copies.Copy:

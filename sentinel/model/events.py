@@ -210,6 +210,7 @@ class Ineligibility(Enum):
     UNRELATED = "an unrelated server seems to have its address"
     IS_PRIMARY = "it is the primary under another name"
     LINK_DOWN_TOO_LONG = "it has been disconnected from its primary for too long"
+    EMPTY = "it is empty, and the primary is up and has keys"  # only with best-copy
     NOT_SYNCED = "its replication link is down"  # excludes it from a coordinated failover only
 
 

@@ -142,6 +142,18 @@ def test_an_info_from_before_the_failure_proves_no_sync(mode: Mode, age_ms: int)
     assert candidates(rig, mode)[0] is (rig.replica2 if is_passed_over else rig.replica1)
 
 
+@pytest.mark.parametrize("mode", [Mode.AUTOMATIC, Mode.FORCED])
+@pytest.mark.parametrize("primary", ["serving", "down", "empty", "a replica"])
+def test_an_empty_replica_does_not_replace_a_primary_with_keys(mode: Mode, primary: str) -> None:
+    rig = Rig("best-copy")
+    rig.report(rig.primary, is_primary=primary != "a replica", is_empty=primary == "empty")
+    rig.report(rig.replica1, has_never_synced=True, is_empty=True)
+    if primary == "down":
+        rig.fail_primary()
+    expected = [rig.replica2] if primary == "serving" else [rig.replica2, rig.replica1]
+    assert candidates(rig, mode) == expected
+
+
 def test_a_promoted_replica_has_taken_over_if_it_had_the_most_data(rig: Rig) -> None:
     rig.report(rig.replica1, is_primary=True, replica_position=("ours", 10))
     for copied, expected in ((("ours", 10), False), (("other", 9), False), (("ours", 9), True)):
