@@ -43,6 +43,7 @@ class KeepKeys(Extension):
         self._slots = 0  # our slots when we last looked, in order to notice a change
         self._released = 0  # the slots that our primary has released
         self._claim_epoch = 0  # of the claim that is being applied
+        self._sources: dict[int, KnownNode] = {}  # by slot, of the imports that we have begun
         self._imported: dict[KnownNode, tuple[int, int]] = {}  # source -> slots, time of the last
         self._last_claims: dict[KnownNode, int] = {}  # the slots in each node's last claim
         self._unannounced = 0  # the imported slots that we have never heard their source claim
@@ -50,13 +51,18 @@ class KeepKeys(Extension):
     def on_decision(self, decision: events.ClusterDecision) -> None:
         """Note the slots that we import, and start afresh as a replica."""
         if isinstance(decision, events.SlotImported):
-            source = self.cluster.nodes[decision.source_id]
-            slot = 1 << decision.slot
-            self._imported[source] = self._just_imported(source) | slot, self.cluster.now_ms
-            self._unannounced &= ~slot
-            self._unannounced |= slots.without(slot, self._last_claims.get(source, 0))
+            self._note_import(decision.slot, self.cluster.nodes[decision.source_id])
         elif isinstance(decision, events.RoleChanged) and decision.primary_id is not None:
             self.unconfirmed = 0
+            self._sources.clear()
+
+    def _note_import(self, slot: int, source: KnownNode) -> None:
+        """Begin the time in which we outbid a claim of ``source`` to a slot that is now ours."""
+        self._sources.pop(slot, None)
+        bitmap = 1 << slot
+        self._imported[source] = self._just_imported(source) | bitmap, self.cluster.now_ms
+        self._unannounced &= ~bitmap
+        self._unannounced |= slots.without(bitmap, self._last_claims.get(source, 0))
 
     def _just_imported(self, source: KnownNode) -> int:
         """Return our slots that came from ``source`` within a node timeout and are not leaving."""
@@ -125,8 +131,9 @@ class KeepKeys(Extension):
         # With a newer epoch than we had then, our claim could beat that of a rightful later owner.
         if denied and not myself.is_replica and myself.config_epoch == self._unconfirmed_epoch:
             cluster.log("warning", f"Reclaiming slots {slots.describe(denied)} from {claimant.id}")
-            for slot in slots.members(denied & slots.of(cluster.importing)):
-                del cluster.importing[slot]
+            for slot in slots.members(denied):
+                cluster.importing.pop(slot, None)
+                self._sources.pop(slot, None)
             cluster.assign(denied, myself)
         return lost
 
@@ -142,6 +149,11 @@ class KeepKeys(Extension):
         cluster, myself = self.cluster, self.cluster.myself
         if self._slots & ~myself.slots:  # A target stops outbidding us when it sees the release.
             cluster.must_announce = True
+        if gained := myself.slots & ~self._slots:
+            # redis-cli --cluster fix ends an import with STABLE and ADDSLOTS, not with NODE.
+            for slot in slots.members(gained & slots.of(self._sources)):
+                self._note_import(slot, self._sources[slot])
+        self._sources.update(cluster.importing)
         self._slots = myself.slots
         if self.unconfirmed:
             self.unconfirmed &= ~myself.shard.slots

@@ -217,6 +217,21 @@ def test_a_late_claim_of_the_source_is_outbid_only_for_a_node_timeout() -> None:
     assert not cluster.myself.slots & SLOT
 
 
+@pytest.mark.parametrize("was_importing", [False, True])
+def test_a_late_claim_is_also_outbid_after_fix_has_ended_the_import(was_importing: bool) -> None:
+    world = formed("keep-keys")
+    source, target = world.members[:2]
+    cluster = target.cluster
+    if was_importing:
+        run(target, "SETSLOT", 0, "IMPORTING", source.id)
+        run(target, "SETSLOT", 0, "STABLE")
+    run(target, "DELSLOTS", 0)
+    run(target, "ADDSLOTS", 0)
+    epoch = cluster.current_epoch = cluster.current_epoch + 1
+    target.command(lambda: claims.accept(cluster, seen_by(target, source), epoch, span(0, 5460)))
+    assert bool(cluster.myself.slots & SLOT) is was_importing
+
+
 # Interrupted and aborted migrations
 
 
