@@ -241,7 +241,11 @@ def test_actions_affect_replication(capsys: pytest.CaptureFixture[str]) -> None:
         ("up restart node-1", "node-1 refuses to shut down: NOPERM"),
         ("up pause node-2", "node-2 is paused"),
         ("up stop {node-2,sentinel-1}", "node-2 is stopped\nsentinel-1 is stopped"),
-        ("why node-1", "Group mymaster\n  sentinel-1 did not answer: Connection refused"),
+        (
+            "why node-1",
+            "Group mymaster: no member has answered\n"
+            "  sentinel-1 did not answer: Connection refused",
+        ),
     ]:
         prints(capsys, command, expected)
     for path in Path("/proc").glob("[0-9]*/cmdline"):
