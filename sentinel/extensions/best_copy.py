@@ -7,8 +7,8 @@ too. Scenario: ``best-copy.txt``.
 **Here** the rule of ``pyredis/replication/copies.py`` decides; ``model/holdings.py`` says what each
 server holds, as far as INFO shows. A primary that has restarted empty under ``startup-guard`` is
 down at once, before the replicas copy it. The choice is among the replicas that the plain rules
-would promote: if these exclude all, the group stays down, as in Redis. An empty replica never
-replaces a primary that is up and has reported keys, not even on SENTINEL FAILOVER.
+would promote: if these exclude all, the group stays down, as in Redis. No empty replica is selected
+while the primary is up and its last INFO shows keys, not even on SENTINEL FAILOVER.
 
 **The price:** an outage of up to ``ha-data-wait`` if the server with the data does not come back.
 If all servers were down, it counts from the start of the first; further restarts do not renew it.
