@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
 from http.client import HTTPConnection, HTTPResponse
+from typing import Any
 
 import pytest
 
@@ -95,3 +98,24 @@ def test_a_request_of_1_mb_is_answered_with_all_headers(server: WebServer) -> No
     )
     expected = [str(len(data)), "no-store", "same-origin", "nosniff", None, None]
     assert [response.headers[name] for name in names.split()] == expected
+
+
+def test_no_handler_runs_after_shutdown() -> None:
+    has_begun, may_end = threading.Event(), threading.Event()
+
+    def handle(request: dict[str, Any]) -> dict[str, Any]:
+        has_begun.set()
+        may_end.wait()
+        return request
+
+    with WebServer(handle, "app/http.js") as server, ThreadPoolExecutor() as pool:
+        server.start()
+        response = pool.submit(send, server, "/api", b"{}")
+        has_begun.wait()
+        shutdown = pool.submit(server.shutdown)
+        has_returned_early = shutdown in wait([shutdown], timeout=0.3).done
+        may_end.set()
+        shutdown.result()
+        assert not has_returned_early
+        assert response.result()[1] == b"{}"
+        assert json.loads(server.answer({})) == {"error": "The server has stopped."}

@@ -89,6 +89,16 @@ class WebServer(socketserver.ThreadingTCPServer):
         """Serve in a background thread until ``shutdown`` is called."""
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
 
+    def shutdown(self) -> None:
+        """Stop serving, and wait for a running call of ``handle``, which is then the last.
+
+        A simulation changes settings of the whole process, so it must not overlap a later one.
+        """
+        super().shutdown()
+        with self._lock:
+            # The connections that are already open can still deliver requests.
+            self._handle = lambda _: {"error": "The server has stopped."}
+
     def answer(self, request: dict[str, Any]) -> bytes:
         """Return the handler's response as JSON."""
         with self._lock:
