@@ -554,6 +554,38 @@ class TestDeletionAfterAnInterruptedMove:
         assert verdict(run, deleter=run.a, is_sent=True) == interrupted("b was restarted")
 
 
+class TestDeletionAtAPromotion:
+    """The slot has gone to b. With ``open-slots``, d deletes its keys when it replaces a."""
+
+    @pytest.fixture(autouse=True)
+    def set_up(self, run: ModeledCluster) -> None:
+        run.a.myself.slots = 0
+        run.b.myself.slots = 1 << SLOT
+        run.a.state = DOWN
+        run.d.engine.role = "master"
+
+    def test_the_verdict_if_the_key_stays(self, run: ModeledCluster) -> None:
+        store_key(run.d)
+        run.model.on_new_primary(run.d, old=run.a)
+        assert verdict(run) == interrupted("d was promoted")
+
+    def test_the_deletion_alone_has_the_same_verdict(self, run: ModeledCluster) -> None:
+        run.model.on_new_primary(run.d, old=run.a)
+        assert verdict(run, deleter=run.d) == interrupted("d was promoted")
+        assert verdict(run, deleter=run.c) is None
+        assert verdict(run) is None
+
+    def test_a_later_deletion_is_not_justified(self, run: ModeledCluster) -> None:
+        run.model.on_new_primary(run.d, old=run.a)
+        run.world.run(NOW + 1)
+        assert verdict(run, deleter=run.d) is None
+
+    def test_nor_is_one_if_the_slot_has_not_left_the_shard(self, run: ModeledCluster) -> None:
+        run.b.myself.slots = 0
+        run.model.on_new_primary(run.d, old=run.a)
+        assert verdict(run, deleter=run.d) is None
+
+
 def ordered(line: str) -> str:
     return f"ordered: b received {line} at 100.000 s, while another node had keys of slot {SLOT}"
 

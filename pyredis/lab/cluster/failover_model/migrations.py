@@ -43,6 +43,7 @@ class ClientSlot:
         self.separation: Verdict | None = None  # why the slot may now be separated from its keys
         self._was_ever_separated = False
         self._open_at_exit: set[str] = set()  # the nodes whose process ended with the slot open
+        self._promoted_us: dict[str, int] = {}  # the time of each node's last promotion
 
     def is_served_by(self, node: SimClusterNode) -> bool:
         """Return whether a node serves the ledger: as owner without ASK, or as importer."""
@@ -74,7 +75,17 @@ class ClientSlot:
             return None  # An owner deletes a key only after MIGRATE has sent it.
         if is_migrated and self.separation is None:
             return self._judge_target(primary)
-        return self.separation
+        return self.separation or self._judge_successor(primary)
+
+    def _judge_successor(self, node: SimClusterNode) -> Verdict | None:
+        """Return a verdict if a node has just been promoted with keys of another shard's slot.
+
+        With ``open-slots`` it deletes them at once, before ``on_new_primary`` can see them.
+        """
+        has_left = any(_shard(each) != _shard(node) for each in self._involved())
+        if has_left and self._promoted_us.get(node.name) == self._world.now_us:
+            return self._interruption(node, "was promoted")
+        return None
 
     def _judge_target(self, source: SimClusterNode) -> Verdict | None:
         """Return a verdict if MIGRATE has just sent the ledger to one of two rival primaries."""
@@ -107,10 +118,15 @@ class ClientSlot:
         is_interrupted = self._is_moving(involved) and (new in involved or old in involved)
         if is_interrupted or new.name in self._open_at_exit:
             how = "was restarted" if old is new else "was promoted"
-            now = seconds(self._world.now_us)
-            why = f"{new.name} {how} at {now}, during the migration of slot {self._slot}"
-            self._begin_separation(Verdict(Cause.INTERRUPTED_MOVE, why))
+            self._begin_separation(self._interruption(new, how))
         self._open_at_exit.discard(new.name)
+        if old is not new:
+            self._promoted_us[new.name] = self._world.now_us
+
+    def _interruption(self, node: SimClusterNode, how: str) -> Verdict:
+        now = seconds(self._world.now_us)
+        why = f"{node.name} {how} at {now}, during the migration of slot {self._slot}"
+        return Verdict(Cause.INTERRUPTED_MOVE, why)
 
     def on_command(self, command: OperatorCommand) -> None:
         """Begin a separation if an operator has assigned the slot without moving its keys."""
