@@ -51,7 +51,8 @@ _WAIT_MS: Final = 100
 _PATIENCE_S: Final = 60  # how long after its scenario a group may still recover
 _LONG_SHIFTS_MS: Final = (2000, -1000, 12_000, 1000, 4000, -300, -3000, 22_000)
 # Whether a vote is split depends on where a fault falls within the second between two PINGs.
-_SHIFTS_MS: Final = (*_LONG_SHIFTS_MS, *range(50, 1000, 50))
+# The shift of -50 ms is for a group that recovers one write sooner with the extensions.
+_SHIFTS_MS: Final = (*_LONG_SHIFTS_MS, -50, *range(50, 1000, 50))
 _OUTAGE_MIN_US: Final = 500 * US_PER_MS  # Any change of timing causes shorter ones.
 # Redis' Sentinels demote a replaced primary after ten seconds, and it loses writes until then.
 _AFTERMATH_US: Final = 15 * US_PER_S
