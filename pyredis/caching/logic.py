@@ -185,7 +185,7 @@ class Logic(Generic[D]):
         self._leased_loads = weakref.WeakValueDictionary[bytes, Outcome]()  # by the lease's owner
         self._local_loads: dict[bytes, Outcome] = {}  # those without a lease, by key
         # Weak, since a task that is cancelled before it has begun cannot remove itself.
-        self._refreshes = weakref.WeakSet[Steps[None]]()
+        self._refreshes = weakref.WeakValueDictionary[tuple[bytes, str], Steps[None]]()
         self._foreign_keys: set[bytes] = set()  # those that have been logged
 
     @property
@@ -414,7 +414,7 @@ class Logic(Generic[D]):
             self._changes.release_later(request.key, request.token)
             return
         steps = self._refresh(request)
-        self._refreshes.add(steps)
+        self._refreshes[request.key, request.token] = steps
         self._driver.spawn(steps)
 
     def _refresh(self, request: _Request) -> Steps[None]:
@@ -422,6 +422,9 @@ class Logic(Generic[D]):
             yield from self._load_and_store(request)
         except Exception as error:
             log.warning("Cannot refresh %r: %r", request.key.decode(), error)
+        finally:
+            # A traceback can keep these steps alive until the next garbage collection.
+            self._refreshes.pop((request.key, request.token), None)
 
     def _load_locally(self, request: _Request) -> Steps[bytes]:
         """Share one load among all concurrent callers in this process, and do not store it.

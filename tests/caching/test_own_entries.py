@@ -122,10 +122,12 @@ def test_only_a_few_refreshes_run_at_a_time(manual, stopped_server):
     for key in keys:
         cache.set(key, "old")
     stopped_server.time.advance(101)
+    finished = []  # A traceback can keep a refresh alive like this, and it must not count.
     for stale in (3, 2, 1):
         values = [cache.get(key, lambda: "new") for key in keys]
         assert values.count("old") == stale * logic._REFRESHES_MAX
         assert len(driver.background) == logic._REFRESHES_MAX
+        finished += driver.background
         driver.join()
         driver.advance()
 
