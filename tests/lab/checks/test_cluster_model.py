@@ -563,6 +563,13 @@ class TestDeletionAtAPromotion:
         run.b.myself.slots = 1 << SLOT
         run.a.state = DOWN
         run.d.engine.role = "master"
+        for node in (run.c, run.d):
+            node.engine.config.ha_extensions = frozenset({"open-slots"})
+
+    def test_without_the_extension_it_is_not_justified(self, run: ModeledCluster) -> None:
+        run.d.engine.config.ha_extensions = frozenset()
+        run.model.on_new_primary(run.d, old=run.a)
+        assert verdict(run, deleter=run.d) is None
 
     def test_the_verdict_if_the_key_stays(self, run: ModeledCluster) -> None:
         store_key(run.d)

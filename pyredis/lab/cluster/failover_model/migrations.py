@@ -82,6 +82,8 @@ class ClientSlot:
 
         With ``open-slots`` it deletes them at once, before ``on_new_primary`` can see them.
         """
+        if "open-slots" not in node.engine.config.ha_extensions:
+            return None
         has_left = any(_shard(each) != _shard(node) for each in self._involved())
         if has_left and self._promoted_us.get(node.name) == self._world.now_us:
             return self._interruption(node, "was promoted")
