@@ -125,16 +125,27 @@ class SyncJob(Job):
 
     def _messages(self, client: RedisCluster, key: str) -> None:
         """Check that a message published to a shard channel is received."""
+        end_s = time.monotonic() + WAIT_S
+        # A failover or a move of the slot ends the subscription, so the client must make a new one.
+        while not self._receives_own_message(client, key, end_s):
+            pass
+
+    def _receives_own_message(self, client: RedisCluster, key: str, end_s: float) -> bool:
+        """Subscribe and publish. Return False if the server ends the subscription first.
+
+        Raises TimeoutError if neither that nor the message has arrived at ``end_s``.
+        """
         with contextlib.closing(client.pubsub()) as listener:
             listener.ssubscribe(key)
-            end_s = time.monotonic() + WAIT_S
-            heard = None
-            while heard is None or heard["type"] != "smessage":
-                if heard is not None:
-                    client.spublish(key, "hello")  # the subscription may have moved to another node
-                if time.monotonic() > end_s:
-                    raise TimeoutError(key)
-                heard = listener.get_sharded_message(timeout=0.5)
+            while time.monotonic() < end_s:
+                match listener.get_sharded_message(timeout=0.5):
+                    case {"type": "ssubscribe"}:
+                        client.spublish(key, "hello")
+                    case {"type": "smessage"}:
+                        return True
+                    case {"type": "sunsubscribe"}:
+                        return False
+        raise TimeoutError(key)
 
 
 class AsyncJob(Job):
