@@ -13,7 +13,19 @@ from pathlib import Path
 
 from coverage import Coverage
 
-from tests.soak.mutation.faults import modules, package_of
+PRODUCT = ["pyredis", "sentinel", "cluster"]
+
+
+def package_of(path: str) -> str:
+    """Return "sentinel", "cluster", a package in pyredis/, or "pyredis" for its own modules."""
+    folders = path.split("/")[:-1]
+    return "/".join(folders[: 2 if folders[0] == "pyredis" else 1])
+
+
+def modules(root: Path) -> list[str]:
+    """Return the relative path of each module of the product, not following links."""
+    paths = (path for name in PRODUCT for path in (root / name).rglob("*.py"))
+    return sorted(path.relative_to(root).as_posix() for path in paths)
 
 
 def measure(arguments: list[str]) -> None:

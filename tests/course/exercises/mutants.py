@@ -9,8 +9,8 @@ from pyredis.course.exercises.grading import grade_in_steps
 from pyredis.course.exercises.library import find_exercise
 from pyredis.course.exercises.marks import Check
 from pyredis.course.exercises.rules import RULES
+from tests.course.exercises import faults
 from tests.course.exercises.forms import possible
-from tests.soak.mutation import faults
 
 
 def compared(name: str, source: str) -> Check:
