@@ -427,3 +427,24 @@ def test_set_wakes_a_consumer_that_is_blocked_on_the_key(
     client.send("XREADGROUP", "GROUP", "group", "me", "BLOCK", 0, "STREAMS", "k", ">")
     client.another()("SET", "k", "text", *options)
     assert [reply[:9] for reply in client.replies()] == [b"WRONGTYPE"]
+
+
+@pytest.mark.parametrize("unit", ["EX", "px"])
+@pytest.mark.parametrize("before", ["PING", "SET k old EX 7", "SET k old PX 1", "RPUSH k old"])
+def test_a_lone_ttl_acts_like_one_among_other_options(unit: str, before: str) -> None:
+    def effects(repetitions: int) -> list[object]:
+        client = new_client(notify_keyspace_events="KEAnm")
+        subscriber = client.another()
+        subscriber("PSUBSCRIBE", "*")
+        seen: list[object] = []
+        log = propagated(client)
+        for amount in (1, 100, 0, -1, "1.5", "", 2**63 // 1000, 2**63 - 1):
+            client("DEL", "k")
+            client(*before.split())
+            client.clock.advance(2)
+            seen.append(client("SET", "k", "new", *[unit, amount] * repetitions))
+            seen.append(client("PTTL", "k"))
+        return [seen, log, subscriber.replies()]
+
+    # An option may be repeated. That changes nothing, but needs the parser of all options.
+    assert effects(repetitions=1) == effects(repetitions=2)
