@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pyredis.protocol import fast_replies
 from pyredis.protocol.requests import INLINE_MAX_BYTES, ProtocolError, RequestReader
 from pyredis.protocol.resp import (
     BigNumber,
@@ -362,3 +363,9 @@ def test_an_attack_is_logged_once_a_minute(
     client.tick(pause_ms)
     assert client.another().raw(b"PING\r\nPOST /\r\n") == b""
     assert len(lines) == warnings
+
+
+def test_a_command_states_the_length_of_any_argument() -> None:
+    for size in range(2 * fast_replies.SMALL):
+        argument = b"x" * size
+        assert encode_command([argument]) == b"*1\r\n$%d\r\n%b\r\n" % (size, argument)
