@@ -5,14 +5,12 @@ same group and the same actions:
 
     group.py       the processes: starts them, notices their end, and queries them
     actions.py     carries out kill, partition, switch and the other actions
-    routes.py      the partitions and delays that are in effect
+    routes.py      the partitions and delays that are in effect; route_changes.py updates them
 
 A pyredis process can run with a *probe*, which reports its decisions. In ``pyredis up`` the probes
 also partition the network, which works on every system:
 
-    probe.py       the entry point of a node; it sends reports and receives the routes
-    links.py       holds and delays the traffic on a node's links to other nodes
-    hub.py         the other end of all probes; it orders their reports by time
+    probes/        the probes, and the hub that collects their reports
     recorder.py    turns reports into a story, with client_history.py and last_failover.py
 
 A scenario puts each server behind a *proxy* instead, which works for Redis too, but needs Linux:

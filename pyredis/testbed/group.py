@@ -27,7 +27,8 @@ from pyredis.local.process import START_S
 from pyredis.protocol.client.blocking import Target, tls_context
 from pyredis.protocol.client.replies import NO_ANSWER, Push, Reply, ReplyReader
 from pyredis.protocol.resp import encode_command
-from pyredis.testbed.hub import Directory, Hub, probed
+from pyredis.testbed.probes.hub import Directory, Hub, probed
+from pyredis.testbed.route_changes import routes_after
 from pyredis.testbed.routes import Routes
 
 _REPLY_S: Final = 5.0
@@ -194,7 +195,7 @@ class ObservedGroup(ABC):
 
     def change_routes(self, action: RouteChange) -> None:
         """Apply an action to ``routes``. A subclass extends this."""
-        self.routes = self.routes.after(action)
+        self.routes = routes_after(self.routes, action)
         self.hub.report("state", **self.routes.state())
 
     @abstractmethod

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-from pyredis.testbed.hub import Directory
+from pyredis.testbed.probes.hub import Directory
 
 
 class _Decision(NamedTuple):

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from pyredis.lab.run.narrator import Answer
     from pyredis.lab.story.decisions import DecisionRecord
     from pyredis.lab.story.format import Event, Outage, StateChange, Story
-    from pyredis.testbed.hub import Report
+    from pyredis.testbed.probes.hub import Report
 
 _ANSWERS: Final = {
     "VoteGranted": "ElectionStarted",

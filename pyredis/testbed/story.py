@@ -22,8 +22,8 @@ from pyredis.lab.story.summary import summarize
 from pyredis.lab.wording import duration
 from pyredis.lab.world.trace import Record, Trace
 from pyredis.testbed.expectations import ClockStop
-from pyredis.testbed.hub import Hub, Report
 from pyredis.testbed.logs import LogReader
+from pyredis.testbed.probes.hub import Hub, Report
 from pyredis.testbed.recorder import LiveRecorder
 from pyredis.testbed.run import RealRun, Setup
 

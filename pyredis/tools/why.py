@@ -22,7 +22,7 @@ from pyredis.base.printing import echo
 from pyredis.local import GROUP_NAME
 from pyredis.protocol.client.blocking import Client, ClientError, Target, TransportError
 from pyredis.raft.server.links import host_and_port
-from pyredis.testbed.hub import Directory
+from pyredis.testbed.probes.hub import Directory
 from pyredis.tools.cluster.views import read_view
 from pyredis.tools.console import Arguments, ToolError, reading_replies
 from pyredis.tools.login import add_sentinel_login, add_server, locate

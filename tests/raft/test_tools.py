@@ -7,7 +7,7 @@ import pytest
 
 from pyredis import local
 from pyredis.raft import rules
-from pyredis.testbed.probe import load_rules
+from pyredis.testbed.probes.raft_rules import load_rules
 from pyredis.testing.groups.raft import RaftGroup, _service
 from pyredis.tools import cli
 from tests.course.exercises.algorithms.raft.solutions import VARIANTS

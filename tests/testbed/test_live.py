@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 import socket
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Any, cast
 
 import pytest
 
+from pyredis import local
 from pyredis.base.interfaces.machine import (
     Close,
     Connect,
@@ -28,10 +30,10 @@ from pyredis.lab.scenario.actions import network
 from pyredis.lab.scenario.actions.network import Delay, Heal, Partition, Release
 from pyredis.lab.story import format as story_format
 from pyredis.lab.story.queries import causes, states_at
-from pyredis.testbed import probe
-from pyredis.testbed.hub import HUB_VARIABLE, Directory, Hub, Report, probed
-from pyredis.testbed.links import FaultyLinks
+from pyredis.testbed.probes.hub import HUB_VARIABLE, Directory, Hub, Report, probed
+from pyredis.testbed.probes.links import FaultyLinks
 from pyredis.testbed.recorder import LiveRecorder
+from pyredis.testbed.route_changes import routes_after
 from pyredis.testbed.routes import BLOCKED, Routes
 from pyredis.tools.lab import main
 
@@ -142,16 +144,18 @@ def test_healing_does_not_resume_a_link_that_its_owner_holds(wire: Wire) -> None
 
 
 def test_routes_follow_the_steps() -> None:
-    routes = Routes().after(Delay(("a",), ("a", "b"), 500000)).after(Partition(("a",), ("b", "c")))
+    routes = routes_after(Routes(), Delay(("a",), ("a", "b"), 500000))
+    routes = routes_after(routes, Partition(("a",), ("b", "c")))
     assert routes.delays("a", "b") == routes.delays("c", "a") == (BLOCKED, BLOCKED)
     assert routes.delays("b", "c") == routes.delays("a", "a") == (0, 0)
-    routes = routes.after(Release(("a", "c"), ("b", "a"))).after(network.Hold(("b",), ("c",)))
+    routes = routes_after(routes, Release(("a", "c"), ("b", "a")))
+    routes = routes_after(routes, network.Hold(("b",), ("c",)))
     assert routes.delays("a", "b") == (0.5, BLOCKED)
     assert routes.state() == {
         "blocked": [["a", "c"], ["b", "a"], ["b", "c"]],
         "slow": [["a", "b", 500_000]],
     }
-    assert routes.after(Heal()) == Routes()
+    assert routes_after(routes, Heal()) == Routes()
 
 
 def test_directory_names_addresses_bus_ports_and_ids() -> None:
@@ -170,9 +174,8 @@ def hub() -> Iterator[Hub]:
 
 def test_hub_answers_only_probes_with_its_token(hub: Hub) -> None:
     port, token = hub.environment[HUB_VARIABLE].split()
-    hub.set_routes(
-        routes := Routes().after(network.Hold(("a",), ("b",))).after(Delay(("b",), ("a",), 7))
-    )
+    routes = Routes(blocked=frozenset({("a", "b")}), lags_us={("b", "a"): 7})
+    hub.set_routes(routes)
 
     def first_line(hello: object) -> bytes:
         with socket.create_connection(("127.0.0.1", int(port)), 10) as link:
@@ -182,7 +185,23 @@ def test_hub_answers_only_probes_with_its_token(hub: Hub) -> None:
     assert first_line(["guess", "a", ""]) == first_line(7) == b""
     assert Routes.of(json.loads(first_line([token, "a", "ID"]))["routes"]) == routes
     assert hub.names.ids == {"ID": "a"}
-    assert probe.__name__ in probed("a")
+
+
+@pytest.mark.parametrize("kind", ["data", "sentinel", "cluster", "raft"])
+def test_a_probed_node_imports_only_its_own_kind(hub: Hub, tmp_path: Path, kind: str) -> None:
+    (tmp_path / "node.conf").touch()
+    environment = {**hub.environment, "PYTHONPROFILEIMPORTTIME": "1"}  # logs each import
+    node = local.LocalServer("node.conf", program=probed("a"), folder=tmp_path, env=environment)
+    node.command += {
+        "data": [],
+        "sentinel": ["--sentinel"],
+        "cluster": ["--cluster-enabled", "yes", "--cluster-port", str(local.free_port())],
+        "raft": ["--raft-nodes", f"{node.host}:{node.port}"],
+    }[kind]
+    with node:
+        imported = set(re.findall(r"\| +pyredis\.(\S+)", node.read_log()))
+    assert kind in imported
+    assert imported & {"sentinel", "cluster", "raft", "lab.scenario"} <= {kind}
 
 
 class Reports:

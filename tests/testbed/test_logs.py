@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from pyredis.testbed.hub import Directory
 from pyredis.testbed.logs import LogReader
+from pyredis.testbed.probes.hub import Directory
 
 A1, A2 = "ee3a57dfbd78a50d49062ee781057ee35691c6b3", "fbae4b2da62a92fa0979a87a1380a2686d8689af"
 NAMES = Directory({"127.236.21.1:21379": "n1", "127.236.21.2:21379": "n2"}, {A1: "a1", A2: "a2"})

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pyredis.protocol.client import blocking
-from pyredis.testbed.hub import Report
+from pyredis.testbed.probes.hub import Report
 from pyredis.testbed.routes import Routes
 from pyredis.tools.console import ToolError
 from pyredis.tools.up import group as group_module

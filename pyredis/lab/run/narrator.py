@@ -126,6 +126,10 @@ class Narrator:
         """Return the ID by which the protocol's messages name a node; "" if it has none."""
         return ""
 
+    def address_of(self, value: object) -> tuple[str, int] | None:
+        """Return the host and port if a value in a decision stands for a node; otherwise None."""
+        return None
+
     def state(self, node: Node, clock: Clock, names: Names) -> State:
         """Return the state of a running server, and its view of the other nodes."""
         assert isinstance(node, DataNode)

@@ -21,6 +21,7 @@ from pyredis.lab.run.narrator import (
     next_deadline,
 )
 from pyredis.protocol.client.replies import Reply, text
+from pyredis.sentinel.model.events import Member
 from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.rules import detection, election, failover, timer
@@ -187,6 +188,10 @@ class SentinelNarrator(Narrator):
     def node_id(self, node: Node) -> str:
         """Return the ID of a Sentinel; "" for a data node."""
         return node.service.machine.settings.my_id if isinstance(node, SentinelNode) else ""
+
+    def address_of(self, value: object) -> tuple[str, int] | None:
+        """Return the host and port of a group's member; None for any other value."""
+        return (value.host, value.port) if isinstance(value, Member) else None
 
     def state(self, node: Node, clock: Clock, names: Names) -> State:
         """Return the state of a Sentinel or a data node."""

@@ -144,7 +144,7 @@ class _Trial(Simulation):
                 rule = type(decision).__name__
                 sentence = self._narrator.sentences[rule]
                 if sentence.is_major:
-                    numbers = numbers_of(decision, self._names)
+                    numbers = numbers_of(decision, self._narrator, self._names)
                     event = {"rule": rule, "node": name, "numbers": numbers}
                     event |= roles_of(sentence, name, numbers)
                     self._times[_topic(cast("Event", event))].append(time_us)

@@ -29,6 +29,7 @@ from pyredis.local.process import START_S, STOP_S
 from pyredis.protocol.client import replies
 from pyredis.protocol.client.blocking import Client
 from pyredis.testbed.actions import POLL_S, Operator
+from pyredis.testbed.route_changes import routes_after
 from pyredis.tools.console import ToolError
 from pyredis.tools.up.group import WatchedGroup, await_shutdown
 from pyredis.tools.up.options import LOAD
@@ -180,7 +181,7 @@ class Actions:
                 "The links of another server cannot be controlled; "
                 "use a scenario with: pyredis lab run FILE --real --server PROGRAM"
             )
-        if isinstance(action, RouteChange) and group.routes.after(action) == group.routes:
+        if isinstance(action, RouteChange) and routes_after(group.routes, action) == group.routes:
             raise ToolError("This changes nothing" if group.network else "The network has no fault")
 
     # Effects

@@ -21,7 +21,7 @@ from pyredis.local import GROUP_NAME, NodeSpec
 from pyredis.protocol.client.blocking import Client, ClientError, TransportError
 from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.nodes import divide_slots
-from pyredis.testbed.hub import Hub
+from pyredis.testbed.probes.hub import Hub
 from pyredis.tools.up.layout import Layout
 
 TIMEOUT_S: Final = 1.0

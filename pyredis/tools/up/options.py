@@ -313,7 +313,7 @@ def _address(text: str) -> str:
 
 def _rules(text: str) -> str:
     """Return the absolute path of a file with Raft's rules, after a trial of loading it."""
-    from pyredis.testbed.probe import load_rules
+    from pyredis.testbed.probes.raft_rules import load_rules
 
     try:
         load_rules(text)

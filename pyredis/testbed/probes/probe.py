@@ -1,8 +1,7 @@
-"""The entry point of an observed node: ``python -m pyredis.testbed.probe NAME CONFIG_FILE``.
+"""The observer inside a server process, which is connected to the hub (``hub.py``).
 
-It runs the unchanged server, with a probe that is connected to the hub (``hub.py``). Both sides
-send lines of JSON. The probe sends reports: each decision, each change of the node's state, and
-its answers to WHY. The hub sends the names of the nodes and the faults of the network.
+Both sides send lines of JSON. The probe sends reports: each decision, each change of the node's
+state, and its answers to WHY. The hub sends the names of the nodes and the faults of the network.
 
 The probe adds nothing to the path of a client's request.
 """
@@ -12,47 +11,23 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import runpy
-import signal
 import socket
 import sys
 import time
-import traceback
 from collections.abc import Iterable
 from typing import Any, Final, cast
 
 from pyredis.base.interfaces.machine import Action, Close, Connect, Decision
-from pyredis.base.system.console import ignore_locale
-from pyredis.cluster.server.process import ClusterServer
-from pyredis.config.config import Config
-from pyredis.course.exercises.submission import show_exception
 from pyredis.engine.state_machine_component import StateMachineComponent
-from pyredis.lab.cluster.narrator import ClusterNarrator
-from pyredis.lab.raft.narrator import RaftNarrator
 from pyredis.lab.run.narrator import Narrator
-from pyredis.lab.sentinel.narrator import SentinelNarrator
 from pyredis.lab.story.decisions import to_record
-from pyredis.raft.adapter import adapted
-from pyredis.raft.contract import METHODS
-from pyredis.raft.rules import Raft
-from pyredis.raft.server.process import RaftServer
-from pyredis.sentinel.server.process import SentinelProcess
-from pyredis.server.data_node import DataServer
-from pyredis.server.launch import launch
 from pyredis.server.net.driver import Driver
 from pyredis.server.program import Program
-from pyredis.testbed.hub import HUB_VARIABLE, RULES_VARIABLE, Directory
-from pyredis.testbed.links import FaultyLinks
+from pyredis.testbed.probes.hub import HUB_VARIABLE, Directory
+from pyredis.testbed.probes.links import FaultyLinks
 from pyredis.testbed.routes import Routes
 
 _SAMPLE_S: Final = 0.1
-
-_NARRATORS: Final = {
-    DataServer: Narrator(),
-    SentinelProcess: SentinelNarrator(),
-    ClusterServer: ClusterNarrator(),
-    RaftServer: RaftNarrator(),
-}
 
 
 class Probe(asyncio.Protocol):
@@ -180,51 +155,3 @@ class Probe(asyncio.Protocol):
     def _report(self, kind: str, /, **data: Any) -> None:
         time_us = (self._batch_us or self.monotonic_us()) - self._origin_us
         self._output.append(json.dumps([time_us, kind, data]).encode() + b"\n")
-
-
-def load_rules(path: str) -> type[Raft]:
-    """Run a file that replaces ``raft/rules.py``, and return its class. Raises ValueError."""
-    try:
-        found = runpy.run_path(path).get("Raft")
-    except (Exception, SystemExit) as error:
-        frames = traceback.extract_tb(error.__traceback__)
-        lines = [each.lineno for each in frames if each.filename == path]
-        place = f"{path}, line {lines[-1]}" if lines else path
-        raise ValueError(f"{place}: {show_exception(error)}") from error
-    if not isinstance(found, type):
-        raise ValueError(f"{path} defines no class Raft")
-    if missing := [name for name in METHODS if not hasattr(found, name)]:
-        raise ValueError(f"{path}: the class Raft lacks {', '.join(missing)}")
-    return adapted(found)
-
-
-def main(name: str, *arguments: str) -> int:
-    """Run the node ``name`` with the arguments of redis-server, and return its exit status."""
-    signal.signal(signal.SIGINT, signal.SIG_DFL)  # the server installs its own handler later
-    ignore_locale()
-    is_sentinel = "--sentinel" in arguments
-
-    def choose(config: Config) -> type[Program]:
-        base: Any = DataServer  # mypy cannot check a base class that is chosen at run time.
-        if is_sentinel:
-            base = SentinelProcess
-        elif config.cluster_enabled:
-            base = ClusterServer
-        elif config.raft_nodes:
-            base = RaftServer
-
-        class Observed(base):  # type: ignore[misc]
-            def prepare(self) -> None:
-                super().prepare()
-                self.probe = Probe(self, name, _NARRATORS[base])
-
-        if path := os.environ.get(RULES_VARIABLE):
-            Observed.rules = load_rules(path)
-        return Observed
-
-    words = [each for each in arguments if each != "--sentinel"]
-    return launch(words, SentinelProcess if is_sentinel else DataServer, choose)
-
-
-if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))

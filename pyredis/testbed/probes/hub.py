@@ -78,7 +78,7 @@ class Directory:
 
 def probed(name: str) -> tuple[str, ...]:
     """Return the program that runs pyredis with a probe. It needs the hub's ``environment``."""
-    return python_command("-m", "pyredis.testbed.probe", name)
+    return python_command("-m", "pyredis.testbed.probes", name)
 
 
 class Hub:
