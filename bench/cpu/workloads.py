@@ -49,6 +49,7 @@ class Workload:
 _VALUE: Final = b"v" * 100
 _RESPONSE: Final = (b"HTTP/1.1 200 OK\r\nContent-Type: text/html\r\n\r\n<p>" + b"x" * 200)[:200]
 _BLOB: Final = random.Random(1).randbytes(16_384)
+_LARGE_BLOB: Final = random.Random(1).randbytes(20_000)
 _PROFILE: Final = ("name", "Ada Lovelace", "email", "ada@example.org", "city", "London")
 _EVENT: Final = ("type", "click", "user", "1815", "page", "/products/42")
 
@@ -163,6 +164,29 @@ OTHERS: Final = (
         "HGETALL of 3",
         lambda key, n: ("HGETALL", key),
         lambda key: [("HSET", key, *_PROFILE)],
+    ),
+    Workload(
+        "set-20k", "SET of 20 kB", lambda key, n: ("SET", key, _LARGE_BLOB), keys=500, requests=3200
+    ),
+    Workload(
+        "queue",
+        "LPUSH and RPOP",
+        lambda key, n: ("RPOP", key) if n % 2 else ("LPUSH", key, _VALUE),
+        keys=1,
+    ),
+    Workload(
+        "counter",
+        "INCR and EXPIRE",
+        lambda key, n: ("EXPIRE", key, 600) if n % 2 else ("INCR", key),
+        keys=1,
+    ),
+    Workload(
+        "zincrby",
+        "ZINCRBY among 1,280 members",
+        lambda key, n: ("ZINCRBY", key, n % 97, f"player:{n * 7919 % 1280}"),
+        lambda key: [("ZADD", key, n, f"player:{n}") for n in range(1280)],
+        keys=1,
+        requests=8000,
     ),
     Workload(
         "leaderboard",
