@@ -199,21 +199,18 @@ def test_the_peak_is_kept(client: EngineClient, host: FakeHost) -> None:
     assert b"used_memory_peak_perc:50.00%" in client("INFO", "memory")
 
 
-def test_a_growing_process_is_measured_once_a_second(client: EngineClient, host: FakeHost) -> None:
-    meter = client.node.memory
+def test_the_cron_measures_after_growth_by_a_hundredth(
+    client: EngineClient, host: FakeHost
+) -> None:
+    def peak_at(private_bytes: int) -> int:
+        host.use = MemoryUse(200 * MB, private_bytes)
+        client.node.memory.cron()
+        return client.node.memory.peak_bytes
+
     write_many_keys(client)
-    host.use = MemoryUse(90 * MB, 40 * MB)
-    meter.cron()
-    first_peak = meter.peak_bytes
-
-    host.use = MemoryUse(90 * MB, 50 * MB)
-    client.tick(999)
-    meter.cron()
-    assert meter.peak_bytes == first_peak
-
-    client.tick(1)
-    meter.cron()
-    assert meter.peak_bytes == first_peak + 10 * MB
+    first_peak = peak_at(100 * MB)
+    assert peak_at(101 * MB) == first_peak
+    assert peak_at(101 * MB + 1) == first_peak + MB + 1
 
 
 def test_memory_doctor_reports_fragmentation(client: EngineClient, host: FakeHost) -> None:
@@ -245,6 +242,5 @@ def test_free_heap_pages_are_released_as_the_keys_grow(
     write_many_keys(client)
     for size in (11 * MB, 12 * MB):
         host.use = MemoryUse(20 * MB, size)
-        client.tick(1000)
         client.node.memory.cron()
         assert host.released == 1
