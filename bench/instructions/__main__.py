@@ -45,6 +45,7 @@ Counts = Mapping[str, float]
 def parse(arguments: Sequence[str] | None) -> argparse.Namespace:
     """Return the options of a command line, or exit."""
     parser = argparse.ArgumentParser(prog="python -m bench.instructions", description=__doc__)
+    parser.usage = "%(prog)s [COMMIT] [--only SECTION ...] [--limit PERCENT]"
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("commit", nargs="?", help=f"default: that of {versions.BASELINE_FILE}")
     parser.add_argument(
@@ -124,13 +125,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
         try:
             commit = versions.copy_commit(revision, old)
         except versions.GitError as error:
-            advice = "If this clone is shallow, run: git fetch --unshallow"
-            _give_up(f"Cannot read the commit {revision} ({error}). {advice}")
+            _give_up(f"Cannot read the commit {revision}: {error}")
         versions.copy_checkout(new)
         try:
             before, after = count_both(Version(commit, old), Version("checkout", new), options.only)
         except MeasurementError as error:
-            _give_up(f"{error}\nThe option --only selects other sections.")
+            _give_up(str(error))
     if report(commit, before, after, options.limit):
         return 0
     if not options.commit:
@@ -144,6 +144,7 @@ def _give_up(message: str) -> NoReturn:
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # so that servers are stopped
-    signal.signal(signal.SIGINT, lambda *_: sys.exit(130))
+    for each in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+        # The running section ends first, and removes its processes and files.
+        signal.signal(each, lambda number, _: sys.exit(128 + number))
     sys.exit(main())

@@ -27,7 +27,7 @@ _clocks_ns: dict[int, int] = {}  # by the ID of the clock
 
 
 def _make_repeatable() -> None:
-    """Replace the clocks and the source of random bytes."""
+    """Replace the clocks that the engine reads, and the source of random bytes."""
     # The wall clock is in the past, so keys from a primary with a real clock have not expired here.
     _clocks_ns[time.CLOCK_REALTIME] = 1_700_000_000 * _SECOND_NS
     _clocks_ns[time.CLOCK_MONOTONIC] = 1_000_000 * _SECOND_NS
@@ -62,6 +62,19 @@ def write_count() -> int:
         os._exit(0)
     os.waitpid(child, 0)
     return child
+
+
+def find_foreign_module() -> str | None:
+    """Return the file of a module of pyredis that belongs to another version, if there is one.
+
+    An editable installation supplies every package that this version lacks.
+    """
+    for name, module in list(sys.modules.items()):
+        if name.partition(".")[0] == "pyredis":
+            path = module.__file__
+            if path and not path.startswith(os.environ["PYTHONPATH"]):
+                return path
+    return None
 
 
 # The work of a process that runs tests
@@ -106,6 +119,7 @@ _REQUESTS: Final = {
         advance_clocks,
         collect_garbage,
         write_count,
+        find_foreign_module,
         use_first_fake,
         run_tests_with_fakes,
         run_tests_with_servers,
@@ -119,7 +133,7 @@ def _answer(channel: socket.socket) -> None:
     if not name:
         sys.exit()
     result = _REQUESTS[name]()
-    channel.send(str(result).encode())
+    channel.send(repr(result).encode())
 
 
 def main() -> None:

@@ -1,5 +1,6 @@
 """Processes of one version of pyredis, whose instructions are counted by valgrind's Cachegrind."""
 
+import ast
 import re
 import signal
 import socket
@@ -7,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from bench.instructions import harness
 from pyredis import local
@@ -19,6 +20,7 @@ TIMEOUT_S: Final = 120.0
 _VALGRIND: Final = (
     "valgrind",
     "--quiet",
+    "--command-line-only=yes",  # The user's own options may be meant for another tool.
     "--tool=cachegrind",
     "--cache-sim=no",
     "--cachegrind-out-file=count.%p",  # %p is the process ID
@@ -70,7 +72,7 @@ class Counter:
     process: local.Process
     channel: socket.socket
 
-    def request(self, function: Callable[[], object]) -> bytes:
+    def request(self, function: Callable[[], object]) -> Any:
         """Call a function of the harness in the process. Raises MeasurementError or OSError."""
         self.channel.send(function.__name__.encode())
         if isinstance(self.process, local.LocalServer):
@@ -78,13 +80,13 @@ class Counter:
         result = self.channel.recv(1024)
         if not result:
             raise MeasurementError(f"the process has exited in {function.__name__}")
-        return result
+        return ast.literal_eval(result.decode())
 
     def total(self) -> int:
         """Return the number of instructions since the start of the process, in all its threads."""
         if not self.version.is_counted:
             return 0
-        child = int(self.request(harness.write_count))
+        child = self.request(harness.write_count)
         report = (self.process.folder / f"count.{child}").read_bytes()
         (count,) = re.findall(rb"(?m)^summary: (\d+)", report)
         return int(count)
@@ -94,7 +96,10 @@ class Counter:
         self.request(harness.collect_garbage)
         before = self.total()
         work()
-        return self.total() - before
+        count = self.total() - before
+        if path := self.request(harness.find_foreign_module):
+            raise MeasurementError(f"it has imported {path}, which belongs to another version")
+        return count
 
 
 @contextmanager

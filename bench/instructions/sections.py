@@ -57,15 +57,24 @@ def rdb(version: Version) -> Rows:
 
 
 def expiry(version: Version) -> Rows:
-    """Count the deletion of expired keys by the cron."""
-    keys = 8000
+    """Count the cron's deletion of expired keys among others, and the creation of such keys."""
+    lasting, expiring = 2000, 8000
+    writes = [
+        [b"SET", b"key:%d" % number, b"value", b"PX", b"500" if number % 5 else b"3600000"]
+        for number in range(lasting + expiring)
+    ]
     with counted_server(version) as (server, counter):
-        writes = [[b"SET", b"key:%d" % number, b"value", b"PX", b"500"] for number in range(keys)]
         _send(server, pipelines(writes, _DEPTH))
         counter.request(harness.advance_clocks)
-        _expect(server.call("DBSIZE") == keys, "no key expires while the cron is paused")
-        expire = partial(_run_cron, server, lambda: server.call("DBSIZE") == 0, "all keys expire")
-        yield "active expiry of a key", counter.during(expire) / keys
+        _expect(server.call("DBSIZE") == len(writes), "no key expires while the cron is paused")
+        expire = partial(_run_cron, server, lambda: server.call("DBSIZE") == lasting, "keys expire")
+        yield "active expiry of a key", counter.during(expire) / expiring
+
+        # The cron now has an index of the keys with a TTL, which these writes have to maintain.
+        workload = WORKLOADS["set-new"]
+        work = pipelines(workload.sample(2 * _REQUESTS), _DEPTH)
+        half = len(work) // 2
+        yield workload.title, _count(counter, work[:half], work[half:]) / _REQUESTS
 
 
 def eviction(version: Version) -> Rows:
@@ -75,6 +84,7 @@ def eviction(version: Version) -> Rows:
     filling, warm_up, work = writes[:keys], writes[keys:-_REQUESTS], writes[-_REQUESTS:]
     for policy, setting in (("LRU", "maxmemory"), ("LFU", "lfu")):
         with counted_server(version, *SETTINGS[setting].options.split()) as (server, counter):
+            _start_expiry_cycle(server, counter)
             for age in range(ages):
                 _send(server, pipelines(filling[age::ages], _DEPTH))
                 counter.request(harness.advance_clocks)
@@ -169,6 +179,14 @@ def _run_cron(server: Process, is_done: Callable[[], bool], what: str) -> None:
     server.call("DEBUG", "PAUSE-CRON", 0)
     wait_until(is_done, TIMEOUT_S, what, _CRON_POLL_S)
     server.call("DEBUG", "PAUSE-CRON", 1)
+
+
+def _start_expiry_cycle(server: Process, counter: Counter) -> None:
+    """Let the cron build its index of keys with a TTL, which later writes have to maintain."""
+    server.call("SET", "lasting", "value", "EX", 3600)
+    server.call("SET", "expiring", "value", "PX", 500)
+    counter.request(harness.advance_clocks)
+    _run_cron(server, lambda: server.call("DBSIZE") == 1, "a key expires")
 
 
 def _synchronize(primary: Process, follower: Process, counter: Counter) -> None:

@@ -22,7 +22,8 @@ def baseline() -> str:
 
 def copy_commit(revision: str, folder: Path) -> str:
     """Copy the packages of a commit into a new folder; return its short hash. Raises GitError."""
-    commit = _git("rev-parse", "--verify", "--short=8", f"{revision}^{{commit}}").decode().strip()
+    object_id = _git("rev-parse", "--verify", revision).decode().strip()  # It may be that of a tag.
+    commit = _git("rev-parse", "--short=8", f"{object_id}^{{commit}}").decode().strip()
     archive = _git("archive", commit, *_PACKAGES)
     folder.mkdir()
     subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
@@ -39,5 +40,8 @@ def copy_checkout(folder: Path) -> None:
 def _git(*arguments: str) -> bytes:
     result = subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True)
     if result.returncode:
-        raise GitError(result.stderr.decode().strip())
+        message = result.stderr.decode().strip()
+        if (ROOT / ".git/shallow").exists():
+            message += "\nThis clone is shallow. To get all commits: git fetch --unshallow"
+        raise GitError(message)
     return result.stdout

@@ -69,6 +69,12 @@ def test_a_version_that_cannot_run_is_reported_with_its_log(name: str, tmp_path:
     assert "ZeroDivisionError" in str(raised.value)
 
 
+@pytest.mark.slow
+def test_the_installed_package_cannot_stand_in_for_a_version(tmp_path: Path) -> None:
+    with pytest.raises(MeasurementError, match="belongs to another version"):
+        count_section("rdb", Version("empty", tmp_path))
+
+
 @pytest.mark.needs("valgrind", "git")
 @pytest.mark.timeout(600)
 def test_a_slower_get_fails_its_row_and_no_other(
