@@ -87,7 +87,7 @@ def test_a_slower_get_fails_its_row_and_no_other(
     monkeypatch.setattr(versions, "ROOT", tmp_path)
     strings = tmp_path / "pyredis/commands/data/strings.py"
     docstring = '"""Returns the string value of a key."""\n'
-    waste = "    key.upper().lower()\n"  # about 5 % of a GET in a pipeline
+    waste = "    key.upper().lower().upper()\n"  # about 5 % of a GET in a pipeline
     strings.write_text(strings.read_text().replace(docstring, docstring + waste))
 
     assert main(["HEAD", "--only", "requests"]) == 1
