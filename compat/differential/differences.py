@@ -53,8 +53,6 @@ def _vector_set_copy(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 def _has_misidentified_keys(argv: list[bytes], expected: Any, got: Any) -> bool:
-    if name(argv) in (b"XREAD", b"XREADGROUP") and is_error(expected) and is_error(got):
-        return expected[1].startswith(b"NOPERM ") and got[1].startswith(b"ERR Unbalanced ")
     if name(argv) == b"COMMAND GETKEYSANDFLAGS" and _lacks_flags(expected, got):
         return True
     return name(argv) in (b"COMMAND GETKEYS", b"COMMAND GETKEYSANDFLAGS") and argv[2].upper() in (
@@ -229,7 +227,7 @@ ROWS: Final = (
     ),
     Row(("HELP",), "help texts", "pyredis has its own", _help),
     Row(
-        ("COMMAND GETKEYS", "COMMAND GETKEYSANDFLAGS", "XREAD", "XREADGROUP"),
+        ("COMMAND GETKEYS", "COMMAND GETKEYSANDFLAGS"),
         "keys of requests with the word STREAMS or STORE where it is no option",
         "Redis searches for the first one, so it finds keys that the command does not use; and it "
         "forgets the destination of a PFMERGE without sources, and all flags if numkeys is like 01",

@@ -266,8 +266,8 @@ def _migrate_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
 def _stream_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
     for at, word in _options(spec, argv, 1):
         if word == b"STREAMS":
-            count, odd = divmod(len(argv) - at - 1, 2)
-            return [] if odd else [KeyArg(at + 1 + place, _READ) for place in range(count)]
+            count = (len(argv) - at - 1) // 2  # As in Redis, an odd number is rounded down.
+            return [KeyArg(at + 1 + place, _READ) for place in range(count)]
     return []
 
 
