@@ -185,13 +185,13 @@ def groups(rounds: int) -> Table:
         lines.append(Line(f"{kind.__name__}: ready", {"ms": ready}))
         name = f"{kind.__name__}: a test with one failover"
         lines.append(Line(name, {"ms": total}))
-    return Table("Groups with the default timeouts", lines)
+    return Table("Groups with speed=100", lines)
 
 
-def failover(kind: Callable[[], Any]) -> tuple[float, float]:
+def failover(kind: Callable[..., Any]) -> tuple[float, float]:
     """Return the milliseconds until a group is ready, and until a failover test has ended."""
     started = time.perf_counter()
-    with kind() as group:
+    with kind(speed=100) as group:
         client = group.client()
         client.set("key", "value")
         ready = time.perf_counter()

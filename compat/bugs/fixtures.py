@@ -57,7 +57,7 @@ class Fixture(Site):
             own.callback(self._fixture.faults.clear)
         elif self._fixture is None:
             kind = {"sentinel": SentinelGroup, "cluster": Cluster}[self._kind]
-            self._fixture = self._cleanup.enter_context(kind())
+            self._fixture = self._cleanup.enter_context(kind(speed=100))
         elif self._is_intact:  # this is a hundred times faster
             self._fixture.settle()
             with self._primary().client() as client:

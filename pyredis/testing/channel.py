@@ -58,7 +58,7 @@ class Channel:
         if not node.is_running:
             node.notice_waiting_client()
         if self.is_client:
-            node.runtime.notice_input(node, data)
+            node.runtime.notice_input()
         node.later(node.receive, self, data)
 
     def close(self) -> None:

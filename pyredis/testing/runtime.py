@@ -180,8 +180,8 @@ class Runtime:
         """Return the seed for a node's IDs and timers. Servers must not share a replication ID."""
         return int.from_bytes(urandom(8))  # bytes would have to be hashed first
 
-    def notice_input(self, node: InProcessNode, data: bytes) -> None:
-        """Look at what a client sends to a node. Only a group has a use for that."""
+    def notice_input(self) -> None:
+        """Note that a client has sent something. Only a group has a use for that."""
 
     def due_ms(self) -> int | None:
         """Return the monotonic time of the next timer or cron tick of any node, or None."""

@@ -302,6 +302,7 @@ def test_second_tier_follows_changes_and_reconnects(server, new_cache):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["pyredis_sentinel", "pyredis_cluster"])
+@pytest.mark.pyredis(speed=100)
 def test_application_goes_on_through_a_failover(pyredis_group, new_cache, kind):
     group = pyredis_group
     client = {"retry": Retry(NoBackoff(), 0)} if kind == "pyredis_cluster" else None
@@ -322,6 +323,7 @@ def pyredis_group(request, kind):
 
 
 @pytest.mark.slow
+@pytest.mark.pyredis(speed=100)
 def test_failover_loses_queued_writes_that_were_not_replicated(pyredis_sentinel):
     cache = Cache(pyredis_sentinel.client())
     for replica in pyredis_sentinel.replicas:

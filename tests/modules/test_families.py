@@ -330,7 +330,7 @@ def test_fake_redis_has_the_commands(server: EngineClient, example: Example) -> 
 @pytest.mark.slow
 @pytest.mark.gate
 def test_a_cluster_routes_replicates_and_migrates(server: EngineClient, example: Example) -> None:
-    with Cluster() as cluster:
+    with Cluster(speed=100) as cluster:
         client, source = cluster.client(), cluster.primary_of(KEY)
 
         def call(*request: Any) -> Any:

@@ -158,7 +158,7 @@ def test_tools_find_the_group_from_a_follower(tmp_path: Path, capsys: Capture) -
 
 @pytest.mark.slow
 def test_doctor_finds_a_member_with_other_data(capsys: Capture) -> None:
-    with RaftGroup() as group:
+    with RaftGroup(speed=100) as group:
         group.client().set("balance", "100")
         group.settle()
         command = f"doctor 127.0.0.1:{group.primary.port}"

@@ -13,7 +13,7 @@ from pyredis.testing import Cluster, UsageError
 
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
-    with Cluster() as made:
+    with Cluster(speed=100) as made:
         yield made
 
 
@@ -37,11 +37,11 @@ def test_a_failover_happens_after_the_timeout_and_not_before(cluster: Cluster) -
     (replica,) = cluster.replicas_of(old)
     client.set("key", "value")
     old.kill()
-    cluster.time.advance(seconds=14)
+    cluster.time.advance(seconds=4)
     assert cluster.primary_of("key") is old
-    # The node timeout is 15 s. The primaries then need up to half of it to exchange their
+    # The node timeout is 5 s. The primaries then need up to half of it to exchange their
     # suspicions, and the replica waits up to a second before it asks for votes.
-    cluster.time.advance(seconds=16)
+    cluster.time.advance(seconds=7)
     assert cluster.primary_of("key") is replica
     assert client.get("key") == b"value"
     old.restart(keep_data=False)
@@ -66,7 +66,7 @@ def test_a_primary_in_a_minority_loses_its_writes_and_stops_serving(cluster: Clu
     client = old.client()
     cluster.partition(old)
     assert client.set("key", "acknowledged")
-    cluster.time.advance(seconds=25)
+    cluster.time.advance(seconds=12)
     with pytest.raises(redis.exceptions.ClusterDownError):
         client.set("key", "refused")
     cluster.heal()
@@ -85,8 +85,8 @@ def test_a_paused_primary_is_replaced(cluster: Cluster) -> None:
 
 @pytest.mark.slow
 def test_a_shard_without_a_replica_cannot_recover() -> None:
-    with Cluster(replicas=0, cluster_node_timeout=5000) as cluster:
-        with pytest.raises(UsageError, match="no replica has replaced node-2"):
+    with Cluster(speed=100, replicas=0) as cluster:
+        with pytest.raises(UsageError, match="no replica has replaced node-2; none is running"):
             cluster.failover("node-2")
         cluster.node("node-2").restart()
         cluster.settle()
@@ -157,7 +157,7 @@ def test_reset_restores_data_slots_and_roles(cluster: Cluster) -> None:
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("options", [{"password": "s3 cret"}, {"tls": True}])
 def test_resharding_and_failovers_work_with_any_settings(options: dict) -> None:
-    with Cluster(cluster_node_timeout=2000, **options) as cluster:
+    with Cluster(speed=100, cluster_node_timeout=2000, **options) as cluster:
         client = cluster.client(decode_responses=True)
         client.set("key", "value")
         cluster.begin_slot_move("key").finish()
@@ -174,7 +174,7 @@ def test_a_single_node_is_a_cluster() -> None:
 @pytest.mark.slow
 def test_an_async_client_follows_a_failover() -> None:
     async def main() -> bytes:
-        async with Cluster(password="secret") as cluster:
+        async with Cluster(speed=100, password="secret") as cluster:
             client = cluster.async_client()
             await client.set("key", "value")
             cluster.failover(cluster.primary_of("key"))
@@ -186,7 +186,7 @@ def test_an_async_client_follows_a_failover() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("side", ["source", "target"])
 def test_a_slot_move_can_be_finished_after_a_failover(side: str) -> None:
-    with Cluster() as cluster:
+    with Cluster(speed=100) as cluster:
         cluster.client().mset({"{user}a": 1, "{user}b": 2})
         with cluster.begin_slot_move("{user}") as move:
             new = cluster.failover(getattr(move, side))

@@ -64,7 +64,7 @@ def test_a_bad_option_is_refused_and_leaves_nothing(make: Any, options: dict, st
 
 @both
 def test_bad_calls_are_refused(make: Any) -> None:
-    with make() as group:
+    with make(speed=100) as group:
         check_sentence(lambda: group.node("node-9"), "This group has no node 'node-9'; its nodes")
         check_sentence(lambda: group.partition("node-1", 7), "This group has no node 7")
         check_sentence(group.partition, "A partition needs")
@@ -81,7 +81,7 @@ def test_bad_calls_are_refused(make: Any) -> None:
 
 
 def test_bad_cluster_calls_are_refused() -> None:
-    with Cluster() as cluster:
+    with Cluster(speed=100) as cluster:
         move, switch = cluster.begin_slot_move, cluster.switch_primary
         check_sentence(lambda: cluster.failover("node-4"), "node-4 is not a primary")
         check_sentence(lambda: switch("node-1", to="node-5"), "node-5 is not a running replica of")
@@ -93,7 +93,7 @@ def test_bad_cluster_calls_are_refused() -> None:
 @pytest.mark.slow
 @both
 def test_a_stall_of_the_test_or_a_patched_clock_causes_no_failover(make: Any) -> None:
-    with make() as group:
+    with make(speed=100) as group:
         roles = [node.role for node in group.nodes]
         with group._runtime.lock:
             group._runtime.clock.advance(600_000)  # as after ten minutes at a breakpoint

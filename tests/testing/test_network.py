@@ -16,13 +16,13 @@ pytestmark = pytest.mark.usefixtures("stopped_clocks")
 
 @pytest.fixture
 def group() -> Iterator[SentinelGroup]:
-    with SentinelGroup(replicas=2, sentinels=1, down_after_milliseconds=2000) as made:
+    with SentinelGroup(speed=100, replicas=2, sentinels=1, down_after_milliseconds=2000) as made:
         yield made
 
 
 @pytest.fixture
 def cluster() -> Iterator[Cluster]:
-    with Cluster(shards=2, replicas=0, cluster_node_timeout=1000) as made:
+    with Cluster(speed=100, shards=2, replicas=0, cluster_node_timeout=1000) as made:
         yield made
 
 
@@ -144,12 +144,13 @@ def test_advance_is_exact_although_it_skips(monkeypatch: pytest.MonkeyPatch) -> 
         assert sum(simulated_ms) == 83_000 + 80_000 + 3000
 
 
-def test_settle_gives_up_after_two_simulated_minutes(cluster: Cluster) -> None:
+def test_settle_gives_up_after_forty_seconds(cluster: Cluster) -> None:
     for node in cluster.nodes:
         node.kill()
     start = cluster.time.now()
-    check_sentence(cluster.settle, "The group has not settled in 120 seconds: no replica has")
-    assert cluster.time.now() - start == timedelta(minutes=2)
+    reason = "no replica has replaced node-2; no majority of the primaries can vote"
+    check_sentence(cluster.settle, f"The group has not settled in 40 seconds: {reason}.")
+    assert cluster.time.now() - start == timedelta(seconds=40)
 
 
 def test_names_roles_and_addresses(group: SentinelGroup) -> None:

@@ -1,4 +1,4 @@
-"""While a group moves time, other clients meet its states, and stalls do not affect its nodes."""
+"""A group skips time only when the test says so, and stalls do not affect its nodes."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+import freezegun
 import pytest
 import redis
 import time_machine
@@ -41,49 +43,114 @@ def worker(step: Callable[[], object]) -> Iterator[list[Any]]:
         thread.join()
 
 
-def kill_and_advance(group: SentinelGroup) -> None:
-    group.primary.kill()
-    group.time.advance(seconds=4)
+def primary_of(group: Any) -> Any:
+    return group.primary_of("key") if isinstance(group, Cluster) else group.primary
 
 
+def change_the_primary_in_every_way(group: Any) -> Iterator[object]:
+    """Yield after each of the calls that wait for a group."""
+
+    def arguments() -> list[Any]:
+        return [primary_of(group)] if isinstance(group, Cluster) else []
+
+    yield group.switch_primary(*arguments())
+    old = primary_of(group)
+    yield group.failover(*arguments())
+    old.restart()
+    yield group.settle()
+    yield asyncio.run(group.async_failover(*arguments()))
+
+
+def assert_clock_is_that_of_a_new_process() -> None:
+    before_s = time.time()
+    output = subprocess.check_output([sys.executable, "-Sc", "import time; print(time.time())"])
+    assert before_s <= float(output) <= time.time()
+
+
+def test_by_default_a_thread_meets_the_outage() -> None:
+    group = SentinelGroup(replicas=1, sentinels=1, down_after_milliseconds=500)
+    with group, worker(group.client().ping) as seen:
+        group.failover()
+        assert_clock_is_that_of_a_new_process()
+    assert any(isinstance(each, redis.ConnectionError) for each in seen)
+
+
+@pytest.mark.slow
+def test_by_default_no_call_moves_the_clock() -> None:
+    with RaftGroup(raft_election_timeout=300) as group:
+        for _ in change_the_primary_in_every_way(group):
+            assert_clock_is_that_of_a_new_process()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("make", [SentinelGroup, RaftGroup, Cluster])
+def test_every_call_returns_beside_a_steady_writer(
+    make: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with make(speed=100) as group:
+        step = group._runtime.step_at_speed
+
+        def step_and_write() -> float:
+            wait_s = step()
+            with contextlib.suppress(UsageError):  # There is no primary at the moment.
+                primary_of(group)._call("INCR", "key")
+            return wait_s
+
+        monkeypatch.setattr(group._runtime, "step_at_speed", step_and_write)
+        list(change_the_primary_in_every_way(group))
+        assert group.client().exists("key")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("speed", [1, 100])
 @pytest.mark.parametrize(
-    "fail_over", [SentinelGroup.failover, pytest.param(kill_and_advance, marks=pytest.mark.slow)]
+    "freeze",
+    [freezegun.freeze_time, partial(time_machine.travel, tick=False)],
+    ids=["freezegun", "time-machine"],
 )
-def test_a_thread_meets_even_a_short_outage(fail_over: Callable[[SentinelGroup], object]) -> None:
-    with SentinelGroup(down_after_milliseconds=1000) as group, worker(group.client().ping) as seen:
-        fail_over(group)
-    assert sum(isinstance(each, redis.ConnectionError) for each in seen) > 1
+def test_every_call_returns_under_a_frozen_clock(freeze: Any, speed: int) -> None:
+    with freeze("2030-01-01"), RaftGroup(speed=speed, raft_election_timeout=300) as group:
+        start_s = time.time()
+        list(change_the_primary_in_every_way(group))
+        assert (time.time() == start_s) == (speed == 1)
 
 
-def test_a_repeated_fault_is_a_new_state() -> None:
-    with SentinelGroup() as group:
-        for _ in range(2):
-            before_ns = clock.real_ns()
-            group.primary.kill()
-            assert group._runtime.state_age_ns() <= clock.real_ns() - before_ns
-            group.primary.restart()
+@pytest.mark.usefixtures("stopped_clocks")
+def test_speed_is_the_ratio_of_the_clock_to_real_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    with RaftGroup(speed=5) as group:
+        sleeps_s: list[float] = []
+        monkeypatch.setattr(group._runtime, "sleep", sleeps_s.append)
+        start_s = time.time()
+        group.failover()
+        skipped_s = time.time() - start_s
+        assert (skipped_s + sum(sleeps_s)) / sum(sleeps_s) == pytest.approx(5)
 
 
-def test_sentinels_without_their_group_still_answer_a_lookup() -> None:
+@pytest.mark.usefixtures("stopped_clocks")
+def test_advance_includes_the_time_of_its_computation(monkeypatch: pytest.MonkeyPatch) -> None:
     with SentinelGroup(replicas=0, sentinels=1) as group:
-        sentinel = group.sentinels[0].client(retry=None, socket_timeout=10)
-        sentinel.sentinel_remove(group.name)
-        assert not sentinel.execute_command("SENTINEL", "MASTERS")
+        simulate = group._runtime.simulate
+        monkeypatch.setattr(group._runtime, "simulate", lambda step_ms: simulate(step_ms + 25))
+        client = group.client()
+        client.set("key", 1, ex=6)
+        group.time.advance(seconds=5)
+        assert client.pttl("key") == 1000
 
 
 @pytest.mark.slow
 def test_a_client_of_another_shard_meets_the_cluster_down() -> None:
-    with Cluster() as cluster:
+    with Cluster(cluster_node_timeout=500) as cluster:
         client = cluster.primary_of("a").client()
         with worker(lambda: client.get("a")) as seen:
             cluster.failover(cluster.primary_of("b"))
+        assert_clock_is_that_of_a_new_process()
     assert redis.exceptions.ClusterDownError in map(type, seen)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("coordinated", [False, True])
 def test_a_switch_loses_writes_unless_it_is_coordinated(coordinated: bool) -> None:
-    with SentinelGroup() as group:
+    with SentinelGroup(speed=10) as group:
         client = group.client()
         with worker(lambda: client.incr("n")) as seen:
             new = group.switch_primary(coordinated=True) if coordinated else group.switch_primary()
@@ -91,41 +158,10 @@ def test_a_switch_loses_writes_unless_it_is_coordinated(coordinated: bool) -> No
         assert (int(new.client().get("n")) >= acknowledged) == coordinated
 
 
-def test_with_a_speed_of_one_a_failover_takes_its_real_time() -> None:
-    with SentinelGroup(speed=1, down_after_milliseconds=300) as group:
-        old, offset_ns = group.primary, group._runtime.clock.monotonic_offset_ns
-        assert group.failover() is not old
-        assert group._runtime.clock.monotonic_offset_ns == offset_ns
-
-
-@pytest.mark.slow
-@pytest.mark.skipif(sys.platform != "linux", reason="elsewhere a process may not know its children")
-def test_only_a_process_with_a_thread_or_a_child_waits_for_clients() -> None:
-    script = """if True:
-        import subprocess, threading
-        from pyredis.testing import RaftGroup
-
-        def waits():
-            with RaftGroup() as group:
-                group.client().ping()
-                sleeps = []
-                group._runtime.sleep = sleeps.append
-                group.failover()
-                return any(sleeps)
-
-        assert not waits()
-        with subprocess.Popen("cat", stdin=subprocess.PIPE):
-            assert waits()
-        threading.Thread(target=threading.Event().wait, daemon=True).start()
-        assert waits()
-    """
-    subprocess.run([sys.executable, "-c", script], check=True)
-
-
 def test_stalls_delay_no_timer_and_split_no_vote(monkeypatch: pytest.MonkeyPatch) -> None:
     real_ns = clock.real_ns
     stalls = []
-    with SentinelGroup(down_after_milliseconds=3000) as group:
+    with SentinelGroup(speed=100, down_after_milliseconds=3000) as group:
         first = group.sentinels[0]._node
         batches_ms: list[int] = []
 
@@ -152,7 +188,8 @@ def test_a_frozen_clock_advances_exactly_although_clients_are_served() -> None:
         SentinelGroup(down_after_milliseconds=1000) as group,
         worker(group.replicas[0].client().time) as seen,
     ):
-        kill_and_advance(group)
+        group.primary.kill()
+        group.time.advance(seconds=4)
         assert time.time() == pytest.approx(2e9 + 4, abs=0.0001, rel=0)
     times = [each for each in seen if isinstance(each, tuple)]
     assert times == sorted(times)
@@ -165,6 +202,8 @@ def test_a_change_of_the_primary_refuses_to_block_other_tasks(make: Any) -> None
         for call in group.failover, group.switch_primary:
             with pytest.raises(UsageError, match="would block the other tasks"):
                 call("node-1") if make is Cluster else call()
+        with pytest.raises(UsageError, match="await async_settle"):
+            group.settle()
         await other
 
     with make() as group:
@@ -178,6 +217,7 @@ def test_the_runner_of_anyio_is_no_other_task(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(
         "import pytest\n"
         "@pytest.mark.anyio\n"
+        "@pytest.mark.pyredis(speed=100)\n"
         "@pytest.mark.parametrize('anyio_backend', ['asyncio'])\n"
         "async def test_it(pyredis_raft, anyio_backend):\n"
         "    pyredis_raft.failover()\n"

@@ -19,7 +19,7 @@ ONCE = Retry(NoBackoff(), 0)
 
 @pytest.fixture
 def group() -> Iterator[RaftGroup]:
-    with RaftGroup() as made:
+    with RaftGroup(speed=100) as made:
         yield made
 
 
@@ -87,7 +87,7 @@ def test_faults_hit_the_command_and_not_the_lookup(group: RaftGroup) -> None:
 
 @pytest.mark.slow
 def test_client_rides_through_a_failover() -> None:
-    with RaftGroup(raft_election_timeout=20_000) as group:
+    with RaftGroup(speed=100, raft_election_timeout=300) as group:
         client = group.client(retry=Retry(ConstantBackoff(0.05), 200))
         group.primary.kill()
         assert client.set("key", "value")
@@ -118,7 +118,7 @@ def test_minority_does_not_settle(group: RaftGroup) -> None:
 )
 def test_options_work_with_asyncio(options: dict[str, Any]) -> None:
     async def main() -> None:
-        async with RaftGroup(**options) as group:
+        async with RaftGroup(speed=100, **options) as group:
             client = group.async_client()
             await client.set("key", "value")
             group.primary.restart()

@@ -31,8 +31,9 @@ def set_patiently(client: Any) -> None:
 
 @both
 @pytest.mark.parametrize("fault", ["kill", "pause"])
-def test_time_runs_fast_while_a_client_retries(make: Any, fault: str) -> None:
-    with make() as group:
+def test_a_client_retries_in_real_time_at_any_speed(make: Any, fault: str) -> None:
+    timeout = "cluster-node-timeout" if make is Cluster else "down-after-milliseconds"
+    with make(speed=100, config={timeout: 500}) as group:
         client, old = group.client(socket_timeout=0.2), primary_of(group)
         group.faults.after_next(getattr(old, fault), command="SET")
         assert client.set("key", "old")
@@ -40,7 +41,7 @@ def test_time_runs_fast_while_a_client_retries(make: Any, fault: str) -> None:
         before_ns = group._runtime.clock.monotonic_offset_ns
         set_patiently(client)
         assert primary_of(group) is not old
-        assert group._runtime.clock.monotonic_offset_ns > before_ns
+        assert group._runtime.clock.monotonic_offset_ns == before_ns
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="elsewhere the end may come a moment later")
@@ -50,17 +51,6 @@ def test_the_reply_before_a_crash_comes_with_the_end_of_its_connection() -> None
         for number in range(20):
             server.faults.after_next(server.restart)
             assert client.incr("n") == number + 1  # the pool has replaced the closed connection
-
-
-def test_one_question_or_a_speed_of_one_leaves_time_alone() -> None:
-    for speed, questions in ((100, 1), (1, 3)):
-        with SentinelGroup(speed=speed) as group:
-            old, sentinel = group.primary, group.sentinel_client()
-            old.kill()
-            before_ns = group._runtime.clock.monotonic_offset_ns
-            for _ in range(questions):
-                assert sentinel.discover_master(group.name) == (old.host, old.port)
-            assert group._runtime.clock.monotonic_offset_ns == before_ns
 
 
 def test_other_tasks_meet_the_gap_of_an_awaited_failover() -> None:
@@ -78,7 +68,7 @@ def test_other_tasks_meet_the_gap_of_an_awaited_failover() -> None:
         for each in sentinel.sentinels:
             await each.aclose()
 
-    with SentinelGroup() as group:
+    with SentinelGroup(down_after_milliseconds=500) as group:
         asyncio.run(main(group))
 
 

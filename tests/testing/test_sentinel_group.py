@@ -9,13 +9,14 @@ from random import Random
 
 import pytest
 import redis
+from redis.cache import CacheConfig
 
 from pyredis.testing import SentinelGroup, UsageError
 
 
 @pytest.fixture
 def group() -> Iterator[SentinelGroup]:
-    with SentinelGroup() as made:
+    with SentinelGroup(speed=100) as made:
         yield made
 
 
@@ -25,7 +26,8 @@ def test_a_new_group_is_complete_and_has_the_default_timeouts(group: SentinelGro
     for sentinel in group.sentinels:
         state = sentinel.client().sentinel_master("mymaster")
         assert (state["num-slaves"], state["num-other-sentinels"], state["quorum"]) == (2, 2, 2)
-        assert state["down-after-milliseconds"] == 30_000
+        assert state["down-after-milliseconds"] == 5000
+        assert state["failover-timeout"] == 10_000
     group.client().set("key", "value")
     assert group.replica_client().get("key") == b"value"
     with redis.from_url(group.url) as client:
@@ -38,9 +40,9 @@ def test_a_failover_happens_after_the_timeout_and_not_before(group: SentinelGrou
     client, old = group.client(), group.primary
     client.set("key", "value")
     old.kill()
-    group.time.advance(seconds=20)
+    group.time.advance(seconds=3)
     assert group.primary is old
-    group.time.advance(seconds=15)
+    group.time.advance(seconds=6)
     assert group.primary is not old
     assert client.append("key", "!") == 6
     old.restart()
@@ -114,10 +116,10 @@ def test_min_replicas_to_write_stops_a_primary_that_is_cut_off() -> None:
 
 @pytest.mark.slow
 def test_a_minority_of_sentinels_cannot_fail_over() -> None:
-    with SentinelGroup(quorum=1, down_after_milliseconds=1000) as group:
+    with SentinelGroup(speed=100, quorum=1) as group:
         for node in (*group.sentinels[1:], group.primary):
             node.kill()
-        with pytest.raises(UsageError, match="have not replaced node-1"):
+        with pytest.raises(UsageError, match=r"60 seconds: .* node-1; .* 2 of their votes, .* 1"):
             group.settle()
 
 
@@ -210,7 +212,7 @@ def test_reset_restores_data_roles_and_network(group: SentinelGroup) -> None:
     ],
 )
 def test_failovers_work_with_any_settings(options: dict) -> None:
-    with SentinelGroup(down_after_milliseconds=2000, **options) as group:
+    with SentinelGroup(speed=100, down_after_milliseconds=2000, **options) as group:
         client = group.client()
         client.set("key", "value")
         group.switch_primary()
@@ -219,7 +221,9 @@ def test_failovers_work_with_any_settings(options: dict) -> None:
 
 
 def test_acl_users_apply_even_if_the_default_user_is_off() -> None:
-    with SentinelGroup(users={"default": "off", "app": "on >secret ~app:* +@all"}) as group:
+    with SentinelGroup(
+        speed=100, users={"default": "off", "app": "on >secret ~app:* +@all"}
+    ) as group:
         client = group.client(username="app", password="secret")
         client.set("app:key", "value")
         group.switch_primary()
@@ -234,13 +238,31 @@ def test_acl_users_apply_even_if_the_default_user_is_off() -> None:
 @pytest.mark.parametrize("tls", [False, True])
 def test_an_async_client_follows_a_failover(tls: bool) -> None:
     async def main() -> bytes:
-        async with SentinelGroup(password="secret", tls=tls) as group:
+        async with SentinelGroup(speed=100, password="secret", tls=tls) as group:
             client = group.async_client()
             await client.set("key", "value")
             await group.async_failover()
             return await client.get("key")
 
     assert asyncio.run(main()) == b"value"
+
+
+def test_a_client_takes_the_options_that_only_its_pool_reads() -> None:
+    with SentinelGroup(replicas=0, sentinels=1) as group:
+        client = group.client(protocol=3, cache_config=CacheConfig(), check_connection=True)
+        client.set("key", "value")
+        assert client.get("key") == b"value"
+        assert client.get_cache() is not None
+        assert client.connection_pool.check_connection
+        with pytest.raises(UsageError, match="no option 'cache_config'"):
+            group.async_client(cache_config=CacheConfig())
+
+
+@pytest.mark.slow
+def test_a_group_without_a_replica_says_so() -> None:
+    group = SentinelGroup(speed=100, replicas=0, sentinels=1)
+    with group, pytest.raises(UsageError, match="not replaced node-1; no replica is running"):
+        group.failover()
 
 
 def test_sentinels_resolve_only_local_names() -> None:
@@ -256,7 +278,7 @@ def test_sentinels_resolve_only_local_names() -> None:
 @pytest.mark.parametrize("seed", range(20))
 def test_a_group_settles_after_stalls_that_can_split_the_vote(seed: int) -> None:
     stalls_ms = Random(seed).choices([10, 30, 100, 200, 700], k=40)
-    with SentinelGroup(down_after_milliseconds=2000) as group, group._runtime.lock:
+    with SentinelGroup(speed=100, down_after_milliseconds=2000) as group, group._runtime.lock:
         old = group.primary
         old.kill()
         for stall_ms in stalls_ms:

@@ -39,17 +39,6 @@ def spawn(command: Sequence[str], **options: Any) -> Popen[bytes]:
     return subprocess.Popen(command, **options)
 
 
-def may_have_children() -> bool:
-    """Return whether this process has a child process; True if the system cannot tell."""
-    if sys.platform != "win32" and hasattr(os, "waitid"):  # macOS has it since Python 3.13.
-        try:
-            # WNOWAIT leaves the exit status of a child that has ended to the child's owner.
-            os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-        except ChildProcessError:
-            return False
-    return True
-
-
 def suspend(process: Popen[bytes]) -> None:
     """Stop a running process from being scheduled, as SIGSTOP does. Do not call this twice."""
     if sys.platform == "win32":

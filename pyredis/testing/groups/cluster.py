@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self
 
+from pyredis.base.quorum import majority
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.slots import SLOTS, of, slot_of
 from pyredis.cluster.server.kind import ClusterKind
@@ -14,6 +15,7 @@ from pyredis.config.config import decode, encode
 from pyredis.testing.directives import settings_of
 from pyredis.testing.errors import UsageError, require
 from pyredis.testing.groups.group import (
+    FAILURE_TIMEOUT_MS,
     GroupNode,
     InProcessGroup,
     check_count,
@@ -42,14 +44,17 @@ class Cluster(InProcessGroup):
     """A Redis Cluster in the process of the test, with a real port for each node.
 
     The cluster is ready when it has been created, and runs until ``close``. Use it in ``with`` or
-    ``async with``. All timeouts have Redis' defaults, because the test moves the clock::
+    ``async with``. A failover takes its real time::
 
         with Cluster() as cluster:
             client = cluster.client()
             client.set("key", "value")
             cluster.primary_of("key").kill()
-            cluster.time.advance(seconds=20)  # or cluster.settle()
+            cluster.settle()  # about eight seconds
             assert client.get("key") == b"value"
+
+    ``cluster-node-timeout`` is 5 seconds; Redis' own default is 15 seconds. A test of retries
+    should set the value of production.
 
     The nodes are named ``node-1``, ``node-2`` and so on, the first primaries first; see
     ``GroupNode``. The slots are divided evenly. Unless a fault is in the way, a write has reached
@@ -63,9 +68,9 @@ class Cluster(InProcessGroup):
         users: ACL users, as ``{"reader": "on >secret ~* +@read"}``.
         tls: Serve only TLS on all ports, as for ``Server``.
         port: The port of ``node-1``; the other nodes get the next ones. By default free ports.
-        speed: How many times faster time passes, at most, while clients wait for a failover.
-            With 1, a failover takes its real time.
-        config: Directives of redis.conf for all nodes, as ``{"cluster-node-timeout": 5000}``.
+        speed: Make ``failover``, ``switch_primary`` and ``settle`` up to this many times faster,
+            by moving the clock as ``time.advance`` does. Other clients may then miss the outage.
+        config: Directives of redis.conf for all nodes, as ``{"cluster-node-timeout": 15000}``.
         **directives: More directives, with underscores for hyphens.
 
     Raises:
@@ -82,7 +87,7 @@ class Cluster(InProcessGroup):
         users: Mapping[str, str] | None = None,
         tls: bool = False,
         port: int = 0,
-        speed: int = 100,
+        speed: int = 1,
         config: Mapping[str, Any] | None = None,
         **directives: Any,
     ) -> None:
@@ -91,6 +96,7 @@ class Cluster(InProcessGroup):
         self._shards = shards
         self._ports = ports_from("port", port, shards * (1 + replicas))
         settings = settings_of(password, users, {**(config or {}), **directives})
+        settings.setdefault("cluster-node-timeout", FAILURE_TIMEOUT_MS)
         super().__init__(settings, tls=tls, speed=speed)
 
     def _add_nodes(self, settings: dict[str, Any]) -> None:
@@ -223,13 +229,11 @@ class Cluster(InProcessGroup):
     # Failovers and resharding
 
     def failover(self, primary: GroupNode | str) -> GroupNode:
-        """Kill a primary, and advance time until it has been replaced. Return the new primary.
+        """Kill a primary, and wait until it has been replaced. Return the new primary.
 
-        This is ``primary.kill()`` and ``settle()``: about 16 simulated seconds by default.
-
-        Clients in other threads and processes meet the outage, but it is shortened to a few real
-        seconds. To test that a program retries for long enough, or one that acts less than once a
-        second, create the cluster with ``speed=1``: the failover then takes its real time.
+        This is ``primary.kill()`` and ``settle()``. By default it takes about eight real seconds.
+        Clients in other threads and processes meet the whole outage, unless the cluster has a
+        ``speed``.
 
         Args:
             primary: The node to kill, or its name.
@@ -238,13 +242,12 @@ class Cluster(InProcessGroup):
             UsageError: The node is unknown or is not a primary, no replica replaces it, or the
                 cluster has been closed; or the call would block other tasks, which need
                 ``async_failover``.
-            ImportError: Time has to pass, and time-machine is not installed.
+            ImportError: A ``speed`` needs time-machine, which is not installed.
         """
         check_no_task_waits("async_failover(primary)")
-        with self._changing():
-            slot = self._kill_primary(primary)
-            self.settle()
-            return self.primary_of(slot)
+        slot = self._kill_primary(primary)
+        self.settle()
+        return self.primary_of(slot)
 
     async def async_failover(self, primary: GroupNode | str) -> GroupNode:
         """Like ``failover``, but the event loop runs meanwhile, as it does in production.
@@ -255,7 +258,7 @@ class Cluster(InProcessGroup):
         Raises:
             UsageError: The node is unknown or is not a primary, no replica replaces it, or the
                 cluster has been closed.
-            ImportError: Time has to pass, and time-machine is not installed.
+            ImportError: A ``speed`` needs time-machine, which is not installed.
         """
         slot = self._kill_primary(primary)
         await self.async_settle()
@@ -281,7 +284,7 @@ class Cluster(InProcessGroup):
             UsageError: ``primary`` is not a primary, it has no such running replica, the switch is
                 refused or times out, or the cluster has been closed; or the call would block other
                 tasks, which need ``asyncio.to_thread``.
-            ImportError: Time has to pass, and time-machine is not installed.
+            ImportError: A ``speed`` needs time-machine, which is not installed.
         """
         check_no_task_waits("asyncio.to_thread(cluster.switch_primary, primary)")
         with self._changing():
@@ -293,12 +296,9 @@ class Cluster(InProcessGroup):
                 raise UsageError(f"{old.name} has no running replica.")
             new = candidates[0] if to is None else self.node(to)
             new._call("CLUSTER", "FAILOVER")
-            self._simulate_until(
-                lambda: "" if new in self._owners() else f"{new.name} has not taken over",
-                serves_clients=True,
-            )
-            self.settle()
-            return new
+        self._wait_until(lambda: "" if new in self._owners() else f"{new.name} has not taken over")
+        self.settle()
+        return new
 
     def begin_slot_move(
         self, key: Key | int, to: GroupNode | str | None = None, keys: Iterable[Key] | None = None
@@ -391,16 +391,20 @@ class Cluster(InProcessGroup):
     def _failure_timeout_ms(self) -> int:
         return max(_view(node).node_timeout_ms for node in self._nodes)
 
-    def _visible_state(self) -> object:
-        return super()._visible_state(), [_view(node).is_ok for node in self._nodes]
-
     def _why_down(self) -> str:
+        """Return why a failed primary has not been replaced, or "" if none has failed."""
         owners = self._owners()
-        for primary in owners:
-            if 2 * sum(primary._reaches(each) for each in owners) <= len(owners):
-                failed = next((each for each in owners if not each.is_running), primary)
-                return f"no replica has replaced {failed.name}"
-        return ""
+        needed = majority(len(owners))
+        cut_off = [each for each in owners if sum(map(each._reaches, owners)) < needed]
+        if not cut_off:
+            return ""
+        failed = next((each for each in cut_off if not each.is_running), cut_off[0])
+        reason = f"no replica has replaced {failed.name}"
+        if len(cut_off) == len(owners):
+            return f"{reason}; no majority of the primaries can vote"
+        if not self._followers(failed):
+            return f"{reason}; none is running"
+        return reason
 
     def _why_unsettled(self) -> str:
         if reason := self._why_down():

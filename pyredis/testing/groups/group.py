@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from os import urandom
+from time import sleep
 from typing import Any, Final
 
 from pyredis.config.config import encode
@@ -20,10 +22,15 @@ from pyredis.testing.connections import Closing
 from pyredis.testing.errors import UsageError, check_faults
 from pyredis.testing.faults import CheckedFault, Fault, Faults
 from pyredis.testing.groups.network import FOREVER_MS, Lag, Links, primary_address
-from pyredis.testing.groups.runtime import SIMULATED_MIN_MS, STEP_MS, GroupRuntime, Pace, Steps
+from pyredis.testing.groups.runtime import SIMULATED_MIN_MS, STEP_MS, GroupRuntime
 from pyredis.testing.listener import Socket, bind
 from pyredis.testing.node import HOST
 from pyredis.testing.server import ServerHandle, issue_certificate
+
+FAILURE_TIMEOUT_MS: Final = 5000
+"""The default of ``down-after-milliseconds`` and ``cluster-node-timeout`` in a test."""
+
+_SETTLE_MIN_MS: Final = 40_000  # A node that rejoins needs up to half of this, with any timeouts.
 
 _MANAGED: Final = (
     "port tls-port bind replicaof slaveof cluster-enabled cluster-port cluster-config-file "
@@ -260,19 +267,12 @@ class InProcessGroup(Closing):
 
     def _settle_limit_ms(self) -> int:
         """Return the time after which ``settle`` concludes that the group cannot recover."""
-        return 2 * max(self._runtime.horizon_ms, 2 * self._failure_timeout_ms())
-
-    def _why_down(self) -> str:
-        """Return which primary has failed and has not been replaced, or ""."""
-        raise NotImplementedError
+        # Six timeouts let a cluster detect a failure and repeat an election that has failed.
+        return max(_SETTLE_MIN_MS, 6 * self._failure_timeout_ms())
 
     def _why_unsettled(self) -> str:
         """Return what ``settle`` still has to wait for, or ""."""
         raise NotImplementedError
-
-    def _visible_state(self) -> object:
-        """Return a value that changes whenever clients begin to get another kind of answer."""
-        return [*self._network.partitions, *((n.is_running, n.role) for n in self._nodes)]
 
     def _login(self, node: GroupNode) -> tuple[str, ...]:
         """Return the arguments of AUTH for an operator of a node; empty if it needs none."""
@@ -299,10 +299,9 @@ class InProcessGroup(Closing):
                     setattr(config, name, value)
             self._form()
             self._simulate_until(self._why_unsettled)
-        self._runtime.note_first_state()
 
-    def _steps(self, why_not: Callable[[], str], pace: Pace | None) -> Steps:
-        """Let time pass until ``why_not`` returns "". Without a pace, no client is served.
+    def _until(self, why_not: Callable[[], str]) -> Generator[str, None, None]:
+        """Yield the answers of ``why_not`` until it returns "". The caller lets time pass.
 
         Raises UsageError with its last answer if that takes too long.
         """
@@ -315,19 +314,22 @@ class InProcessGroup(Closing):
                     raise UsageError(
                         f"The group has not settled in {limit_ms // 1000} seconds: {reason}."
                     )
-                if pace is None:
-                    runtime.simulate(STEP_MS)
-                else:
-                    yield pace.step().wait_s
+                yield reason
 
-    def _simulate_until(self, why_not: Callable[[], str], *, serves_clients: bool = False) -> None:
-        """Take all of ``_steps`` in this thread."""
-        runtime = self._runtime
-        with self._changing():
-            pace = Pace(runtime, runtime.speed) if serves_clients else None
-            with contextlib.closing(self._steps(why_not, pace)) as steps:
-                for wait_s in steps:
-                    runtime.sleep(wait_s)
+    def _simulate_until(self, why_not: Callable[[], str]) -> None:
+        """Skip time until ``why_not`` returns "", and serve no client meanwhile."""
+        with self._changing(), contextlib.closing(self._until(why_not)) as reasons:
+            for _ in reasons:
+                self._runtime.simulate(STEP_MS)
+
+    def _wait_until(self, why_not: Callable[[], str]) -> None:
+        """Let time pass at the group's speed until ``why_not`` returns "", and serve clients.
+
+        A caller that holds the lock keeps the garbage collector stopped for all that time.
+        """
+        with self._changing(), contextlib.closing(self._until(why_not)) as reasons:
+            for _ in reasons:
+                self._runtime.sleep(self._runtime.step_at_speed())
 
     def _followers(self, primary: GroupNode) -> list[GroupNode]:
         """Return the running replicas of a node."""
@@ -338,7 +340,6 @@ class InProcessGroup(Closing):
     def _changing(self) -> Iterator[None]:
         """Hold the lock while nodes or faults change, then run the work that this has queued."""
         with self._runtime.changing():
-            self._runtime.stop_fast_forward()
             yield
             self._network.release()
 
@@ -401,47 +402,47 @@ class InProcessGroup(Closing):
 
         ``advance`` runs every heartbeat, timeout and election of that time, about 100 times faster
         than real time. Of a longer duration, only the first minute (or twice the failure timeout)
-        and the last seconds are run like that, so that days pass as quickly. Other clients are
-        served meanwhile, as during ``settle``, but ``speed`` does not apply.
+        and the last seconds are run like that, so that days pass as quickly. ``speed`` does not
+        apply, and clients in other threads may miss an outage that lies within the duration.
         """
         return self._runtime.time
 
     def settle(self) -> None:
-        """Advance time until the group has finished reacting to its faults.
+        """Wait until the group has finished reacting to its faults.
 
         Every failed primary has then been replaced, and the nodes that can reach the primaries
-        agree on them and replicate them. Returns at once if that is so already. A failover takes a
-        little more simulated time than the failure timeout, and keys expire meanwhile.
-
-        Clients in other threads and processes are served meanwhile. For them, each state of the
-        group lasts at least a second of real time, unless it is shorter on Redis.
+        agree on them and replicate them. Returns at once if that is so already. This takes real
+        time, unless the group has a ``speed``. Other threads and processes are served meanwhile.
 
         Raises:
-            UsageError: The group has been closed, or cannot recover, for example without a
-                majority. The message gives the reason. Use ``time.advance`` to test such a state.
-            ImportError: Time has to pass, and time-machine is not installed.
+            UsageError: The call would block other tasks, which need ``async_settle``; or the group
+                has been closed; or it cannot recover, for example without a majority. With the
+                default timeouts, that is reported with its reason after at most a minute. Use
+                ``time.advance`` to test such a state.
+            ImportError: A ``speed`` needs time-machine, which is not installed.
         """
-        self._simulate_until(self._why_unsettled, serves_clients=True)
+        check_no_task_waits("async_settle()")
+        self._wait_until(self._why_unsettled)
 
     async def async_settle(self) -> None:
         """Like ``settle``, but other tasks run meanwhile, and so meet the gap of a failover.
 
         Raises:
             UsageError: The group has been closed, or cannot recover.
-            ImportError: Time has to pass, and time-machine is not installed.
+            ImportError: A ``speed`` needs time-machine, which is not installed.
         """
-        with self._changing():
-            pace = Pace(self._runtime, self._runtime.speed, expects_clients=_has_other_tasks())
-        with contextlib.closing(self._steps(self._why_unsettled, pace)) as steps:
+        loop = asyncio.get_running_loop()
+        reasons = self._until(self._why_unsettled)
+        # A thread does the sleeping, because freezegun stops the timers of the event loop.
+        with ThreadPoolExecutor(1) as sleeper, contextlib.closing(reasons):
             while True:
-                with self._runtime.lock:
-                    self._runtime.check_open()
-                    wait_s = next(steps, None)
-                if wait_s is None:
-                    break
-                await asyncio.sleep(wait_s)
-        # The loop must also see which connections the last step has closed.
-        await asyncio.sleep(0.001)
+                with self._changing():
+                    if next(reasons, None) is None:
+                        break
+                    wait_s = self._runtime.step_at_speed()
+                await loop.run_in_executor(sleeper, sleep, wait_s)
+            # The loop must also see which connections the last step has closed.
+            await loop.run_in_executor(sleeper, sleep, 0.001)
 
     # Faults
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.testing.connections import close_with_loop
 from pyredis.testing.errors import require
@@ -11,6 +11,12 @@ from pyredis.testing.groups.group import GroupNode, InProcessGroup, check_no_tas
 if TYPE_CHECKING:
     import redis
     import redis.asyncio
+
+_POOL_KEYWORDS: Final = {
+    "redis": {"cache", "cache_config", "check_connection", "ssl"},
+    "redis.asyncio": {"check_connection", "ssl"},
+}
+"""The options that the pool of a Sentinel client reads from ``**kwargs``, not by its signature."""
 
 
 class NamedGroup(InProcessGroup):
@@ -54,32 +60,28 @@ class NamedGroup(InProcessGroup):
     # Failovers
 
     def failover(self) -> GroupNode:
-        """Kill the primary, and advance time until it has been replaced. Return the new primary.
+        """Kill the primary, and wait until it has been replaced. Return the new primary.
 
-        This is ``primary.kill()`` and ``settle()``. By default it takes about 31 simulated
-        seconds with Sentinels, and one or two with Raft.
-
-        Clients in other threads and processes meet the outage, but it is shortened to a few real
-        seconds. To test that a program retries for long enough, or one that acts less than once a
-        second, create the group with ``speed=1``: the failover then takes its real time.
+        This is ``primary.kill()`` and ``settle()``. By default it takes about seven real seconds
+        with Sentinels, and one or two with Raft. Clients in other threads and processes meet the
+        whole outage, unless the group has a ``speed``.
 
         Raises:
             UsageError: The group has no ``primary``, cannot replace it, or has been closed; or the
                 call would block other tasks, which need ``async_failover``.
-            ImportError: Time has to pass, and time-machine is not installed.
+            ImportError: A ``speed`` needs time-machine, which is not installed.
         """
         check_no_task_waits("async_failover()")
-        with self._changing():
-            self.primary.kill()
-            self.settle()
-            return self.primary
+        self.primary.kill()
+        self.settle()
+        return self.primary
 
     async def async_failover(self) -> GroupNode:
         """Like ``failover``, but the event loop runs meanwhile, as it does in production.
 
         Raises:
             UsageError: The group has no ``primary``, cannot replace it, or has been closed.
-            ImportError: Time has to pass, and time-machine is not installed.
+            ImportError: A ``speed`` needs time-machine, which is not installed.
         """
         self.primary.kill()
         await self.async_settle()
@@ -159,5 +161,6 @@ class NamedGroup(InProcessGroup):
         options["sentinel_kwargs"] = self._discovery_nodes()[0]._client_options(
             [library.Redis], of_sockets if given is None else given
         )
-        options = self._nodes[0]._client_options([library.Sentinel, *pool], options)
+        of_pool = {name: options.pop(name) for name in options.keys() & _POOL_KEYWORDS[package]}
+        options = self._nodes[0]._client_options([library.Sentinel, *pool], options) | of_pool
         return library.Sentinel(self.sentinel_addresses, **options)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Generator, Mapping
 from typing import Any, NoReturn
 
 from pyredis.raft.extensions.recovery import Phase
@@ -38,8 +38,8 @@ class RaftGroup(NamedGroup):
         users: ACL users, as ``{"reader": "on >secret ~* +@read"}``.
         tls: Serve only TLS on all ports, as for ``Server``.
         port: The port of ``node-1``; the others get the next ones. By default free ports.
-        speed: How many times faster time passes, at most, while clients wait for a failover.
-            With 1, a failover takes its real time.
+        speed: Make ``failover``, ``switch_primary`` and ``settle`` up to this many times faster,
+            by moving the clock as ``time.advance`` does. Other clients may then miss the outage.
         config: Directives of redis.conf, such as ``{"raft-election-timeout": 300}``.
         **directives: More of ``config``, with underscores for hyphens.
 
@@ -57,7 +57,7 @@ class RaftGroup(NamedGroup):
         users: Mapping[str, str] | None = None,
         tls: bool = False,
         port: int = 0,
-        speed: int = 100,
+        speed: int = 1,
         config: Mapping[str, Any] | None = None,
         **directives: Any,
     ) -> None:
@@ -66,6 +66,7 @@ class RaftGroup(NamedGroup):
         self._ports = ports_from("port", port, members)
         settings = settings_of(password, users, {**(config or {}), **directives})
         self._name = settings.setdefault("raft-group-name", name)
+        self._awaited_index: dict[int, int] = {}  # by term: the entry that ``settle`` waits for
         super().__init__(settings, tls=tls, speed=speed)
 
     def _add_nodes(self, settings: dict[str, Any]) -> None:
@@ -113,16 +114,16 @@ class RaftGroup(NamedGroup):
         Raises:
             UsageError: No leader is running, the switch is refused or aborted, or the group has
                 been closed; or the call would block other tasks, which need ``asyncio.to_thread``.
-            ImportError: Time has to pass, and time-machine is not installed.
+            ImportError: A ``speed`` needs time-machine, which is not installed.
         """
         check_no_task_waits("asyncio.to_thread(group.switch_primary)")
         with self._changing():
             old = self.primary
             old._call("FAILOVER")
-            self.settle()
-            if self.primary is old:
-                raise UsageError(f"The switch was aborted; see the log of {old.name}.")
-            return self.primary
+        self.settle()
+        if self.primary is old:
+            raise UsageError(f"The switch was aborted; see the log of {old.name}.")
+        return self.primary
 
     def _discovery_nodes(self) -> list[GroupNode]:
         # The first leader comes last, since redis-py retries a dead address for seconds.
@@ -135,22 +136,23 @@ class RaftGroup(NamedGroup):
     def _failure_timeout_ms(self) -> int:
         return 2 * _service(self._nodes[0]).raft.election_timeout_ms
 
-    def _why_down(self) -> str:
-        leader = self._leader()
-        if leader and sum(map(leader._reaches, self._nodes)) >= _service(leader).raft.majority:
-            return ""
-        return "no leader has a majority"
+    def _until(self, why_not: Callable[[], str]) -> Generator[str, None, None]:
+        self._awaited_index.clear()
+        yield from super()._until(why_not)
 
     def _why_unsettled(self) -> str:
-        if reason := self._why_down():
-            return reason
-        leader = self.primary
+        leader = self._leader()
+        if not leader or sum(map(leader._reaches, self._nodes)) < _service(leader).raft.majority:
+            return "no leader has a majority"
         own = _service(leader)
         if not own.is_serving or own.machine.transfer.is_active:
             return f"{leader.name} does not serve clients"
+        # Followers learn of a commit with the next message, so beside a steady writer they never
+        # have applied the latest entry. Entries that are added during the wait do not count.
+        index = self._awaited_index.setdefault(own.machine.leading_term, own.raft.log.last_index)
         for node in filter(leader._reaches, self._nodes):
             follows = _service(node).raft.leader_id == own.raft.me
-            has_applied_all = _service(node).dataset.applied_index == own.raft.log.last_index
+            has_applied_all = _service(node).dataset.applied_index >= index
             if not (follows and has_applied_all and _may_vote(node)):
                 return f"{node.name} has not caught up with {leader.name}"
         return ""

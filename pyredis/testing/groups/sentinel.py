@@ -14,6 +14,7 @@ from pyredis.sentinel.server.service import SentinelNode
 from pyredis.testing.directives import as_text, directive_name, settings_of
 from pyredis.testing.errors import UsageError
 from pyredis.testing.groups.group import (
+    FAILURE_TIMEOUT_MS,
     GroupNode,
     check_count,
     check_directives,
@@ -33,20 +34,24 @@ if TYPE_CHECKING:
 
 _SCRIPTS: Final = ("notification-script", "client-reconfig-script")
 _OF_ALL_NODES: Final = ("ha-extensions", "ha-data-wait")
+_TIMEOUTS_MS: Final = {"down-after-milliseconds": FAILURE_TIMEOUT_MS, "failover-timeout": 10_000}
 
 
 class SentinelGroup(NamedGroup):
     """A primary, its replicas and Sentinels in the process of the test, each on a real port.
 
     The group is ready when it has been created, and runs until ``close``. Use it in ``with`` or
-    ``async with``. All timeouts have Redis' defaults, because the test moves the clock::
+    ``async with``. A failover takes its real time::
 
         with SentinelGroup() as group:
             client = group.client()
             client.set("key", "value")
             group.primary.kill()
-            group.settle()  # about 31 simulated seconds
+            group.settle()  # about seven seconds
             assert client.get("key") == b"value"
+
+    ``down-after-milliseconds`` is 5 seconds and ``failover-timeout`` 10 seconds; Redis' own
+    defaults are 30 and 180 seconds. A test of retries should set the values of production.
 
     The data nodes are named ``node-1`` (the first primary), ``node-2`` and so on, and the Sentinels
     ``sentinel-1`` and so on; see ``GroupNode``. Unless a fault is in the way, a write has reached
@@ -65,10 +70,10 @@ class SentinelGroup(NamedGroup):
         tls: Serve only TLS on all ports, as for ``Server``.
         port: The port of ``node-1``; the other data nodes get the next ones. By default free ports.
         sentinel_port: The same for the Sentinels.
-        speed: How many times faster time passes, at most, while clients wait for a failover.
-            With 1, a failover takes its real time.
+        speed: Make ``failover``, ``switch_primary`` and ``settle`` up to this many times faster,
+            by moving the clock as ``time.advance`` does. Other clients may then miss the outage.
         config: Directives of redis.conf for the data nodes, and options of sentinel.conf without
-            the group's name: ``{"min-replicas-to-write": 1, "down-after-milliseconds": 5000}``.
+            the group's name: ``{"min-replicas-to-write": 1, "down-after-milliseconds": 30000}``.
         sentinel_config: Directives of redis.conf for the Sentinels, such as ``user``.
         **directives: More of ``config``, with underscores for hyphens.
 
@@ -90,7 +95,7 @@ class SentinelGroup(NamedGroup):
         tls: bool = False,
         port: int = 0,
         sentinel_port: int = 0,
-        speed: int = 100,
+        speed: int = 1,
         config: Mapping[str, Any] | None = None,
         sentinel_config: Mapping[str, Any] | None = None,
         **directives: Any,
@@ -116,7 +121,7 @@ class SentinelGroup(NamedGroup):
         name = quoted(self._name)
         lines = [f"monitor {name} {HOST} {first.port} {self._quorum}"]
         login = dict(zip(("auth-user", "auth-pass"), self._credentials, strict=False))
-        for option, value in (login | self._options).items():
+        for option, value in (login | _TIMEOUTS_MS | self._options).items():
             subject = name if DIRECTIVES[option].usage.startswith("GROUP") else ""
             words = value if isinstance(value, (list, tuple)) else [value]
             lines.append(" ".join([option, subject, *(quoted(as_text(each)) for each in words)]))
@@ -174,9 +179,10 @@ class SentinelGroup(NamedGroup):
     def switch_primary(self, *, coordinated: bool = False) -> GroupNode:
         """Make a replica the primary with SENTINEL FAILOVER, and return it.
 
-        As with Redis, nobody tells the old primary at first. For about ten simulated seconds it
-        still acknowledges the writes of its clients, and these writes are lost. Then it becomes a
-        replica, and closes its client connections.
+        As with Redis, nobody tells the old primary at first. For about ten seconds it still
+        acknowledges the writes of its clients, and these writes are lost. Then it becomes a
+        replica, and closes its client connections. The call returns when all Sentinels have seen
+        that, after about twenty seconds unless the group has a ``speed``.
 
         Args:
             coordinated: Send SENTINEL FAILOVER COORDINATED, with which the primary hands over
@@ -186,7 +192,7 @@ class SentinelGroup(NamedGroup):
             UsageError: No Sentinel reaches the primary, the Sentinels refuse or abort the switch,
                 or the group has been closed; or the call would block other tasks, which need
                 ``asyncio.to_thread``.
-            ImportError: Time has to pass, and time-machine is not installed.
+            ImportError: A ``speed`` needs time-machine, which is not installed.
         """
         check_no_task_waits("asyncio.to_thread(group.switch_primary)")
         with self._changing():
@@ -196,10 +202,10 @@ class SentinelGroup(NamedGroup):
                 raise UsageError(f"No Sentinel reaches {old.name}; call settle() to replace it.")
             options = ["COORDINATED"] if coordinated else []
             leader._call("SENTINEL", "FAILOVER", self._name, *options)
-            self.settle()
-            if self.primary is old:
-                raise UsageError(f"The switch was aborted; see the log of {leader.name}.")
-            return self.primary
+        self.settle()
+        if self.primary is old:
+            raise UsageError(f"The switch was aborted; see the log of {leader.name}.")
+        return self.primary
 
     # Clients
 
@@ -241,17 +247,20 @@ class SentinelGroup(NamedGroup):
         timeout_ms = max(self._view(each).settings.failover_timeout_ms for each in self.sentinels)
         return super()._settle_limit_ms() + 2 * timeout_ms
 
-    def _visible_state(self) -> object:
-        primaries = [view.primary for each in self.sentinels for view in _views(each).values()]
-        return super()._visible_state(), [(each.port, each.is_down) for each in primaries]
-
     def _why_down(self) -> str:
+        """Return why a failed primary has not been replaced, or "" if none has failed."""
         primary = self.primary
         far = [each for each in self.sentinels if each.is_running and not each._reaches(primary)]
-        can_elect = len(far) >= max(self._quorum, majority(len(self.sentinels)))
-        if can_elect or not primary.is_running or primary.role != "primary":
-            return f"the Sentinels have not replaced {primary.name}"
-        return ""
+        needed = max(self._quorum, majority(len(self.sentinels)))
+        if len(far) < needed and primary.is_running and primary.role == "primary":
+            return ""
+        reason = f"the Sentinels have not replaced {primary.name}"
+        votes = max(sum(map(each._reaches, self.sentinels)) for each in self.sentinels)
+        if votes < needed:
+            return f"{reason}; a leader needs {needed} of their votes, and can get {votes}"
+        if not any(each.is_running for each in self.replicas):
+            return f"{reason}; no replica is running"
+        return reason
 
     def _why_unsettled(self) -> str:
         if reason := self._why_down():

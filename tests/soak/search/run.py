@@ -23,9 +23,9 @@ from tests.support import ReplyError, parse_reply, to_argv
 
 Group = SentinelGroup | RaftGroup
 
-_DEBUG: Final[dict[str, Any]] = {"enable_debug_command": "yes"}
+_COMMON: Final[dict[str, Any]] = {"enable_debug_command": "yes", "speed": 100}
 _SENTINEL: Final[dict[str, Any]] = {
-    **_DEBUG,
+    **_COMMON,
     "replicas": 1,
     "sentinels": 1,
     "sentinel_config": {"down-after-milliseconds": 1000, "failover-timeout": 2000},
@@ -34,7 +34,7 @@ GROUPS: Final[dict[str, Callable[[], Group]]] = {
     "rdb": lambda: SentinelGroup(**_SENTINEL),
     "aof": lambda: SentinelGroup(**_SENTINEL, appendonly="yes"),
     "aof-commands": lambda: SentinelGroup(**_SENTINEL, appendonly="yes", aof_use_rdb_preamble="no"),
-    "raft": lambda: RaftGroup(**_DEBUG, raft_log_max_size="16kb"),
+    "raft": lambda: RaftGroup(**_COMMON, raft_log_max_size="16kb"),
 }
 _NAMES: Final = ("one", "two", "three")
 _SCRIPT: Final = "return redis.pcall(unpack(ARGV))"
