@@ -62,13 +62,13 @@ def test_the_check_of_the_search_rejects_wrong_verdicts(
         ("fails", {"Redis": 20, "here": 19}, False),
         ("fails", {"Redis": 19, "here": 0}, True),
         ("fails", {"Redis": 0, "here": 20}, False),
-        ("fails", {"Redis": 20, "here": 0, "speed=1": 20}, True),
-        ("fails", {"Redis": 20, "here": 0, "speed=1": 19}, False),
+        ("fails", {"Redis": 0, "here": 1}, False),
+        ("fails", {"Redis": 0, "here": 0}, True),
         ("ClusterDownError", {"Redis": 20, "here": 1}, True),
         ("ClusterDownError", {"Redis": 20, "here": 0}, False),
     ],
 )
-def test_the_check_of_failovers_rejects_a_single_false_pass(
+def test_the_check_of_failovers_rejects_a_single_wrong_verdict(
     fact: str, counts: dict[str, int], is_right: bool
 ) -> None:
     case = {side: Counter({fact: count}) for side, count in counts.items()}

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
-from functools import partial
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
+
+import redis
 
 from compat.bugs.failovers.places import Outcomes, running
 from compat.bugs.failovers.programs import TAG, Program, Target
@@ -18,7 +19,9 @@ FAILS: Final = "fails"
 SEES_ERRORS: Final = "sees errors"
 LOSES_WRITES: Final = "loses writes"
 
-_FAILURE_TIMEOUT_MS: Final = 6000  # longer than the programs' brief retries
+# Redis gets the default timeouts of a test's group.
+_FAILURE_TIMEOUT_MS: Final = 5000
+_FAILOVER_TIMEOUT_MS: Final = 10_000
 _WAIT_S: Final = 60
 
 Facts = dict[Program, set[str]]
@@ -35,110 +38,153 @@ class Event(NamedTuple):
         return "-".join(self)
 
 
-async def in_test(event: Event, programs: Sequence[Program], **options: Any) -> Facts:
-    """Let programs meet an event as a test would. ``options`` are those of the group."""
-    group: Any
-    if event.kind == "sentinel":
-        group = SentinelGroup(down_after_milliseconds=_FAILURE_TIMEOUT_MS, **options)
-        addresses = group.sentinel_addresses
-        old = group.primary
-        arguments = []
-    else:
-        group = Cluster(cluster_node_timeout=_FAILURE_TIMEOUT_MS, **options)
-        addresses = [(node.host, node.port) for node in group.nodes]
-        old = group.primary_of(TAG)
-        arguments = [old]
-    has_tasks = any(each.place == "task" for each in programs)
-    with group:
-        async with running(programs, Target(event.kind, addresses)) as outcomes:
-            await _await_consumers(programs, old.client().info)
-            match event.change, has_tasks:
-                case "failover", False:
-                    new = group.failover(*arguments)
-                case "failover", True:
-                    new = await group.async_failover(*arguments)
-                case "switch", False:
-                    new = group.switch_primary(*arguments)
-                case _:
-                    new = await asyncio.to_thread(group.switch_primary, *arguments)
-            _push_jobs(programs, new.client().execute_command)
-        return _facts(outcomes, new.client().smembers)
+class InTest:
+    """A "sentinel" group or a "cluster" of ``pyredis.testing``, with default options.
+
+    Attributes:
+        group: The context manager in which the nodes run.
+        target: Where programs find the group.
+        primary: The node that has the keys of ``TAG``. It can be changed once.
+    """
+
+    def __init__(self, kind: str) -> None:
+        self.group: Any
+        if kind == "sentinel":
+            self.group = SentinelGroup()
+            self.target = Target(kind, self.group.sentinel_addresses)
+            self.primary = self.group.primary
+            self._arguments = []
+        else:
+            self.group = Cluster()
+            self.target = Target(kind, [(node.host, node.port) for node in self.group.nodes])
+            self.primary = self.group.primary_of(TAG)
+            self._arguments = [self.primary]
+        self._old = self.primary
+
+    def failover(self) -> None:
+        """Kill the primary, and wait until it has been replaced."""
+        self.primary = self.group.failover(*self._arguments)
+
+    async def async_failover(self) -> None:
+        """Like ``failover``, but other tasks run meanwhile."""
+        self.primary = await self.group.async_failover(*self._arguments)
+
+    def switch(self) -> None:
+        """Promote a replica, and wait until the old primary is a replica."""
+        self.primary = self.group.switch_primary(*self._arguments)
+
+    def rejoin(self) -> None:
+        """Start the old primary after a failover, and wait until it is a replica."""
+        self._old.restart()
+        self.group.settle()
 
 
-async def on_redis(event: Event, programs: Sequence[Program]) -> Facts:
-    """Let programs meet an event in a group of Redis' processes."""
-    redis = (redis_server(),)
-    group: local.LocalGroup
-    if event.kind == "sentinel":
-        group = local.LocalSentinelGroup(
-            [redis] * 3, [redis] * 3, down_after_ms=_FAILURE_TIMEOUT_MS
-        )
-        for each in group.sentinels:
-            each.command = [*each.command, "--sentinel"]
-        change = partial(_change_sentinel_group, group, event.change)
-    else:
-        group = local.LocalCluster([[redis] * 2] * 3, node_timeout_ms=_FAILURE_TIMEOUT_MS)
-        change = partial(_change_cluster, group, event.change)
-    with group:
-        addresses = [each.address for each in group.sentinels or group.members]
-        async with running(programs, Target(event.kind, addresses)) as outcomes:
-            await _await_consumers(programs, group.servers[0].info)
-            new = await asyncio.to_thread(change)
-            _push_jobs(programs, new.call)
-        return _facts(outcomes, partial(new.call, "SMEMBERS"))
+class OnRedis:
+    """The counterpart of ``InTest`` with processes of Redis."""
 
+    def __init__(self, kind: str) -> None:
+        server = (redis_server(),)
+        self.group: Any
+        if kind == "sentinel":
+            self.group = local.LocalSentinelGroup(
+                [server] * 3,
+                [server] * 3,
+                down_after_ms=_FAILURE_TIMEOUT_MS,
+                failover_timeout_ms=_FAILOVER_TIMEOUT_MS,
+            )
+            for each in self.group.sentinels:
+                each.command = [*each.command, "--sentinel"]
+        else:
+            self.group = local.LocalCluster([[server] * 2] * 3, node_timeout_ms=_FAILURE_TIMEOUT_MS)
+        first_asked = self.group.sentinels or self.group.members
+        self.target = Target(kind, [each.address for each in first_asked])
+        self.primary = self._old = self.group.servers[0]
 
-async def _await_consumers(programs: Sequence[Program], info: Callable[[str], Any]) -> None:
-    """Wait until all consumers are blocked on the primary. A switch spares one that is not."""
-    count = sum(each.role == "consumer" for each in programs)
-    for _ in range(_WAIT_S * 100):
-        if int(info("clients")["blocked_clients"]) == count:
+    def failover(self) -> None:
+        self._old.kill()
+        self._wait_until_replaced()
+
+    async def async_failover(self) -> None:
+        await asyncio.to_thread(self.failover)
+
+    def switch(self) -> None:
+        if self.target.kind == "sentinel":
+            self.group.sentinels[0].call("SENTINEL", "FAILOVER", "mymaster")
+        else:
+            self.group.shards[0].replica.call("CLUSTER", "FAILOVER")
+        self._wait_until_replaced()
+        _wait_for_role(self._old, "slave")
+
+    def rejoin(self) -> None:
+        self._old.start()
+        _wait_for_role(self._old, "slave")
+
+    def _wait_until_replaced(self) -> None:
+        if self.target.kind == "sentinel":
+            self.primary = self.group.wait_for_failover(self._old)
             return
-        await asyncio.sleep(0.01)
+        self.primary = self.group.shards[0].replica
+        _wait_for_role(self.primary, "master")
+        running = [each for each in self.group.members if each.is_up]
+        local.wait_until(lambda: all(map(is_served, running)), _WAIT_S, "the cluster is up")
+
+
+Site = InTest | OnRedis
+SITES: Final[dict[str, type[Site]]] = {"Redis": OnRedis, "here": InTest}
+
+
+def _wait_for_role(node: local.Member, role: str) -> None:
+    local.wait_until(lambda: node.call("ROLE")[0] == role.encode(), _WAIT_S, f"it is a {role}")
+
+
+async def meet(site: Site, change: str, programs: Sequence[Program]) -> Facts:
+    """Let programs meet a "failover" or a "switch" of a new site, and then close it."""
+    has_tasks = any(each.place == "task" for each in programs)
+    consumers = [each for each in programs if each.role == "consumer"]
+    with site.group:
+        # The first COMMAND makes pyredis import all of its commands. On a busy machine, that can
+        # take longer than the timeout of a new cluster client.
+        with _connect(site) as primary:
+            primary.command()
+        async with running(programs, site.target) as outcomes:
+            await _await_consumers(site, len(consumers))
+            match change, has_tasks:
+                case "failover", False:
+                    site.failover()
+                case "failover", True:
+                    await site.async_failover()
+                case "switch", False:
+                    site.switch()
+                case _:
+                    await asyncio.to_thread(site.switch)
+            with _connect(site) as primary:
+                for consumer in consumers:
+                    primary.rpush(consumer.key, "job")
+        with _connect(site) as primary:
+            return _facts(outcomes, primary)
+
+
+def _connect(site: Site) -> redis.Redis:
+    return redis.Redis(site.primary.host, site.primary.port, socket_timeout=_WAIT_S)
+
+
+async def _await_consumers(site: Site, count: int) -> None:
+    """Wait until all consumers are blocked on the primary. A switch spares one that is not."""
+    with _connect(site) as primary:
+        for _ in range(_WAIT_S * 100):
+            if primary.info("clients")["blocked_clients"] == count:
+                return
+            await asyncio.sleep(0.01)
     raise RuntimeError("the consumers do not block")
 
 
-def _push_jobs(programs: Sequence[Program], call: Callable[..., object]) -> None:
-    for program in programs:
-        if program.role == "consumer":
-            call("RPUSH", program.key, "job")
-
-
-def _change_sentinel_group(group: local.LocalSentinelGroup, change: str) -> local.Member:
-    old = group.primary()
-    if change == "failover":
-        old.kill()
-    else:
-        group.sentinels[0].call("SENTINEL", "FAILOVER", "mymaster")
-    new = group.wait_for_failover(old)
-    _wait_until_demoted(old)
-    return new
-
-
-def _change_cluster(cluster: local.LocalCluster, change: str) -> local.Member:
-    old, new = cluster.shards[0].primary, cluster.shards[0].replica
-    if change == "failover":
-        old.kill()
-    else:
-        new.call("CLUSTER", "FAILOVER")
-    local.wait_until(lambda: new.call("ROLE")[0] == b"master", _WAIT_S, "the replica is promoted")
-    local.wait_until(lambda: is_served(new), _WAIT_S, "the cluster is up")
-    _wait_until_demoted(old)
-    return new
-
-
-def _wait_until_demoted(old: local.Member) -> None:
-    if old.is_up:
-        local.wait_until(lambda: old.call("ROLE")[0] == b"slave", _WAIT_S, "it is a replica")
-
-
-def _facts(outcomes: Outcomes, members_of: Callable[[str], Iterable[bytes]]) -> Facts:
+def _facts(outcomes: Outcomes, primary: redis.Redis) -> Facts:
     facts: Facts = {}
     for program, outcome in outcomes.items():
         own = facts[program] = set(outcome.errors)
         if outcome.errors:
             own.add(SEES_ERRORS)
-        if outcome.acknowledged and outcome.acknowledged - set(members_of(program.key)):
+        if outcome.acknowledged and outcome.acknowledged - set(primary.smembers(program.key)):
             own |= {LOSES_WRITES, FAILS}
         if outcome.has_given_up:
             own.add(FAILS)

@@ -75,7 +75,8 @@ async def _in_child(
         assert child.stdout is not None
         pickle.dump((programs, target), child.stdin)
         child.stdin.flush()
-        child.stdout.readline()
+        if not child.stdout.readline():
+            raise RuntimeError("the programs of the child process have not started")
         yield
         child.stdin.close()
         outcomes.update(pickle.load(child.stdout))

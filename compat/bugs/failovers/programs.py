@@ -10,9 +10,7 @@ import contextlib
 import importlib
 import inspect
 import itertools
-import math
-import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
@@ -22,11 +20,15 @@ from redis.exceptions import RedisClusterException, RedisError
 TAG: Final = "{b}"
 """The hash tag of all keys. It belongs to the first of three shards."""
 
-RETRIES_S: Final = {"none": 0, "default": 0, "brief": 4, "patient": 30}
-"""How long a program repeats a step that fails. Only with "default" does redis-py retry."""
+RETRIES_S: Final[dict[str, list[float]]] = {
+    "none": [],
+    "default": [],
+    "backoff": [0.4, 0.8, 1.6],
+    "patient": [0.5] * 120,
+}
+"""The pauses between the attempts at a step. Only with "default" does redis-py itself retry."""
 
 _STEP_PAUSE_S: Final = 0.2
-_RETRY_PAUSE_S: Final = 0.5
 _BLOCK_S: Final = 180
 _ERRORS: Final = (RedisError, RedisClusterException)
 
@@ -79,10 +81,18 @@ class _Role:
 
 
 class _Writer(_Role):
+    _pause_s = _STEP_PAUSE_S
+
     async def step(self, number: int) -> None:
         await _result(self.client.sadd(self.key, number))
         self.outcome.acknowledged.add(b"%d" % number)
-        await asyncio.sleep(_STEP_PAUSE_S)
+        await asyncio.sleep(self._pause_s if number else 0)
+
+
+class _SlowPoller(_Writer):
+    """Acts so rarely that it would sleep through a shortened outage."""
+
+    _pause_s = 3
 
 
 class _Consumer(_Role):
@@ -138,6 +148,7 @@ class _LockHolder(_Role):
 
 ROLES: Final = {
     "writer": _Writer,
+    "slow-poller": _SlowPoller,
     "consumer": _Consumer,
     "subscriber": _Subscriber,
     "lock-holder": _LockHolder,
@@ -165,20 +176,17 @@ async def run(
     return outcome
 
 
-async def _try_step(role: _Role, number: int, retries_s: float) -> bool:
-    """Repeat a step until ``retries_s`` after its first error. Return whether it has succeeded."""
-    deadline_s = math.inf
-    while True:
+async def _try_step(role: _Role, number: int, pauses_s: Sequence[float]) -> bool:
+    """Try a step at once, and again after each pause. Return whether it has succeeded."""
+    for pause_s in (0, *pauses_s):
+        await asyncio.sleep(pause_s)
         try:
             await role.step(number)
         except _ERRORS as error:
             role.outcome.errors.add(type(error).__name__)
-            deadline_s = min(deadline_s, time.monotonic() + retries_s)
         else:
             return True
-        if time.monotonic() >= deadline_s:
-            return False
-        await asyncio.sleep(_RETRY_PAUSE_S)
+    return False
 
 
 def _connect(program: Program, target: Target, cleanup: contextlib.AsyncExitStack) -> Any:
