@@ -40,15 +40,16 @@ _EVENTS: Final = {
     f"{kind}-{change}": Event(kind, change)
     for kind, change in itertools.product(("sentinel", "cluster"), ("failover", "switch"))
 }
-_GROUPS_AT_ONCE: Final = 6  # A group mostly waits, so several share the processors.
+_GROUPS_AT_ONCE: Final = 4  # A group mostly waits, so several share the processors.
 
 _BY_CHANCE: Final = {
-    f"cluster-failover {role}/task/default" for role in ("writer", "consumer", "lock-holder")
+    # The random backoff of the asyncio cluster client lasts about as long as the outage.
+    *(f"cluster-failover {role}/task/default" for role in ("writer", "consumer", "lock-holder")),
+    # These fail if a request is under way just when the old primary closes its connections.
+    *(f"sentinel-switch lock-holder/{place}/none" for place in PLACES),
+    *(f"sentinel-switch lock-holder/{place}/default" for place in PLACES),
 }
-"""The cases that fail in some runs on Redis, although a few runs may all agree.
-
-The random backoff of the asyncio cluster client lasts about as long as the outage.
-"""
+"""The cases that fail in some runs on Redis, although a few runs may all agree."""
 
 Counts = dict[str, Counter[str]]
 """In how many runs each fact was true of a program: on "Redis" and "here"."""
@@ -74,14 +75,24 @@ def _try_script(python: str, name: str, side: str) -> dict[str, set[str]]:
     return {name: run_script(python, name, side)}
 
 
+def _divide(programs: Sequence[Program], event: str) -> list[list[Program]]:
+    """Return the lists of programs that can share a group."""
+    shares = defaultdict(list)
+    for program in programs:
+        # Tasks need the asynchronous calls of a group, so the others check the blocking ones.
+        is_task = program.place == "task"
+        # Cluster clients compute much while they retry. Beside many others, the default retries
+        # slow down until they outlast the outage.
+        needs_quiet = event == "cluster-failover" and program.retries == "default"
+        shares[is_task, needs_quiet].append(program)
+    return list(shares.values())
+
+
 def _trials(events: Sequence[str], only: str, *, alone: bool) -> Iterator[Trial]:
     """Yield the trials of one run, given the options of the command line."""
     programs = [each for each in _PROGRAMS if only in str(each)]
-    # Tasks need the asynchronous calls of a group, so the other programs check the blocking ones.
-    tasks = [each for each in programs if each.place == "task"]
-    others = [each for each in programs if each.place != "task"]
-    for together in [[each] for each in programs] if alone else filter(None, [tasks, others]):
-        for event in events:
+    for event in events:
+        for together in [[each] for each in programs] if alone else _divide(programs, event):
             yield partial(_try_programs, _EVENTS[event], together)
     for name, (kind, _) in SCRIPTS.items():
         if only in name and f"{kind}-failover" in events:
@@ -113,7 +124,8 @@ def judge(cases: dict[str, Counts], runs: int) -> bool:
         certain = [each for each in repeatable if each["Redis"][FAILS] == failures]
         same = sum(each["here"][FAILS] == failures for each in certain)
         print(f"{same} of the {len(certain)} cases that always {verb} on Redis always {verb}")
-    print(f"{len(cases)} cases, {runs} runs each: {different} differ")
+    by_chance = f"{len(cases) - len(repeatable)} are exempt from these counts as known races"
+    print(f"{len(cases)} cases, {runs} runs each: {different} differ; {by_chance}")
     return not different
 
 
