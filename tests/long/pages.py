@@ -22,7 +22,7 @@ README_ROWS = {
     "differential": "random commands without an unexplained difference from Redis",
     "lifetimes": "workloads whose keys expire and are evicted as in Redis",
     "simulator": "simulated scenarios with the outcome and the failover steps of Redis",
-    "test-failovers": "programs that a failover breaks on Redis, and in a test too",
+    "test-failovers": "programs that a failover always breaks or spares, on Redis and in a test",
     "dropin": "other projects' tests, with pyredis in place of fakeredis",
 }
 _SHARE = re.compile(r"(\d[\d,]*) of (?:the )?(\d[\d,]*)")
