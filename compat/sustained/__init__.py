@@ -1,0 +1,1 @@
+"""Whether a server keeps up with the work that it accepts, on pyredis and on Redis."""
