@@ -314,7 +314,7 @@ def fill(kind):
     elif kind == "lists":
         for n in range(8_000):
             run("RPUSH", f"list:{n}", *(f"entry:{n}:{f}" for f in range(8)))
-        for n in range(60_000):
+        for n in range(240_000):  # Far more than the memory that compiling the modules has freed.
             run("RPUSH", "big", f"entry:{n:020}")
 
 
