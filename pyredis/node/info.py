@@ -457,14 +457,17 @@ def _replication(node: DataNode) -> Text:
     if role.address is not None:
         host, port = role.address
         silent_s = (monotonic_ms - replica.last_io_ms) // 1000
+        # A replica that loads a snapshot cannot be promoted. Like Redis, it then reports the lowest
+        # offset, so that Sentinel prefers any other replica.
+        offset = 1 if engine.loading and replica.syncing else history.offset
         yield (
             f"master_host:{host}\r\n"
             f"master_port:{port}\r\n"
             f"master_link_status:{'up' if role.link_up else 'down'}\r\n"
             f"master_last_io_seconds_ago:{silent_s if role.link_up else -1}\r\n"
             f"master_sync_in_progress:{_BIT[replica.syncing]}\r\n"
-            f"slave_read_repl_offset:{history.offset + role.stream.unapplied_bytes}\r\n"
-            f"slave_repl_offset:{history.offset}\r\n"
+            f"slave_read_repl_offset:{offset + role.stream.unapplied_bytes}\r\n"
+            f"slave_repl_offset:{offset}\r\n"
             "replica_full_sync_buffer_size:0\r\n"
             "replica_full_sync_buffer_peak:0\r\n"
             f"master_current_sync_attempts:{replica.attempts}\r\n"

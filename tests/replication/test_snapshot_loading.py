@@ -317,6 +317,18 @@ def test_link_loss_during_the_load_causes_no_second_full_sync() -> None:
     assert syncs(primary) == (1, 1)
 
 
+def test_a_loading_replica_does_not_report_the_offset_of_its_old_history() -> None:
+    """Sentinel would prefer it to a healthy replica, although it rejects the promotion."""
+    group = Group()
+    primary, replica = before_full_sync(group, "disabled", key_load_delay=50_000)
+    replica("CONFIG", "SET", "loading-process-events-interval-bytes", 1024)
+    replica.replication.history.offset = 9000
+    replica.follow(primary)
+    group.wait(500)
+    assert replica.engine.loading
+    assert replica.info()["slave_repl_offset"] == replica.info()["slave_read_repl_offset"] == "1"
+
+
 def test_key_load_delay_applies_to_each_key() -> None:
     group = Group()
     primary, replica = before_full_sync(group, "disabled")
