@@ -32,6 +32,7 @@ from pyredis.cluster.model.actions import (
 )
 from pyredis.cluster.model.events import ClusterDecision
 from pyredis.cluster.model.slots import slot_of
+from pyredis.cluster.rules import heartbeats
 from pyredis.cluster.server import admin, foreign_stream, keys
 from pyredis.cluster.server.admission import Admission
 from pyredis.cluster.server.secret import Authenticator
@@ -107,6 +108,8 @@ class Service(StateMachineComponent):
         self._copy = ShardCopy(node.replication)
         self._channel_owner: KnownNode | None = None  # of the slots of the shard subscriptions
         self._is_started = False
+        self._announced_ms = 0  # when the last PONGs were sent from inside a script
+        node.scripting.on_slow_script = lambda run: self._announce_life()
         engine = self.engine
         self._authenticator = Authenticator(engine) if engine.config.cluster_secret else None
         engine.set_gate(GateOrder.REDIRECT, self.admission.check, wanted=True)
@@ -167,6 +170,23 @@ class Service(StateMachineComponent):
         if self._is_started and (action := self.machine.take_persist()) is not None:
             self.perform([action])
             self._due_ms = self.machine.deadline()
+
+    def _announce_life(self) -> None:
+        """Send PONGs from inside a slow script, so that the others do not replace this node.
+
+        The bus is not read, so no message can change our role or our keys under the script.
+        """
+        engine, cluster = self.engine, self.cluster
+        if not self._is_started or not engine.config.busy_reply_threshold:
+            return  # Without a threshold, nobody can kill an endless script. Only a failover helps.
+        now_ms = engine.clock_ns() // 1_000_000
+        silent_ms = now_ms - max(self._announced_ms, engine.monotonic_ms)
+        if silent_ms >= cluster.node_timeout_ms // 4:
+            self._announced_ms = now_ms
+            heartbeats.announce(cluster, cluster.nodes.values())
+            self.finish()
+            self.persist()  # No packet may reveal an epoch that is not on disk.
+            self.send_now()
 
     def _limit_links(self) -> None:
         """Close the links whose send buffer exceeds ``cluster-link-sendbuf-limit``."""

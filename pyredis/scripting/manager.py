@@ -110,12 +110,12 @@ class Scripting:
         self.evicted_scripts = 0
         self.run: ScriptRun | None = None
         self.fast_calls = True  # redis.call may run commands inline, without ``general.call``
-        self.deadline_ns = _NEVER  # when to serve other clients next
+        self.deadline_ns = _NEVER  # when to call ``on_deadline`` next
         self.kill_error = b""  # if set, the error that terminates the running script
         self._last_tick_ns = 0  # when `tick` was last called
         # For a clock that stands still during a command: whether `tick` must end the script.
         self.is_endless: Callable[[], bool] | None = None
-        # Called again and again once a script is past its threshold. It may set ``kill_error``.
+        # Called about once in each millisecond that a script runs. It may set ``kill_error``.
         self.on_slow_script: Callable[[ScriptRun], None] = lambda run: None
         self.session = ScriptSession(
             0, engine.ks.dbs[0], Address("?:0", "?:0"), engine.monotonic_ms
@@ -260,8 +260,7 @@ class Scripting:
         self.run = run
         self.kill_error = b""
         self._last_tick_ns = run.started_ns
-        limit_ms = engine.config.busy_reply_threshold or _TIME_FROZEN_MS
-        self.deadline_ns = run.started_ns + limit_ms * 1_000_000
+        self.deadline_ns = run.started_ns + _POLL_INTERVAL_NS
 
         unit = engine.ks.unit
         if not unit.depth:
@@ -396,8 +395,8 @@ class Scripting:
     def on_deadline(self, now_ns: int) -> bool:
         """Handle a passed deadline by serving other clients; return whether the script must end.
 
-        The first call logs a warning and makes the server busy. While a library is loading, the
-        deadline is the FUNCTION LOAD timeout instead.
+        The first call after ``busy-reply-threshold`` logs a warning and makes the server busy.
+        While a library is loading, the deadline is the FUNCTION LOAD timeout instead.
         """
         run = self.run
         engine = self.engine
@@ -406,7 +405,9 @@ class Scripting:
             return True
         if run is None:
             return False
-        if engine.config.busy_reply_threshold > 0 and engine.exit_status is None:
+        threshold_ms = engine.config.busy_reply_threshold
+        is_overdue = now_ns - run.started_ns > (threshold_ms or _TIME_FROZEN_MS) * 1_000_000
+        if is_overdue and threshold_ms > 0 and engine.exit_status is None:
             if engine.busy_error is None:
                 kind = "FUNCTION" if run.script.is_function else "SCRIPT"
                 engine.log(
@@ -422,7 +423,8 @@ class Scripting:
                 self.kill_error = _STOPPED
         with PreservedContext(engine):
             self.on_slow_script(run)
-        engine.ks.unit.time_us = 0  # let TIME advance: the script may be polling it
+        if is_overdue:
+            engine.ks.unit.time_us = 0  # let TIME advance: the script may be polling it
         self.deadline_ns = engine.clock_ns() + _POLL_INTERVAL_NS
         return bool(self.kill_error)
 

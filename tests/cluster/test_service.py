@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pyredis.base.interfaces.machine import Send
-from pyredis.cluster.model import slots
+from pyredis.cluster.model import messages, slots
+from pyredis.cluster.model.packets import decode
 from pyredis.cluster.model.slots import ALL, slot_of
 from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS
 from pyredis.cluster.rules import members, roles
@@ -13,7 +14,7 @@ from pyredis.cluster.server import admin, status
 from pyredis.engine.memory.eviction import Outcome
 from pyredis.protocol.resp import encode
 from tests.support import EngineClient, parse_reply
-from tests.support.cluster_node import Shell, add_known_node, make_node, run_batch
+from tests.support.cluster_node import Shell, add_known_node, make_node, run_batch, serving
 
 
 def test_no_client_is_served_in_the_first_two_seconds() -> None:
@@ -288,3 +289,20 @@ def test_a_failed_write_ends_the_node_on_request(behavior: str, status_: int | N
     node.service.cluster.save(is_urgent=True)
     node.flush()
     assert node.engine.exit_status == status_
+
+
+@pytest.mark.parametrize(("threshold_ms", "pongs"), [(100, 12), (60_000, 12), (0, 0)])
+def test_a_slow_script_sends_four_pongs_in_a_node_timeout(
+    monkeypatch: pytest.MonkeyPatch, threshold_ms: int, pongs: int
+) -> None:
+    node, clock = serving()
+    client, other, sent = EngineClient(node, clock), add_known_node(node, "a"), []
+    node.service.cluster.bus.open(clock.monotonic_ms, other, other.host, tls=False)
+    other.link.is_open = True
+    client("CONFIG", "SET", "cluster-node-timeout", 2000, "busy-reply-threshold", threshold_ms)
+    client("ECHO", "first use")
+    monkeypatch.setattr(node.engine.table.entries["ECHO"], "handler", lambda *_: clock.advance(100))
+    node.service.take_actions()
+    node.engine.send_link_actions = lambda user: sent.extend(user.take_actions())
+    client("EVAL", "for _ = 1, 60 do redis.call('ECHO', '') end", 0)
+    assert [decode(each.data).type for each in sent] == [messages.PONG] * pongs
