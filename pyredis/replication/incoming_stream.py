@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.engine.hotpath import INPUT_MAX_BYTES
 from pyredis.protocol.requests import RequestReader
 from pyredis.protocol.resp import encode_command
 
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
 
-_CHUNK_BYTES: Final = 16384  # the parser is fastest on input of about this size
 _ANY_SIZE: Final = 1 << 62  # as the parser's limit on the length of an argument: no limit
 
 
@@ -86,9 +86,13 @@ class IncomingStream:
         if self._has_no_complete_unit(session):
             # A large unit arrives in many pieces. Joining them each time would take quadratic time.
             return b""
-        received = b"".join(self._incomplete)
-        end = _end_of_complete_units(received, session)
-        complete, rest = received[:end], received[end:]
+        # The last complete request ends in the newest piece. The view avoids a copy of that piece.
+        end = len(fed) - session.reader.unfinished_bytes
+        complete = b"".join([*self._incomplete[:-1], memoryview(fed)[:end]])
+        rest = fed[end:]
+        if session.multi is not None:
+            start = _start_of_open_transaction(complete, session)
+            complete, rest = complete[:start], complete[start:] + rest
         self._incomplete = [rest]
         self.unapplied_bytes = len(rest)
         self._open_multi = session.multi
@@ -102,8 +106,8 @@ class IncomingStream:
         position = 0
         try:
             while position < len(data) and not session.closing:
-                engine.feed(session, data[position : position + _CHUNK_BYTES])
-                position += _CHUNK_BYTES
+                engine.feed(session, data[position : position + INPUT_MAX_BYTES])
+                position += INPUT_MAX_BYTES
         finally:
             engine.ks.ignore_expiry = False
             engine.own_writes.end_stream()
@@ -144,17 +148,15 @@ class IncomingStream:
         return data
 
 
-def _end_of_complete_units(received: bytes, session: Session) -> int:
-    """Return where the last complete unit ends, in bytes that ``session`` has just been fed."""
-    end = len(received) - session.reader.unfinished_bytes
-    if session.multi is None:
-        return end
+def _start_of_open_transaction(requests: bytes, session: Session) -> int:
+    """Return where the last MULTI begins, in the complete requests that ``session`` was fed."""
+    assert session.multi is not None
     # An open transaction has only been queued. Encoding its commands again gives its length.
     commands = [[b"MULTI"]] + [argv for _, argv in session.multi]
     transaction = b"".join(encode_command(argv) for argv in commands)
-    if received.endswith(transaction, 0, end):
-        return end - len(transaction)
-    return _start_of_last_unit(received[:end])  # The primary has encoded it differently.
+    if requests.endswith(transaction):
+        return len(requests) - len(transaction)
+    return _start_of_last_unit(requests)  # The primary has encoded it differently.
 
 
 def _start_of_last_unit(stream: bytes) -> int:

@@ -493,15 +493,15 @@ def test_the_aof_position_of_a_promoted_replica_names_both_histories() -> None:
     assert replica.node.aof.feed.positions.last == (offset, new_id[:8], old_id[:8])
 
 
-def test_a_transaction_in_many_pieces_is_scanned_only_at_its_ends(
+def test_a_transaction_in_many_pieces_is_scanned_only_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A scan for each piece would take quadratic time."""
     group = Group()
     primary, replica = group.pair()
-    scan = Mock(wraps=incoming_stream._end_of_complete_units)
-    monkeypatch.setattr(incoming_stream, "_end_of_complete_units", scan)
+    scan = Mock(wraps=incoming_stream._start_of_open_transaction)
+    monkeypatch.setattr(incoming_stream, "_start_of_open_transaction", scan)
     group.piece = lambda: 20
     primary.client.pipeline("MULTI", *["INCR a"] * 10, "EXEC")
     assert replica("GET", "a") == b"10"
-    assert scan.call_count == 2
+    assert scan.call_count == 1
