@@ -105,7 +105,7 @@ def timeout_deadline_ms(ctx: Context, arg: bytes) -> int:
     Raises Error if the timeout is malformed, negative or too large.
     """
     if arg in _COMMON and (whole_s := _COMMON[arg]) >= 0:
-        return ctx.ks.monotonic_ms + whole_s * 1000 if whole_s else 0
+        return ctx.monotonic_ms + whole_s * 1000 if whole_s else 0
     seconds = double(arg, "ERR timeout is not a float or out of range")
     if seconds <= -0.001:
         raise Error("ERR timeout is negative")
@@ -114,7 +114,7 @@ def timeout_deadline_ms(ctx: Context, arg: bytes) -> int:
     timeout_ms = seconds * 1000.0
     if timeout_ms > INT64_MAX - ctx.ks.now_ms:
         raise Error("ERR timeout is out of range")
-    return ctx.ks.monotonic_ms + ceil(timeout_ms)  # rounded up, so that it never ends early
+    return ctx.monotonic_ms + ceil(timeout_ms)  # rounded up, so that it never ends early
 
 
 def index_interval(start: int, stop: int, length: int) -> tuple[int, int]:

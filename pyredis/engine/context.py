@@ -46,8 +46,8 @@ class Context:
 
     @property
     def monotonic_ms(self) -> int:
-        """The cached monotonic time in ms, for timeouts and intervals."""
-        return self.ks.monotonic_ms
+        """The present monotonic time in ms, from which a command's timeout counts."""
+        return self.engine.clock_ns() // 1_000_000
 
     @property
     def resp3(self) -> bool:

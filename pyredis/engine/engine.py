@@ -3,7 +3,7 @@
 The *shell* (the event loop or the simulator) drives the engine in *batches*, one per event loop
 iteration. It calls ``begin_batch``, then ``feed`` for each readable connection (or
 ``hotpath.serve`` for all of them), then ``end_batch``. Finally it sends the ``out`` buffer of every
-session that ``take_output`` returns. As in Redis, the clocks are read once per iteration.
+session that ``take_output`` returns. ``budget.py`` says how the time of a batch is divided.
 
 Ordinary requests run on the hot path (``hotpath.py``), and all others on the general path
 (``general.py``), which shows every step in order. This module holds the state that both use, and
@@ -22,12 +22,13 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from pyredis.base.defects import Defects
 from pyredis.base.interfaces.machine import Address
-from pyredis.data.keyspace.expiry import ActiveExpire, Kind
+from pyredis.data.keyspace.expiry import ActiveExpire
 from pyredis.data.keyspace.keyspace import NO_LIMIT, Keyspace
 from pyredis.data.keyspace.lazyfree import LazyFree
 from pyredis.data.keyspace.own_writes import OwnWrites
 from pyredis.data.keyspace.unit import EVENT_CLASS, MODULE_CLASS, UNWATCHED, ignored_events
 from pyredis.engine import hotpath
+from pyredis.engine.budget import Budget
 from pyredis.engine.calls import Call, CommandLogs
 from pyredis.engine.client_memory import ClientMemory
 from pyredis.engine.context import Context
@@ -58,6 +59,7 @@ if TYPE_CHECKING:
     from pyredis.protocol.resp import Error
 
 _COMPACT_STEPS: Final = 1000  # key index positions examined per cron run
+_TIME_AGE_MAX_NS: Final = 5_000_000  # No command begins with an older reading of the wall clock.
 
 LogFn = Callable[[str, str], None]
 
@@ -92,6 +94,7 @@ class Engine(Hooks):
             config.databases = 1
         self.ks = Keyspace(config.databases, rng)
         self.read_clocks()
+        self.budget = Budget(self.clock_ns)
         self.expire = ActiveExpire(self.ks, clock, self.close_unit)
         self.lazyfree = LazyFree(clock)
         self.ks.free = self.lazyfree.add
@@ -162,13 +165,28 @@ class Engine(Hooks):
 
     @property
     def now_ms(self) -> int:
-        """The wall clock time of the current batch, in Unix milliseconds. It may jump."""
+        """The wall clock time of the current command, in Unix milliseconds. It may jump."""
         return self.ks.now_ms
 
     @property
     def monotonic_ms(self) -> int:
         """The monotonic time of the current batch in ms, for deadlines, intervals and ages."""
         return self.ks.monotonic_ms
+
+    @property
+    def served_until_ms(self) -> int:
+        """The monotonic time before which no unread input has arrived. Clients time out by it."""
+        since_ms = self.budget.unread_since_ms
+        return self.ks.monotonic_ms if since_ms is None else since_ms
+
+    def read_wall_clock(self, monotonic_ns: int) -> None:
+        """Update the time for the next commands, unless a script or transaction is running.
+
+        The batch keeps its monotonic time, so that no timer overtakes input that arrived meanwhile.
+        """
+        if not self.ks.unit.depth:
+            self.ks.now_ms = self.clock.now_ms()
+            self.ks.stale_at_ns = monotonic_ns + _TIME_AGE_MAX_NS
 
     def read_clocks(self) -> None:
         """Update the cached time from the wall clock and the monotonic clock."""
@@ -216,7 +234,9 @@ class Engine(Hooks):
             return  # time is frozen while a script runs
         ks = self.ks
         now_ms = self.clock.now_ms()
-        monotonic_ms = self.clock.monotonic_ns() // 1_000_000
+        self.budget.start_ns = start_ns = self.clock.monotonic_ns()
+        ks.stale_at_ns = start_ns + _TIME_AGE_MAX_NS
+        monotonic_ms = start_ns // 1_000_000
         if self._was_busy:
             self._was_busy = False
             for report in self.on_stall:
@@ -237,6 +257,8 @@ class Engine(Hooks):
         """
         run = self.run
         unblocker = self.unblocker
+        if self.lazyfree.queue:
+            run(self.budget.catch_up, self.lazyfree.step)
         if self.waiters.blocked:
             run(unblocker.serve_timeouts)
         if unblocker.ack_received:
@@ -248,7 +270,9 @@ class Engine(Hooks):
         if self.ks.work_pending:
             run(self.close_unit)
         if self.expire.is_behind:
-            run(self._expire, "fast")
+            run(self._expire, self.budget.take_share_ns())
+        if self.budget.is_behind:
+            self.budget.settle()
         if unblocker.resumed:
             run(unblocker.resume)
         for job in self.before_reply.callbacks:
@@ -258,32 +282,32 @@ class Engine(Hooks):
         """Run the periodic tasks. The shell calls this ``hz`` times per second, in a batch."""
         if self.switches.cron_paused:
             return
-        self.run(self._expire, "slow")
+        start_ns = self.clock_ns()
+        self.run(self._expire)
         self.run(self.ks.compact, _COMPACT_STEPS)
         self.run(self.ks.pack_cold_values)
-        self.run(self.lazyfree.run)
         self.run(self.client_memory.cron)
         for job in self.cron_jobs:
             self.run(job)
+        self.budget.start_ns += self.clock_ns() - start_ns  # The cron's time earns no share.
 
-    def _expire(self, kind: Kind) -> None:
+    def _expire(self, share_ns: int | None = None) -> None:
         before_ns = self.expire.spent_ns
-        self.expire.run(kind, self.config.hz, self.config.active_expire_effort)
+        self.expire.run(self.config.hz, self.config.active_expire_effort, share_ns)
         self.latency.add("expire-cycle", self.expire.spent_ns - before_ns, self.now_ms)
 
     def deadline_ms(self) -> int | None:
         """Return the monotonic time by which a batch must run even without input, or None."""
         blocked = self.waiters.blocked
         unblocker = self.unblocker
-        is_due = blocked and (self.lazyfree.awaited or unblocker.pause_lifted)
-        if unblocker.resumed or unblocker.preempted or is_due:
+        if unblocker.resumed or unblocker.preempted or self.lazyfree.queue or self.expire.is_behind:
+            return self.ks.monotonic_ms
+        if blocked and (self.waiters.for_freeing or unblocker.pause_lifted):
             return self.ks.monotonic_ms
         first_ms = self.pause.end_ms() if self.pause.reasons else None
         deadlines = self.deadlines.callbacks
         if blocked:
             deadlines += (self.waiters.next_deadline_ms,)
-        if self.expire.is_behind:
-            deadlines += (self.expire.next_deadline_ms,)
         for deadline in deadlines:
             at_ms = deadline()
             if first_ms is None or (at_ms is not None and at_ms < first_ms):

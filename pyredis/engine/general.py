@@ -29,12 +29,12 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.engine.budget import TIME_SLICE_NS
 from pyredis.engine.calls import measure
 from pyredis.engine.context import without_touch
 from pyredis.engine.gates import request_error
 from pyredis.engine.limits import (
     HTTP_COMMANDS,
-    TIME_SLICE_NS,
     WHOLE_PIPELINE_MAX,
     abort_attack,
     abort_replica,
@@ -65,6 +65,9 @@ def execute(engine: Engine, session: Session, argv: list[bytes]) -> None:
 
     ``argv`` holds the words of the request, such as ``[b"SET", b"greeting", b"hello"]``.
     """
+    now_ns = engine.clock_ns()
+    if now_ns > engine.ks.stale_at_ns:  # Earlier commands of this batch have taken a while.
+        engine.read_wall_clock(now_ns)
     engine.running = session
     engine.ctx.session = session
     engine.ctx.db = session.db

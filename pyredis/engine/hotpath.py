@@ -24,10 +24,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.engine import general
+from pyredis.engine.budget import TIME_SLICE_NS
 from pyredis.engine.client_memory import LARGE_REQUEST_BYTES
 from pyredis.engine.context import without_touch
 from pyredis.engine.gates import MULTI_GATES
-from pyredis.engine.limits import TIME_SLICE_NS, WHOLE_PIPELINE_MAX, check_output, put_reply
+from pyredis.engine.limits import WHOLE_PIPELINE_MAX, check_output, put_reply
 from pyredis.engine.sessions.session import Block, Session
 from pyredis.protocol.fast_replies import BULK_FRAMES, INTEGERS, SMALL
 from pyredis.protocol.pipelines import LONG_BYTES, Requests, parse, parse_short
@@ -42,6 +43,7 @@ INPUT_MAX_BYTES: Final = 400_000
 """The largest input for the hot path. Twice that is below 1 MB, the lowest limit on requests."""
 
 _RETRY_BYTES: Final = 4096
+_RETRY_MAX_BYTES: Final = 32 << 10  # Copying a longer part costs more than the hot path saves.
 
 
 def serve(  # noqa: C901
@@ -109,6 +111,8 @@ def serve(  # noqa: C901
                 ):
                     rest = _interrupt(engine, session, requests, argv) + rest
                     break
+                if start_ns > ks.stale_at_ns:
+                    engine.read_wall_clock(start_ns)
 
                 # Look the command up, and check it.
                 entry = entries.get(argv[0])
@@ -263,7 +267,7 @@ def _prepare(engine: Engine, session: Session, data: bytes) -> bytes:
     if session.blocked is None and not session.is_preempted and len(data) <= INPUT_MAX_BYTES:
         if not session.has_input:
             return data
-        held = session.reader.take_unparsed(_RETRY_BYTES + len(data))
+        held = session.reader.take_unparsed(min(_RETRY_BYTES + len(data), _RETRY_MAX_BYTES))
         if held is not None:
             session.has_input = False
             return held + data

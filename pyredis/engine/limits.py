@@ -11,8 +11,6 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
 
-TIME_SLICE_NS: Final = 10_000_000
-"""A client's time slice, after which other clients are served. A command is never interrupted."""
 WHOLE_PIPELINE_MAX: Final = 16
 """A pipeline of up to so many requests is never cut into time slices. Redis runs whatever it has
 read at once, and programs come to rely on that; on a busy host, any request can outlast a slice."""
@@ -94,7 +92,7 @@ def check_idle(engine: Engine, session: Session) -> None:
     monitors. So are the links of replication, which have a timeout of their own.
     """
     timeout_ms = engine.config.timeout * 1000
-    if not timeout_ms or engine.monotonic_ms - session.last_ms <= timeout_ms:
+    if not timeout_ms or engine.served_until_ms - session.last_ms <= timeout_ms:
         return
     is_waiting = session.blocked or session.is_preempted or session.monitor
     if session.kind == "normal" and not is_waiting:

@@ -7,10 +7,12 @@ a client pipelined after its blocking command also run at the end of the batch.
 
 from __future__ import annotations
 
+from collections import deque
 from typing import TYPE_CHECKING
 
 from pyredis.data.datatypes.packed import unpacked
 from pyredis.engine import general
+from pyredis.engine.budget import TIME_SLICE_NS
 from pyredis.engine.context import PreservedContext
 from pyredis.engine.gates import POSTPONED
 from pyredis.engine.sessions.session import Block, Session
@@ -29,7 +31,7 @@ class Unblocker:
         self._engine = engine
         self.busy = False  # clients that wait for keys are being served
         self.resumed: list[Session] = []  # unblocked clients that may have buffered input
-        self.preempted: list[Session] = []  # clients that used up their time slice
+        self.preempted: deque[Session] = deque()  # clients that used up their time slice
         self._has_yielded = False  # the last iteration ran no time slices
         self.pause_lifted = False  # the postponed commands must be retried
         self.ack_received = False  # a replica has acknowledged an offset, or none ever will
@@ -39,22 +41,35 @@ class Unblocker:
 
     def end_time_slice(self, session: Session) -> None:
         """Defer the rest of a client's pipeline to a later event loop iteration, for fairness."""
-        session.is_preempted = True
-        self.preempted.append(session)
+        if not session.is_preempted:
+            session.is_preempted = True
+            self.preempted.append(session)
+
+    def charge(self, session: Session, spent_ns: int) -> None:
+        """Make a client wait if its turn of ``spent_ns`` has caused a debt (``budget.py``)."""
+        if not session.is_node and self._engine.budget.charge(spent_ns):
+            self.end_time_slice(session)
 
     def resume_time_slices(self) -> None:
-        """Resume the deferred pipelines, in every second event loop iteration.
+        """Resume deferred pipelines for one time slice, in every second event loop iteration.
 
-        The one between answers the requests that arrived during the last slices, so that these
-        do not wait for the next slices too.
+        The one between answers the requests that arrived during the last slice, so that these
+        do not wait for the next slice too.
         """
-        self._has_yielded = not self._has_yielded
-        if self._has_yielded:
+        engine = self._engine
+        if not self._has_yielded or engine.budget.debt_ns:
+            self._has_yielded = True
             return
-        waiting, self.preempted = self.preempted, []
-        for session in waiting:
+        self._has_yielded = False
+        start_ns = engine.clock_ns()
+        end_ns = start_ns + TIME_SLICE_NS
+        while self.preempted and start_ns <= end_ns:
+            session = self.preempted.popleft()
             session.is_preempted = False
             self._run_buffered(session)
+            now_ns = engine.clock_ns()
+            self.charge(session, now_ns - start_ns)
+            start_ns = now_ns
 
     def _run_buffered(self, session: Session) -> None:
         """Run a client's buffered requests, unless it is blocked or closing."""
@@ -68,26 +83,20 @@ class Unblocker:
         """Serve blocked clients whose timeout or retry time has come, or whose flush is done."""
         engine = self._engine
         waiters = engine.waiters
-        monotonic_ms = engine.monotonic_ms
-        if engine.lazyfree.awaited:
-            self._run_lazyfree()
-        for session in waiters.due_for_retry(monotonic_ms):
+        if waiters.for_freeing:
+            self._finish_flushes()
+        for session in waiters.due_for_retry(engine.monotonic_ms):
             if session.blocked is not None:
                 engine.jobs.run_for_client(session, self._retry, session)
-        for session in waiters.expired(monotonic_ms):
+        for session in waiters.expired(engine.served_until_ms):
             engine.jobs.run_for_client(session, self.unblock, session)
 
-    def _run_lazyfree(self) -> None:
-        """Run one slice of lazy freeing, and unblock the clients whose flush is complete."""
+    def _finish_flushes(self) -> None:
+        """Unblock the clients whose flushed databases have been freed."""
         engine = self._engine
-        lazyfree = engine.lazyfree
-        lazyfree.run()
-        lazyfree.awaited = False
         for session in list(engine.waiters.for_freeing):
             state = session.blocked
-            if state is not None and state.block.freed > lazyfree.freed_databases:
-                lazyfree.awaited = True
-            else:
+            if state is not None and state.block.freed <= engine.lazyfree.freed_databases:
                 engine.jobs.run_for_client(session, self.unblock, session)
 
     def serve_paused(self) -> None:
@@ -105,10 +114,14 @@ class Unblocker:
                 raise
 
     def resume(self) -> None:
-        """Run the requests that unblocked clients sent while they were blocked."""
+        """Run the requests that unblocked clients sent while blocked, for one time slice."""
+        clock_ns = self._engine.clock_ns
+        end_ns = clock_ns() + TIME_SLICE_NS
         while self.resumed:
             resumed, self.resumed = self.resumed, []
             for session in resumed:
+                if session.has_input and clock_ns() > end_ns and not session.is_node:
+                    self.end_time_slice(session)
                 self._run_buffered(session)
 
     def block(self, session: Session, block: Block, entry: Entry, argv: list[bytes]) -> None:
@@ -130,12 +143,12 @@ class Unblocker:
         """Retry the clients blocked on ready keys, key by key, in the order in which they blocked.
 
         Keys that become ready meanwhile (the destination of BLMOVE) are served afterwards. The
-        clocks are read again, because a key may have expired during the long transaction or script
+        clock is read again, because a key may have expired during the long transaction or script
         that created it. This corresponds to Redis' ``handleClientsBlockedOnKeys``.
         """
         engine = self._engine
         ks = engine.ks
-        engine.read_clocks()
+        engine.read_wall_clock(engine.clock_ns())
         engine.flush_deferred()  # the current client's pending messages come first
         failed: dict[tuple[Database, bytes], None] = {}
         self.busy = True

@@ -86,7 +86,7 @@ class Shutdown:
         if wanted.now or not limit_s or engine.loading or not self._node.delays_shutdown():
             self._finish()
             return True
-        self._wait_until(engine.monotonic_ms + limit_s * 1000)
+        self._wait_until(engine.ctx.monotonic_ms + limit_s * 1000)
         engine.unblocker.set_pause(PAUSE, _FOREVER_MS, all_commands=False)
         self._node.begin_shutdown()
         engine.log("notice", "Waiting for replicas before shutting down.")

@@ -578,9 +578,10 @@ class Saver:
             raise
         with self.engine.replacing_data():
             if flush:
-                for data in dataset.install(self.engine.ks):
-                    if lazily:
-                        self.engine.lazyfree.add_database(data)
+                if lazily:
+                    for db in self.engine.ks.dbs:
+                        self.engine.lazyfree.add_database(db.data, db.tables())
+                dataset.install(self.engine.ks)
             else:
                 dataset.merge(self.engine.ks)
         self.indexes.restore(dataset.indexes)

@@ -86,7 +86,7 @@ class Failover:
                 raise Error("ERR FAILOVER target replica is not online.")
         self._target = target
         self._force = force
-        self._end_ms = engine.monotonic_ms + timeout_ms if timeout_ms is not None else None
+        self._end_ms = engine.ctx.monotonic_ms + timeout_ms if timeout_ms is not None else None
         self.state = State.WAITING
         replication.schedule()
         wanted = f" to {target[0]}:{target[1]}" if target is not None else ""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
+
 import pytest
 
 from pyredis.data.keyspace.lazyfree import LazyFree
@@ -36,17 +38,30 @@ def test_flushing_an_empty_database_is_propagated_but_not_counted(client: Engine
     assert client.engine.ks.dirty == before + 2
 
 
-def test_flush_async_frees_later(client: EngineClient) -> None:
+@pytest.mark.parametrize("request_", [b"FLUSHALL ASYNC\r\n", b"FLUSHDB\r\n"])
+def test_flush_async_frees_after_the_commands(client: EngineClient, request_: bytes) -> None:
+    engine, lazyfree = client.engine, client.engine.lazyfree
+    engine.config.set([("lazyfree-lazy-user-flush", "no" if b"ASYNC" in request_ else "yes")])
     client("MSET", *(word for n in range(1000) for word in (n, n)))
-    client("FLUSHALL", "ASYNC")
-    lazyfree = client.engine.lazyfree
-    assert (client("DBSIZE"), lazyfree.pending, lazyfree.freed) == (0, 1000, 0)
-    client.engine.cron()
+    engine.feed(client.session, request_)
+    assert (len(engine.ks.dbs[0].data), lazyfree.pending, lazyfree.freed) == (0, 1000, 0)
+    engine.end_batch()
     assert (lazyfree.pending, lazyfree.freed) == (0, 1000)
-    client.engine.config.set([("lazyfree-lazy-user-flush", "yes")])
-    client("SET", "a", 1)
-    client("FLUSHDB")
-    assert lazyfree.pending == 1
+
+
+def test_flush_async_also_frees_ttls_and_indexes_in_steps(
+    client: EngineClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lazyfree, db = large(client, monkeypatch), client.engine.ks.dbs[0]
+    for key in db.data:
+        db.set_expiry(key, client.engine.now_ms + 1000)
+    tables = [db.expires, db.access.records, db.indexed().order, db.expiring().order]
+    client.engine.feed(client.session, b"FLUSHALL ASYNC\r\n")
+    sizes = [sum(map(len, tables))]
+    while lazyfree.step():
+        sizes.append(sum(map(len, tables)))
+    assert (sizes[0], sizes[-1]) == (20_000, 0)
+    assert max(before - after for before, after in pairwise(sizes)) == 256
 
 
 def large(client: EngineClient, monkeypatch: pytest.MonkeyPatch) -> LazyFree:
@@ -54,6 +69,7 @@ def large(client: EngineClient, monkeypatch: pytest.MonkeyPatch) -> LazyFree:
     client("MSET", *(word for n in range(5000) for word in (n, n)))
     lazyfree = client.engine.lazyfree
     monkeypatch.setattr(lazyfree, "_clock", TickingClock())
+    monkeypatch.setattr(client.engine.budget, "clock_ns", TickingClock(30_000).monotonic_ns)
     monkeypatch.setattr("pyredis.data.keyspace.lazyfree._BULK_MAX", 100)
     return lazyfree
 
@@ -114,12 +130,10 @@ def test_wait_for_a_flush_can_be_canceled(
     client("MSET", *(word for n in range(5000) for word in (n, n)))
     client.send("FLUSHALL")
     client.engine.disconnect(client.session)
-    assert client.engine.deadline_ms() is None
     other.send("BLPOP", "list", 0)
-    other.tick()
+    while lazyfree.queue:
+        other.tick()
     assert client.engine.deadline_ms() is None
-    while lazyfree.run():
-        pass
     client.engine.waiters._check()
 
 

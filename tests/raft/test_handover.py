@@ -116,7 +116,7 @@ def test_a_deposed_leader_refuses_reads_until_it_has_its_committed_data_again(
     writer("SET key committed")
     rig.isolate(old)
     with monkeypatch.context() as patch:
-        patch.setattr("pyredis.raft.server.dataset.SLICE_NS", 0)  # No entry is applied.
+        patch.setattr(old.service.dataset, "_apply_next", lambda index: False)
         patch.setattr(old.service, "deadline", old.service.machine.deadline)
         writer.send("SET key uncommitted", wait_us=2 * TIMEOUT_US)
         assert reader.send("READONLY", "GET key") == ["OK", LOADING]

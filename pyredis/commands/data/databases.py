@@ -101,7 +101,6 @@ def _flush(ctx: Context, dbs: Iterable[Database], mode: tuple[bytes, ...]) -> Re
     lazyfree.run()  # one step usually frees everything
     if lazyfree.freed_databases == lazyfree.queued_databases:
         return OK
-    lazyfree.awaited = True
     return Block((), 0, OK, freed=lazyfree.queued_databases)
 
 
@@ -113,9 +112,9 @@ def flush(ctx: Context, dbs: Iterable[Database], *, lazy: bool) -> None:
     for db in dbs:
         ctx.engine.watches.touch_all(db)
         ctx.ks.dirty += len(db.data)
-        data, _ = db.clear()
         if lazy:
-            ctx.engine.lazyfree.add_database(data)
+            ctx.engine.lazyfree.add_database(db.data, db.tables())
+        db.clear()
     ctx.engine.tracking.flush()
 
 

@@ -449,8 +449,13 @@ class Database:
             for table in (self.data, self.expires, self.access.records):
                 _shrink(table)
 
+    def tables(self) -> list[object]:
+        """Return what grows with the number of keys, besides ``data``. A flush frees it lazily."""
+        indexes = [self.key_index, self.expires_index, self.field_deadlines]
+        return [self.expires, self.access.records, *indexes]
+
     def clear(self) -> tuple[dict[bytes, Value], dict[bytes, int]]:
-        """Empty the database, and return the old ``(data, expires)`` dicts for lazy freeing."""
+        """Empty the database, and return the old ``(data, expires)`` dicts."""
         old = self.data, self.expires
         self._signal_existing_keys()
         self._reset_contents()

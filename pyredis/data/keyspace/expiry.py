@@ -11,11 +11,11 @@ effort 1), and the cycle is cheap when few keys expire. There are two kinds of c
 
 * The *slow* cycle runs `hz` times per second and may use 25 % of the CPU. If it runs out of time,
   the next cycle begins with the next database.
-* *Fast* cycles of 1 ms run between batches of commands, starting at least 2 ms apart. They run only
-  if the last cycle ran out of time.
+* A *fast* cycle ends each batch of commands, but only if the last cycle ran out of time. The longer
+  the commands took, the longer it may take (``engine/budget.py``).
 
-Each step of `active-expire-effort` increases the page size and the time budgets, and lowers the
-tolerance.
+Each step of `active-expire-effort` increases the page size and the slow cycle's time, and lowers
+the tolerance.
 
 One page decides for a whole database, so it must be a fair sample. Redis takes its pages in the
 order of a hash table. A dict has the order of insertion, so ours come from a ``ShuffledIndex``.
@@ -30,7 +30,8 @@ documentation of EXPIRE and in redis.conf. Differs from Redis: Redis walks hash 
 may be empty, and skips sparse tables; the index has no buckets, so nothing is skipped. Also, the
 clock is read after every page, since a page is slower here but reading the clock is not. Redis'
 limit for fields depends on the number of databases, and rises after a million. Ours is fixed, and
-the work on fields also ends after 250 ms. Our fast cycles also run while no client is active.
+the work on fields also ends after 250 ms. Redis' fast cycles have a fixed millisecond, and do not
+run while no client is active.
 
 Cost: O(keys per page) per page, bounded by the cycle's time budget, and O(log n) per field.
 """
@@ -39,7 +40,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Final
 
 from pyredis.data.keyspace import field_expiry
 from pyredis.data.keyspace.keyspace import NO_LIMIT
@@ -49,11 +50,8 @@ if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database
     from pyredis.data.keyspace.keyspace import Keyspace
 
-Kind = Literal["slow", "fast"]
-
 # The values at effort 1
 PAGE_KEYS: Final = 20
-FAST_NS: Final = 1_000_000
 SLOW_CPU_PERCENT: Final = 25
 STALE_PERCENT: Final = 10
 
@@ -94,35 +92,28 @@ class ActiveExpire:
         self.spent_ns = 0
         self.expired_keys = self.expired_fields = 0  # deleted by cycles, not by lookups
         self.is_behind = False  # the last cycle ran out of time
-        self._fast_start_ns = -NO_LIMIT  # when the last fast cycle began
         self._next_db_index = 0
         self._next_fields_db_index = 0
 
-    def run(self, kind: Kind, hz: int, effort: int) -> int:
-        """Run one cycle if it is due, and return the number of keys deleted.
+    def run(self, hz: int, effort: int, fast_ns: int | None = None) -> int:
+        """Run a slow cycle, or a fast one of ``fast_ns``. Return the number of keys deleted.
 
         ``hz`` is the frequency of the slow cycle, and ``effort`` is ``active-expire-effort`` (1 to
         10).
         """
         if not self.enabled or not self.ks.may_expire:
+            self.is_behind = False
             return 0
         extra_effort = effort - 1
         page_keys = PAGE_KEYS + PAGE_KEYS // 4 * extra_effort
         tolerance = (STALE_PERCENT - extra_effort) / 100
-        start_ns = self.clock.monotonic_ns()
-        if kind == "slow":
-            period_ns = 1_000_000_000 // hz
-            budget_ns = period_ns * (SLOW_CPU_PERCENT + 2 * extra_effort) // 100
-        else:
-            budget_ns = FAST_NS + FAST_NS // 4 * extra_effort
-            is_too_soon = start_ns < self._fast_start_ns + 2 * budget_ns
-            if is_too_soon or not self.is_behind:
-                return 0
-            self._fast_start_ns = start_ns
+        period_ns = 1_000_000_000 // hz
+        slow_ns = period_ns * (SLOW_CPU_PERCENT + 2 * extra_effort) // 100
 
-        cycle = _Cycle(page_keys, tolerance, end_ns=start_ns + budget_ns)
+        start_ns = self.clock.monotonic_ns()
+        cycle = _Cycle(page_keys, tolerance, end_ns=start_ns + (fast_ns or slow_ns))
         self._expire_keys(cycle)
-        if kind == "slow":
+        if fast_ns is None:
             self._expire_fields(FIELDS_PER_S // hz, FIELDS_MAX_NS)
 
         self.expired_keys += cycle.deleted
@@ -130,16 +121,6 @@ class ActiveExpire:
         self.stale_share += (expired_share - self.stale_share) * _STALE_WEIGHT
         self.spent_ns += self.clock.monotonic_ns() - start_ns
         return cycle.deleted
-
-    def next_deadline_ms(self) -> int | None:
-        """Return the monotonic time at which an idle server should try a fast cycle, or None.
-
-        Redis runs fast cycles only when something else wakes it. But the keys that it deletes in
-        one slow cycle would take several here, so this server wakes itself to catch up.
-        """
-        if self.is_behind and self.enabled and self.ks.may_expire:
-            return self.ks.monotonic_ms + 1
-        return None
 
     # Keys
 

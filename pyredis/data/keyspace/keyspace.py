@@ -57,6 +57,7 @@ class Keyspace:
         "replays_exactly",
         "rng",
         "shows_expired",
+        "stale_at_ns",
         "tracked",
         "unit",
         "unmeasured",
@@ -68,6 +69,7 @@ class Keyspace:
 
         # Time
         self.now_ms = 0  # the wall clock, for expiry
+        self.stale_at_ns = 0  # the monotonic time at which the wall clock must be read again
         self.monotonic_ms = 0
         self.lru_clock = 0  # the monotonic clock in seconds
         self.lfu_clock = 0  # the monotonic clock in minutes

@@ -3,9 +3,8 @@
 When the last reference to a list of a million elements is dropped, CPython frees them all at once
 while every client waits. UNLINK, FLUSHALL ASYNC and the lazyfree-lazy-... directives pass such
 values here instead: they leave the keyspace immediately and are freed in small steps. Redis uses a
-thread for this. Under the GIL a thread would gain nothing, so the cron gives it a time slice. A
-synchronous FLUSHALL blocks only its own client; while that client waits, a slice runs in every
-event loop iteration.
+thread for this. Under the GIL a thread would gain nothing, so the steps get a share of each batch
+(``engine/budget.py``). A synchronous FLUSHALL uses them too, and blocks only its own client.
 
 Freeing is independent of the data type: the dicts, lists, sets and deques inside a value are
 emptied from their cheap end, and nested containers are emptied in turn. Two invariants make this
@@ -14,20 +13,22 @@ safe: a value passed here has no other references, and values never share contai
 ``pending`` and ``freed`` count values (Redis' "objects"). Small values passed to ``add`` are freed
 immediately and not counted.
 
-Cost: about 0.1 us per element, several times that in a sorted container, and 0.4 us per key; a
-slice overruns its budget by at most one chunk. Clearing a whole dict is ten times faster, so a
-database that holds only strings is cleared in one step once it is small enough.
+Cost: about 0.05 us per element, and 0.2 us per key. Dropping a whole dict is several times faster,
+so a database that holds only strings is dropped in one step once it is small enough.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterator
+from collections import defaultdict, deque
+from collections.abc import Iterable, Iterator
 from gc import get_referents
+from itertools import repeat
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.data.datatypes.packed import PACKED_CLASSES
 from pyredis.data.datatypes.registry import BY_CLASS, type_of
+from pyredis.data.structures.index import KeyIndex
 from pyredis.data.structures.strings import STRING_TYPES
 
 if TYPE_CHECKING:
@@ -40,30 +41,15 @@ _CHUNK: Final = 256  # elements freed between two clock readings
 _BULK_MAX: Final = 50_000  # a dict of this many strings is cleared in about two milliseconds
 _PARTS_DEPTH: Final = 3  # a value, its list of blocks, ...
 
-_CONTAINERS: Final = frozenset((dict, list, set, deque))
+_CONTAINERS: Final = frozenset((dict, defaultdict, list, set, deque))
 _PLAIN: Final = STRING_TYPES | PACKED_CLASSES | {float, str, bool, tuple, type(None)}
-_OWN_PACKAGES: Final = (
-    "pyredis.data.structures.",
-    "pyredis.modules.",
-)  # their objects share no containers
+# The objects of these modules share no containers.
+_OWN_PACKAGES: Final = ("pyredis.data.structures.", "pyredis.modules.")
 _SORTED: Final = ("SortedDict", "SortedList")  # by name: their library is imported on first use
 
 
 class LazyFree:
     """A server's queue of values that are waiting to be freed."""
-
-    __slots__ = (
-        "_clock",
-        "_databases",
-        "_mixed",
-        "_parts",
-        "_values",
-        "awaited",
-        "freed",
-        "freed_databases",
-        "pending",
-        "queued_databases",
-    )
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -71,23 +57,19 @@ class LazyFree:
         self.freed = 0
         self.queued_databases = 0  # databases queued so far
         self.freed_databases = 0  # databases completely freed so far
-        self.awaited = False  # a client is blocked until a database is freed
-        self._values: deque[Value] = deque()
-        self._databases: deque[dict[bytes, Value]] = deque()
-        self._mixed = False  # the next database holds more than strings
-        self._parts: list[Any] = []  # containers of the value being freed, a stack
+        # One generator for each value or database, which frees a chunk whenever it is advanced.
+        self.queue: deque[Iterator[None]] = deque()
 
     def add(self, value: Value) -> None:
         """Free a value that the caller has just taken out of the keyspace; later if it is large."""
-        if type(value) in _PLAIN or not _is_large(value):
-            return
-        self._values.append(value)
-        self.pending += 1
+        if type(value) not in _PLAIN and _is_large(value):
+            self.queue.append(self._free_value(value))
+            self.pending += 1
 
-    def add_database(self, data: dict[bytes, Value]) -> None:
-        """Queue all values of a flushed database for freeing. Takes ownership of the dict."""
+    def add_database(self, data: dict[bytes, Value], tables: Iterable[object] = ()) -> None:
+        """Take over the values and the ``Database.tables`` of a database that is being flushed."""
         if data:
-            self._databases.append(data)
+            self.queue.append(self._free_database(data, list(tables)))
             self.queued_databases += 1
             self.pending += len(data)
 
@@ -95,55 +77,49 @@ class LazyFree:
         """Reset the count of freed values (CONFIG RESETSTAT)."""
         self.freed = 0
 
+    def step(self) -> bool:
+        """Free the next chunk, and return whether any remain. The queue must not be empty."""
+        try:
+            next(self.queue[0])
+        except StopIteration:
+            self.queue.popleft()
+        return bool(self.queue)
+
     def run(self, budget_ns: int = SLICE_NS) -> bool:
         """Free values for about ``budget_ns``, and return whether any remain."""
-        if not self.pending:
-            return False
         monotonic_ns = self._clock.monotonic_ns
         end_ns = monotonic_ns() + budget_ns
-        while self.pending:
-            self._step()
-            if monotonic_ns() >= end_ns:
-                break
-        return self.pending > 0
+        while self.queue and self.step() and monotonic_ns() < end_ns:
+            pass
+        return bool(self.queue)
 
-    def _step(self) -> None:
-        """Free the next chunk."""
-        parts = self._parts
-        if parts:
-            part = parts.pop()
-            found = _free_chunk(part)
-            if part:
-                parts.append(part)
-            parts.extend(found)
-            if not parts:
-                self._finished(1)
-        elif self._values:
-            parts.extend(_containers(self._values.popleft()))
-            if not parts:
-                self._finished(1)
-        else:
-            self._open_database()
+    def _free_value(self, value: Value) -> Iterator[None]:
+        yield from _empty(list(_containers(value)))
+        self._finished(1)
 
-    def _open_database(self) -> None:
-        """Drop the small values at the end of a flushed database; queue the large ones."""
-        data = self._databases[0]
-        dropped = len(data)
-        if dropped <= _BULK_MAX and not self._mixed:
-            self._mixed = not _PLAIN.issuperset(map(type, data.values()))
-        if dropped <= _BULK_MAX and not self._mixed:
-            data.clear()
-        else:
-            pop = data.popitem
-            values = [pop()[1] for _ in range(min(_CHUNK, dropped))]
-            large = [each for each in values if type(each) not in _PLAIN and _is_large(each)]
-            self._values.extend(large)
-            dropped = len(values) - len(large)
-        self._finished(dropped)
-        if not data:
-            self._databases.popleft()
-            self.freed_databases += 1
-            self._mixed = False
+    def _free_database(self, data: dict[bytes, Value], tables: list[object]) -> Iterator[None]:
+        try:
+            if len(data) > _BULK_MAX:
+                yield from _empty([part for table in tables for part in _containers(table)])
+            tables.clear()
+            while len(data) > _BULK_MAX:
+                yield from self._free_keys(data)
+            if _PLAIN.issuperset(map(type, data.values())):
+                self._finished(len(data))
+                data.clear()
+            while data:
+                yield from self._free_keys(data)
+        finally:
+            self.freed_databases += 1  # Even after an error, FLUSHALL must not wait forever.
+
+    def _free_keys(self, data: dict[bytes, Value]) -> Iterator[None]:
+        """Free one chunk of a flushed database's keys, with their values."""
+        count = min(_CHUNK, len(data))
+        large = [each for each in _take_chunk(data) if type(each) not in _PLAIN and _is_large(each)]
+        self._finished(count - len(large))
+        yield
+        while large:
+            yield from self._free_value(large.pop())
 
     def _finished(self, count: int) -> None:
         self.pending -= count
@@ -154,30 +130,51 @@ def _is_large(value: Value) -> bool:
     return type_of(value).free_effort(value) > SMALL_MAX
 
 
-def _free_chunk(part: Any) -> list[Any]:
-    """Remove a chunk of a container's elements, and return the containers nested in them."""
-    kind = type(part)
-    removed: list[Any] = []
-    if kind is list:
-        removed = part[-_CHUNK:]
-        del part[-_CHUNK:]
-    elif isinstance(part, dict):
-        pop = part.popitem  # no key is a container
-        removed = [pop()[1] for _ in range(min(_CHUNK, len(part)))]
-    else:
-        pop = part.pop
-        removed = [pop() for _ in range(min(_CHUNK, len(part)))]
-    if _PLAIN.issuperset(map(type, removed)):
-        return []
-    return [part for element in removed for part in _containers(element)]
+def _empty(stack: list[Any]) -> Iterator[None]:
+    """Empty containers, and those nested in them. Yield after each chunk."""
+    while stack:
+        removed = _take_chunk(stack[-1])
+        if not stack[-1]:
+            stack.pop()
+        if not _PLAIN.issuperset(map(type, removed)):
+            others = [element for element in removed if type(element) not in _PLAIN]
+            nested = [part for element in others for part in _containers(element)]
+            stack += [part for part in nested if len(part) > SMALL_MAX]
+            # A step for each small container would be slow, so their elements form one list.
+            if elements := get_referents(*[part for part in nested if len(part) <= SMALL_MAX]):
+                stack.append(elements)
+        yield
+
+
+def _take_chunk(container: Any) -> list[Any]:
+    """Remove a chunk of a container's elements, and return them; of a dict, only the values."""
+    if type(container) is list:
+        removed = container[-_CHUNK:]
+        del container[-_CHUNK:]
+        return removed
+    # With ``map``, the loop runs in C. It has to keep up with commands such as COPY, which do too.
+    calls = repeat(container, min(_CHUNK, len(container)))
+    if isinstance(container, dict):
+        return list(map(itemgetter(1), map(dict.popitem, calls)))
+    return list(map(type(container).pop, calls))
 
 
 def _containers(value: Any, depth: int = _PARTS_DEPTH) -> Iterator[Any]:
     """Yield the non-empty containers that a value consists of."""
     kind = type(value)
-    if kind in _CONTAINERS or kind.__name__ in _SORTED:
+    if kind in _CONTAINERS:
         if value:
             yield value
-    elif depth and (kind in BY_CLASS or kind.__module__.startswith(_OWN_PACKAGES)):
+    elif kind.__name__ in _SORTED:
+        # Its own methods would keep it sorted, which takes ten times as long as emptying its parts.
+        if isinstance(value, dict):
+            yield value
+        for attribute in vars(value).values():
+            yield from _containers(attribute, depth)
+    elif depth and (kind in BY_CLASS or _is_ours(kind)):
         for attribute in get_referents(value):
             yield from _containers(attribute, depth - 1)
+
+
+def _is_ours(kind: type) -> bool:
+    return kind.__module__.startswith(_OWN_PACKAGES) or issubclass(kind, KeyIndex)

@@ -234,10 +234,10 @@ class Evictor:
     def _free_without_loss(self, hot_bytes_max: int) -> bool:
         """Do one slice of the work that frees memory but loses no data; False if none is left."""
         engine = self._engine
-        if engine.lazyfree.pending:
+        if engine.lazyfree.queue:
             # This does not lower the excess, since deleted values are no longer counted. But they
             # still occupy the memory of the process.
-            engine.lazyfree.run(budget_ns=0)  # frees one chunk
+            engine.lazyfree.step()
             return True
         return engine.ks.pack_some(hot_bytes_max)
 

@@ -319,6 +319,13 @@ class Session:
             return "pubsub"
         return "normal"
 
+    @property
+    def is_node(self) -> bool:
+        """Whether the client is a replica, a member of our Raft group, or a Sentinel."""
+        # Only its name sets a Sentinel apart. Redis and Valkey use the same prefix as we do.
+        is_sentinel = self.name.startswith(b"sentinel-")
+        return is_sentinel or self.replica is not None or self.peer_gate is not None
+
 
 _STATE_BYTES: Final = instance_size(Session) + instance_size(RequestReader) + _LIST_BYTES
 

@@ -85,22 +85,19 @@ class Dataset:
         """The number of keys skipped because they had already expired."""
         return len(self.expired_keys)
 
-    def install(self, ks: Keyspace) -> list[dict[bytes, Value]]:
-        """Replace all data in ``ks`` with this dataset, and return each database's old key dict.
+    def install(self, ks: Keyspace) -> None:
+        """Replace all data in ``ks`` with this dataset.
 
         The staged dicts are adopted, not copied. ``ks`` must have as many databases as the loader
         was given.
         """
-        replaced: list[dict[bytes, Value]] = []
         for db in ks.dbs:
             contents = self.dbs.get(db.index)
             if contents is None:
-                old_data, _ = db.clear()
+                db.clear()
             else:
-                old_data, _ = db.adopt(contents.data, contents.expires)
+                db.adopt(contents.data, contents.expires)
                 self._restore_access_data(ks, db, contents)
-            replaced.append(old_data)
-        return replaced
 
     def find_conflict(self, ks: Keyspace) -> bytes | None:
         """Return a key that exists in the same database here and in ``ks``, or None."""

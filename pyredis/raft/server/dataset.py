@@ -16,7 +16,7 @@ from pyredis.base.interfaces.machine import Address
 from pyredis.data.keyspace.field_expiry import delete_all_expired
 from pyredis.engine.sessions.pubsub import PubSub
 from pyredis.persistence.functions import Policy
-from pyredis.persistence.loading import SLICE_NS, LoadError, Loading
+from pyredis.persistence.loading import LoadError, Loading
 from pyredis.persistence.saver import RETRY_DELAY_S
 from pyredis.persistence.store import StoreError, store
 from pyredis.protocol.resp import encode_command
@@ -141,7 +141,7 @@ class Dataset:
             self._saver.functions.put_all([], Policy.FLUSH)
 
     def advance(self, commit_index: int) -> None:
-        """Load the snapshot, and apply the entries up to an index, for a few milliseconds."""
+        """Load the snapshot, and apply the entries up to an index, for a share of the batch."""
         engine = self._engine
         if self.applied_index < self._log.snapshot_index:
             # The leader has sent a snapshot, which lacks the messages of the entries in it.
@@ -149,14 +149,19 @@ class Dataset:
             self.rebuild()
         if self._loading is not None and not self._load(self._loading):
             return
-        end_ns = engine.clock_ns() + SLICE_NS
-        while self.applied_index < commit_index and engine.clock_ns() < end_ns:
-            self.applied_index += 1
-            command = self._log[self.applied_index].command
-            if len(command) > ID_LENGTH and engine.exit_status is None:
-                self._apply(command)
+        if self._apply_next(commit_index):
+            engine.budget.catch_up(lambda: self._apply_next(commit_index))
         if self.applied_index >= min(commit_index, self._rebuilt_index):
             self.is_rebuilding = False
+
+    def _apply_next(self, commit_index: int) -> bool:
+        """Apply the next committed entry, if there is one, and return whether more are left."""
+        if self.applied_index < commit_index:
+            self.applied_index += 1
+            command = self._log[self.applied_index].command
+            if len(command) > ID_LENGTH and self._engine.exit_status is None:
+                self._apply(command)
+        return self.applied_index < commit_index
 
     def _load(self, loading: Loading) -> bool:
         """Read a part of the snapshot. Return whether it is complete and installed."""

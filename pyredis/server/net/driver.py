@@ -3,7 +3,7 @@
 A state machine (replication, Sentinel or cluster) requests ``Connect``, ``Send``, ``Hold``,
 ``Resume`` and ``Close``, and receives the events ``Connected``, ``Received`` and ``Lost``;
 ``pyredis/base/interfaces/machine.py`` defines the contract. Events are delivered only by
-``serve``, at the start of a batch. Those that occur elsewhere, as in ``perform``, wait for it.
+``serve`` and ``read_more``, inside a batch. Those that occur elsewhere, as in ``perform``, wait.
 
 Host names are resolved in the background (``resolver.py``), again for each link, and all addresses
 of a name are tried in turn. A lookup outlives its link: if an attempt times out because DNS is
@@ -48,7 +48,7 @@ from pyredis.base.interfaces.machine import (
 from pyredis.base.system.sockets import error_text, keep_alive
 from pyredis.server.net.connection import close_notify, end_input, format_address, has_given_up
 from pyredis.server.net.listeners import Listener
-from pyredis.server.net.poller import WRITABLE, Poller
+from pyredis.server.net.poller import READABLE, WRITABLE, Poller
 from pyredis.server.net.resolver import Resolver
 from pyredis.server.net.tls import Contexts
 
@@ -57,7 +57,13 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import LogFn
 
 READ_BYTES: Final = 28 << 10
-"""The read size: together with a partial request from the last read, it fits the fast path."""
+"""The usual size of a read. So many bytes of short commands take a few milliseconds to run."""
+
+READ_MAX_BYTES: Final = 384 << 10
+"""The size to which reads grow if their bytes are cheap to handle, like those of long values."""
+
+READ_NS: Final = 5_000_000
+"""The time that the handling of one read should take."""
 
 ACCEPTS_MAX: Final = 100
 """The maximum number of links accepted in one event loop iteration."""
@@ -87,6 +93,7 @@ class Driver:
         request_batch: Callable[[], None],
         deliver: Callable[[Event], None],
         log: LogFn,
+        clock_ns: Callable[[], int],
     ) -> None:
         """Create a driver. It calls ``request_batch`` when ``serve`` has events for ``deliver``."""
         self.config = config
@@ -95,6 +102,8 @@ class Driver:
         self.request_batch = request_batch
         self.deliver = deliver
         self.log = log
+        self.clock_ns = clock_ns
+        self.behind: list[Link] = []  # the links whose last read has probably left input unread
         self.resolver = Resolver(loop)
         self.late_answers: dict[str, tuple[str, ...]] = {}  # by name; see ``LATE_ANSWER_S``
         self._links: dict[int, Link] = {}
@@ -135,14 +144,40 @@ class Driver:
             self.log("warning", f"Error accepting a connection from another node: {reason}")
 
     def serve(self) -> None:
-        """Read the links that are ready, and deliver all events. Call this inside a batch."""
+        """Read each ready link once, and deliver all events. Call this at the start of a batch."""
+        if self.behind:
+            self.behind = []  # The poller has reported these links again.
         for fd, events in self._poller.take():
             if (link := self._watched.get(fd)) is not None:
-                try:
-                    link.on_ready(events)
-                    self._poller.rearm(link.fd)
-                except Exception as error:
-                    self._failed(link.number, error)
+                self._serve_link(link, events)
+                self._poller.rearm(link.fd)
+        if self._events:
+            self._deliver_events()
+
+    def read_more(self) -> bool:
+        """Read each link that is behind once more, and return whether any is still behind."""
+        links, self.behind = self.behind, []
+        for link in links:
+            if self._watched.get(link.fd) is link:
+                self._serve_link(link, READABLE)
+        return bool(self.behind)
+
+    def _serve_link(self, link: Link, events: int) -> None:
+        start_ns = self.clock_ns()
+        try:
+            size = link.on_ready(events)
+        except Exception as error:
+            self._failed(link.number, error)
+            return
+        self._deliver_events()
+        if size < READ_BYTES:
+            link.read_bytes = READ_BYTES
+            return
+        self.behind.append(link)
+        affordable_bytes = size * READ_NS // max(1, self.clock_ns() - start_ns)
+        link.read_bytes = min(max(affordable_bytes, READ_BYTES), READ_MAX_BYTES)
+
+    def _deliver_events(self) -> None:
         while self._events:
             event = self._events.popleft()
             if event.link in self._links:  # Otherwise the state machine has closed the link.
@@ -240,6 +275,7 @@ class Link:
         self.number = action.link
         self._is_inbound = action.link < 0
         self.fd = -1
+        self.read_bytes = READ_BYTES  # the size of the next read
         self._driver = driver
         self._loop = driver.loop
         self._host = action.host
@@ -338,15 +374,16 @@ class Link:
         """The number of bytes of output that the kernel has not accepted yet."""
         return sum(map(len, self._unsent))
 
-    def on_ready(self, events: int) -> None:
-        """Handle poller events: complete the connect, or write and read."""
+    def on_ready(self, events: int) -> int:
+        """Complete the connect, or write and read. Return the number of bytes read."""
         if not self._is_connected:
             self._connected()
-            return
+            return 0
         if events & WRITABLE:
             self._flush()
         if events != WRITABLE and self.fd >= 0 and not self._is_lost:
-            self._on_readable()
+            return self._on_readable()
+        return 0
 
     def _connected(self) -> None:
         """Check the result of the connect: set up the socket, or try the next address."""
@@ -381,19 +418,20 @@ class Link:
 
     # Open
 
-    def _on_readable(self) -> None:
+    def _on_readable(self) -> int:
         assert self._sock is not None
         try:
-            data = self._sock.recv(READ_BYTES)
+            data = self._sock.recv(self.read_bytes)
         except (BlockingIOError, InterruptedError):
-            return
+            return 0
         except OSError as error:
             self.report_lost(_reason(error))
-            return
+            return 0
         if data:
             self._received(data)
         else:
             self._ended()
+        return len(data)
 
     def _received(self, data: bytes) -> None:
         self._driver.report(Received(self.number, data))

@@ -74,6 +74,8 @@ class Poller:
 
     def take(self) -> Ready:
         """Return the descriptors that the loop has reported since the last call."""
+        if not self._ready:
+            return []
         ready = list(self._ready.items())
         self._ready.clear()
         return ready
@@ -84,8 +86,12 @@ class Poller:
         self._readers.add(fd)
         self._loop.add_reader(fd, self._mark, fd, READABLE)
 
+    def suspend(self, fd: int) -> None:
+        """Ignore a descriptor's input until ``rearm``, instead of noting it in every iteration."""
+        self._loop.remove_reader(fd)
+
     def rearm(self, fd: int) -> None:
-        """Watch a descriptor anew, in case its peer has reset the connection.
+        """Watch a descriptor anew: after ``suspend``, or in case its peer has reset the connection.
 
         uvloop reports a reset only once. A caller that reads the input before the reset would never
         learn that the connection has ended.

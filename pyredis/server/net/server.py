@@ -3,7 +3,9 @@
 All work is done in *batches* (``Server._run_batch``), in the order of Redis' event loop: read the
 clock, serve the input of other nodes and of clients, run the timers that are due, write the AOF,
 send all replies, and close the clients marked for closing. Input comes before timers, so a process
-that was kept waiting does not act on a timeout whose answer has already arrived.
+that was kept waiting does not act on a timeout whose answer has already arrived. The clients
+of a batch have a limited time (``turns.py``), and links and replicas that are behind get a share
+of their own (``engine/budget.py``).
 
 A batch is scheduled by a ready socket, by the cron's timer ``hz`` times a second, and by a timer
 for the engine's next deadline.
@@ -33,8 +35,9 @@ from pyredis.server.net.client_ports import ClientPorts
 from pyredis.server.net.connection import READ_BYTES, Connection, TLSConnection, format_address
 from pyredis.server.net.driver import LOG_AGAIN_S, Driver
 from pyredis.server.net.listeners import Listener
-from pyredis.server.net.poller import READABLE, WRITABLE, BatchScheduler, Poller, Ready
+from pyredis.server.net.poller import READABLE, WRITABLE, BatchScheduler, Poller
 from pyredis.server.net.tls import Contexts, user_names
+from pyredis.server.net.turns import Turns
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Event, LinkUser
@@ -62,6 +65,8 @@ class Server:
         self.connections: dict[int, Connection] = {}
         self._batches = BatchScheduler(loop, self._run_batch)
         self._poller = Poller(loop, self._batches.request)
+        self._turns = Turns(self.engine, self._poller, self.connections)
+        self._replicas: dict[Connection, None] = {}  # those for which one write was not enough
         self.tls = Contexts(config)
         # Each component numbers its links independently, so each has its own driver.
         self._drivers = [(user, self._new_driver(user)) for user in node.link_users]
@@ -79,23 +84,25 @@ class Server:
     # The batch
 
     def _run_batch(self) -> None:
-        """Serve all input that has arrived, then the timers, and send the output."""
+        """Serve the links and the clients, then the timers, and send the output."""
         engine = self.engine
         stats = engine.stats
         writable: list[Connection] = []
-        clock_ns = engine.clock_ns
-        start_ns = clock_ns()
         engine.begin_batch()
+        start_ns = engine.budget.start_ns
         for _, driver in self._drivers:  # A driver has links to other nodes, such as our primary.
             driver.serve()
-        if ready := self._poller.take():
+        if ready := self._turns.take():
             # This parses and runs each client's requests. It has the effect of calling ``feed`` of
             # ``engine/general.py`` for each input, but is faster for the common requests.
             serve(engine, self._inputs(ready, writable), self._failed)
+        for _, driver in self._drivers:
+            if driver.behind:
+                engine.budget.catch_up(driver.read_more)
         if self._is_cron_due:
             self._run_cron()
         self._finish(writable)
-        spent_ns = clock_ns() - start_ns
+        spent_ns = engine.clock_ns() - start_ns
         stats.cycles += 1
         stats.cycles_ns += spent_ns
         if spent_ns > stats.cycle_max_ns:
@@ -110,9 +117,14 @@ class Server:
         engine = self.engine
         engine.end_batch()
         self._send_all(writable)
-        if engine.with_output:
-            # Output is left only while a snapshot goes to a replica, one piece in each batch.
-            self._batches.request()
+        if self._replicas:
+            if self._send_more_to_replicas():
+                engine.budget.catch_up(self._send_more_to_replicas)
+            self._replicas.clear()
+        if self._turns.held:
+            self._turns.release()
+        if engine.with_output or self._turns.waiting:
+            self._batches.request_after_poll()
         for user, driver in self._drivers:
             if actions := user.take_actions():
                 driver.perform(actions)
@@ -126,7 +138,9 @@ class Server:
 
     # Input
 
-    def _inputs(self, ready: Ready, writable: list[Connection]) -> Iterator[tuple[Session, bytes]]:
+    def _inputs(
+        self, ready: Iterable[tuple[int, int]], writable: list[Connection]
+    ) -> Iterator[tuple[Session, bytes]]:
         """Read the ready clients, and yield (session, data) for each.
 
         The caller runs one client's requests during the ``yield``, before the next client is read.
@@ -135,7 +149,7 @@ class Server:
         The event loop reports a reset connection only once. Sending a reply would reveal the reset
         too, so each path that sends none calls ``rearm``, which has it reported again.
         """
-        connections, pause = self.connections, self.engine.pause
+        connections = self.connections
         reads = received = 0
         for fd, events in ready:
             try:
@@ -143,17 +157,12 @@ class Server:
             except KeyError:
                 continue  # closed earlier in this batch
             session = connection.session
-            # A client is not read if it has used up its time slice, or if it waits for eviction,
-            # which is the only reason to postpone a request besides a pause. More input would use
-            # memory and so evict more keys, and an EOF would discard the requests before it.
-            is_waiting = session.is_preempted or (session.postponed and not pause.reasons)
             try:
                 if events & WRITABLE:
                     writable.append(connection)
                 if not events & READABLE:
                     continue
-                if is_waiting:
-                    self._poller.rearm(fd)
+                if (session.is_preempted or session.postponed) and self._turns.hold(connection):
                     continue
                 try:
                     data = connection.read()
@@ -204,8 +213,7 @@ class Server:
         if engine.jobs.exit_status is not None:
             self.ports.close()  # before any client sees its connection close
         for each in writable:
-            if each.session.wire is each:
-                engine.jobs.run_for_client(each.session, self._send_rest, each)
+            engine.jobs.run_for_client(each.session, self._send_rest, each)
         # As in Redis, a killed connection is closed by the time CLIENT KILL replies.
         if engine.to_close:
             self._drop_killed(running)
@@ -230,9 +238,16 @@ class Server:
         if engine.jobs.exit_status is not None:
             self.on_exit(engine.jobs.exit_status)
 
+    def _send_more_to_replicas(self) -> bool:
+        """Send each replica the next piece of its snapshot or stream; False if none takes more."""
+        behind = [each for each in self._replicas if each.can_send_more]
+        for each in behind:
+            self.engine.jobs.run_for_client(each.session, self._send_rest, each)
+        return bool(behind)
+
     def _send_rest(self, connection: Connection) -> None:
         """Send the remaining output of a connection that has become writable."""
-        if connection.session.closing != "now":
+        if connection.session.wire is connection and connection.session.closing != "now":
             size = connection.flush(writable=True)
             if size:
                 connection.session.last_ms = self.engine.monotonic_ms
@@ -252,6 +267,8 @@ class Server:
             self._poller.want_write(connection.fd, wanted=connection.want_write)
         if session.refill is not None and connection.drained:
             self.engine.refill(session)  # fetches the next piece of a snapshot, for a replica
+        if session.replica is not None:
+            self._replicas[connection] = None
         if session.closing == "reply" and connection.drained:
             self._drop(connection)
 
@@ -433,7 +450,8 @@ class Server:
         def deliver(event: Event) -> None:
             self.engine.run(user.deliver, event)
 
-        return Driver(self.config, self.tls, self.loop, self._batches.request, deliver, self.log)
+        request_batch, clock_ns = self._batches.request, self.engine.clock_ns
+        return Driver(self.config, self.tls, self.loop, request_batch, deliver, self.log, clock_ns)
 
     def driver_of(self, user: LinkUser) -> Driver:
         """Return the ``Driver``, which holds the sockets of a component's links to other nodes."""

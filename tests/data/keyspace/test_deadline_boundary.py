@@ -38,7 +38,7 @@ def test_key_is_readable_at_its_deadline_but_not_after(
 def test_active_expiry_respects_the_deadline(at_deadline: EngineClient) -> None:
     for keys in (2, 0):
         at_deadline.tick()
-        at_deadline.engine.expire.run("slow", 10, 1)
+        at_deadline.engine.expire.run(10, 1)
         assert at_deadline("DBSIZE") == keys
         at_deadline.clock.advance(1)
 

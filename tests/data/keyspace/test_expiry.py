@@ -110,11 +110,11 @@ def test_every_database_is_visited_when_time_is_short(client: EngineClient) -> N
             db.put(b"%d" % n, b"x")
             db.set_expiry(b"%d" % n, ks.now_ms - 1)
     cycle = ActiveExpire(ks, TickingClock(30_000), client.engine.close_unit)
-    assert cycle.run("slow", 10, 1) == 20  # the clock is read after each page
+    assert cycle.run(10, 1) == 20  # the clock is read after each page
     assert cycle.time_cap_reached == 1
     assert cycle.is_behind
     assert [len(db.data) for db in ks.dbs][:3] == [980, 1000, 1000]
-    cycle.run("slow", 10, 1)
+    cycle.run(10, 1)
     assert [len(db.data) for db in ks.dbs][:3] == [980, 980, 1000]
 
 
@@ -122,28 +122,8 @@ def test_higher_effort_makes_pages_larger(client: EngineClient) -> None:
     _fill(client, 200, 1_000_000)
     ks = client.engine.ks
     cycle = ActiveExpire(ks, TickingClock(1), client.engine.close_unit)
-    cycle.run("slow", 10, 10)
+    cycle.run(10, 10)
     assert ks.dbs[0].expiring().unvisited == 200 - 65
-
-
-def test_fast_cycles_run_only_under_pressure(client: EngineClient) -> None:
-    ks = client.engine.ks
-    clock = TickingClock(0)
-    cycle = ActiveExpire(ks, clock, client.engine.close_unit)
-
-    def run_with_dead_keys() -> int:
-        _fill(client, 10, 1)
-        client.tick(2)
-        client.engine.read_clocks()
-        return cycle.run("fast", 10, 1)
-
-    assert run_with_dead_keys() == 0
-    cycle.is_behind = True
-    assert run_with_dead_keys() == 10
-    cycle.is_behind = True
-    assert run_with_dead_keys() == 0  # not again within 2 ms
-    clock.spent_us += 2000
-    assert run_with_dead_keys() == 10
 
 
 def test_stale_percentage_is_tracked(client: EngineClient) -> None:

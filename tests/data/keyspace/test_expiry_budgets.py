@@ -1,4 +1,4 @@
-"""How much the active expire cycle does, and when. The numbers are those of Redis' expire.c."""
+"""How much the active expire cycle does, and when. The slow cycle has Redis' numbers."""
 
 from __future__ import annotations
 
@@ -44,9 +44,10 @@ class Cycles:
         self.engine.cron()
         return self._deleted
 
-    def fast(self, delay_us: int = 0) -> int:
-        """Run a batch without input, and return the number of deletions."""
+    def fast(self, delay_us: int = 0, commands_us: int = 0) -> int:
+        """Run a batch whose commands take ``commands_us``, and return the number of deletions."""
         self._begin(delay_us)
+        self.clock.spent_us += commands_us
         self.engine.end_batch()
         return self._deleted
 
@@ -70,19 +71,13 @@ def test_a_slow_cycle_stops_once_it_exceeds_its_share_of_the_period(
     assert info(cycles.client, "stats", "expired_time_cap_reached_count") == 1
 
 
-@pytest.mark.parametrize(("effort", "budget_us", "page"), [(1, 1000, 20), (3, 1500, 30)])
-def test_fast_cycles_keep_their_budget_and_start_two_budgets_apart(
-    effort: int, budget_us: int, page: int
-) -> None:
-    cycles = Cycles(active_expire_effort=effort)
-    cycles.add(3 * page + 1)
+@pytest.mark.parametrize(("commands_us", "share_us"), [(0, 250), (2000, 6000), (500_000, 30_000)])
+def test_a_fast_cycle_gets_a_share_of_its_batch(commands_us: int, share_us: int) -> None:
+    cycles = Cycles()
+    cycles.add(61)
     cycles.slow(TOO_LONG_US)
-    start_us = cycles.clock.spent_us
-    assert cycles.fast(budget_us + 1) == page
-    cycles.clock.spent_us = start_us + 2 * budget_us - 1
-    assert cycles.fast() == 0
-    cycles.clock.spent_us += 1
-    assert cycles.fast(budget_us) == page + 1
+    assert cycles.fast(share_us + 1, commands_us) == 20
+    assert cycles.fast(share_us, commands_us) == 21
 
 
 def test_fast_cycles_end_when_one_has_finished_in_time() -> None:
@@ -111,7 +106,7 @@ def test_an_idle_server_wakes_itself_until_it_has_caught_up() -> None:
     cycles.add(21)
     assert cycles.engine.deadline_ms() is None
     cycles.slow(TOO_LONG_US)
-    assert cycles.engine.deadline_ms() == cycles.engine.ks.monotonic_ms + 1
+    assert cycles.engine.deadline_ms() == cycles.engine.ks.monotonic_ms
     assert cycles.fast() == 1
     assert cycles.engine.deadline_ms() is None
 

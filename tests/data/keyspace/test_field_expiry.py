@@ -228,10 +228,10 @@ def test_cycle_is_limited_by_a_number_of_fields(
     client.tick(11)
     expire = client.engine.expire
     expire.clock = TickingClock(1000)
-    expire.run("slow", 10, 1)
+    expire.run(10, 1)
     assert client.engine.ks.expired_fields == 16_000
     client.engine.ks._check()
-    expire.run("slow", 10, 1)
+    expire.run(10, 1)
     assert client("DBSIZE") == 0
 
 
@@ -242,7 +242,7 @@ def test_next_cycle_begins_with_the_fields_of_the_next_database(client: EngineCl
         client("HSETEX", "h", "PX", 10, "FIELDS", 1000, *pairs)
     client.tick(11)
     for length in (1000, 680):
-        client.engine.expire.run("slow", 500, 1)  # At this frequency, the limit is 320.
+        client.engine.expire.run(500, 1)  # At this frequency, the limit is 320.
         assert client("HLEN", "h") == length
 
 

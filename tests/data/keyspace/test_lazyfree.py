@@ -26,7 +26,7 @@ def _large(kind: type) -> tuple[Value, list[object]]:
     if kind is ZSet:
         zset = ZSet.of([(name, float(n)) for n, name in enumerate(names)], 128, 64)
         assert isinstance(zset.order, SortedList)
-        return zset, [zset.scores, zset.order]
+        return zset, [zset.scores, zset.order._lists, *zset.order._lists]
     if kind is Set:
         held = Set()
         held.members = dict.fromkeys(names)

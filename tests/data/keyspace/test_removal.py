@@ -187,10 +187,10 @@ def test_only_the_directive_of_its_cause_makes_a_removal_lazy(
 
 
 def test_only_a_value_of_more_than_64_elements_is_freed_lazily(client: EngineClient) -> None:
-    for size, pending in ((64, 0), (65, 1)):
+    for size, freed in ((64, 0), (65, 1)):
         client("SADD", "k", "x" * 300, *range(size - 1))
         run(client, "UNLINK k")
-        assert info(client, "memory", "lazyfree_pending_objects") == pending
+        assert info(client, "memory", "lazyfreed_objects") == freed
 
 
 @pytest.mark.parametrize("cause", [ACTIVE, ACTIVE_FIELD, EVICTION], ids=["key", "field", "evicted"])

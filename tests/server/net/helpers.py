@@ -45,6 +45,7 @@ class Bench:
             BatchScheduler(loop, lambda: self.driver.serve()).request,
             self._deliver,
             lambda level, text: self.logged.append(text),
+            lambda: 0,
         )
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.listener.settimeout(10)

@@ -506,6 +506,7 @@ def test_reset_after_slowly_read_data_is_handled(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pyredis.server.net.driver.READ_BYTES", 1000)
+    monkeypatch.setattr("pyredis.server.net.driver.READ_MAX_BYTES", 1000)
     peer = bench.connect()
     peer.sendall(b"x" * 50_000)
 

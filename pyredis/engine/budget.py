@@ -1,0 +1,70 @@
+"""How the time of a batch is divided between the clients and the work that they leave behind.
+
+A command can leave work for later: a value to free, a key to expire, bytes for a replica to read.
+Redis gives such work a fixed amount in each iteration of its loop, which is enough at its speed.
+Here, busy clients would create the work faster than a fixed amount removes it. So the loop has
+this rule:
+
+    The clients of a batch get one *time slice*. Then each kind of work that is behind gets a
+    *share*, which is three times as long as the batch has taken so far.
+
+The work therefore keeps up if removing it costs at most three times as much as creating it. Under
+overload the clients wait, and no queue grows.
+
+A share has an upper limit, so that a batch stays short. But a command cannot be interrupted, and
+may overrun the slice by any amount. The rest of its share is then a *debt*, which the shares of
+later batches pay. The client that caused the debt waits until then, while the others are served.
+
+Nothing here waits for time to pass. Under a stopped clock, work goes on until none is left.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+TIME_SLICE_NS: Final = 10_000_000
+SHARE_FACTOR: Final = 3
+SHARE_MAX_NS: Final = SHARE_FACTOR * TIME_SLICE_NS
+SHARE_MIN_NS: Final = 250_000
+"""The share in a batch without requests. It is long compared with the cost of an empty batch."""
+
+
+class Budget:
+    """The account of one engine's time."""
+
+    def __init__(self, clock_ns: Callable[[], int]) -> None:
+        self.clock_ns = clock_ns
+        self.start_ns = 0  # when the current batch began
+        self.unread_since_ms: int | None = None  # set by the shell while clients await their turn
+        self.is_behind = False  # some work has taken a share, in this batch or in the last
+        self.debt_ns = 0
+        self._granted_ns = 0  # the sum of the shares since ``settle``
+
+    def take_share_ns(self) -> int:
+        """Return for how many nanoseconds the caller may now do work that is behind."""
+        earned_ns = SHARE_FACTOR * (self.clock_ns() - self.start_ns)
+        share_ns = min(max(earned_ns, SHARE_MIN_NS), SHARE_MAX_NS)
+        self._granted_ns += share_ns
+        self.is_behind = True
+        return share_ns
+
+    def catch_up(self, step: Callable[[], bool]) -> None:
+        """Repeat a short piece of work for one share, or until it returns False: none is left."""
+        end_ns = self.take_share_ns() + self.clock_ns()
+        while step() and self.clock_ns() < end_ns:
+            pass
+
+    def charge(self, spent_ns: int) -> bool:
+        """Record the duration of one client's turn, and return whether it has caused a debt."""
+        overrun_ns = spent_ns - TIME_SLICE_NS
+        if overrun_ns <= 0 or not self.is_behind:
+            return False
+        self.debt_ns += SHARE_FACTOR * overrun_ns
+        return True
+
+    def settle(self) -> None:
+        """Deduct a batch's shares from the debt. If no work needed a share, cancel the debt."""
+        self.is_behind = self._granted_ns > 0
+        self.debt_ns = max(0, self.debt_ns - self._granted_ns) if self.is_behind else 0
+        self._granted_ns = 0

@@ -1,0 +1,120 @@
+"""Chooses the clients that a batch serves, and queues those for which it has no time.
+
+The clients of a batch share one time slice (``engine/budget.py``). Those that are still unread at
+its end wait in a FIFO queue, with which the next batch begins. So no client starves.
+
+Replicas, Sentinels and Raft's members also connect to the client port, but never wait in the queue.
+They would take the delay for a failure, and our own timers would overtake their messages.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping
+from typing import TYPE_CHECKING, NamedTuple
+
+from pyredis.engine.budget import TIME_SLICE_NS
+from pyredis.server.net.poller import READABLE, WRITABLE, Poller, Ready
+
+if TYPE_CHECKING:
+    from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
+    from pyredis.server.net.connection import Connection
+
+
+class _Waiting(NamedTuple):
+    connection: Connection
+    since_ms: int  # Its input has arrived after this monotonic time.
+
+
+class Turns:
+    """The order in which one server reads its clients."""
+
+    def __init__(
+        self, engine: Engine, poller: Poller, connections: Mapping[int, Connection]
+    ) -> None:
+        self._engine = engine
+        self._budget = engine.budget
+        self._poller = poller
+        self._connections = connections
+        self.waiting: deque[_Waiting] = deque()
+        self.held: dict[Connection, None] = {}  # not read until their earlier requests have run
+        self._last_batch_ms = engine.monotonic_ms
+
+    def take(self) -> Iterable[tuple[int, int]]:
+        """Return (descriptor, events) for each client that this batch serves."""
+        ready = self._poller.take()
+        if len(ready) > 1 or self.waiting or self._budget.is_behind:
+            return self._for_one_slice(ready)
+        return ready  # Nothing competes with a single client, so its time need not be measured.
+
+    def _for_one_slice(self, ready: Ready) -> Iterator[tuple[int, int]]:
+        """Yield clients until the time slice has ended, and then queue the rest of ``ready``.
+
+        The caller serves each client before it asks for the next, since that time is measured.
+        """
+        engine = self._engine
+        clock_ns = engine.clock_ns
+        arrivals = iter(ready)
+        start_ns = clock_ns()
+        end_ns = start_ns + TIME_SLICE_NS
+        for turn in self._waiting_first(arrivals) if self.waiting else arrivals:
+            yield turn
+            now_ns = clock_ns()
+            if now_ns > end_ns:
+                self._charge(turn[0], now_ns - start_ns)
+                yield from self._queue_clients(arrivals)
+                break
+            start_ns = now_ns
+        self._last_batch_ms = engine.ks.monotonic_ms
+        self._budget.unread_since_ms = self.waiting[0].since_ms if self.waiting else None
+
+    def _waiting_first(self, arrivals: Iterator[tuple[int, int]]) -> Iterator[tuple[int, int]]:
+        while self.waiting:
+            connection = self.waiting.popleft().connection
+            if connection.session.wire is connection:  # It may have been closed meanwhile.
+                self._poller.rearm(connection.fd)
+                yield connection.fd, READABLE
+        yield from arrivals
+
+    def _charge(self, fd: int, spent_ns: int) -> None:
+        if (connection := self._connections.get(fd)) is not None:
+            self._engine.unblocker.charge(connection.session, spent_ns)
+
+    def _queue_clients(self, arrivals: Iterator[tuple[int, int]]) -> Iterator[tuple[int, int]]:
+        """Queue the clients that have input, and yield the events that must not wait."""
+        has_served_newcomer = False
+        for fd, events in arrivals:
+            connection = self._connections.get(fd)
+            if connection is None or events == WRITABLE or connection.session.is_node:
+                yield fd, events
+            elif not connection.session.inputs and not has_served_newcomer:
+                # Only its first request tells whether a new connection belongs to a node.
+                has_served_newcomer = True
+                yield fd, events
+            else:
+                self.waiting.append(_Waiting(connection, self._last_batch_ms))
+                self._poller.suspend(fd)
+                if events & WRITABLE:
+                    yield fd, WRITABLE
+
+    def hold(self, connection: Connection) -> bool:
+        """Stop watching a client if it must not be read yet, and return whether that is so."""
+        if not self._must_hold(connection.session):
+            return False
+        self._poller.suspend(connection.fd)
+        self.held[connection] = None
+        return True
+
+    def release(self) -> None:
+        """Watch the held clients that may be read again."""
+        for connection in [each for each in self.held if not self._must_hold(each.session)]:
+            del self.held[connection]
+            if connection.session.wire is connection:
+                self._poller.rearm(connection.fd)
+
+    def _must_hold(self, session: Session) -> bool:
+        # A client is not read if it has used up its time slice, or if it waits for eviction, which
+        # is the only reason to postpone a request besides a pause. More input would use memory and
+        # so evict more keys, and an EOF would discard the requests before it.
+        return session.is_preempted or (session.postponed and not self._engine.pause.reasons)

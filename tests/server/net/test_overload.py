@@ -1,0 +1,256 @@
+"""A saturated server, in virtual time: its batches are short, and none of its queues grows.
+
+The commands of the clients take time through DEBUG SLEEP. In each test of a queue, their work
+arrives faster than a fixed amount in each batch would remove it.
+"""
+
+from __future__ import annotations
+
+import select
+import socket
+from collections.abc import Callable
+from itertools import count
+from typing import Any
+
+import pytest
+
+from pyredis.base.interfaces.machine import Connect, Event, Received
+from pyredis.data.keyspace import lazyfree
+from pyredis.server.net.driver import READ_BYTES, READ_MAX_BYTES
+from tests.server.net.rig import HOST, PATIENCE_S, Client, Rig
+
+Start = Callable[..., Rig]
+
+
+def send(client: Client, *commands: str) -> None:
+    """Send commands, and wait until the event loop can see them. It then keeps their order."""
+    client.send(*commands)
+    assert select.select([client.session.wire.sock], [], [], PATIENCE_S)[0]
+
+
+def run_batch(rig: Rig) -> None:
+    cycles = rig.engine.stats.cycles
+    rig.until(lambda: rig.engine.stats.cycles > cycles)
+
+
+def saturate(rig: Rig) -> list[Client]:
+    """Return 30 clients with a request of 4 ms each. The first batch has served three of them."""
+    crowd = [rig.connect() for _ in range(30)]
+    for client in crowd:
+        send(client, "DEBUG SLEEP 0.004")
+    run_batch(rig)
+    assert served(crowd) == 3
+    return crowd
+
+
+def served(crowd: list[Client]) -> int:
+    return sum(client.session.requests > 1 for client in crowd)
+
+
+def taking_1_ms(rig: Rig, function: Callable[..., Any]) -> Callable[..., Any]:
+    def slowed(*arguments: Any) -> Any:
+        rig.clock.advance(1)
+        return function(*arguments)
+
+    return slowed
+
+
+# The clients' turns
+
+
+def test_a_batch_ends_after_one_time_slice(start_each_transport: Start) -> None:
+    rig = start_each_transport()
+    assert [client.receive() for client in saturate(rig)] == [b"+OK\r\n"] * 30
+    assert rig.engine.stats.cycle_max_ns == 12_000_000
+
+
+def test_no_client_has_a_second_turn_before_all_have_had_one(start: Start) -> None:
+    crowd = saturate(start())
+    first = next(client for client in crowd if client.session.requests > 1)
+    first.receive()
+    assert first("PING") == b"PONG"
+    assert served(crowd) == 30
+
+
+def test_long_pipelines_resume_for_one_time_slice_together(start: Start) -> None:
+    rig = start()
+    crowd = [rig.connect() for _ in range(20)]
+    for client in crowd:
+        send(client, *["DEBUG SLEEP 0.001"] * 50)
+    rig.until(lambda: all(client.session.calls == 51 for client in crowd))
+    assert rig.engine.stats.cycle_max_ns <= 35_000_000
+
+
+@pytest.mark.parametrize("hello", ["CLIENT SETNAME sentinel-1234abcd-cmd", "REPLCONF capa psync2"])
+def test_another_node_does_not_wait_for_the_clients(start: Start, hello: str) -> None:
+    rig = start()
+    node = rig.connect()
+    assert node(hello) == b"OK"
+    crowd = saturate(rig)
+    send(node, "PING")
+    assert node.receive() == b"+PONG\r\n"
+    assert served(crowd) == 6
+
+
+def test_the_first_request_of_a_connection_does_not_wait(start: Start) -> None:
+    rig = start()
+    crowd = saturate(rig)
+    rig.connect()
+    assert served(crowd) < 30
+
+
+def test_a_client_can_be_killed_while_it_waits(start: Start) -> None:
+    rig = start()
+    sentinel = rig.connect()
+    sentinel("CLIENT SETNAME sentinel-1234abcd-cmd")
+    saturate(rig)
+    assert sentinel("CLIENT KILL TYPE normal") == 30
+    assert rig.connect()("PING") == b"PONG"
+    assert rig.engine.budget.unread_since_ms is None
+    assert rig.log == []
+
+
+def test_a_blocking_timeout_does_not_overtake_a_waiting_client(start: Start) -> None:
+    rig = start()
+    consumer, producer = rig.connect(), rig.connect()
+    send(consumer, "BLPOP k 0.02")
+    saturate(rig)
+    send(producer, "RPUSH k v")  # It arrives after 12 ms, and runs after 120 ms.
+    assert consumer.receive() == b"*2\r\n$1\r\nk\r\n$1\r\nv\r\n"
+
+
+def test_a_blocking_timeout_fires_although_some_client_always_waits(start: Start) -> None:
+    rig = start()
+    consumer = rig.connect()
+    send(consumer, "BLPOP k 0.02")
+    crowd = saturate(rig)
+    while consumer.session.blocked:
+        for client in crowd:
+            if select.select([client.sock], [], [], 0)[0]:
+                client.sock.recv(100)
+                send(client, "DEBUG SLEEP 0.004")
+        run_batch(rig)
+        assert rig.engine.budget.unread_since_ms is not None
+        assert rig.clock.monotonic_ms < 200
+
+
+def test_a_waiting_client_is_not_idle(start: Start) -> None:
+    rig = start(timeout=1, hz=1)
+    crowd = [rig.connect() for _ in range(5)]
+    for client in crowd:
+        send(client, "DEBUG SLEEP 2")
+    assert [client.receive() for client in crowd] == [b"+OK\r\n"] * 5
+
+
+# Work that is behind
+
+
+@pytest.mark.parametrize("command_ms", [4, 40])  # The second overruns the slice, and causes a debt.
+def test_lazy_freeing_keeps_up(
+    start: Start, monkeypatch: pytest.MonkeyPatch, command_ms: int
+) -> None:
+    rig = start()
+    monkeypatch.setattr(lazyfree, "_take_chunk", taking_1_ms(rig, lazyfree._take_chunk))
+    crowd = [rig.connect() for _ in range(4)]
+    for _ in range(2 * command_ms):  # Freeing a copy takes twice as long as making it.
+        crowd[0]("RPUSH list" + " x" * 256)
+    for _ in range(10):
+        for client in crowd:
+            send(client, f"DEBUG SLEEP {command_ms / 1000}", "COPY list copy", "UNLINK copy")
+        for client in crowd:
+            client.receive()
+        assert rig.engine.lazyfree.pending <= len(crowd)
+    rig.until(lambda: rig.engine.lazyfree.freed == 40)
+    assert rig.engine.stats.cycle_max_ns <= (max(command_ms, 12) + 30) * 1_000_000
+
+
+def test_a_debt_delays_only_the_client_that_has_caused_it(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rig = start()
+    monkeypatch.setattr(lazyfree, "_take_chunk", taking_1_ms(rig, lazyfree._take_chunk))
+    slow, other = rig.connect(), rig.connect()
+    for _ in range(200):
+        slow("RPUSH list" + " x" * 256)
+    slow("UNLINK list")
+    slow("DEBUG SLEEP 1")
+    assert other("PING") == b"PONG"
+    assert rig.engine.lazyfree.pending
+    assert slow("PING") == b"PONG"
+    assert not rig.engine.lazyfree.pending
+    assert rig.clock.monotonic_ms < 1250, "the rest of the debt ends with the work"
+
+
+@pytest.mark.parametrize("command_ms", [4, 30])
+def test_expiry_keeps_up(start: Start, monkeypatch: pytest.MonkeyPatch, command_ms: int) -> None:
+    rig = start()
+    expire = rig.engine.expire
+    monkeypatch.setattr(expire, "_expire_page", taking_1_ms(rig, expire._expire_page))
+    crowd, names = [rig.connect() for _ in range(3)], count()
+    keys = 20 * 2 * command_ms  # Deleting them takes twice as long as writing them.
+    for _ in range(300 // command_ms):
+        for client in crowd:
+            pairs = " ".join(f"{next(names)} v" for _ in range(keys))
+            send(client, f"MSETEX {keys} {pairs} PX 1", f"DEBUG SLEEP {command_ms / 1000}")
+        for client in crowd:
+            client.receive()
+    assert len(rig.engine.ks.dbs[0].data) < next(names) / 5
+
+
+def test_a_snapshot_gets_a_share_of_each_batch(start: Start) -> None:
+    rig = start()
+    replica, pieces = rig.connect(), count(1)
+    replica("REPLCONF capa psync2")
+    saturate(rig)
+
+    def refill() -> None:
+        replica.session.out.append(b"%d " % next(pieces))
+        rig.engine.queue_output(replica.session)
+
+    replica.session.refill = taking_1_ms(rig, refill)
+    refill()
+    run_batch(rig)
+    assert 30 <= next(pieces) <= 35
+
+
+def test_a_replica_that_does_not_read_gets_no_share(start: Start) -> None:
+    rig = start()
+    replica, client = rig.connect(), rig.connect()
+    replica("REPLCONF capa psync2")
+    for size in (30_000_000, 1, 1, 1):  # With the clock stopped, a share would never end.
+        rig.engine.push(replica.session, bytes(size))
+        assert client("PING") == b"PONG"
+    assert replica.session.unsent_bytes
+
+
+class EndlessInput:
+    """Stands in for the socket of a link, which then always has input."""
+
+    def recv(self, size: int) -> bytes:
+        return bytes(size)
+
+
+@pytest.mark.parametrize(("read_ms", "last_bytes"), [(6, READ_BYTES), (1, READ_MAX_BYTES)])
+def test_a_link_gets_a_share_of_each_batch_and_cheap_input_is_read_in_large_pieces(
+    start: Start, monkeypatch: pytest.MonkeyPatch, read_ms: int, last_bytes: int
+) -> None:
+    rig = start()
+    driver, sizes = rig.server.driver_of(rig.node.replication), []
+
+    def deliver(event: Event) -> None:
+        if isinstance(event, Received):
+            rig.clock.advance(read_ms)
+            sizes.append(len(event.data))
+
+    driver.deliver = deliver
+    with socket.create_server((HOST, 0)) as listener:
+        driver.perform([Connect(1, HOST, listener.getsockname()[1])])
+        peer = rig.stack.enter_context(listener.accept()[0])
+    crowd, link = saturate(rig), driver._links[1]
+    peer.sendall(b"x")
+    assert select.select([link.fd], [], [], PATIENCE_S)[0]
+    with monkeypatch.context() as patch:
+        patch.setattr(link, "_sock", EndlessInput())
+        run_batch(rig)
+    assert (len(sizes), sizes[-1]) == (1 + 30 // read_ms, last_bytes)
+    assert served(crowd) == 6
